@@ -80,7 +80,7 @@ function rustList(files) {
     return `    ConsoleFile {
         path: "${path}",
         media_type: "${MEDIA_TYPES[name.slice(name.lastIndexOf("."))]}",
-        caching: Caching::${caching},
+        caching: CachePolicy::${caching},
         content: include_bytes!("${name}"),
     },
 `;

@@ -52,7 +52,7 @@ fn keep_encoded(descriptors: &mut FileDescriptorSet, message: &str, field: &str)
     Ok(())
 }
 
-/// `impl Bounded` for every message.
+/// `impl BoundedMessage` for every message.
 fn bounds(pool: &DescriptorPool) -> Result<String, Box<dyn Error>> {
     let mut requests = BTreeMap::new();
     for (name, bound) in PUBLIC {
@@ -70,9 +70,9 @@ fn bounds(pool: &DescriptorPool) -> Result<String, Box<dyn Error>> {
         };
         let parts: String = message.fields().filter_map(|field| part(&field)).collect();
         format!(
-            "impl crate::grpc::footprint::Bounded for {name} {{\n    \
+            "impl crate::grpc::footprint::BoundedMessage for {name} {{\n    \
                  const BOUND: Option<usize> = {bound};\n    \
-                 const PARTS: &'static [crate::grpc::footprint::Part] = &[{parts}];\n}}\n",
+                 const PARTS: &'static [crate::grpc::footprint::MessageField] = &[{parts}];\n}}\n",
             name = message.name(),
         )
     });
@@ -98,13 +98,16 @@ fn part(field: &FieldDescriptor) -> Option<String> {
         _ => return None,
     };
     Some(format!(
-        "crate::grpc::footprint::Part {{ number: {}, element: {element}, packed: {packed}, parts: {parts} }}, ",
+        "crate::grpc::footprint::MessageField {{ number: {}, element: {element}, packed: {packed}, parts: {parts} }}, ",
         field.number(),
     ))
 }
 
 fn parts_of(message: &MessageDescriptor) -> String {
-    format!("<{} as crate::grpc::footprint::Bounded>::PARTS", message.name())
+    format!(
+        "<{} as crate::grpc::footprint::BoundedMessage>::PARTS",
+        message.name()
+    )
 }
 
 fn size_of(kind: &Kind) -> String {

@@ -5,11 +5,11 @@
 
 use bytes::Bytes;
 use coordinator::group::{
-    Assignment, GroupConfig, GroupEpoch, GroupShard, Now,
+    Assignment, EventTime, GroupConfig, GroupEpoch, GroupShard,
     records::{
-        Change, ClassicProtocols, ConsumerChange, ConsumerGroupMetadata, CurrentAssignment, GroupMetadata,
-        MemberMetadata, MemberState, MemberSubscription, OffsetKey, OffsetValue, PartitionMetadata,
-        ResolvedPattern, SupportedProtocol, TopicMetadata,
+        ClassicProtocols, ConsumerGroupChange, ConsumerGroupMetadata, CurrentAssignment, GroupMetadata,
+        GroupStateChange, MemberMetadata, MemberState, MemberSubscription, OffsetKey, OffsetValue,
+        PartitionMetadata, ResolvedPattern, SupportedProtocol, TopicMetadata,
     },
 };
 use protocol::{LeaderEpoch, Offset, PartitionIndex, TopicId};
@@ -40,9 +40,9 @@ pub fn run(data: &[u8]) {
     let mut rest = data;
     while let Some(((key, value), after)) = split(rest) {
         rest = after;
-        if let Ok(change) = Change::decode(key, value) {
+        if let Ok(change) = GroupStateChange::decode(key, value) {
             let record = change.encode();
-            let again = Change::decode(&record.key, record.value.as_deref());
+            let again = GroupStateChange::decode(&record.key, record.value.as_deref());
             assert_eq!(again, Ok(change), "written as it was read");
             let replayed = follower.replay(&record.key, record.value.as_deref());
             replayed.expect("what was written can be read");
@@ -59,7 +59,7 @@ pub fn run(data: &[u8]) {
         "every version says the same"
     );
 
-    let mut now = Now {
+    let mut now = EventTime {
         instant_ms: 0,
         wall_ms: 1_700_000_000_000,
         deletion_ms: Some(1_700_000_000_000),
@@ -132,13 +132,15 @@ pub fn seeds() -> Vec<(String, Vec<u8>)> {
         state_timestamp_ms: Some(1_600_000_000_000),
         members,
     };
-    let written = |change: Change| {
+    let written = |change: GroupStateChange| {
         let record = change.encode();
         framed(&record.key, record.value.as_deref())
     };
-    let group_record =
-        |value: Option<GroupMetadata>| written(Change::Classic("group".into(), value.map(Into::into)));
-    let offset_record = |value: Option<OffsetValue>| written(Change::Offset(offset_key.clone(), value));
+    let group_record = |value: Option<GroupMetadata>| {
+        written(GroupStateChange::Classic("group".into(), value.map(Into::into)))
+    };
+    let offset_record =
+        |value: Option<OffsetValue>| written(GroupStateChange::Offset(offset_key.clone(), value));
     let stable = || group("consumer", vec![member("a", false), member("b", true)]);
     let mut seeds = vec![
         ("nothing".to_owned(), Vec::new()),
@@ -248,8 +250,8 @@ pub fn seeds() -> Vec<(String, Vec<u8>)> {
     seeds
 }
 
-fn consumer_record(change: ConsumerChange) -> Vec<u8> {
-    let record = Change::Consumer("group".into(), change).encode();
+fn consumer_record(change: ConsumerGroupChange) -> Vec<u8> {
+    let record = GroupStateChange::Consumer("group".into(), change).encode();
     framed(&record.key, record.value.as_deref())
 }
 
@@ -292,7 +294,7 @@ fn consumer_group(with_classic: bool) -> Vec<Vec<u8>> {
     let waiting = current(5, MemberState::UnreleasedPartitions, &[2], &[]);
     let racks = vec![(PartitionIndex(0), ["r".into()].into())];
     let changes = [
-        ConsumerChange::PartitionMetadata(Some(
+        ConsumerGroupChange::PartitionMetadata(Some(
             PartitionMetadata {
                 topics: vec![TopicMetadata {
                     id: topic,
@@ -303,9 +305,9 @@ fn consumer_group(with_classic: bool) -> Vec<Vec<u8>> {
             }
             .into(),
         )),
-        ConsumerChange::Member("a-1".into(), Some(subscription(with_classic).into())),
-        ConsumerChange::Member("b-1".into(), Some(subscription(false).into())),
-        ConsumerChange::Pattern(
+        ConsumerGroupChange::Member("a-1".into(), Some(subscription(with_classic).into())),
+        ConsumerGroupChange::Member("b-1".into(), Some(subscription(false).into())),
+        ConsumerGroupChange::Pattern(
             "t.*".into(),
             Some(
                 ResolvedPattern {
@@ -316,15 +318,15 @@ fn consumer_group(with_classic: bool) -> Vec<Vec<u8>> {
                 .into(),
             ),
         ),
-        ConsumerChange::Group(Some(ConsumerGroupMetadata {
+        ConsumerGroupChange::Group(Some(ConsumerGroupMetadata {
             epoch: GroupEpoch(5),
             metadata_hash: 77,
         })),
-        ConsumerChange::Target("a-1".into(), Some(partitions(&[0]).into())),
-        ConsumerChange::Target("b-1".into(), Some(partitions(&[1, 2]).into())),
-        ConsumerChange::TargetEpoch(Some(GroupEpoch(5))),
-        ConsumerChange::Current("a-1".into(), Some(revoking.into())),
-        ConsumerChange::Current("b-1".into(), Some(waiting.into())),
+        ConsumerGroupChange::Target("a-1".into(), Some(partitions(&[0]).into())),
+        ConsumerGroupChange::Target("b-1".into(), Some(partitions(&[1, 2]).into())),
+        ConsumerGroupChange::TargetEpoch(Some(GroupEpoch(5))),
+        ConsumerGroupChange::Current("a-1".into(), Some(revoking.into())),
+        ConsumerGroupChange::Current("b-1".into(), Some(waiting.into())),
     ];
     changes.into_iter().map(consumer_record).collect()
 }
@@ -333,13 +335,13 @@ fn consumer_group(with_classic: bool) -> Vec<Vec<u8>> {
 fn tombstones() -> Vec<Vec<u8>> {
     let mut changes = Vec::new();
     for member in ["a-1", "b-1"] {
-        changes.push(ConsumerChange::Current(member.into(), None));
-        changes.push(ConsumerChange::Target(member.into(), None));
-        changes.push(ConsumerChange::Member(member.into(), None));
+        changes.push(ConsumerGroupChange::Current(member.into(), None));
+        changes.push(ConsumerGroupChange::Target(member.into(), None));
+        changes.push(ConsumerGroupChange::Member(member.into(), None));
     }
-    changes.push(ConsumerChange::TargetEpoch(None));
-    changes.push(ConsumerChange::Pattern("t.*".into(), None));
-    changes.push(ConsumerChange::PartitionMetadata(None));
-    changes.push(ConsumerChange::Group(None));
+    changes.push(ConsumerGroupChange::TargetEpoch(None));
+    changes.push(ConsumerGroupChange::Pattern("t.*".into(), None));
+    changes.push(ConsumerGroupChange::PartitionMetadata(None));
+    changes.push(ConsumerGroupChange::Group(None));
     changes.into_iter().map(consumer_record).collect()
 }

@@ -14,8 +14,8 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes};
 use protocol::guard;
 use security::sasl::{
-    Finding, Framing, Login, Mechanism, Message, Question, Reason, SaslSettings, Step, Token, TokenError,
-    VersionsAsked,
+    ApiVersionsSupport, CredentialLookup, CredentialLookupResult, LoginAction, LoginFailureReason,
+    LoginRequest, LoginStateMachine, SaslFraming, SaslMechanism, SaslSettings, Token, TokenError,
 };
 use security::scram::{ScramClient, ScramCredential, ScramCredentials, ScramMechanism, credential_for};
 use security::{Principal, Secret};
@@ -37,7 +37,7 @@ static CREDENTIALS: LazyLock<ScramCredentials> = LazyLock::new(|| {
 
 fn settings() -> SaslSettings {
     SaslSettings {
-        mechanisms: Mechanism::ALL.to_vec(),
+        mechanisms: SaslMechanism::ALL.to_vec(),
         plain_users: Some(BTreeMap::from([(USER.to_owned(), Secret::new(PASSWORD))])),
         oauth: None,
         max_receive_bytes: 512 << 10,
@@ -55,22 +55,22 @@ enum Heard {
 }
 
 impl Heard {
-    fn message(&self) -> Message<'_> {
+    fn message(&self) -> LoginRequest<'_> {
         match self {
-            Self::Versions => Message::Versions(VersionsAsked::Known),
-            Self::Handshake(version, mechanism) => Message::Handshake {
+            Self::Versions => LoginRequest::Versions(ApiVersionsSupport::Known),
+            Self::Handshake(version, mechanism) => LoginRequest::Handshake {
                 version: *version,
                 mechanism,
             },
-            Self::Token(token) => Message::Token(token),
-            Self::Other => Message::Other,
+            Self::Token(token) => LoginRequest::Token(token),
+            Self::Other => LoginRequest::Other,
         }
     }
 }
 
 /// Reads a frame; `None` where a broker closes the connection without looking further.
-fn read(frame: &[u8], framing: Framing) -> Option<Heard> {
-    if framing == Framing::Bare {
+fn read(frame: &[u8], framing: SaslFraming) -> Option<Heard> {
+    if framing == SaslFraming::Bare {
         return Some(Heard::Token(Bytes::copy_from_slice(frame)));
     }
     let (header, body_at) = guard::parse_header(frame).ok()?;
@@ -90,26 +90,32 @@ fn read(frame: &[u8], framing: Framing) -> Option<Heard> {
     })
 }
 
-fn find_out(question: Question) -> Finding {
+fn find_out(question: CredentialLookup) -> CredentialLookupResult {
     match question {
-        Question::Credential { user, mechanism } => Finding::Credential {
+        CredentialLookup::Credential { user, mechanism } => CredentialLookupResult::Credential {
             credential: credential_for(&CREDENTIALS, &user, mechanism),
             nonce: NONCE.to_owned(),
         },
-        Question::Password { user, password } => {
-            Finding::Password(settings().check_password(&CREDENTIALS, &user, &password))
+        CredentialLookup::Password { user, password } => {
+            CredentialLookupResult::Password(settings().check_password(&CREDENTIALS, &user, &password))
         }
-        Question::Token(token) if token.expose() == TOKEN => Finding::Token(Ok(Token {
-            subject: USER.to_owned(),
-            valid_for: Duration::from_secs(30),
-        })),
-        Question::Token(_) => Finding::Token(Err(TokenError::Signature)),
+        CredentialLookup::Token(token) if token.expose() == TOKEN => {
+            CredentialLookupResult::Token(Ok(Token {
+                subject: USER.to_owned(),
+                valid_for: Duration::from_secs(30),
+            }))
+        }
+        CredentialLookup::Token(_) => CredentialLookupResult::Token(Err(TokenError::Signature)),
     }
 }
 
-fn step(login: &mut Login, message: Message<'_>, now: Instant) -> Result<Step, Reason> {
-    let mut step = login.hear(message, now)?;
-    while let Step::Ask(question) = step {
+fn step(
+    login: &mut LoginStateMachine,
+    message: LoginRequest<'_>,
+    now: Instant,
+) -> Result<LoginAction, LoginFailureReason> {
+    let mut step = login.on_message(message, now)?;
+    while let LoginAction::Ask(question) = step {
         step = login.learn(find_out(question), now)?;
     }
     Ok(step)
@@ -120,7 +126,7 @@ fn step(login: &mut Login, message: Message<'_>, now: Instant) -> Result<Step, R
 /// # Panics
 /// When that is not so.
 pub fn run(data: &[u8]) {
-    let mut login = Login::new(Arc::new(settings()));
+    let mut login = LoginStateMachine::new(Arc::new(settings()));
     let mut now = Instant::now();
     let mut rest = data;
     while let Some((len, after)) = rest.split_first_chunk() {
@@ -128,13 +134,13 @@ pub fn run(data: &[u8]) {
             return;
         };
         rest = after;
-        let Some(heard) = read(frame, login.framing()) else {
+        let Some(received) = read(frame, login.framing()) else {
             return;
         };
-        let Ok(step) = step(&mut login, heard.message(), now) else {
+        let Ok(step) = step(&mut login, received.message(), now) else {
             return;
         };
-        if let Step::Done { principal, .. } = step {
+        if let LoginAction::Done { principal, .. } = step {
             assert_eq!(principal, Principal::user(USER));
             now += Duration::from_secs(2);
             assert!(login.may_begin_again(now), "every login here ends once");
@@ -163,7 +169,7 @@ fn versions() -> Vec<u8> {
 }
 
 /// A whole login: its messages in requests of a version of SaslAuthenticate, or (`None`) alone.
-fn login(mechanism: Mechanism, tokens: &[Vec<u8>], version: Option<i16>) -> Vec<Vec<u8>> {
+fn login(mechanism: SaslMechanism, tokens: &[Vec<u8>], version: Option<i16>) -> Vec<Vec<u8>> {
     let handshake =
         SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(mechanism.name()));
     let mut frames = vec![request(
@@ -182,15 +188,15 @@ fn login(mechanism: Mechanism, tokens: &[Vec<u8>], version: Option<i16>) -> Vec<
 }
 
 /// What a client says that has this password, or this token.
-fn tokens(mechanism: Mechanism, secret: &str) -> Vec<Vec<u8>> {
+fn tokens(mechanism: SaslMechanism, secret: &str) -> Vec<Vec<u8>> {
     match mechanism {
-        Mechanism::Plain => vec![format!("\0{USER}\0{secret}").into_bytes()],
-        Mechanism::OAuthBearer => vec![
+        SaslMechanism::Plain => vec![format!("\0{USER}\0{secret}").into_bytes()],
+        SaslMechanism::OAuthBearer => vec![
             format!("n,,\x01auth=Bearer {secret}\x01\x01").into_bytes(),
             // What follows a refusal; after a good token it is a stray message.
             b"\x01".to_vec(),
         ],
-        Mechanism::Scram(mechanism) => {
+        SaslMechanism::Scram(mechanism) => {
             let client = ScramClient::new(mechanism, USER, Secret::new(secret), "CLIENT");
             let credential = credential_for(&CREDENTIALS, USER, mechanism);
             // The salt is "salt".
@@ -212,9 +218,9 @@ fn row(frames: &[Vec<u8>]) -> Vec<u8> {
 /// Each mechanism, with what is right and what is wrong, in every framing; and logins one after the other.
 pub fn seeds() -> Vec<(String, Vec<u8>)> {
     let mut seeds = Vec::new();
-    for mechanism in Mechanism::ALL {
+    for mechanism in SaslMechanism::ALL {
         let name = mechanism.name().to_lowercase();
-        let right = if mechanism == Mechanism::OAuthBearer {
+        let right = if mechanism == SaslMechanism::OAuthBearer {
             TOKEN
         } else {
             PASSWORD
@@ -228,7 +234,7 @@ pub fn seeds() -> Vec<(String, Vec<u8>)> {
         let mut again = vec![versions()];
         for _ in 0..2 {
             let tokens = tokens(mechanism, right);
-            let needed = if mechanism == Mechanism::OAuthBearer {
+            let needed = if mechanism == SaslMechanism::OAuthBearer {
                 1
             } else {
                 tokens.len()

@@ -3,7 +3,7 @@
 //! The first byte chooses the rules, the rest is the batch. Its checksum is put right first: no
 //! fuzzer guesses one.
 
-use broker::partitions::validation::{RecordRules, TopicCompression, validate};
+use broker::partitions::validation::{RecordValidationRules, TopicCompression, validate};
 use bytes::Bytes;
 use protocol::{
     ErrorCode, Offset,
@@ -13,9 +13,9 @@ use protocol::{
 
 /// The rules that a target's first byte stands for: bits 0–2 the topic's compression, then
 /// compacted, LogAppendTime, header only, transactional.
-pub fn rules(choice: u8) -> RecordRules {
+pub fn rules(choice: u8) -> RecordValidationRules {
     let bit = |n: u8| choice >> n & 1 == 1;
-    RecordRules {
+    RecordValidationRules {
         compression: match choice & 7 {
             0 => TopicCompression::Fixed(Compression::None),
             1 => TopicCompression::Fixed(Compression::Gzip),
@@ -33,7 +33,7 @@ pub fn rules(choice: u8) -> RecordRules {
         header_only: bit(5),
         transactional: bit(6),
         now_ms: 1_700_000_000_000,
-        ..RecordRules::default()
+        ..RecordValidationRules::default()
     }
 }
 
@@ -79,7 +79,7 @@ pub fn run(data: &[u8]) {
             );
         }
     }
-    let as_it_is = RecordRules {
+    let as_it_is = RecordValidationRules {
         compression: TopicCompression::Producer,
         ..rules
     };

@@ -1,6 +1,6 @@
 //! A filter as anybody types it into a search, up to the first line break, and the record that it is asked about.
 
-use broker::api::records::filter::{Candidate, MOST_CHARS, MOST_DEPTH, MOST_TERMS, RecordFilter};
+use broker::api::records::filter::{FilterInput, MAX_CHARS, MAX_DEPTH, MAX_TERMS, RecordFilter};
 
 /// Reads the filter, and asks it about the rest.
 pub fn run(data: &[u8]) {
@@ -9,7 +9,7 @@ pub fn run(data: &[u8]) {
     let text = String::from_utf8_lossy(text);
     let value = rest.get(1..);
     let headers = [(&b"name"[..], value), (b"", None)];
-    let record = Candidate {
+    let record = FilterInput {
         partition: 0,
         offset: i64::MAX,
         timestamp_ms: 1_700_000_000_000,
@@ -39,7 +39,7 @@ pub fn run(data: &[u8]) {
             Ok(changed) => assert_eq!(changed.matches(&record), expected, "{text:?}"),
             // Only for its size.
             Err(error) => {
-                let bounds = [MOST_CHARS, MOST_DEPTH, MOST_TERMS].map(|most| format!("more than {most} "));
+                let bounds = [MAX_CHARS, MAX_DEPTH, MAX_TERMS].map(|limit| format!("more than {limit} "));
                 assert!(
                     bounds.iter().any(|bound| error.why.contains(bound)),
                     "{changed:?}: {error}"

@@ -12,13 +12,13 @@ use std::{fs, path::Path};
 use bytes::Bytes;
 use protocol::{
     LeaderEpoch, Offset,
-    batch::{self, BatchBuilder, Batches},
+    batch::{self, BatchBuilder, BatchIterator},
 };
 use storage::{
-    AppendOutcome, LeaderAppend, Log, LogConfig, OpenOptions, Origin, Permit, ReadRequest, RecoveryReport,
-    StorageError,
+    AppendOrigin, AppendOutcome, LeaderAppend, Log, LogConfig, OpenOptions, ReadRequest, RecoveryReport,
+    StorageError, TransactionPermit,
     dump::{DumpError, DumpOptions, DumpSummary, dump_segment},
-    format::{EPOCH_CHECKPOINT_FILE, FileKind, OffsetEntry, TimeEntry},
+    format::{EPOCH_CHECKPOINT_FILE, FileKind, OffsetIndexEntry, TimeIndexEntry},
 };
 
 const FIX_CHECKSUMS: u8 = 1;
@@ -37,8 +37,8 @@ pub fn run(data: &[u8]) {
     let Some((&[flags, offsets, times], rest)) = data.split_first_chunk() else {
         return;
     };
-    let (index, rest) = split(rest, usize::from(offsets) * OffsetEntry::LEN);
-    let (time_index, rest) = split(rest, usize::from(times) * TimeEntry::LEN);
+    let (index, rest) = split(rest, usize::from(offsets) * OffsetIndexEntry::LEN);
+    let (time_index, rest) = split(rest, usize::from(times) * TimeIndexEntry::LEN);
     let mut segment = rest.to_vec();
     if flags & FIX_CHECKSUMS != 0 {
         fix_checksums(&mut segment);
@@ -117,7 +117,7 @@ fn use_log(dir: &Path, log: Log, trusted: bool) {
         leader_epoch: epoch,
         now_ms: NOW_MS,
         log_append_time: None,
-        origin: Origin::Client(Permit::Inside),
+        origin: AppendOrigin::Client(TransactionPermit::Inside),
     });
     // Refused where the damage left offsets or epochs that nothing can follow.
     let Ok(AppendOutcome::Appended(appended)) = appended else {
@@ -184,7 +184,7 @@ fn read_through(log: &Log, trusted: bool) -> bool {
         };
         let mut expected = from;
         let mut first = true;
-        for batch in Batches::new(outcome.bytes) {
+        for batch in BatchIterator::new(outcome.bytes) {
             let (header, bytes) = batch.expect("reads return whole batches");
             batch::verify_crc(&bytes).expect("with their checksums");
             assert!(

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use metadata::ClusterImage;
-use protocol::features::{SUPPORTED, Supported};
+use protocol::features::{SUPPORTED, SupportedFeatureRange};
 use protocol::grpc::v1::broker_message::Message as FromBroker;
 use protocol::grpc::v1::broker_session_client::BrokerSessionClient;
 use protocol::grpc::v1::controller_message::Message as ToBroker;
@@ -80,7 +80,7 @@ impl Broker {
             incarnation_id: IncarnationId::random().to_vec().into(),
             protocol_version: LOWEST_INTERNAL_VERSION,
             expected_node_id: -1,
-            features: SUPPORTED.iter().map(Supported::to_wire).collect(),
+            features: SUPPORTED.iter().map(SupportedFeatureRange::to_wire).collect(),
             ..InternalHello::default()
         };
         let port = TcpListener::bind("127.0.0.1:0").await?;
@@ -110,11 +110,11 @@ impl Broker {
             highest_controller_epoch: epoch,
             ..Register::default()
         };
-        let (tell, known) = watch::channel(Known {
+        let (notify, known) = watch::channel(Known {
             image,
             is_unfenced: false,
         });
-        let task = AbortOnDropHandle::new(tokio::spawn(converse(controller, register, entries, tell)));
+        let task = AbortOnDropHandle::new(tokio::spawn(run_session(controller, register, entries, notify)));
         Session { known, task }
     }
 }
@@ -133,11 +133,11 @@ impl Session {
     }
 }
 
-async fn converse(
+async fn run_session(
     controller: Channel,
     register: Register,
     entries: Entries,
-    tell: watch::Sender<Known>,
+    notify: watch::Sender<Known>,
 ) -> anyhow::Result<()> {
     let (outbound, messages) = mpsc::channel(4);
     outbound.send(FromBroker::Register(register)).await?;
@@ -148,7 +148,7 @@ async fn converse(
         .session(messages)
         .await?
         .into_inner();
-    let mut known = tell.borrow().clone();
+    let mut known = notify.borrow().clone();
     let mut broker_epoch = None;
     let mut heartbeats = tokio::time::interval(HEARTBEAT);
     loop {
@@ -164,10 +164,10 @@ async fn converse(
                 Some(ToBroker::Entries(committed)) => take(&mut known.image, &committed.entries, entries)?,
                 Some(ToBroker::Voters(_)) | None => {}
                 Some(ToBroker::Snapshot(_)) => bail!("the broker has fallen behind the log's start"),
-                Some(refusal) => bail!("{refusal:?}"),
+                Some(rejection) => bail!("{rejection:?}"),
             },
         }
-        tell.send_replace(known.clone());
+        notify.send_replace(known.clone());
     }
 }
 

@@ -38,7 +38,7 @@ pub(crate) fn run(load: &Load) -> anyhow::Result<Value> {
         // A fetch that has reached the end holds up the next round for as long as it waits.
         .set("fetch.wait.max.ms", "10")
         .create()
-        .context("cannot make a consumer")?;
+        .context("cannot create a consumer")?;
     let starts = starts(&consumer, load)?;
     let mut assignment = TopicPartitionList::new();
     for (&partition, &offset) in &starts {

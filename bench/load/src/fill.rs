@@ -58,7 +58,7 @@ pub(crate) fn run(load: &Load) -> anyhow::Result<Value> {
         .set("enable.idempotence", "true")
         .set("linger.ms", "5")
         .create_with_context(Deliveries::default())
-        .context("cannot make a producer")?;
+        .context("cannot create a producer")?;
     let deliveries = producer.client().context();
     let started = Instant::now();
     let mut payload = filler(load.record_bytes);
@@ -81,7 +81,9 @@ pub(crate) fn run(load: &Load) -> anyhow::Result<Value> {
             thread::sleep(FULL);
         }
     }
-    producer.flush(DRAIN).context("not everything was acknowledged")?;
+    producer
+        .flush(DRAIN)
+        .context("some records were not acknowledged")?;
     let failed = deliveries.failed.load(Ordering::Relaxed);
     if failed > 0 {
         bail!("{failed} records failed");

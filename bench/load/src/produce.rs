@@ -129,7 +129,7 @@ pub(crate) fn run(load: &Load) -> anyhow::Result<Value> {
             on_their_way: AtomicUsize::new(0),
             tally: Mutex::default(),
         })
-        .context("cannot make a producer")?;
+        .context("cannot create a producer")?;
     let deliveries = producer.client().context();
     if load.transactions_of.is_some() {
         transactions::until_answered(|| producer.init_transactions(DRAIN)).context("no producer id")?;

@@ -124,7 +124,7 @@ fn transact(load: &Load, number: usize, stage: &Stage) -> anyhow::Result<Tally> 
         .set("transactional.id", format!("{}-{number}", load.id))
         .set("linger.ms", "0")
         .create_with_context(Deliveries::of_this_thread())
-        .context("cannot make a producer")?;
+        .context("cannot create a producer")?;
     until_answered(|| producer.init_transactions(CALL)).context("no producer id")?;
     let (payload, mut tally) = (filler(load.record_bytes), Tally::default());
     let mut is_first = true;

@@ -3,24 +3,24 @@
 use std::sync::Arc;
 
 use protocol::BrokerEpoch;
-use replication::{ReplicaManager, streams::LostLeaders};
+use replication::{ReplicaManager, streams::DisconnectedLeaders};
 use storage::LogManager;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::clients::memory::ClientMemory;
+use crate::clients::memory::ClientMemoryPool;
 use crate::clients::quotas::ClientQuotas;
 use crate::config::BrokerConfig;
 use crate::control_plane::clock::ClusterClock;
 use crate::control_plane::controller_client::ControllerClient;
-use crate::control_plane::producer_ids::ProducerIds;
+use crate::control_plane::producer_ids::ProducerIdAllocator;
 use crate::control_plane::session::ImageStore;
 use crate::coordinators::{GroupCoordinator, TransactionCoordinator};
-use crate::monitoring::diagnosis::Diagnostics;
+use crate::monitoring::diagnosis::BrokerDiagnostics;
 use crate::monitoring::group_lag::LagHistory;
-use crate::monitoring::stats::Figures;
-use crate::partitions::append::Appender;
-use crate::peers::Peers;
+use crate::monitoring::stats::BrokerStatsCache;
+use crate::partitions::append::ProduceAppender;
+use crate::peers::PeerConnections;
 use crate::peers::shutdown::NodeShutdown;
 
 /// The broker components that request handlers use.
@@ -35,19 +35,19 @@ pub struct BrokerContext {
     /// The replicas on this broker.
     pub replicas: Arc<ReplicaManager>,
     /// Leaders that this broker follows, or followed, and whose streams broke a moment ago.
-    pub lost_leaders: LostLeaders,
+    pub lost_leaders: DisconnectedLeaders,
     /// Validates and appends produced batches.
-    pub(crate) appender: Appender,
+    pub(crate) appender: ProduceAppender,
     /// The client for the active controller.
     pub controller: ControllerClient,
     /// Ids for idempotent producers.
-    pub producer_ids: ProducerIds,
+    pub producer_ids: ProducerIdAllocator,
     /// The group coordinator, which also locates groups on other brokers.
     pub groups: GroupCoordinator,
     /// The transaction coordinator, which also locates transactional ids on other brokers.
     pub transactions: TransactionCoordinator,
     /// Connections to the internal ports of other brokers.
-    pub(crate) peers: Peers,
+    pub(crate) peers: PeerConnections,
     /// Shuts down this broker or another one on request.
     pub(crate) shutdown: NodeShutdown,
     /// The epoch of the current registration; `None` before the first.
@@ -55,11 +55,11 @@ pub struct BrokerContext {
     /// Client quotas.
     pub quotas: ClientQuotas,
     /// The memory budget for client requests and responses.
-    pub(crate) memory: ClientMemory,
+    pub(crate) memory: ClientMemoryPool,
     /// Cached topic statistics and cluster health.
-    pub(crate) figures: Figures,
+    pub(crate) figures: BrokerStatsCache,
     /// The state behind `ottla doctor`'s diagnosis.
-    pub(crate) diagnostics: Diagnostics,
+    pub(crate) diagnostics: BrokerDiagnostics,
     /// The lag history of the groups that this broker coordinates.
     pub(crate) lag_history: LagHistory,
     /// The local clock together with the cluster time.

@@ -36,10 +36,10 @@ pub const BROKER_READY: &str = "ottla_broker_ready";
 pub const METADATA_APPLIED_OFFSET: &str = "ottla_metadata_applied_offset";
 /// The size of each stray replica, by `path`, `topic`, `partition` and `reason`. These series are transient, so they
 /// bypass the recorder.
-pub const ASIDE_BYTES: &str = "ottla_aside_bytes";
+pub const STRAY_BYTES: &str = "ottla_aside_bytes";
 /// The metric's `# HELP` text.
-pub const ASIDE_BYTES_HELP: &str =
-    "Bytes of a replica that lies aside; ottla brokers describe says why, and how it is removed";
+pub const STRAY_BYTES_HELP: &str =
+    "Size of a stray replica in bytes; ottla brokers describe shows the reason and how to remove it";
 /// By how many seconds this machine's clock is ahead of most of the cluster's; below 0 where it is behind.
 pub const CLOCK_AHEAD: &str = "ottla_clock_ahead_seconds";
 /// Whether this broker knows the cluster's time: 1 or 0. Without it nothing is deleted by age.
@@ -52,12 +52,11 @@ pub const GROUP_MEMBERS: &str = "ottla_group_members";
 /// These series come and go with groups and their offsets, so no recorder has them.
 pub const GROUP_LAG: &str = "ottla_group_lag";
 /// The metric's `# HELP` text.
-pub const GROUP_LAG_HELP: &str = "Records between a group's committed offset and its partition's end";
+pub const GROUP_LAG_HELP: &str = "Records between a group's committed offset and the partition's end offset";
 /// How long ago the first record was written that a group has not committed, as above.
 pub const GROUP_LAG_SECONDS: &str = "ottla_group_lag_seconds";
 /// The metric's `# HELP` text.
-pub const GROUP_LAG_SECONDS_HELP: &str =
-    "How long ago the first record was written that a group has not committed";
+pub const GROUP_LAG_SECONDS_HELP: &str = "Age of the oldest record that a group has not yet committed";
 /// For how long the oldest transaction has been open in a partition that this broker leads; 0 where none is.
 pub const OLDEST_TRANSACTION: &str = "ottla_partition_oldest_transaction_seconds";
 /// Transactions in partitions that this broker leads which no coordinator will end.
@@ -111,11 +110,11 @@ pub fn describe() {
     describe_gauge!(
         CLOCK_AHEAD,
         Unit::Seconds,
-        "How far this machine's clock is ahead of most of the cluster's"
+        "How far this machine's clock is ahead of the cluster time"
     );
     describe_gauge!(
         DELETION_CLOCK_KNOWN,
-        "1 if this broker knows the cluster's time; without it nothing is deleted by age"
+        "1 if this broker knows the cluster time; otherwise time-based retention is paused"
     );
     describe_gauge!(GROUPS, "Groups that this broker coordinates");
     describe_gauge!(

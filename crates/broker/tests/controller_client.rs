@@ -5,7 +5,7 @@ mod fake_controller;
 use std::time::Duration;
 
 use broker::control_plane::controller_client::{ControllerClient, ControllerError};
-use broker::control_plane::producer_ids::ProducerIds;
+use broker::control_plane::producer_ids::ProducerIdAllocator;
 use broker::control_plane::session::ImageStore;
 use fake_controller::{CreateTopicsScript, FakeController, SOON, broker};
 use metadata::ClusterImage;
@@ -126,8 +126,8 @@ async fn a_result_that_this_broker_does_not_show_in_time_is_said_so() {
     for seconds in [1, 5, 25] {
         controller.script_create_topics(CreateTopicsScript::Reply(reply(ErrorCode::None, 9)));
         let deadline = Instant::now() + Duration::from_secs(seconds);
-        let answer = client.create_topics(CreateTopicsRequest::default(), deadline);
-        let error = answer.await.unwrap_err();
+        let response = client.create_topics(CreateTopicsRequest::default(), deadline);
+        let error = response.await.unwrap_err();
         if error == ControllerError::NotSeenYet {
             return;
         }
@@ -142,7 +142,7 @@ async fn producer_ids_are_unique_over_blocks() {
     controller.say_active(Some(controller.active_in(1)));
     let (_, locator) = broker(1, &[&controller]);
     let (epoch, receiver) = watch::channel(None);
-    let ids = ProducerIds::start(
+    let ids = ProducerIdAllocator::start(
         BrokerId(1),
         receiver,
         ControllerClient::new(locator, ImageStore::new()),

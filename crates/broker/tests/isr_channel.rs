@@ -23,7 +23,7 @@ fn change(partition_epoch: i32) -> AlterIsr {
 }
 
 #[tokio::test]
-async fn proposals_travel_together_and_are_answered_one_by_one() {
+async fn proposals_travel_together_and_are_responded_one_by_one() {
     let controller = FakeController::start(101).await;
     controller.say_active(Some(controller.active_in(1)));
     let (_, locator) = broker(1, &[&controller]);

@@ -27,13 +27,16 @@ async fn get(address: SocketAddr, path: &str) -> String {
         .write_all(request.as_bytes())
         .await
         .expect("loopback works");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.expect("loopback works");
-    answer
+    let mut response = String::new();
+    stream
+        .read_to_string(&mut response)
+        .await
+        .expect("loopback works");
+    response
 }
 
 /// Sends an ApiVersions request (version 0) and says whether it was answered.
-async fn kafka_answers(address: SocketAddr) -> bool {
+async fn kafka_responses(address: SocketAddr) -> bool {
     let mut stream = TcpStream::connect(address).await.expect("the port is open");
     let request = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff];
     stream.write_all(&request).await.expect("loopback works");
@@ -67,13 +70,16 @@ async fn a_broker_comes_up_serves_and_leaves_in_order() {
 
     assert!(get(client, "/livez").await.starts_with("HTTP/1.1 200"));
     assert!(get(client, "/readyz").await.starts_with("HTTP/1.1 503"));
-    assert!(!kafka_answers(client).await, "not served before it is caught up");
+    assert!(
+        !kafka_responses(client).await,
+        "not served before it is caught up"
+    );
 
     bring_up(&mut session, Vec::new()).await;
     whole_broker::until_ready(&broker).await;
     assert!(get(client, "/readyz").await.starts_with("HTTP/1.1 200"));
     assert!(get(internal, "/readyz").await.starts_with("HTTP/1.1 200"));
-    assert!(kafka_answers(client).await, "served once it is ready");
+    assert!(kafka_responses(client).await, "served once it is ready");
 
     let channel = Peer::from_shared(format!("http://{internal}"))
         .unwrap()

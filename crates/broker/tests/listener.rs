@@ -7,11 +7,11 @@ use std::time::Duration;
 use broker::config::{ConnectionLimits, HostPort};
 use futures::future::BoxFuture;
 use protocol::BrokerId;
-use security::tls::{ClientAuth, KeyStore, Renewal, TlsSettings, TlsVersion, TrustStore};
+use security::tls::{CertificateRenewalPolicy, ClientAuth, KeyStore, TlsSettings, TlsVersion, TrustStore};
 use server::http::{Readiness, recorder, router};
 use server::listener::{
-    ClientServices, ConnectionGate, KafkaService, NodeServices, Peer, PeerPolicy, Services, SniffedStream,
-    Tls, bind, serve,
+    ClientServices, ConnectionLimiter, KafkaService, ListenerServices, NodeServices, Peer, PeerPolicy,
+    SniffedStream, TlsMode, bind, serve,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, split};
 use tokio::net::TcpStream;
@@ -22,7 +22,7 @@ use tokio_util::task::TaskTracker;
 use tonic::transport::Endpoint;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
-use transport::{Authority, ClientTls, Dialer, Holder, NodeListener, ServerTls};
+use transport::{CertificateAuthority, CertificateSubject, ClientTls, Dialer, NodeListener, ServerTls};
 
 const SOON: Duration = Duration::from_secs(60);
 
@@ -56,10 +56,10 @@ struct Port {
 
 impl Port {
     async fn open(kafka: bool, limits: ConnectionLimits) -> Self {
-        Self::with_tls(Tls::Never, kafka, limits).await
+        Self::with_tls(TlsMode::Never, kafka, limits).await
     }
 
-    async fn with_tls(tls: Tls, kafka: bool, limits: ConnectionLimits) -> Self {
+    async fn with_tls(tls: TlsMode, kafka: bool, limits: ConnectionLimits) -> Self {
         let listener = bind(&HostPort::new("127.0.0.1", 0))
             .await
             .expect("loopback works");
@@ -75,12 +75,12 @@ impl Port {
             tonic::service::Routes::new(health),
         );
         let stop = CancellationToken::new();
-        let services = Services {
+        let services = ListenerServices {
             tls,
             clients: kafka.then(|| ClientServices {
                 web: web.clone(),
                 kafka: Arc::new(Echo),
-                gate: ConnectionGate::new(limits),
+                gate: ConnectionLimiter::new(limits),
                 requires_certificate: false,
                 stop: stop.clone(),
                 connections: TaskTracker::new(),
@@ -109,22 +109,25 @@ impl Port {
             .write_all(request.as_bytes())
             .await
             .expect("loopback works");
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.expect("loopback works");
-        answer
+        let mut response = String::new();
+        stream
+            .read_to_string(&mut response)
+            .await
+            .expect("loopback works");
+        response
     }
 
     /// Whether the port closes the connection after these bytes, without a word.
     async fn closes_after(&self, bytes: &[u8]) -> bool {
         let mut stream = self.connect().await;
         stream.write_all(bytes).await.expect("loopback works");
-        let mut answer = Vec::new();
-        let ended = timeout(SOON, stream.read_to_end(&mut answer))
+        let mut response = Vec::new();
+        let ended = timeout(SOON, stream.read_to_end(&mut response))
             .await
             .expect("closed in time");
         // A close with unread bytes arrives as a reset.
         (ended.is_ok() || ended.is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionReset))
-            && answer.is_empty()
+            && response.is_empty()
     }
 
     /// A connection that is served. Its place may be free only once the server has seen an earlier one go, and
@@ -134,8 +137,8 @@ impl Port {
         let served = async {
             loop {
                 let mut stream = self.connect().await;
-                let asked = stream.write_all(b"\0\0\0\x01x").await;
-                if asked.is_ok() && stream.read_exact(&mut echoed).await.is_ok() {
+                let requested = stream.write_all(b"\0\0\0\x01x").await;
+                if requested.is_ok() && stream.read_exact(&mut echoed).await.is_ok() {
                     return stream;
                 }
             }
@@ -222,9 +225,9 @@ async fn connections_are_bounded_per_address_and_by_idleness() {
 /// Certificates of an authority of their own: a server's, and a client's way with its own.
 fn certificates(client: &str) -> (Arc<ServerTls>, Arc<ClientTls>) {
     const DAY: Duration = Duration::from_secs(24 * 3600);
-    let authority = Authority::create("test CA", DAY).expect("a CA");
+    let authority = CertificateAuthority::create("test CA", DAY).expect("a CA");
     let issue = |name: &str| {
-        let holder = Holder {
+        let holder = CertificateSubject {
             name: name.to_owned(),
             hosts: vec!["127.0.0.1".to_owned()],
             node: Some(BrokerId(1)),
@@ -245,7 +248,7 @@ fn certificates(client: &str) -> (Arc<ServerTls>, Arc<ClientTls>) {
         versions: TlsVersion::ALL.to_vec(),
         cipher_suites: Vec::new(),
         principal_rules: "DEFAULT".to_owned(),
-        renewal: Renewal::default(),
+        renewal: CertificateRenewalPolicy::default(),
     };
     let client = ClientTls::new(Some(issue(client)), trust());
     (
@@ -257,13 +260,13 @@ fn certificates(client: &str) -> (Arc<ServerTls>, Arc<ClientTls>) {
 #[tokio::test]
 async fn with_tls_a_port_serves_the_same_and_knows_its_clients() {
     let (server, client) = certificates("alice");
-    let port = Port::with_tls(Tls::Always(server), true, ConnectionLimits::default()).await;
+    let port = Port::with_tls(TlsMode::Always(server), true, ConnectionLimits::default()).await;
     let stream = port.connect().await;
     let mut kafka = client.connect("127.0.0.1", stream).await.expect("a handshake");
     kafka.write_all(b"\0\0\0\x05hello").await.unwrap();
-    let mut answer = [0; 23];
-    kafka.read_exact(&mut answer).await.unwrap();
-    assert_eq!(&answer, b"User:CN=alice\n\0\0\0\x05hello");
+    let mut response = [0; 23];
+    kafka.read_exact(&mut response).await.unwrap();
+    assert_eq!(&response, b"User:CN=alice\n\0\0\0\x05hello");
 
     let endpoint = Dialer::endpoint(&port.address.to_string()).expect("an address");
     let channel = Dialer::tls(client).connect(&endpoint).await.expect("a handshake");
@@ -285,7 +288,7 @@ async fn with_tls_a_port_serves_the_same_and_knows_its_clients() {
 async fn on_the_way_to_tls_a_port_serves_both() {
     // Certificates of nodes often have no name but their alternative ones.
     let (server, client) = certificates("");
-    let port = Port::with_tls(Tls::Either(server), false, ConnectionLimits::default()).await;
+    let port = Port::with_tls(TlsMode::Either(server), false, ConnectionLimits::default()).await;
     assert!(port.get("/livez").await.starts_with("HTTP/1.1 200"));
     for dialer in [Dialer::plain(), Dialer::tls(client)] {
         let endpoint = Dialer::endpoint(&port.address.to_string()).expect("an address");

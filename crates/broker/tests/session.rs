@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use broker::control_plane::session;
 use broker::control_plane::session::{
-    ImageConsumer, ImageStore, Introduction, SessionHandle, SessionParts, SessionRefused, SessionStatus,
-    SessionTimings,
+    BrokerRegistrationInfo, ImageConsumer, ImageStore, RegistrationRejected, SessionDependencies,
+    SessionHandle, SessionStatus, SessionTimings,
 };
 use fake_controller::{FakeController, SOON, SessionPeer, broker};
 use futures::future::BoxFuture;
@@ -91,7 +91,7 @@ impl Broker {
         let images = ImageStore::new();
         let (sender, told) = mpsc::unbounded_channel();
         let stop = CancellationToken::new();
-        let introduction = Introduction {
+        let introduction = BrokerRegistrationInfo {
             listeners: Vec::new(),
             internal_address: String::from("127.0.0.1:1"),
             rack: None,
@@ -116,7 +116,7 @@ impl Broker {
         });
         let consumer = Arc::clone(&recorder);
         let session = session::start(
-            SessionParts {
+            SessionDependencies {
                 identity,
                 introduction,
                 timings,
@@ -275,7 +275,7 @@ async fn a_session_goes_on_with_the_next_controller_and_keeps_its_image() {
 }
 
 #[tokio::test]
-async fn a_fenced_broker_resigns_and_registers_anew() {
+async fn a_fenced_broker_resigns_and_registers_again() {
     let mut controller = FakeController::start(101).await;
     controller.say_active(Some(controller.active_in(1)));
     let mut broker = Broker::start(&[&controller]);
@@ -367,7 +367,7 @@ fn refused(code: ErrorCode, message: &str) -> Message {
 }
 
 #[tokio::test]
-async fn a_refused_broker_stops_with_the_reason() {
+async fn a_rejected_broker_stops_with_the_reason() {
     let mut controller = FakeController::start(101).await;
     controller.say_active(Some(controller.active_in(1)));
     let mut broker = Broker::start(&[&controller]);
@@ -378,7 +378,9 @@ async fn a_refused_broker_stops_with_the_reason() {
     let ended = timeout(SOON, broker.session.ended()).await.expect("in time");
     assert_eq!(
         ended,
-        Err(SessionRefused::ByController(String::from("another cluster")))
+        Err(RegistrationRejected::ByController(String::from(
+            "another cluster"
+        )))
     );
 }
 
@@ -405,12 +407,14 @@ async fn a_taken_id_is_waited_for_and_then_given_up() {
     assert!(sessions > 1, "tried again at first");
     assert_eq!(
         ended,
-        Err(SessionRefused::ByController(String::from("node id 1 is taken")))
+        Err(RegistrationRejected::ByController(String::from(
+            "node id 1 is taken"
+        )))
     );
 }
 
 #[tokio::test]
-async fn another_clusters_quorum_is_refused() {
+async fn another_clusters_quorum_is_rejected() {
     let mut controller = FakeController::start(101).await;
     controller.say_active(Some(controller.active_in(1)));
     let mut broker = Broker::start(&[&controller]);
@@ -430,7 +434,7 @@ async fn another_clusters_quorum_is_refused() {
         .await;
     let ended = timeout(SOON, broker.session.ended()).await.expect("in time");
     assert!(
-        matches!(ended, Err(SessionRefused::OtherCluster { .. })),
+        matches!(ended, Err(RegistrationRejected::OtherCluster { .. })),
         "{ended:?}"
     );
 }

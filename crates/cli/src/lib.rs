@@ -10,6 +10,8 @@ pub mod client_file;
 #[cfg(feature = "librdkafka")]
 pub mod data;
 mod error_message;
+pub mod jaas_file;
+pub mod kafka_tools;
 pub mod passwords;
 pub mod printable;
 pub mod providers;

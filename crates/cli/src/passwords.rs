@@ -84,10 +84,10 @@ pub fn credential_with(
 
 /// Validates the iteration count against the cluster's limits.
 pub fn checked(iterations: u32) -> anyhow::Result<NonZeroU32> {
-    let (least, most) = (ITERATIONS.start(), ITERATIONS.end());
+    let (least, limit) = (ITERATIONS.start(), ITERATIONS.end());
     ensure!(
         ITERATIONS.contains(&iterations),
-        "{iterations} iterations are outside {least} to {most}"
+        "{iterations} iterations are outside {least} to {limit}"
     );
     NonZeroU32::new(iterations).context("0 iterations")
 }
@@ -97,7 +97,7 @@ pub fn mechanism(name: &str) -> anyhow::Result<ScramMechanism> {
     let mut known = ScramMechanism::ALL.into_iter();
     let found = known.find(|known| known.name().eq_ignore_ascii_case(name));
     let [one, other] = ScramMechanism::ALL.map(ScramMechanism::name);
-    found.with_context(|| format!("{name:?} is no mechanism: {one} or {other}"))
+    found.with_context(|| format!("{name:?} is not a SCRAM mechanism; expected {one} or {other}"))
 }
 
 #[cfg(test)]

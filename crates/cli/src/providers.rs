@@ -21,9 +21,9 @@ const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// Looks up an environment variable.
-type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
+type EnvironmentLookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-enum Provider {
+enum ConfigProvider {
     /// `${name:path:key}` is a key of a properties file.
     File(AllowedPaths),
     /// `${name:path:key}` is the content of a file in a directory.
@@ -44,7 +44,7 @@ pub fn resolve_placeholders(values: &mut BTreeMap<String, String>) -> anyhow::Re
 
 fn resolve_with(
     values: &mut BTreeMap<String, String>,
-    environment: Environment<'_>,
+    environment: EnvironmentLookup<'_>,
 ) -> anyhow::Result<BTreeSet<String>> {
     let settings: BTreeMap<String, String>;
     (settings, *values) = std::mem::take(values)
@@ -57,7 +57,7 @@ fn resolve_with(
         .map(str::trim);
     let providers = names
         .filter(|name| !name.is_empty())
-        .map(|name| Ok((name.to_owned(), Provider::new(name, &settings)?)))
+        .map(|name| Ok((name.to_owned(), ConfigProvider::new(name, &settings)?)))
         .collect::<anyhow::Result<BTreeMap<_, _>>>()?;
     // An allow-list under a misspelt name would leave the real provider unrestricted. Settings of a provider that has a
     // class and is merely not listed are harmless.
@@ -119,7 +119,7 @@ fn substitute(
     Ok(found.then(|| result + rest))
 }
 
-impl Provider {
+impl ConfigProvider {
     fn new(name: &str, settings: &BTreeMap<String, String>) -> anyhow::Result<Self> {
         let own = format!("{PREFIX}{name}.");
         let class = settings.get(&format!("{own}class"));
@@ -160,7 +160,7 @@ impl Provider {
         })
     }
 
-    fn get(&self, path: &str, key: &str, environment: Environment<'_>) -> anyhow::Result<String> {
+    fn get(&self, path: &str, key: &str, environment: EnvironmentLookup<'_>) -> anyhow::Result<String> {
         match self {
             Self::File(_) | Self::Directory(_) if path.is_empty() => {
                 bail!("the placeholder has no path; write ${{provider:path:key}}")

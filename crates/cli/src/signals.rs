@@ -14,16 +14,16 @@ pub fn watch() -> anyhow::Result<CancellationToken> {
     let ending = CancellationToken::new();
     let first = ending.clone();
     tokio::spawn(async move {
-        for told_before in [false, true] {
+        for reported_before in [false, true] {
             tokio::select! {
                 _ = terminate.recv() => {}
                 _ = interrupt.recv() => {}
             }
-            if told_before {
+            if reported_before {
                 tracing::warn!("received a second signal; exiting immediately");
                 std::process::exit(FORCED_EXIT_CODE);
             }
-            tracing::info!("told to end: ending in order");
+            tracing::info!("received a termination signal; shutting down");
             first.cancel();
         }
     });

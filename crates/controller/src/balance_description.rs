@@ -6,10 +6,10 @@ use protocol::{
     grpc::v1::{self, AbsentBroker, BalanceMove, StuckReplica},
 };
 
-use crate::decisions::Balance;
+use crate::decisions::BalancerStatus;
 
 /// Converts `balance`, taking topic names from `image`. Deleted topics are omitted.
-pub(crate) fn describe(balance: &Balance, image: &ClusterImage) -> v1::Balance {
+pub(crate) fn describe(balance: &BalancerStatus, image: &ClusterImage) -> v1::Balance {
     let name = |tp: TopicPartition| Some(image.topics.get(&tp.topic_id)?.name.to_string());
     let ids = |ids: &[BrokerId]| ids.iter().map(|id| id.get()).collect();
     let millis = |millis: u64| i64::try_from(millis).unwrap_or(i64::MAX);

@@ -28,9 +28,10 @@ use tokio::time::{Instant, timeout};
 use tonic::{Request, Response, Status};
 
 use crate::balance_description;
-use crate::decisions::{self, Balance, Outcome, StoppingVoters, View};
+use crate::decisions::{self, BalancerStatus, ControllerResult, DecisionContext, StoppingVoters};
 use crate::event_loop::{
-    ActiveController, ActiveView, Applied, Call, CallError, CallResult, Event, LoopWatches,
+    ActiveController, ActiveControllerView, AppliedOffsetsByBroker, AwaitedOperation, CallError, CallResult,
+    ControllerEvent, EventLoopPublishers,
 };
 use crate::feature_survey;
 use crate::identity::NodeIdentity;
@@ -46,10 +47,10 @@ const VISIBLE_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) struct ControllerService {
     identity: Arc<NodeIdentity>,
     node: RaftNode,
-    events: mpsc::Sender<Event>,
-    active: watch::Receiver<ActiveView>,
-    applied: watch::Receiver<Applied>,
-    balance: watch::Receiver<Balance>,
+    events: mpsc::Sender<ControllerEvent>,
+    active: watch::Receiver<ActiveControllerView>,
+    applied: watch::Receiver<AppliedOffsetsByBroker>,
+    balance: watch::Receiver<BalancerStatus>,
     images: watch::Receiver<Arc<ClusterImage>>,
     /// Held while a voter's shutdown or removal is decided, so that two requests cannot count on each other's voter.
     stopping: Arc<Mutex<StoppingVoters>>,
@@ -58,14 +59,14 @@ pub(crate) struct ControllerService {
 }
 
 /// A decision's outcome, or the error that rejects the whole request.
-type Decided<R> = Result<Outcome<R>, KafkaError>;
+type DecisionResult<R> = Result<ControllerResult<R>, KafkaError>;
 
 impl ControllerService {
     pub(crate) fn new(
         identity: Arc<NodeIdentity>,
         node: RaftNode,
-        events: mpsc::Sender<Event>,
-        watches: &LoopWatches,
+        events: mpsc::Sender<ControllerEvent>,
+        watches: &EventLoopPublishers,
     ) -> Self {
         Self {
             identity,
@@ -83,22 +84,22 @@ impl ControllerService {
     /// Runs `decision` in the event loop and waits for the commit. If there is no result, the header has the error.
     async fn decide<R: Send + 'static>(
         &self,
-        decision: impl FnOnce(View<'_>) -> Decided<R> + Send + 'static,
+        decision: impl FnOnce(DecisionContext<'_>) -> DecisionResult<R> + Send + 'static,
     ) -> Result<(ControllerReplyHeader, Option<R>), Status> {
-        let (call, result) = Call::new(|view: View<'_>| match decision(view) {
-            Ok(outcome) => Outcome {
+        let (call, result) = AwaitedOperation::new(|view: DecisionContext<'_>| match decision(view) {
+            Ok(outcome) => ControllerResult {
                 records: outcome.records,
                 reply: Ok(outcome.reply),
             },
-            Err(error) => Outcome::unchanged(Err(error)),
+            Err(error) => ControllerResult::unchanged(Err(error)),
         });
-        let answered = async {
-            if self.events.send(Event::Operation(call)).await.is_err() {
+        let responded = async {
+            if self.events.send(ControllerEvent::Operation(call)).await.is_err() {
                 return Err(CallError::Stopping);
             }
             result.await.unwrap_or(Err(CallError::Stopping))
         };
-        let result: CallResult<Result<R, KafkaError>> = timeout(COMMIT_TIMEOUT, answered)
+        let result: CallResult<Result<R, KafkaError>> = timeout(COMMIT_TIMEOUT, responded)
             .await
             .unwrap_or(Err(CallError::OutcomeUnknown));
         match result {
@@ -119,7 +120,7 @@ impl ControllerService {
     async fn decide_visibly<R: Default + Send + 'static>(
         &self,
         timeout_ms: u32,
-        decision: impl FnOnce(View<'_>) -> Decided<R> + Send + 'static,
+        decision: impl FnOnce(DecisionContext<'_>) -> DecisionResult<R> + Send + 'static,
     ) -> Result<(ControllerReplyHeader, R), Status> {
         let (header, reply) = self.decide(decision).await?;
         if reply.is_some() {
@@ -318,7 +319,11 @@ impl Controller for ControllerService {
     ) -> Result<Response<DescribeBalanceReply>, Status> {
         // Computed now rather than in the last round, so that it covers a reassignment that was just accepted.
         let (header, stalled) = self
-            .decide(|view| Ok(Outcome::unchanged(decisions::stalled_reassignments(view))))
+            .decide(|view| {
+                Ok(ControllerResult::unchanged(decisions::stalled_reassignments(
+                    view,
+                )))
+            })
             .await?;
         let balance = stalled.map(|stalled| {
             let mut balance = self.balance.borrow().clone();
@@ -408,7 +413,7 @@ impl Controller for ControllerService {
         }
         let (timeout_ms, visible) = (request.timeout_ms, !request.validate_only);
         let image = self.images.borrow().clone();
-        let survey = feature_survey::ask_everybody(&self.identity, &image, &self.node.quorum()).await;
+        let survey = feature_survey::query_all_brokers(&self.identity, &image, &self.node.quorum()).await;
         let (header, features) = self
             .decide(move |view| Ok(decisions::update_features(view, &request, &survey)))
             .await?;
@@ -427,7 +432,7 @@ impl Controller for ControllerService {
     ) -> Result<Response<CreateAclsReply>, Status> {
         let request = request.into_inner();
         let timeout_ms = request.timeout_ms;
-        let decision = move |view: View<'_>| Ok(decisions::create_acls(view, &request));
+        let decision = move |view: DecisionContext<'_>| Ok(decisions::create_acls(view, &request));
         let (header, results) = self.decide_visibly(timeout_ms, decision).await?;
         Ok(Response::new(CreateAclsReply {
             header: Some(header),
@@ -441,7 +446,7 @@ impl Controller for ControllerService {
     ) -> Result<Response<DeleteAclsReply>, Status> {
         let request = request.into_inner();
         let timeout_ms = request.timeout_ms;
-        let decision = move |view: View<'_>| Ok(decisions::delete_acls(view, &request));
+        let decision = move |view: DecisionContext<'_>| Ok(decisions::delete_acls(view, &request));
         let (header, results) = self.decide_visibly(timeout_ms, decision).await?;
         Ok(Response::new(DeleteAclsReply {
             header: Some(header),
@@ -455,7 +460,8 @@ impl Controller for ControllerService {
     ) -> Result<Response<AlterScramCredentialsReply>, Status> {
         let request = request.into_inner();
         let timeout_ms = request.timeout_ms;
-        let decision = move |view: View<'_>| Ok(decisions::alter_scram_credentials(view, &request));
+        let decision =
+            move |view: DecisionContext<'_>| Ok(decisions::alter_scram_credentials(view, &request));
         let (header, users) = self.decide_visibly(timeout_ms, decision).await?;
         Ok(Response::new(AlterScramCredentialsReply {
             header: Some(header),
@@ -469,7 +475,7 @@ impl Controller for ControllerService {
     ) -> Result<Response<AlterClientQuotasReply>, Status> {
         let request = request.into_inner();
         let timeout_ms = request.timeout_ms;
-        let decision = move |view: View<'_>| Ok(decisions::alter_client_quotas(view, &request));
+        let decision = move |view: DecisionContext<'_>| Ok(decisions::alter_client_quotas(view, &request));
         let (header, results) = self.decide_visibly(timeout_ms, decision).await?;
         Ok(Response::new(AlterClientQuotasReply {
             header: Some(header),

@@ -10,7 +10,7 @@ use protocol::{BrokerId, IncarnationId};
 use tokio::time::timeout;
 use transport::Dialer;
 
-use crate::decisions::{KnownLevels, Survey};
+use crate::decisions::{FeatureSupportByNode, SupportedFeatureLevels};
 use crate::identity::NodeIdentity;
 use crate::raft::QuorumView;
 
@@ -18,11 +18,11 @@ use crate::raft::QuorumView;
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns every node's response, including this node's.
-pub(crate) async fn ask_everybody(
+pub(crate) async fn query_all_brokers(
     identity: &NodeIdentity,
     image: &ClusterImage,
     quorum: &QuorumView,
-) -> Survey {
+) -> FeatureSupportByNode {
     let brokers = image
         .brokers
         .values()
@@ -32,13 +32,18 @@ pub(crate) async fn ask_everybody(
         .iter()
         .map(|member| (member.node_id, &member.address, identity.dialer.to_controllers()));
     let answers = controllers.chain(brokers).map(async |(node, address, dialer)| {
-        let asked = timeout(TIMEOUT, ask(identity, &dialer, node, address)).await;
-        (node, asked.ok().flatten())
+        let requested = timeout(TIMEOUT, ask(identity, &dialer, node, address)).await;
+        (node, requested.ok().flatten())
     });
     join_all(answers).await.into_iter().collect()
 }
 
-async fn ask(identity: &NodeIdentity, dialer: &Dialer, node: BrokerId, address: &str) -> Option<KnownLevels> {
+async fn ask(
+    identity: &NodeIdentity,
+    dialer: &Dialer,
+    node: BrokerId,
+    address: &str,
+) -> Option<SupportedFeatureLevels> {
     let endpoint = Dialer::endpoint(address).ok()?;
     let channel = dialer.connect(&endpoint).await.ok()?;
     let request = ProbeRequest {
@@ -50,7 +55,7 @@ async fn ask(identity: &NodeIdentity, dialer: &Dialer, node: BrokerId, address: 
         .ok()?
         .into_inner()
         .hello?;
-    Some(KnownLevels {
+    Some(SupportedFeatureLevels {
         incarnation: IncarnationId::from_slice(&hello.incarnation_id)?,
         features: hello.features,
     })

@@ -14,7 +14,7 @@ use metadata::{ClusterImage, access, records};
 use prost::Message;
 use protocol::ClaimId;
 use protocol::grpc::v1::{MetadataEntry, MetadataRecord, metadata_record::Record};
-use security::scram::{ScramCredential, ScramCredentials, ScramMechanism};
+use security::scram::{ScramCredential, ScramMechanism};
 use tokio::sync::watch;
 
 /// The file's name within the directory of the metadata log.
@@ -66,7 +66,7 @@ impl FirstCredentials {
     }
 
     /// Loads the credentials from a directory. They are empty if there is no file.
-    pub fn load(dir: &Path) -> Result<Self, FirstCredentialsError> {
+    pub(crate) fn load(dir: &Path) -> Result<Self, FirstCredentialsError> {
         let path = dir.join(FILE_NAME);
         let bytes = match storage::read_if_present(&path) {
             Ok(Some(bytes)) => bytes,
@@ -90,18 +90,6 @@ impl FirstCredentials {
         &self.0
     }
 
-    /// The credentials by user and mechanism. Other nodes log in with them before the cluster has metadata.
-    pub fn by_user(&self) -> ScramCredentials {
-        let credentials = self.0.iter().filter_map(|record| {
-            let Some(Record::ScramCredential(stored)) = &record.record else {
-                return None;
-            };
-            let key = (stored.user.clone(), access::mechanism(stored.mechanism).ok()?);
-            Some((key, access::credential_from_record(stored.credential.as_ref()?)))
-        });
-        credentials.collect()
-    }
-
     fn users(&self) -> impl Iterator<Item = &str> {
         self.0.iter().filter_map(|record| match &record.record {
             Some(Record::ScramCredential(credential)) => Some(credential.user.as_str()),
@@ -110,7 +98,7 @@ impl FirstCredentials {
     }
 
     /// Deletes the file once any controller has bootstrapped the cluster.
-    pub(crate) async fn forget_once_founded(
+    pub(crate) async fn forget_after_bootstrap(
         self,
         dir: PathBuf,
         mut images: watch::Receiver<Arc<ClusterImage>>,

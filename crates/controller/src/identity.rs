@@ -2,7 +2,7 @@
 //! hello.
 
 use protocol::grpc::v1::InternalHello;
-use protocol::hello::{HelloMismatch, LocalNode};
+use protocol::hello::{HandshakeMismatch, LocalNode};
 use protocol::{BrokerId, ClusterId, DirectoryId, IncarnationId};
 use transport::{Dialer, NodeIdMismatch, check_caller};
 
@@ -25,26 +25,26 @@ pub struct NodeIdentity {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HandshakeError {
     /// The message has no hello.
-    #[error("the message carries no hello: an internal conversation begins with one")]
+    #[error("the first message from a node must have a handshake (hello)")]
     Missing,
     /// The hello does not match this node.
     #[error(transparent)]
-    Mismatch(#[from] HelloMismatch),
+    Mismatch(#[from] HandshakeMismatch),
     /// The hello and the certificate name different nodes.
     #[error(transparent)]
     NodeIdMismatch(#[from] NodeIdMismatch),
     /// A node that claims this controller's own id.
     #[error(
-        "node {0} presents this controller's own node.id; node.id is unique over brokers and controllers"
+        "node {0} uses this controller's own node.id; node.id must be unique among all brokers and controllers"
     )]
     OwnId(BrokerId),
     /// One of the ids is not sixteen bytes.
-    #[error("node {0} presents an id that is not 16 bytes long")]
+    #[error("node {0} sent an id that is not 16 bytes long")]
     MalformedId(BrokerId),
     /// The caller runs on a different directory from the one that holds its vote.
     #[error(
-        "controller {caller} calls from directory {found}, and its vote is held by directory {expected}: mount the \
-         disk whose meta.properties names it, and start controller {caller} on it"
+        "controller {caller} has directory id {found}, but the quorum knows it by directory id {expected}. Mount \
+         the disk whose meta.properties has that id, and start controller {caller} on it"
     )]
     OtherDirectory {
         /// The calling controller.
@@ -56,8 +56,8 @@ pub enum HandshakeError {
     },
     /// The message is addressed to an earlier quorum member that had this controller's id and a different disk.
     #[error(
-        "controller {caller} knows another disk as controller {own}: this one, directory {directory}, has no vote in its \
-         quorum"
+        "controller {caller} knows controller {own} by another directory id, so directory {directory} is not a \
+         voter in its quorum"
     )]
     OtherMember {
         /// The calling controller.
@@ -70,8 +70,8 @@ pub enum HandshakeError {
     /// This controller has no vote or log, and the caller does not know its directory, so it may have lost an earlier
     /// vote.
     #[error(
-        "controller {own} is blank, and controller {caller} does not know its directory {directory}: if controller \
-         {own} has run before, mount the disk that it ran on"
+        "controller {own} has an empty metadata log, and controller {caller} does not know its directory id \
+         {directory}. If controller {own} has run before, mount its original disk"
     )]
     Blank {
         /// The calling controller.
@@ -83,7 +83,7 @@ pub enum HandshakeError {
     },
     /// The caller does not support a finalized feature level, so it would misread the metadata log and could lead with
     /// wrong metadata.
-    #[error("controller {caller} cannot take part: {why}")]
+    #[error("controller {caller} cannot join the quorum: {why}")]
     FeatureLevel {
         /// The calling controller.
         caller: BrokerId,
@@ -95,7 +95,7 @@ pub enum HandshakeError {
 impl From<HandshakeError> for tonic::Status {
     fn from(refused: HandshakeError) -> Self {
         match refused {
-            HandshakeError::NodeIdMismatch(impostor) => impostor.into(),
+            HandshakeError::NodeIdMismatch(mismatch) => mismatch.into(),
             refused => Self::failed_precondition(refused.to_string()),
         }
     }
@@ -103,7 +103,7 @@ impl From<HandshakeError> for tonic::Status {
 
 /// A peer whose hello is valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Peer {
+pub struct VerifiedPeer {
     /// Its `node.id`.
     pub node_id: BrokerId,
     /// Its directory.
@@ -119,12 +119,12 @@ impl NodeIdentity {
     }
 
     /// Validates a received hello. A broker that has never reached its quorum sends no cluster id, which is allowed.
-    pub fn check(&self, hello: Option<&InternalHello>) -> Result<Peer, HandshakeError> {
+    pub fn check(&self, hello: Option<&InternalHello>) -> Result<VerifiedPeer, HandshakeError> {
         let hello = hello.ok_or(HandshakeError::Missing)?;
         check_caller(BrokerId(hello.node_id))?;
         self.local().check(hello)?;
         let peer = BrokerId(hello.node_id);
-        Ok(Peer {
+        Ok(VerifiedPeer {
             node_id: peer,
             directory_id: DirectoryId::from_slice(&hello.directory_id)
                 .ok_or(HandshakeError::MalformedId(peer))?,
@@ -134,7 +134,7 @@ impl NodeIdentity {
     }
 
     /// Like [`NodeIdentity::check`], but also rejects another process that has this controller's node id.
-    pub fn check_other(&self, hello: Option<&InternalHello>) -> Result<Peer, HandshakeError> {
+    pub fn check_other(&self, hello: Option<&InternalHello>) -> Result<VerifiedPeer, HandshakeError> {
         let peer = self.check(hello)?;
         if peer.node_id == self.node_id && peer.incarnation != self.incarnation {
             return Err(HandshakeError::OwnId(peer.node_id));
@@ -167,14 +167,14 @@ mod tests {
     }
 
     #[test]
-    fn strangers_are_refused_by_name() {
+    fn strangers_are_rejected_by_name() {
         let me = node(101, "ours");
         let friend = node(102, "ours");
         assert!(me.check_other(Some(&friend.hello(Some(BrokerId(101))))).is_ok());
         assert_eq!(me.check(None), Err(HandshakeError::Missing));
         assert!(matches!(
             me.check(Some(&node(102, "theirs").hello(None))),
-            Err(HandshakeError::Mismatch(HelloMismatch::Cluster { .. }))
+            Err(HandshakeError::Mismatch(HandshakeMismatch::Cluster { .. }))
         ));
         assert!(matches!(
             me.check_other(Some(&node(101, "ours").hello(None))),

@@ -4,7 +4,7 @@ use metadata::ClusterImage;
 use metrics::{Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge};
 use protocol::grpc::v1::{MetadataEntry, metadata_record::Record};
 
-use crate::event_loop::ActiveView;
+use crate::event_loop::ActiveControllerView;
 
 const ACTIVE: &str = "ottla_controller_active_count";
 const ELECTIONS: &str = "ottla_controller_elections_total";
@@ -24,7 +24,7 @@ pub(crate) const LOG_FLUSH: &str = "ottla_controller_log_flush_seconds";
 pub(crate) fn describe() {
     describe_gauge!(ACTIVE, "1 on the active controller, else 0");
     describe_counter!(ELECTIONS, "Elections that this controller won");
-    describe_gauge!(EPOCH, "Raft term that this controller knows of");
+    describe_gauge!(EPOCH, "The current Raft term on this controller");
     describe_gauge!(COMMITTED, "Last committed offset of the metadata log");
     describe_gauge!(ACTIVE_BROKERS, "Registered brokers that are not fenced");
     describe_gauge!(FENCED_BROKERS, "Registered brokers that are fenced");
@@ -33,17 +33,14 @@ pub(crate) fn describe() {
     describe_gauge!(OFFLINE, "Partitions without a leader");
     describe_gauge!(
         NOT_PREFERRED,
-        "Partitions that their preferred leader does not lead"
+        "Partitions whose leader is not the preferred leader"
     );
     describe_histogram!(
         LOG_FLUSH,
         Unit::Seconds,
         "Time of one write and flush of the metadata log"
     );
-    describe_counter!(
-        UNCLEAN_ELECTIONS,
-        "Partition leaders that this controller chose although they may lack acknowledged records"
-    );
+    describe_counter!(UNCLEAN_ELECTIONS, "Unclean leader elections by this controller");
     // Alerts look for an increase, and Prometheus sees none in a series that begins at 1.
     counter!(ELECTIONS).increment(0);
     counter!(UNCLEAN_ELECTIONS).increment(0);
@@ -64,7 +61,7 @@ pub(crate) fn election() {
 }
 
 /// Updates every gauge.
-pub(crate) fn gauges(image: &ClusterImage, view: &ActiveView) {
+pub(crate) fn gauges(image: &ClusterImage, view: &ActiveControllerView) {
     let live = image.live_brokers().count();
     let counts = image.leader_counts;
     gauge!(ACTIVE).set(if view.is_self { 1.0 } else { 0.0 });

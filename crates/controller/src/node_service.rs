@@ -8,7 +8,7 @@ use protocol::grpc::v1::{NodeProcess, ProbeReply, ProbeRequest};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
-use crate::event_loop::{ActiveController, ActiveView};
+use crate::event_loop::{ActiveController, ActiveControllerView};
 use crate::identity::NodeIdentity;
 use crate::raft::VoterDiscovery;
 
@@ -16,14 +16,14 @@ use crate::raft::VoterDiscovery;
 #[derive(Clone)]
 pub(crate) struct NodeService {
     identity: Arc<NodeIdentity>,
-    active: watch::Receiver<ActiveView>,
+    active: watch::Receiver<ActiveControllerView>,
     voter_discovery: VoterDiscovery,
 }
 
 impl NodeService {
     pub(crate) fn new(
         identity: Arc<NodeIdentity>,
-        active: watch::Receiver<ActiveView>,
+        active: watch::Receiver<ActiveControllerView>,
         voter_discovery: VoterDiscovery,
     ) -> Self {
         Self {
@@ -52,7 +52,7 @@ impl Node for NodeService {
                 .active
                 .as_ref()
                 .map(ActiveController::to_wire),
-            quorum: Some(self.voter_discovery.standing()),
+            quorum: Some(self.voter_discovery.status()),
         }))
     }
 

@@ -53,7 +53,7 @@ async fn ask(
     let endpoint = endpoint.connect_timeout(PROBE_TIMEOUT);
     let channel = match identity.dialer.to_brokers().connect(&endpoint).await {
         Ok(channel) => channel,
-        Err(error) if was_refused(&error) => return ProbeResult::Refused,
+        Err(error) if was_rejected(&error) => return ProbeResult::Refused,
         Err(_) => return ProbeResult::Silent,
     };
     let request = ProbeRequest {
@@ -94,7 +94,7 @@ pub(crate) async fn introduce(
         .unwrap_or_else(|_| Err(Status::deadline_exceeded("the probe timed out")))
 }
 
-fn was_refused(error: &(dyn Error + 'static)) -> bool {
+fn was_rejected(error: &(dyn Error + 'static)) -> bool {
     let mut cause = Some(error);
     while let Some(error) = cause {
         if let Some(io) = error.downcast_ref::<io::Error>() {
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_listening_is_refused_and_a_mute_listener_is_silent() {
+    async fn nobody_listening_is_rejected_and_a_mute_listener_is_silent() {
         let identity = identity();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -143,9 +143,9 @@ mod tests {
     /// A crash must also be distinguished from an unresponsive node with TLS, because that determines how soon a leader
     /// is replaced.
     #[tokio::test]
-    async fn with_tls_a_dead_node_is_refused_too() {
+    async fn with_tls_a_dead_node_is_rejected_too() {
         const HOUR: Duration = Duration::from_secs(3600);
-        let authority = transport::Authority::create("test CA", HOUR).unwrap();
+        let authority = transport::CertificateAuthority::create("test CA", HOUR).unwrap();
         let trust = TrustStore::Inline(Secret::new(authority.certificate()));
         let dialer = Dialer::tls(Arc::new(ClientTls::new(None, trust).unwrap()));
         let identity = NodeIdentity { dialer, ..identity() };

@@ -17,12 +17,12 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
-use transport::Membership;
+use transport::VerifiedMembership;
 
 use crate::decisions::SessionId;
 use crate::event_loop::{
-    ActiveController, ActiveView, Event, OpenSession, OpenSessionError, OpenedSession, SessionEnd,
-    SessionEvent, SessionSignal,
+    ActiveController, ActiveControllerView, ControllerEvent, OpenSessionError, OpenSessionRequest,
+    OpenedSession, SessionEndReason, SessionEvent, SessionSignal,
 };
 use crate::identity::NodeIdentity;
 use crate::raft::CommittedLog;
@@ -39,8 +39,8 @@ const INTRODUCTION: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub(crate) struct SessionService {
     identity: Arc<NodeIdentity>,
-    events: mpsc::Sender<Event>,
-    active: watch::Receiver<ActiveView>,
+    events: mpsc::Sender<ControllerEvent>,
+    active: watch::Receiver<ActiveControllerView>,
     images: watch::Receiver<Arc<ClusterImage>>,
     log: CommittedLog,
     /// The quorum's voters.
@@ -50,13 +50,13 @@ pub(crate) struct SessionService {
 /// The stream's receiver has gone, or the log cannot be read.
 struct StreamClosed;
 
-type Outbound = mpsc::Sender<Result<ControllerMessage, Status>>;
+type ControllerMessageSender = mpsc::Sender<Result<ControllerMessage, Status>>;
 
 impl SessionService {
     pub(crate) fn new(
         identity: Arc<NodeIdentity>,
-        events: mpsc::Sender<Event>,
-        active: watch::Receiver<ActiveView>,
+        events: mpsc::Sender<ControllerEvent>,
+        active: watch::Receiver<ActiveControllerView>,
         images: watch::Receiver<Arc<ClusterImage>>,
         log: CommittedLog,
         voters: watch::Receiver<Vec<QuorumVoter>>,
@@ -72,7 +72,7 @@ impl SessionService {
     }
 
     /// Runs one session from its first message to its end.
-    async fn converse(self, mut inbound: Streaming<BrokerMessage>, outbound: Outbound) {
+    async fn run_session(self, mut inbound: Streaming<BrokerMessage>, outbound: ControllerMessageSender) {
         let register = match self.introduction(&mut inbound).await {
             Ok(register) => register,
             Err(status) => {
@@ -81,23 +81,23 @@ impl SessionService {
             }
         };
         let next = Offset(register.metadata_offset).next();
-        if let Some(refusal) = self.diverges(&register).await {
-            let _ = outbound.send(Ok(self.refusal(refusal))).await;
+        if let Some(rejection) = self.diverges(&register).await {
+            let _ = outbound.send(Ok(self.rejection(rejection))).await;
             return;
         }
         let opened = match self.open(register, &outbound).await {
             Ok(opened) => opened,
-            Err(refusal) => {
-                let _ = outbound.send(Ok(self.refusal(refusal))).await;
+            Err(rejection) => {
+                let _ = outbound.send(Ok(self.rejection(rejection))).await;
                 return;
             }
         };
         let (broker, session) = (opened.broker, opened.session);
         tokio::select! {
             () = listen(&self.events, &mut inbound, broker, session) => {}
-            _ = self.tell(opened, next, &outbound) => {}
+            _ = self.notify(opened, next, &outbound) => {}
         }
-        let disconnected = Event::Session(broker, session, SessionEvent::Disconnected);
+        let disconnected = ControllerEvent::Session(broker, session, SessionEvent::Disconnected);
         // An error means that the event loop has stopped.
         let _ = self.events.send(disconnected).await;
     }
@@ -105,9 +105,11 @@ impl SessionService {
     async fn introduction(&self, inbound: &mut Streaming<BrokerMessage>) -> Result<Register, Status> {
         let first = timeout(INTRODUCTION, inbound.message())
             .await
-            .map_err(|_| Status::deadline_exceeded("no registration came"))??;
+            .map_err(|_| Status::deadline_exceeded("timed out waiting for the broker's registration"))??;
         let Some(FromBroker::Register(register)) = first.and_then(|first| first.message) else {
-            return Err(Status::invalid_argument("a session begins with a registration"));
+            return Err(Status::invalid_argument(
+                "a broker session must begin with a registration",
+            ));
         };
         self.identity.check_other(register.hello.as_ref())?;
         Ok(register)
@@ -136,8 +138,8 @@ impl SessionService {
             return Some(OpenSessionError::Refused(KafkaError {
                 code: ErrorCode::UnknownServerError.code().into(),
                 message: format!(
-                    "the broker has applied metadata offset {offset} of controller epoch {}, which this quorum's log does not \
-                     contain: the quorum was founded again, or recovered without that broker",
+                    "the broker has applied metadata offset {offset} of controller epoch {}, which this quorum's \
+                     log does not contain: the quorum was formatted again, or recovered without that broker",
                     position.epoch
                 ),
             }));
@@ -147,8 +149,9 @@ impl SessionService {
                 Some(OpenSessionError::Refused(KafkaError {
                     code: ErrorCode::UnknownServerError.code().into(),
                     message: format!(
-                        "the broker has applied metadata offset {offset} of controller epoch {}, the quorum has \
-                         committed one of epoch {epoch} there: the quorum has lost entries, or is another one",
+                        "the broker has applied metadata offset {offset} of controller epoch {}, but the quorum \
+                         committed that offset in epoch {epoch}: the quorum has lost entries, or is a different \
+                         quorum",
                         register.metadata_epoch
                     ),
                 }))
@@ -161,9 +164,13 @@ impl SessionService {
         }
     }
 
-    async fn open(&self, register: Register, outbound: &Outbound) -> Result<OpenedSession, OpenSessionError> {
+    async fn open(
+        &self,
+        register: Register,
+        outbound: &ControllerMessageSender,
+    ) -> Result<OpenedSession, OpenSessionError> {
         let (reply, mut opened) = oneshot::channel();
-        let open = Event::Open(OpenSession {
+        let open = ControllerEvent::Open(OpenSessionRequest {
             register: Box::new(register),
             reply,
         });
@@ -183,9 +190,9 @@ impl SessionService {
         }
     }
 
-    fn refusal(&self, refusal: OpenSessionError) -> ControllerMessage {
+    fn rejection(&self, rejection: OpenSessionError) -> ControllerMessage {
         let view = self.active.borrow();
-        let message = match refusal {
+        let message = match rejection {
             OpenSessionError::NotActive => ToBroker::NotActive(NotActive {
                 active_controller: view
                     .active
@@ -194,7 +201,7 @@ impl SessionService {
                     .map(ActiveController::to_wire),
             }),
             OpenSessionError::Refused(error) => {
-                tracing::warn!(reason = %error.message, "a broker is refused");
+                tracing::warn!(reason = %error.message, "rejected a broker's registration");
                 ToBroker::Refused(error)
             }
         };
@@ -202,11 +209,11 @@ impl SessionService {
     }
 
     /// Sends metadata, state and voter changes to the broker until the session ends.
-    async fn tell(
+    async fn notify(
         &self,
         opened: OpenedSession,
         next: Offset,
-        outbound: &Outbound,
+        outbound: &ControllerMessageSender,
     ) -> Result<(), StreamClosed> {
         let epoch = opened.controller_epoch;
         let mut metadata_sender = MetadataSender {
@@ -218,7 +225,7 @@ impl SessionService {
             outbound,
         };
         metadata_sender
-            .say(ToBroker::Registered(Registered {
+            .log_message(ToBroker::Registered(Registered {
                 broker_epoch: opened.broker_epoch.get(),
                 catch_up_to: opened.catch_up_to.get(),
                 controller: Some(self.identity.hello(Some(opened.broker))),
@@ -240,19 +247,19 @@ impl SessionService {
                     }
                     match end {
                         None => metadata_sender.state(state).await?,
-                        Some(SessionEnd::Fenced) => {
-                            metadata_sender.say(ToBroker::State(state)).await?;
+                        Some(SessionEndReason::Fenced) => {
+                            metadata_sender.log_message(ToBroker::State(state)).await?;
                             return Ok(());
                         }
-                        Some(SessionEnd::Replaced) => return Ok(()),
-                        Some(SessionEnd::NotActive(active_controller)) => {
-                            return metadata_sender.say(ToBroker::NotActive(NotActive { active_controller })).await;
+                        Some(SessionEndReason::Replaced) => return Ok(()),
+                        Some(SessionEndReason::NotActive(active_controller)) => {
+                            return metadata_sender.log_message(ToBroker::NotActive(NotActive { active_controller })).await;
                         }
                     }
                 }
                 Ok(()) = voters.changed() => {
                     let voters = voters.borrow_and_update().clone();
-                    metadata_sender.say(ToBroker::Voters(QuorumVoters { voters })).await?;
+                    metadata_sender.log_message(ToBroker::Voters(QuorumVoters { voters })).await?;
                 }
                 changed = metadata_sender.images.changed() => {
                     if changed.is_err() {
@@ -267,7 +274,7 @@ impl SessionService {
 
 /// Turns heartbeats into events until the broker's half of the stream ends.
 async fn listen(
-    events: &mpsc::Sender<Event>,
+    events: &mpsc::Sender<ControllerEvent>,
     inbound: &mut Streaming<BrokerMessage>,
     broker: BrokerId,
     session: SessionId,
@@ -277,13 +284,13 @@ async fn listen(
             Ok(Some(BrokerMessage {
                 message: Some(FromBroker::Heartbeat(heartbeat)),
             })) => {
-                let event = Event::Session(broker, session, SessionEvent::Heartbeat(heartbeat));
+                let event = ControllerEvent::Session(broker, session, SessionEvent::Heartbeat(heartbeat));
                 if events.send(event).await.is_err() {
                     return;
                 }
             }
             Ok(Some(_)) => {
-                tracing::warn!(%broker, "a broker registers twice in one session; the session ends");
+                tracing::warn!(%broker, "a broker registered twice in one session; closing the session");
                 return;
             }
             Ok(None) => return,
@@ -299,15 +306,15 @@ async fn listen(
 struct MetadataSender<'a> {
     log: &'a CommittedLog,
     images: watch::Receiver<Arc<ClusterImage>>,
-    active: watch::Receiver<ActiveView>,
+    active: watch::Receiver<ActiveControllerView>,
     epoch: LeaderEpoch,
     /// The offset that the broker needs next.
     next: Offset,
-    outbound: &'a Outbound,
+    outbound: &'a ControllerMessageSender,
 }
 
 impl MetadataSender<'_> {
-    async fn say(&self, message: ToBroker) -> Result<(), StreamClosed> {
+    async fn log_message(&self, message: ToBroker) -> Result<(), StreamClosed> {
         let message = message_of(self.epoch, message);
         self.outbound.send(Ok(message)).await.map_err(|_| StreamClosed)
     }
@@ -317,7 +324,7 @@ impl MetadataSender<'_> {
     /// keepalive.
     async fn state(&self, state: BrokerState) -> Result<(), StreamClosed> {
         if state.fenced || self.active.borrow().is_sole() {
-            return self.say(ToBroker::State(state)).await;
+            return self.log_message(ToBroker::State(state)).await;
         }
         let message = sign_of_life(self.epoch);
         self.outbound.send(Ok(message)).await.map_err(|_| StreamClosed)
@@ -336,7 +343,8 @@ impl MetadataSender<'_> {
                         return Ok(());
                     };
                     self.next = Offset(last.offset).next();
-                    self.say(ToBroker::Entries(CommittedEntries { entries })).await?;
+                    self.log_message(ToBroker::Entries(CommittedEntries { entries }))
+                        .await?;
                 }
                 Ok(None) => {
                     self.snapshot(&image).await?;
@@ -364,7 +372,7 @@ impl MetadataSender<'_> {
                 entry,
                 last,
             };
-            self.say(ToBroker::Snapshot(chunk)).await?;
+            self.log_message(ToBroker::Snapshot(chunk)).await?;
             if last {
                 return Ok(());
             }
@@ -397,8 +405,8 @@ impl BrokerSession for SessionService {
     ) -> Result<Response<Self::SessionStream>, Status> {
         let (outbound, stream) = mpsc::channel(OUTBOUND);
         // The task ends when the stream closes or the event loop ends the session.
-        let conversing = self.clone().converse(request.into_inner(), outbound);
-        tokio::spawn(Membership::of_caller().answer(conversing));
+        let session_future = self.clone().run_session(request.into_inner(), outbound);
+        tokio::spawn(VerifiedMembership::of_caller().response(session_future));
         Ok(Response::new(ReceiverStream::new(stream)))
     }
 }

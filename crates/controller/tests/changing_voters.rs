@@ -35,8 +35,8 @@ async fn ask<T>(
             .filter_map(|controller| controller.handle.active().borrow().active.clone());
         if let Some(active) = known.next() {
             let address: SocketAddr = active.address.parse().unwrap();
-            if let Some(answer) = call(ControllerClient::new(channel(address))).await {
-                return answer;
+            if let Some(response) = call(ControllerClient::new(channel(address))).await {
+                return response;
             }
         }
         assert!(Instant::now() < deadline, "nobody stays active");
@@ -45,7 +45,7 @@ async fn ask<T>(
 }
 
 /// `None`: it is not active any more, or has gone.
-fn said(header: Option<ControllerReplyHeader>) -> Option<KafkaError> {
+fn output(header: Option<ControllerReplyHeader>) -> Option<KafkaError> {
     let error = header?.error.unwrap_or_default();
     (error.code != i32::from(ErrorCode::NotController.code())).then_some(error)
 }
@@ -56,15 +56,15 @@ async fn add(running: &[Running], seat: &Seat, timeout_ms: u32) -> AddVoterReply
         timeout_ms,
         ..AddVoterRequest::default()
     };
-    let answered = ask(running, async |mut client| {
+    let responded = ask(running, async |mut client| {
         let reply = client.add_voter(request.clone()).await.ok()?.into_inner();
-        let error = said(reply.header.clone())?;
+        let error = output(reply.header.clone())?;
         Some(AddVoterReply {
             error: reply.error.or(Some(error)),
             ..reply
         })
     });
-    answered.await
+    responded.await
 }
 
 async fn remove(running: &[Running], node: i32, directory: Option<DirectoryId>) -> KafkaError {
@@ -72,8 +72,8 @@ async fn remove(running: &[Running], node: i32, directory: Option<DirectoryId>) 
         node_id: node,
         directory_id: directory.map_or_else(Vec::new, DirectoryId::to_vec).into(),
     };
-    let answered = ask(running, async |mut client| {
-        said(
+    let responded = ask(running, async |mut client| {
+        output(
             client
                 .remove_voter(request.clone())
                 .await
@@ -82,14 +82,14 @@ async fn remove(running: &[Running], node: i32, directory: Option<DirectoryId>) 
                 .header,
         )
     });
-    answered.await
+    responded.await
 }
 
 async fn describe(running: &[Running]) -> DescribeQuorumReply {
     let described = ask(running, async |mut client| {
         let reply = client.describe_quorum(DescribeQuorumRequest {}).await;
         let reply = reply.ok()?.into_inner();
-        said(reply.header.clone())?;
+        output(reply.header.clone())?;
         Some(reply)
     });
     described.await

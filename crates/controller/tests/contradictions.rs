@@ -29,13 +29,13 @@ impl Subscriber for Listener {
     }
 
     fn event(&self, event: &Event<'_>) {
-        let mut said = Vec::new();
+        let mut output = Vec::new();
         event.record(
             &mut |field: &tracing::field::Field, value: &dyn std::fmt::Debug| {
-                said.push(format!("{field}: {value:?}"));
+                output.push(format!("{field}: {value:?}"));
             },
         );
-        ERRORS.lock().unwrap().push(said.join(", "));
+        ERRORS.lock().unwrap().push(output.join(", "));
     }
 
     fn new_span(&self, _: &Attributes<'_>) -> Id {

@@ -39,7 +39,7 @@ async fn decisions_wait_for_the_quorum_and_sessions_go_on() {
     }
     let header = tokio::select! {
         () = stays.live() => panic!("the session ended"),
-        answer = request => answer.unwrap().unwrap().into_inner().header.unwrap(),
+        response = request => response.unwrap().unwrap().into_inner().header.unwrap(),
     };
     assert_eq!(header.error.map_or(0, |error| error.code), 0);
     let view = quorum.view(active, |view| view.is_self).await;

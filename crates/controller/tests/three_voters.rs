@@ -133,8 +133,8 @@ async fn a_minority_decides_nothing() {
     quorum.stop_seat((active + 2) % 3).await;
     quorum.view(active, |view| !view.is_self).await;
     let mut broker = FakeBroker::new(1).await;
-    let answer = broker.open(quorum.seats[active].address).await.unwrap();
-    assert!(matches!(answer, ToBroker::NotActive(_)), "{answer:?}");
+    let response = broker.open(quorum.seats[active].address).await.unwrap();
+    assert!(matches!(response, ToBroker::NotActive(_)), "{response:?}");
     quorum.start_seat((active + 1) % 3).await;
     quorum.join(&mut broker).await;
     quorum.stop().await;

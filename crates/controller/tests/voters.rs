@@ -18,8 +18,8 @@ async fn nobody_founds_before_all_are_there() {
     let first = seats[0].start(&voters).await.unwrap();
     let second = seats[1].start(&voters).await.unwrap();
     for waiting in [&first, &second] {
-        let said = waiting.waits("not heard of: 103").await;
-        assert!(said.contains("blank"), "{said}");
+        let output = waiting.waits("no response from: 103").await;
+        assert!(output.contains("blank"), "{output}");
     }
     let third = seats[2].start(&voters).await.unwrap();
     for controller in [&first, &second, &third] {
@@ -42,7 +42,7 @@ async fn a_founder_that_dies_half_way_completes_the_birth_when_it_returns() {
     let mut seats = [Seat::new(101).await, Seat::new(102).await, Seat::new(103).await];
     let voters = list(&seats);
     let founder = seats[0].start(&voters).await.unwrap();
-    founder.waits("not heard of").await;
+    founder.waits("no response from").await;
     let others = [
         seats[1].start(&voters).await.unwrap(),
         seats[2].start(&voters).await.unwrap(),
@@ -75,8 +75,8 @@ async fn one_controller_does_not_become_three_by_a_list() {
         third.start(&three).await.unwrap(),
     ];
     for newcomer in &newcomers {
-        let said = newcomer.waits("a quorum of the voters 101").await;
-        assert!(said.contains("ottla quorum add"), "{said}");
+        let output = newcomer.waits("a quorum with the voters 101").await;
+        assert!(output.contains("ottla quorum add"), "{output}");
     }
     alone.stop().await;
 
@@ -86,12 +86,12 @@ async fn one_controller_does_not_become_three_by_a_list() {
         matches!(refused, StartError::Raft(RaftStartError::OtherVoters { .. })),
         "{refused}"
     );
-    let said = refused.to_string();
-    for words in ["voters 101, 102, 103", "has the voters 101:", "voters=101@"] {
-        assert!(said.contains(words), "{said} lacks {words}");
+    let output = refused.to_string();
+    for words in ["voters 101, 102, 103", "has the voters 101.", "voters=101@"] {
+        assert!(output.contains(words), "{output} lacks {words}");
     }
     for newcomer in &newcomers {
-        newcomer.waits("not heard of: 101").await;
+        newcomer.waits("no response from: 101").await;
     }
     let alone = old.start(&list([&old])).await.unwrap();
     alone.active().await;
@@ -101,7 +101,7 @@ async fn one_controller_does_not_become_three_by_a_list() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_was_formatted_anew_does_not_vote() {
+async fn a_disk_that_was_formatted_again_does_not_vote() {
     let (mut seats, mut running) = founded().await;
     let voters = list(&seats);
     // Two are wiped, one after the other: with the second, the healthy one is alone and must stay so.
@@ -112,8 +112,8 @@ async fn a_disk_that_was_formatted_anew_does_not_vote() {
         .directory_id;
     seats[2].wipe();
     let wiped = seats[2].start(&voters).await.unwrap();
-    let said = wiped.waits("has no vote").await;
-    assert!(said.contains(&lost.to_string()), "{said}");
+    let output = wiped.waits("has no vote").await;
+    assert!(output.contains(&lost.to_string()), "{output}");
     for healthy in &running {
         healthy.active().await;
     }

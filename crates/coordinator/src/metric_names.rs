@@ -27,7 +27,7 @@ pub fn describe() {
     );
     describe_counter!(
         GROUP_REBALANCES,
-        "Generations of classic groups, and target assignments of consumer groups"
+        "Rebalances: generations of classic groups, and target assignments of consumer groups"
     );
     describe_counter!(GROUP_COMMITS, "Offsets that groups have committed");
     describe_counter!(GROUP_RECORDS, "Records that group coordinators have written");

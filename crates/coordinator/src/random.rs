@@ -2,9 +2,9 @@
 
 /// `SplitMix64`.
 #[derive(Debug)]
-pub(crate) struct Random(pub(super) u64);
+pub(crate) struct SplitMix64(pub(super) u64);
 
-impl Random {
+impl SplitMix64 {
     /// Returns a number below `end`.
     pub(crate) fn below(&mut self, end: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);

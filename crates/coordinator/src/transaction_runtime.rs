@@ -8,10 +8,13 @@ use protocol::{CoordinatorEpoch, LeaderEpoch, TRANSACTION_STATE};
 use tokio::sync::watch;
 
 use crate::metric_names;
-use crate::runtime::{ContextSource, CoordinatorRecord, LogRecord, Now, ReplyToken, Shard};
+use crate::runtime::{
+    CoordinatorRecord, CoordinatorShard, EventTime, LogRecord, ReplyToken, ShardContextSource,
+};
 use crate::transaction::record::{self, RecordError};
 use crate::transaction::{
-    FeatureLevel, MarkerCommand, Outcome, Reply, TransactionConfig, TransactionRequest, TransactionShard,
+    MarkerCommand, TransactionConfig, TransactionFeatureLevel, TransactionOutcome, TransactionRequest,
+    TransactionResult, TransactionShard,
 };
 
 /// Keeps the transaction configuration up to date with the finalized level of [`TRANSACTION_VERSION`].
@@ -25,7 +28,7 @@ impl TransactionContextSource {
     }
 }
 
-impl ContextSource for TransactionContextSource {
+impl ShardContextSource for TransactionContextSource {
     type Context = TransactionConfig;
 
     fn subscribe(&self) -> watch::Receiver<TransactionConfig> {
@@ -34,7 +37,7 @@ impl ContextSource for TransactionContextSource {
 
     fn follow(&mut self, _: &ClusterImage, newer: &ClusterImage, _: &ImageDelta) {
         let finalized = newer.features.get(TRANSACTION_VERSION).copied().unwrap_or(0);
-        let level = FeatureLevel::new(finalized);
+        let level = TransactionFeatureLevel::new(finalized);
         self.0.send_if_modified(|config| {
             let differs = config.level != level;
             config.level = level;
@@ -43,10 +46,10 @@ impl ContextSource for TransactionContextSource {
     }
 }
 
-impl Shard for TransactionShard {
+impl CoordinatorShard for TransactionShard {
     const TOPIC: &'static str = TRANSACTION_STATE;
     type Request = TransactionRequest;
-    type Reply = Reply;
+    type Reply = TransactionResult;
     type Command = MarkerCommand;
     type Context = TransactionConfig;
     type RecordError = RecordError;
@@ -67,7 +70,7 @@ impl Shard for TransactionShard {
         Self::lead(self, CoordinatorEpoch(epoch.0));
     }
 
-    fn loaded(&mut self, now: Now) {
+    fn loaded(&mut self, now: EventTime) {
         Self::loaded(self, now);
     }
 
@@ -75,7 +78,12 @@ impl Shard for TransactionShard {
         Self::may_write(request)
     }
 
-    fn handle(&mut self, now: Now, token: ReplyToken, request: TransactionRequest) -> Outcome {
+    fn handle(
+        &mut self,
+        now: EventTime,
+        token: ReplyToken,
+        request: TransactionRequest,
+    ) -> TransactionOutcome {
         Self::handle(self, now, token, request)
     }
 
@@ -83,14 +91,14 @@ impl Shard for TransactionShard {
         Self::next_deadline(self)
     }
 
-    fn tick(&mut self, now: Now) -> Outcome {
+    fn tick(&mut self, now: EventTime) -> TransactionOutcome {
         Self::tick(self, now)
     }
 
     /// Does nothing. The marker writer detects deleted partitions from the metadata when it writes. By then the topic
     /// may have been recreated and may contain records of the same transaction.
-    fn topics_deleted(&mut self, _: Now, _: &[String]) -> Outcome {
-        Outcome::default()
+    fn topics_deleted(&mut self, _: EventTime, _: &[String]) -> TransactionOutcome {
+        TransactionOutcome::default()
     }
 
     fn report_load(seconds: f64) {
@@ -111,7 +119,7 @@ impl Shard for TransactionShard {
         }
     }
 
-    fn report_response(_: &Reply) {}
+    fn report_response(_: &TransactionResult) {}
 }
 
 #[cfg(test)]
@@ -129,6 +137,9 @@ mod tests {
         assert_eq!(told.has_changed().ok(), Some(false));
         newer.features.insert(TRANSACTION_VERSION.to_owned(), 2);
         context_source.follow(&older, &newer, &delta);
-        assert_eq!(told.borrow_and_update().level, FeatureLevel::EpochPerTransaction);
+        assert_eq!(
+            told.borrow_and_update().level,
+            TransactionFeatureLevel::EpochPerTransaction
+        );
     }
 }

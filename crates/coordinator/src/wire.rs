@@ -32,13 +32,13 @@ pub enum WireError {
 
 /// A reader for untrusted bytes. Every length is checked against the remaining input.
 #[derive(Debug)]
-pub(crate) struct Reader<'a> {
+pub(crate) struct WireReader<'a> {
     rest: &'a [u8],
     /// Whether strings, bytes and arrays have the compact form, and structures end in tagged fields.
     pub(crate) flexible: bool,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> WireReader<'a> {
     pub(crate) fn new(bytes: &'a [u8]) -> Self {
         Self {
             rest: bytes,
@@ -149,7 +149,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Like [`Reader::nullable_count`], for a non-nullable array.
+    /// Like [`WireReader::nullable_count`], for a non-nullable array.
     pub(crate) fn count(&mut self) -> Result<usize, WireError> {
         self.nullable_count()?.ok_or(WireError::Null)
     }
@@ -168,7 +168,7 @@ impl<'a> Reader<'a> {
             for _ in 0..self.varint()? {
                 let tag = self.varint()?;
                 let size = self.varint()? as usize;
-                let content = Reader {
+                let content = WireReader {
                     rest: self.take(size)?,
                     flexible: true,
                 };
@@ -190,13 +190,13 @@ impl<'a> Reader<'a> {
 
 /// A writer for the primitive types. Callers must reject oversized values when they receive them.
 #[derive(Debug, Default)]
-pub(crate) struct Writer {
+pub(crate) struct WireWriter {
     written: Vec<u8>,
-    /// See [`Reader::flexible`].
+    /// See [`WireReader::flexible`].
     pub(crate) flexible: bool,
 }
 
-impl Writer {
+impl WireWriter {
     pub(crate) fn i8(&mut self, value: i8) {
         self.written.extend(value.to_be_bytes());
     }
@@ -286,7 +286,7 @@ impl Writer {
         self.varint(count);
     }
 
-    /// Writes one of the fields that [`Writer::tagged_fields`] announced.
+    /// Writes one of the fields that [`WireWriter::tagged_fields`] announced.
     pub(crate) fn next_tagged_field(&mut self, tag: u32, content: impl FnOnce(&mut Self)) {
         let mut field = Self {
             written: Vec::new(),

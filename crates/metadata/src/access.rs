@@ -7,7 +7,7 @@ use protocol::grpc::v1::{
 use security::{
     Principal,
     acl::{AclBinding, AclFilter, AclSet, Operation, PatternFilter, PatternType, Permission, ResourceType},
-    quota::{QuotaEntity, QuotaKey, QuotaName, QuotaSet},
+    quota::{QuotaEntity, QuotaEntityName, QuotaKey, QuotaSet},
     scram::{ScramCredential, ScramMechanism},
 };
 
@@ -32,7 +32,7 @@ pub fn acl_to_wire(acl: &AclBinding) -> v1::Acl {
 
 fn word<T>(what: &str, number: i32, known: impl Fn(i8) -> Option<T>) -> Result<T, String> {
     let word = i8::try_from(number).ok().and_then(known);
-    word.ok_or_else(|| format!("{number} is no {what} of an ACL"))
+    word.ok_or_else(|| format!("{number} is not a valid ACL {what}"))
 }
 
 /// Decodes an ACL. The error message names the invalid value.
@@ -139,10 +139,10 @@ pub fn quota_record(entity: &QuotaEntity, key: QuotaKey, value: Option<f64>) -> 
 
 /// Encodes a quota entity as protobuf.
 pub fn entity_to_wire(entity: &QuotaEntity) -> v1::QuotaEntity {
-    let name = |name: &Option<QuotaName>| {
+    let name = |name: &Option<QuotaEntityName>| {
         name.as_ref().map(|name| match name {
-            QuotaName::Default => String::new(),
-            QuotaName::Exactly(name) => name.clone(),
+            QuotaEntityName::Default => String::new(),
+            QuotaEntityName::Exactly(name) => name.clone(),
         })
     };
     v1::QuotaEntity {
@@ -156,8 +156,8 @@ pub fn entity_to_wire(entity: &QuotaEntity) -> v1::QuotaEntity {
 pub fn entity_from_wire(entity: &v1::QuotaEntity) -> QuotaEntity {
     let name = |name: &Option<String>| {
         name.as_ref().map(|name| match name.as_str() {
-            "" => QuotaName::Default,
-            name => QuotaName::Exactly(name.to_owned()),
+            "" => QuotaEntityName::Default,
+            name => QuotaEntityName::Exactly(name.to_owned()),
         })
     };
     QuotaEntity {
@@ -170,7 +170,7 @@ pub fn entity_from_wire(entity: &v1::QuotaEntity) -> QuotaEntity {
 /// Decodes a SCRAM mechanism from its code.
 pub fn mechanism(number: i32) -> Result<ScramMechanism, String> {
     let mechanism = i8::try_from(number).ok().and_then(ScramMechanism::from_code);
-    mechanism.ok_or_else(|| format!("{number} is no SCRAM mechanism"))
+    mechanism.ok_or_else(|| format!("{number} is not a SCRAM mechanism"))
 }
 
 /// Reads a credential.
@@ -184,7 +184,7 @@ pub fn credential_from_record(credential: &v1::ScramCredential) -> ScramCredenti
 }
 
 pub(crate) fn acl_from_record(acl: Option<&v1::Acl>) -> Result<AclBinding, String> {
-    acl_from_wire(acl.ok_or("a record of an ACL has none")?)
+    acl_from_wire(acl.ok_or("an ACL record has no ACL")?)
 }
 
 pub(crate) fn entity_from_record(entity: Option<&v1::QuotaEntity>) -> QuotaEntity {
@@ -192,7 +192,7 @@ pub(crate) fn entity_from_record(entity: Option<&v1::QuotaEntity>) -> QuotaEntit
 }
 
 pub(crate) fn quota_key(text: &str) -> Result<QuotaKey, String> {
-    QuotaKey::from_text(text).ok_or_else(|| format!("{text:?} is no quota"))
+    QuotaKey::from_text(text).ok_or_else(|| format!("{text:?} is not a quota key"))
 }
 
 /// The records that rebuild the ACLs, credentials and quotas.

@@ -10,9 +10,9 @@ const LIMIT: usize = 1_024;
 
 /// The epoch and claim in effect from each offset on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ClaimHistory(OrdMap<Offset, (LeaderEpoch, ClaimId)>);
+pub(crate) struct ControllerClaimHistory(OrdMap<Offset, (LeaderEpoch, ClaimId)>);
 
-impl ClaimHistory {
+impl ControllerClaimHistory {
     /// Records the state after the entry at `offset`.
     pub(crate) fn record(&mut self, offset: Offset, state: (LeaderEpoch, ClaimId)) {
         if self.0.get_max().is_none_or(|(_, last)| *last != state) {

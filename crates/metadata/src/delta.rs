@@ -6,9 +6,9 @@ use std::sync::Arc;
 use imbl::ordmap::{DiffItem, OrdMap};
 use protocol::{BrokerId, PartitionIndex, TopicId, TopicPartition};
 
-use crate::{ClusterImage, ConfigResource, Lineage, PartitionRegistration, Topic};
+use crate::{ClusterImage, ConfigResource, MetadataLineage, PartitionRegistration, Topic};
 
-type Partitions = OrdMap<PartitionIndex, Arc<PartitionRegistration>>;
+type PartitionMap = OrdMap<PartitionIndex, Arc<PartitionRegistration>>;
 
 /// The difference from one image to a later one.
 #[derive(Clone, Debug, Default)]
@@ -16,13 +16,13 @@ pub struct ImageDelta {
     /// Topics that are only in the older image.
     pub removed_topics: BTreeSet<TopicId>,
     /// For each new or changed topic: its old partitions and its new state.
-    changed_topics: Vec<(Partitions, Arc<Topic>)>,
+    changed_topics: Vec<(PartitionMap, Arc<Topic>)>,
     /// Brokers that were added, removed or changed.
     pub changed_brokers: BTreeSet<BrokerId>,
     /// Resources whose configuration differs.
     pub changed_configs: BTreeSet<ConfigResource>,
     /// The lineage, if only the newer image has it.
-    pub new_lineage: Option<Lineage>,
+    pub new_lineage: Option<MetadataLineage>,
 }
 
 impl ImageDelta {
@@ -77,7 +77,7 @@ impl ImageDelta {
 
     /// Topics with a new partition or a changed replica list. Changes of only the leader or the ISR do not count.
     pub fn topics_with_other_replicas(&self) -> impl Iterator<Item = TopicId> {
-        let has_other_replicas = |(older, newer): &&(Partitions, Arc<Topic>)| {
+        let has_other_replicas = |(older, newer): &&(PartitionMap, Arc<Topic>)| {
             older.diff(&newer.partitions).any(|item| match item {
                 DiffItem::Add(..) | DiffItem::Remove(..) => true,
                 DiffItem::Update { old, new } => old.1.replicas != new.1.replicas,

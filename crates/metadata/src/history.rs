@@ -10,7 +10,7 @@ use crate::ClusterImage;
 
 /// One `ottla quorum recover` in the history of the metadata log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Recovery {
+pub struct QuorumRecoveryMark {
     /// The last entry that was kept.
     pub base: Offset,
     /// The controller epoch of that entry.
@@ -21,7 +21,7 @@ pub struct Recovery {
     pub time_ms: i64,
 }
 
-impl Recovery {
+impl QuorumRecoveryMark {
     /// Whether this recovery wins against `other`.
     pub fn is_later_than(&self, other: &Self) -> bool {
         (self.time_ms, self.start) > (other.time_ms, other.start)
@@ -32,7 +32,7 @@ impl Recovery {
     }
 }
 
-impl From<&QuorumRecovery> for Recovery {
+impl From<&QuorumRecovery> for QuorumRecoveryMark {
     fn from(wire: &QuorumRecovery) -> Self {
         Self {
             base: Offset(wire.base_offset),
@@ -43,8 +43,8 @@ impl From<&QuorumRecovery> for Recovery {
     }
 }
 
-impl From<&Recovery> for QuorumRecovery {
-    fn from(recovery: &Recovery) -> Self {
+impl From<&QuorumRecoveryMark> for QuorumRecovery {
+    fn from(recovery: &QuorumRecoveryMark) -> Self {
         Self {
             base_offset: recovery.base.get(),
             base_epoch: recovery.base_epoch.get(),
@@ -85,7 +85,7 @@ impl MetadataPosition {
     }
 
     /// The report of a node at this position, whose metadata has `recovery` as its latest one.
-    pub fn to_status(self, recovery: Option<&Recovery>) -> MetadataStatus {
+    pub fn to_status(self, recovery: Option<&QuorumRecoveryMark>) -> MetadataStatus {
         MetadataStatus {
             lineage_id: self.lineage.map(LineageId::to_vec).unwrap_or_default().into(),
             offset: Some(self.offset.get()),
@@ -169,7 +169,7 @@ mod tests {
     use protocol::ProducerId;
 
     use super::*;
-    use crate::Lineage;
+    use crate::MetadataLineage;
 
     fn at(lineage: Option<LineageId>, offset: i64) -> MetadataPosition {
         MetadataPosition {
@@ -183,7 +183,7 @@ mod tests {
         ClusterImage {
             offset: Some(Offset(offset)),
             epoch: LeaderEpoch(3),
-            lineage: lineage.map(|(id, since)| Lineage {
+            lineage: lineage.map(|(id, since)| MetadataLineage {
                 id,
                 since: Offset(since),
             }),
@@ -212,7 +212,7 @@ mod tests {
     #[test]
     fn the_offsets_that_a_recovery_skipped_are_not_in_its_log() {
         let mut recovered = image(None, 5_010);
-        recovered.recoveries.push(Recovery {
+        recovered.recoveries.push(QuorumRecoveryMark {
             base: Offset(100),
             base_epoch: LeaderEpoch(3),
             start: Offset(5_000),

@@ -15,7 +15,7 @@ use security::{
     scram::{ScramCredential, ScramMechanism},
 };
 
-use crate::{AssignmentOrigin, DeletedTopics, LeaderCounts, Recovery, ReplicaCounts};
+use crate::{AssignmentOrigin, DeletedTopics, LeaderCounts, QuorumRecoveryMark, ReplicaCounts};
 
 /// One address that a broker advertises to clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -150,7 +150,7 @@ impl PartitionRegistration {
             .into_iter()
             .any(|ids| has_duplicates(ids))
         {
-            "a broker is named twice"
+            "a broker appears twice in the replica list"
         } else if !inside(&self.adding) || !inside(&self.removing) {
             "reassigned brokers outside replicas"
         } else if !inside(&self.isr) {
@@ -201,7 +201,7 @@ pub enum ConfigResource {
 
 /// Identifies one metadata log. Two logs that were bootstrapped with the same cluster id have different lineages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Lineage {
+pub struct MetadataLineage {
     /// A random id that never changes.
     pub id: LineageId,
     /// The offset of the entry that set the lineage. A node that has only earlier entries cannot know it.
@@ -220,13 +220,13 @@ pub struct ClusterImage {
     /// `MetadataEntry.sequence` of the claim's last entry that had an effect; 0 while its entries have none.
     pub claim_sequence: u64,
     /// The recent values of `epoch` and `claim`.
-    pub(crate) claim_history: crate::claim_history::ClaimHistory,
+    pub(crate) claim_history: crate::claim_history::ControllerClaimHistory,
     /// The cluster's identity, once it is recorded.
     pub cluster_id: Option<ClusterId>,
     /// The log's lineage; `None` in a log that has not reached `metadata.version` 2.
-    pub lineage: Option<Lineage>,
+    pub lineage: Option<MetadataLineage>,
     /// Every quorum recovery in the log's history, oldest first.
-    pub recoveries: Vec<Recovery>,
+    pub recoveries: Vec<QuorumRecoveryMark>,
     /// The most recent topic deletions.
     pub deleted_topics: DeletedTopics,
     /// Registered brokers, fenced ones included.

@@ -45,8 +45,8 @@ pub enum ApplyError {
     },
     /// The cluster has finalized a feature level that this binary does not support (`protocol::features`).
     #[error(
-        "this cluster is at {feature} {level}, and this binary knows it up to {known}: start this node with the version \
-         of Ottla that the other nodes run"
+        "this cluster is at {feature} {level}, and this binary knows it up to {known}: start this node with the \
+         version of Ottla that the other nodes run"
     )]
     FeatureLevel {
         /// The feature.
@@ -71,27 +71,27 @@ pub struct AppliedEntry {
 #[derive(Debug)]
 enum RecordApplyError {
     /// The record cannot be decoded, so its effect is unknown.
-    Unreadable(Unreadable),
+    Unreadable(RecordDecodeError),
     /// The record changes something that does not exist, or creates something that already exists.
     Contradiction(String),
 }
 
 impl From<String> for RecordApplyError {
     fn from(what: String) -> Self {
-        Self::Unreadable(Unreadable::Damaged(what))
+        Self::Unreadable(RecordDecodeError::Damaged(what))
     }
 }
 
 /// A decoding failure, which stops the node.
 #[derive(Debug)]
-pub(crate) enum Unreadable {
+pub(crate) enum RecordDecodeError {
     /// Describes the invalid value. The caller adds the record's position.
     Damaged(String),
     /// A newer version wrote the record. The remedy does not depend on its position.
     Newer(ApplyError),
 }
 
-impl Unreadable {
+impl RecordDecodeError {
     fn at(self, offset: Offset) -> ApplyError {
         match self {
             Self::Damaged(what) => ApplyError::Damaged { offset, what },
@@ -104,11 +104,11 @@ fn contradiction<T>(what: String) -> Result<T, RecordApplyError> {
     Err(RecordApplyError::Contradiction(what))
 }
 
-type Fold = Result<(), RecordApplyError>;
+type RecordApplyResult = Result<(), RecordApplyError>;
 
 /// Where records come from.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Source {
+pub(crate) enum RecordSource {
     /// The log's entry at this offset.
     Entry(Offset),
     /// A snapshot, whose records carry the offsets at which they originally took effect.
@@ -170,11 +170,15 @@ impl ClusterImage {
             return Ok(folded);
         };
         check_version(offset, entry)?;
-        let claim = ClaimId::from_slice(&entry.claim_id)
-            .ok_or_else(|| damaged(format!("claim id has {} bytes, not 16", entry.claim_id.len())))?;
+        let claim = ClaimId::from_slice(&entry.claim_id).ok_or_else(|| {
+            damaged(format!(
+                "the leadership claim id has {} bytes, not 16",
+                entry.claim_id.len()
+            ))
+        })?;
         if entry.makes_claim {
             if claim.is_zero() {
-                return Err(damaged("a claim is made with the id of all zeroes".to_owned()));
+                return Err(damaged("the leadership claim id is all zeroes".to_owned()));
             }
             next.claim = claim;
             next.claim_history.record(offset, (epoch, claim));
@@ -184,8 +188,12 @@ impl ClusterImage {
             return Ok(folded);
         }
         next.claim_sequence = entry.sequence;
-        next.fold_all(&entry.records, Source::Entry(offset), &mut folded.contradictions)
-            .map_err(|unreadable| unreadable.at(offset))?;
+        next.fold_all(
+            &entry.records,
+            RecordSource::Entry(offset),
+            &mut folded.contradictions,
+        )
+        .map_err(|unreadable| unreadable.at(offset))?;
         Ok(folded)
     }
 
@@ -204,7 +212,7 @@ impl ClusterImage {
     pub fn speculate(&self, records: &[MetadataRecord]) -> Result<Self, ApplyError> {
         let offset = self.offset.map_or(Offset::ZERO, Offset::next);
         let mut next = self.clone();
-        next.fold_strictly(records, Source::Entry(offset))
+        next.fold_strictly(records, RecordSource::Entry(offset))
             .map_err(|unreadable| unreadable.at(offset))?;
         Ok(next)
     }
@@ -213,21 +221,21 @@ impl ClusterImage {
     pub(crate) fn fold_strictly(
         &mut self,
         records: &[MetadataRecord],
-        source: Source,
-    ) -> Result<(), Unreadable> {
+        source: RecordSource,
+    ) -> Result<(), RecordDecodeError> {
         let mut contradictions = Vec::new();
         self.fold_all(records, source, &mut contradictions)?;
         let first = contradictions.into_iter().next();
-        first.map_or(Ok(()), |what| Err(Unreadable::Damaged(what)))
+        first.map_or(Ok(()), |what| Err(RecordDecodeError::Damaged(what)))
     }
 
     /// Applies records, skipping those that contradict the image and reporting them in `contradictions`.
     fn fold_all(
         &mut self,
         records: &[MetadataRecord],
-        source: Source,
+        source: RecordSource,
         contradictions: &mut Vec<String>,
-    ) -> Result<(), Unreadable> {
+    ) -> Result<(), RecordDecodeError> {
         for record in records {
             match self.fold_or_buffer(record, source, contradictions) {
                 Ok(()) => {}
@@ -243,13 +251,11 @@ impl ClusterImage {
     fn fold_or_buffer(
         &mut self,
         record: &MetadataRecord,
-        source: Source,
+        source: RecordSource,
         contradictions: &mut Vec<String>,
-    ) -> Fold {
+    ) -> RecordApplyResult {
         let Some(kind) = &record.record else {
-            return Err("a record of a kind that this version does not know"
-                .to_owned()
-                .into());
+            return Err("unknown metadata record type".to_owned().into());
         };
         match (kind, self.pending.take()) {
             (Record::BeginTransaction(_), None) => self.pending = Some(Vec::new()),
@@ -257,7 +263,7 @@ impl ClusterImage {
                 // The previous transaction's end marker never reached the log, so it can never complete.
                 self.pending = Some(Vec::new());
                 return contradiction(format!(
-                    "a transaction begins before another one ended, whose {} records are dropped",
+                    "a metadata transaction began before the previous one ended; dropping its {} records",
                     unfinished.len()
                 ));
             }
@@ -267,7 +273,7 @@ impl ClusterImage {
             }
             (Record::AbortTransaction(_), Some(_)) => {}
             (Record::EndTransaction(_) | Record::AbortTransaction(_), None) => {
-                return contradiction("a transaction ends that never began".to_owned());
+                return contradiction("a metadata transaction ended without having begun".to_owned());
             }
             (_, Some(mut pending)) => {
                 pending.push(record.clone());
@@ -278,7 +284,7 @@ impl ClusterImage {
         Ok(())
     }
 
-    fn fold_one(&mut self, record: &Record, source: Source) -> Fold {
+    fn fold_one(&mut self, record: &Record, source: RecordSource) -> RecordApplyResult {
         match record {
             Record::RegisterBroker(record) => self.register_broker(record),
             Record::BrokerChange(record) => self.change_broker(record),
@@ -295,12 +301,12 @@ impl ClusterImage {
             Record::ScramCredential(record) => self.set_credential(record),
             Record::ClientQuota(record) => self.set_quota(record),
             Record::BeginTransaction(_) | Record::EndTransaction(_) | Record::AbortTransaction(_) => {
-                contradiction("a transaction marker stands inside a transaction".to_owned())
+                contradiction("a metadata transaction marker is nested in another transaction".to_owned())
             }
         }
     }
 
-    fn register_broker(&mut self, record: &RegisterBrokerRecord) -> Fold {
+    fn register_broker(&mut self, record: &RegisterBrokerRecord) -> RecordApplyResult {
         let broker = records::broker_from_record(record)?;
         if let Some(old) = self
             .brokers
@@ -308,7 +314,7 @@ impl ClusterImage {
             .filter(|old| old.epoch >= broker.epoch)
         {
             return contradiction(format!(
-                "broker {} registers with epoch {}, it already had {}",
+                "broker {} registers with epoch {}, but already had epoch {}",
                 broker.id, broker.epoch, old.epoch
             ));
         }
@@ -328,7 +334,7 @@ impl ClusterImage {
         Ok(Arc::make_mut(broker))
     }
 
-    fn change_broker(&mut self, record: &BrokerChangeRecord) -> Fold {
+    fn change_broker(&mut self, record: &BrokerChangeRecord) -> RecordApplyResult {
         let broker = self.broker_mut(record.broker_id, record.broker_epoch)?;
         if let Some(fenced) = record.fenced {
             broker.fenced = fenced;
@@ -342,13 +348,13 @@ impl ClusterImage {
         Ok(())
     }
 
-    fn unregister_broker(&mut self, record: &UnregisterBrokerRecord) -> Fold {
+    fn unregister_broker(&mut self, record: &UnregisterBrokerRecord) -> RecordApplyResult {
         let id = self.broker_mut(record.broker_id, record.broker_epoch)?.id;
         self.brokers.remove(&id);
         Ok(())
     }
 
-    fn create_topic(&mut self, record: &TopicRecord) -> Fold {
+    fn create_topic(&mut self, record: &TopicRecord) -> RecordApplyResult {
         let id = records::topic_id(&record.topic_id)?;
         let name = TopicName::new(&record.name).map_err(|error| error.to_string())?;
         if self.topics.contains_key(&id) || self.topic_ids.contains_key(&name) {
@@ -360,7 +366,7 @@ impl ClusterImage {
         Ok(())
     }
 
-    fn create_partition(&mut self, record: &PartitionRecord) -> Fold {
+    fn create_partition(&mut self, record: &PartitionRecord) -> RecordApplyResult {
         let tp = records::topic_partition(&record.topic_id, record.partition)?;
         let partition = records::partition_from_record(record)?;
         if let Err(what) = partition.check() {
@@ -391,7 +397,7 @@ impl ClusterImage {
         Ok(())
     }
 
-    fn change_partition(&mut self, record: &PartitionChangeRecord) -> Fold {
+    fn change_partition(&mut self, record: &PartitionChangeRecord) -> RecordApplyResult {
         let tp = records::topic_partition(&record.topic_id, record.partition)?;
         let Some(slot) = self
             .topics
@@ -433,7 +439,7 @@ impl ClusterImage {
         Ok(())
     }
 
-    fn remove_topic(&mut self, record: &RemoveTopicRecord) -> Fold {
+    fn remove_topic(&mut self, record: &RemoveTopicRecord) -> RecordApplyResult {
         let id = records::topic_id(&record.topic_id)?;
         let Some(topic) = self.topics.remove(&id) else {
             return contradiction(format!("topic {id} does not exist"));
@@ -453,7 +459,7 @@ impl ClusterImage {
         Ok(())
     }
 
-    fn set_config(&mut self, record: &ConfigRecord) -> Fold {
+    fn set_config(&mut self, record: &ConfigRecord) -> RecordApplyResult {
         let resource = records::resource_from_record(record.resource_type, &record.resource_name)?;
         match &record.value {
             Some(value) => {
@@ -472,7 +478,7 @@ impl ClusterImage {
         Ok(())
     }
 
-    fn give_producer_ids(&mut self, record: &ProducerIdsRecord) -> Fold {
+    fn give_producer_ids(&mut self, record: &ProducerIdsRecord) -> RecordApplyResult {
         let next = ProducerId(record.next_producer_id);
         if next < self.next_producer_id {
             return contradiction(format!(
@@ -484,13 +490,13 @@ impl ClusterImage {
         Ok(())
     }
 
-    fn finalize_feature(&mut self, record: &FeatureRecord) -> Fold {
+    fn finalize_feature(&mut self, record: &FeatureRecord) -> RecordApplyResult {
         let FeatureRecord { name, level } = record;
         let known = features::SUPPORTED.iter().find(|known| known.name == name);
         let known = known.map_or(0, |known| known.max);
         if *level > i32::from(known) {
             // Later entries may use formats that require this level.
-            return Err(RecordApplyError::Unreadable(Unreadable::Newer(
+            return Err(RecordApplyError::Unreadable(RecordDecodeError::Newer(
                 ApplyError::FeatureLevel {
                     feature: name.clone(),
                     level: *level,
@@ -508,7 +514,7 @@ impl ClusterImage {
         Ok(())
     }
 
-    fn change_acl(&mut self, record: &AclRecord) -> Fold {
+    fn change_acl(&mut self, record: &AclRecord) -> RecordApplyResult {
         let acl = access::acl_from_record(record.acl.as_ref())?;
         let changed = if record.removed {
             self.acls.remove(&acl)
@@ -523,7 +529,7 @@ impl ClusterImage {
         }
     }
 
-    fn set_credential(&mut self, record: &ScramCredentialRecord) -> Fold {
+    fn set_credential(&mut self, record: &ScramCredentialRecord) -> RecordApplyResult {
         let key = (record.user.clone(), access::mechanism(record.mechanism)?);
         match &record.credential {
             Some(credential) => {
@@ -537,7 +543,7 @@ impl ClusterImage {
         Ok(())
     }
 
-    fn set_quota(&mut self, record: &ClientQuotaRecord) -> Fold {
+    fn set_quota(&mut self, record: &ClientQuotaRecord) -> RecordApplyResult {
         let entity = access::entity_from_record(record.entity.as_ref());
         let key = access::quota_key(&record.key)?;
         if let Some(value) = record.value {
@@ -551,15 +557,18 @@ impl ClusterImage {
         Ok(())
     }
 
-    fn name_cluster(&mut self, record: &ClusterRecord, source: Source) -> Fold {
+    fn name_cluster(&mut self, record: &ClusterRecord, source: RecordSource) -> RecordApplyResult {
         let id = ClusterId::new(&record.cluster_id).map_err(|error| error.to_string())?;
         let lineage = records::lineage_from_record(record, source)?;
         if let Some(known) = self.cluster_id.as_ref().filter(|known| **known != id) {
-            return contradiction(format!("cluster {known} is renamed {id}"));
+            return contradiction(format!("the cluster id {known} cannot change to {id}"));
         }
         match (self.lineage, lineage) {
             (Some(known), Some(new)) if known.id != new.id => {
-                return contradiction(format!("the log of lineage {} is given {}", known.id, new.id));
+                return contradiction(format!(
+                    "the metadata log's lineage {} cannot change to {}",
+                    known.id, new.id
+                ));
             }
             (None, Some(new)) => self.lineage = Some(new),
             _ => {}
@@ -573,7 +582,7 @@ impl RecordApplyError {
     /// Adds the partition to the error message.
     fn of(self, tp: TopicPartition) -> Self {
         match self {
-            Self::Unreadable(Unreadable::Damaged(what)) => format!("{tp}: {what}").into(),
+            Self::Unreadable(RecordDecodeError::Damaged(what)) => format!("{tp}: {what}").into(),
             Self::Unreadable(newer) => Self::Unreadable(newer),
             Self::Contradiction(what) => Self::Contradiction(format!("{tp}: {what}")),
         }
@@ -606,7 +615,7 @@ fn changed_partition(
         Some(ids) => records::brokers(&ids.ids),
         None => Ok(old.clone()),
     };
-    let epoch_end = || RecordApplyError::Contradiction("its epochs are used up".to_owned());
+    let epoch_end = || RecordApplyError::Contradiction("the partition's epochs are exhausted".to_owned());
     let new = PartitionRegistration {
         replicas: ids(&change.replicas, &old.replicas)?,
         directories: if change.directories.is_empty() {
@@ -630,7 +639,7 @@ fn changed_partition(
         removing: ids(&change.removing_replicas, &old.removing)?,
     };
     if new.leader != old.leader && !change.bump_leader_epoch {
-        return contradiction("its leader changes without a new leader epoch".to_owned());
+        return contradiction("the partition's leader changes without a new leader epoch".to_owned());
     }
     new.check().map_err(RecordApplyError::Contradiction)?;
     Ok(new)

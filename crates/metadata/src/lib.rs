@@ -26,10 +26,10 @@ mod snapshot;
 
 pub use assignment_origin::AssignmentOrigin;
 pub use deleted_topics::DeletedTopics;
-pub use history::{MetadataPosition, Recovery};
+pub use history::{MetadataPosition, QuorumRecoveryMark};
 pub use image::{
-    BrokerRegistration, ClusterImage, ConfigResource, Endpoint, Lineage, PartitionRegistration, Topic,
-    TopicDirectory,
+    BrokerRegistration, ClusterImage, ConfigResource, Endpoint, MetadataLineage, PartitionRegistration,
+    Topic, TopicDirectory,
 };
 pub use image_apply::{AppliedEntry, ApplyError};
 pub use leader_counts::LeaderCounts;

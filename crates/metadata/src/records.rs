@@ -12,7 +12,8 @@ use protocol::{
 };
 
 use crate::{
-    BrokerRegistration, ConfigResource, Endpoint, Lineage, PartitionRegistration, image_apply::Source,
+    BrokerRegistration, ConfigResource, Endpoint, MetadataLineage, PartitionRegistration,
+    image_apply::RecordSource,
 };
 
 /// The version of [`MetadataEntry`] that this binary writes, and the newest it reads.
@@ -53,17 +54,20 @@ pub fn cluster_record(cluster_id: &ClusterId, lineage: Option<LineageId>) -> Met
 }
 
 /// The lineage that a record sets, if any.
-pub(crate) fn lineage_from_record(record: &ClusterRecord, source: Source) -> Result<Option<Lineage>, String> {
+pub(crate) fn lineage_from_record(
+    record: &ClusterRecord,
+    source: RecordSource,
+) -> Result<Option<MetadataLineage>, String> {
     if record.lineage_id.is_empty() {
         return Ok(None);
     }
     let id = LineageId::from_slice(&record.lineage_id)
         .ok_or_else(|| format!("lineage id has {} bytes, not 16", record.lineage_id.len()))?;
     let since = match source {
-        Source::Entry(offset) => offset,
-        Source::Snapshot => Offset(record.lineage_since),
+        RecordSource::Entry(offset) => offset,
+        RecordSource::Snapshot => Offset(record.lineage_since),
     };
-    Ok(Some(Lineage { id, since }))
+    Ok(Some(MetadataLineage { id, since }))
 }
 
 /// Encodes broker ids for a record.
@@ -97,7 +101,7 @@ pub fn resource_from_record(resource_type: i32, name: &str) -> Result<ConfigReso
             Ok(id) if id >= 0 => Ok(ConfigResource::Broker(BrokerId(id))),
             _ => Err(format!("{name:?} is not a broker id")),
         },
-        Ok(ConfigResourceType::Group) if name.is_empty() => Err("a group's id is empty".to_owned()),
+        Ok(ConfigResourceType::Group) if name.is_empty() => Err("the group id is empty".to_owned()),
         Ok(ConfigResourceType::Group) => Ok(ConfigResource::Group(name.to_owned())),
         Ok(ConfigResourceType::Unspecified) | Err(_) => {
             Err(format!("config resource type {resource_type} is not known"))

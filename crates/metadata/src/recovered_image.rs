@@ -10,7 +10,7 @@ use protocol::LeaderEpoch;
 use protocol::grpc::v1::MetadataRecord;
 use protocol::grpc::v1::metadata_record::Record;
 
-use crate::{ClusterImage, Recovery, SnapshotError, SnapshotReader, snapshot_entries};
+use crate::{ClusterImage, QuorumRecoveryMark, SnapshotError, SnapshotReader, snapshot_entries};
 
 /// More changes than a partition can have had in the lost entries.
 const EPOCHS_AHEAD: i32 = 1 << 16;
@@ -30,14 +30,14 @@ pub enum RecoveredImageError {
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
     /// An epoch would not fit in Kafka's 32 bits.
-    #[error("the quorum was recovered too often: its epochs have no room for another recovery")]
+    #[error("the quorum was recovered too often: another recovery would overflow its epochs")]
     Exhausted,
 }
 
 /// Continues `base` at the start of `recovery`, in controller epoch `epoch`.
 pub fn recovered_image(
     base: &ClusterImage,
-    recovery: Recovery,
+    recovery: QuorumRecoveryMark,
     epoch: LeaderEpoch,
 ) -> Result<ClusterImage, RecoveredImageError> {
     let (mut header, entries) = snapshot_entries(base);
@@ -120,7 +120,7 @@ mod tests {
         base.offset = Some(Offset(9));
         let deleted = TopicId::random();
         base.deleted_topics.insert(deleted);
-        let recovery = Recovery {
+        let recovery = QuorumRecoveryMark {
             base: Offset(9),
             base_epoch: LeaderEpoch(0),
             start: Offset(1 << 40),
@@ -142,7 +142,7 @@ mod tests {
         assert_eq!(again.next_producer_id.get(), 2 * PRODUCER_IDS_AHEAD);
         assert_eq!(again.recoveries.len(), 2);
 
-        let competing = Recovery {
+        let competing = QuorumRecoveryMark {
             start: Offset(recovery.start.get() + 5_000),
             time_ms: FIRST_TIME_MS + 5_000_000,
             ..recovery

@@ -11,8 +11,8 @@ use protocol::{
 
 use crate::{
     ApplyError, AssignmentOrigin, ClusterImage, DeletedTopics, access,
-    claim_history::ClaimHistory,
-    image_apply::{self, Source, Unreadable},
+    claim_history::ControllerClaimHistory,
+    image_apply::{self, RecordDecodeError, RecordSource},
     records,
 };
 
@@ -59,7 +59,7 @@ pub fn snapshot_entries(
         deleted_topics: image.deleted_topics.encode().into(),
         recoveries: image.recoveries.iter().map(Into::into).collect(),
     };
-    let entries = Entries {
+    let entries = SnapshotEntryIterator {
         claim: image.claim,
         records: image_records(image.clone()).peekable(),
     };
@@ -85,12 +85,12 @@ pub fn snapshot_chunks(image: &ClusterImage) -> impl Iterator<Item = SnapshotChu
 }
 
 /// Splits a sequence of records into entries.
-struct Entries<I: Iterator> {
+struct SnapshotEntryIterator<I: Iterator> {
     claim: ClaimId,
     records: std::iter::Peekable<I>,
 }
 
-impl<I: Iterator<Item = MetadataRecord>> Iterator for Entries<I> {
+impl<I: Iterator<Item = MetadataRecord>> Iterator for SnapshotEntryIterator<I> {
     type Item = MetadataEntry;
 
     fn next(&mut self) -> Option<MetadataEntry> {
@@ -195,7 +195,10 @@ impl SnapshotReader {
             return Err(SnapshotError::Damaged("it has no format version".to_owned()));
         }
         let claim = ClaimId::from_slice(&header.claim_id).ok_or_else(|| {
-            SnapshotError::Damaged(format!("claim id has {} bytes, not 16", header.claim_id.len()))
+            SnapshotError::Damaged(format!(
+                "the leadership claim id has {} bytes, not 16",
+                header.claim_id.len()
+            ))
         })?;
         let last_offset = match header.last_offset {
             -1 => None,
@@ -203,9 +206,10 @@ impl SnapshotReader {
             offset => return Err(SnapshotError::Damaged(format!("{offset} is not an offset"))),
         };
         let deleted_topics = DeletedTopics::decode(&header.deleted_topics)
-            .ok_or_else(|| SnapshotError::Damaged("its list of deleted topics is cut off".to_owned()))?;
-        let claim_history = ClaimHistory::decode(&header.claim_changes)
-            .ok_or_else(|| SnapshotError::Damaged("an earlier claim is not an id".to_owned()))?;
+            .ok_or_else(|| SnapshotError::Damaged("the list of deleted topics is truncated".to_owned()))?;
+        let claim_history = ControllerClaimHistory::decode(&header.claim_changes).ok_or_else(|| {
+            SnapshotError::Damaged("an earlier leadership claim has an invalid id".to_owned())
+        })?;
         Ok(Self {
             image: ClusterImage {
                 claim_history,
@@ -224,10 +228,10 @@ impl SnapshotReader {
     pub fn entry(&mut self, entry: &MetadataEntry) -> Result<(), SnapshotError> {
         image_apply::check_version(self.last_offset.unwrap_or_default(), entry)?;
         self.image
-            .fold_strictly(&entry.records, Source::Snapshot)
+            .fold_strictly(&entry.records, RecordSource::Snapshot)
             .map_err(|unreadable| match unreadable {
-                Unreadable::Damaged(what) => SnapshotError::Damaged(what),
-                Unreadable::Newer(error) => error.into(),
+                RecordDecodeError::Damaged(what) => SnapshotError::Damaged(what),
+                RecordDecodeError::Newer(error) => error.into(),
             })
     }
 

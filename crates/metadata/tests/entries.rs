@@ -1,7 +1,7 @@
 //! Which entries have an effect: those of the claim, without a gap, but for records that contradict the image.
 
 use metadata::{
-    AppliedEntry, ApplyError, ClusterImage, Lineage, SnapshotReader, delta::ImageDelta, records,
+    AppliedEntry, ApplyError, ClusterImage, MetadataLineage, SnapshotReader, delta::ImageDelta, records,
     snapshot_entries,
 };
 use proptest::prelude::*;
@@ -146,7 +146,7 @@ fn a_transaction_is_skipped_record_by_record_too() {
     assert_eq!(names(&another.image), ["c"]);
     assert_eq!(
         another.contradictions,
-        ["a transaction begins before another one ended, whose 2 records are dropped"]
+        ["a metadata transaction began before the previous one ended; dropping its 2 records"]
     );
 }
 
@@ -160,7 +160,7 @@ fn what_cannot_be_read_still_stops_the_node() {
     let unknown = records::entry(claim(1), vec![MetadataRecord { record: None }]);
     assert_eq!(
         refused(&unknown).to_string(),
-        "metadata entry at offset 7 is damaged: a record of a kind that this version does not know"
+        "metadata entry at offset 7 is damaged: unknown metadata record type"
     );
     let short_id = Record::RemoveTopic(RemoveTopicRecord {
         topic_id: vec![1, 2].into(),
@@ -217,7 +217,7 @@ fn a_log_has_one_lineage_for_good() {
     let older = next(&claimed(), &entry(None)).image;
     assert_eq!((&older.cluster_id, older.lineage), (&Some(cluster.clone()), None));
     let given = next(&older, &entry(Some(first))).image;
-    let lineage = Lineage {
+    let lineage = MetadataLineage {
         id: first,
         since: Offset(2),
     };

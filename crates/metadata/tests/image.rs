@@ -22,7 +22,7 @@ use protocol::{
 use security::{
     Principal,
     acl::{AclBinding, Operation, PatternType, Permission, ResourceType},
-    quota::{QuotaEntity, QuotaKey, QuotaName},
+    quota::{QuotaEntity, QuotaEntityName, QuotaKey},
     scram::{ScramCredential, ScramMechanism},
 };
 
@@ -156,10 +156,10 @@ fn acl(topic: u8, reads: bool) -> AclBinding {
 
 /// 0 is the default, alone; the others have a client id too.
 fn quota_entity(user: u8) -> QuotaEntity {
-    let name = |name: &str| Some(QuotaName::Exactly(format!("{name}-{user}")));
+    let name = |name: &str| Some(QuotaEntityName::Exactly(format!("{name}-{user}")));
     match user {
         0 => QuotaEntity {
-            user: Some(QuotaName::Default),
+            user: Some(QuotaEntityName::Default),
             ..QuotaEntity::default()
         },
         _ => QuotaEntity {
@@ -516,12 +516,15 @@ fn a_new_claim_drops_the_open_transaction() {
     let after = reclaimed
         .fold(Offset(3), LeaderEpoch(1), Some(&end))
         .expect("goes on");
-    assert_eq!(after.contradictions, ["a transaction ends that never began"]);
+    assert_eq!(
+        after.contradictions,
+        ["a metadata transaction ended without having begun"]
+    );
     assert!(after.image.configs.is_empty());
 }
 
 #[test]
-fn a_newer_format_is_refused_by_name() {
+fn a_newer_format_is_rejected_by_name() {
     let newer = MetadataEntry {
         format_version: 2,
         ..records::claim_entry(claim(1))

@@ -13,6 +13,7 @@ mod roles;
 use std::process::ExitCode;
 
 use clap::Parser;
+use cli::kafka_tools::Invocation;
 
 use commands::Command;
 
@@ -26,7 +27,10 @@ struct Arguments {
 
 /// Parses the command line and runs the command.
 pub fn run() -> ExitCode {
-    let arguments = Arguments::parse();
+    let arguments = match cli::kafka_tools::dispatch(std::env::args_os().collect()) {
+        Invocation::Ottla(arguments) => Arguments::parse_from(arguments),
+        Invocation::Finished(code) => return code,
+    };
     match arguments.command.run() {
         Ok(code) => code,
         Err(error) => {

@@ -2,9 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
-#[path = "support/mod.rs"]
-mod support;
-
 use std::{
     fs,
     process::Output,
@@ -12,8 +9,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use harness::{DevNode, server_node::ottla};
 use serde_json::Value;
-use support::{DevNode, server_node::ottla};
 
 fn brokers(node: &DevNode, arguments: &[&str]) -> Output {
     let address = node.address().to_string();

@@ -56,7 +56,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// Crates under `tests/` and `bench/` may use any crate of the product; no product crate may use them.
+/// Crates under `tests/` and `bench/` may use any crate of the product; no product crate may use them, except for
+/// `harness` in tests.
 const PRODUCT: &str = "/crates/";
 
 #[test]
@@ -93,7 +94,7 @@ fn crates_use_only_what_lies_below_them() {
         seen += 1;
         for dependency in package["dependencies"].as_array().expect("a list") {
             let target = dependency["name"].as_str().expect("a name");
-            if members.contains(&target) {
+            if members.contains(&target) && !(target == "harness" && dependency["kind"] == "dev") {
                 assert!(below.contains(&target), "{name} must not use {target}");
             }
         }

@@ -163,11 +163,11 @@ fn messages_that_the_manual_explains_are_said() {
         .map(|text| continued.replace_all(text, ""))
         .collect();
     let page = fs::read_to_string(root().join("docs/troubleshooting.md")).unwrap();
-    let (_, refusals) = page.split_once("<!-- refusals -->").unwrap();
+    let (_, rejections) = page.split_once("<!-- refusals -->").unwrap();
     let quoted = Regex::new("`([^`]+)`").unwrap();
     let mut unknown = Vec::new();
     let mut known = 0;
-    for row in refusals.lines().filter(|line| line.starts_with("| `")) {
+    for row in rejections.lines().filter(|line| line.starts_with("| `")) {
         let messages = row.split(" | ").next().unwrap_or_default();
         for message in quoted.captures_iter(messages) {
             let words = message[1]

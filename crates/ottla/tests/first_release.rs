@@ -3,94 +3,50 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
-#[path = "support/mod.rs"]
-mod support;
+use std::{fs, path::Path, process::Command};
 
-use std::{
-    fs,
-    path::Path,
-    process::{Command, Output},
-    time::Duration,
-};
-
+use harness::{Cluster, attempt, free_port, succeed};
 use serde_json::Value;
-use support::{
-    free_port,
-    server_node::{ServerNode, broker_properties, controller_properties, loopback, ottla, properties},
-};
 
-const READY_WITHIN: Duration = Duration::from_secs(60);
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
-/// The nodes on the unpacked data. The broker ends first.
-struct Cluster {
-    broker: ServerNode,
-    controller: ServerNode,
-    port: u16,
+/// Configures a controller and a broker on the unpacked data.
+fn unpack() -> Cluster {
+    let mut cluster = Cluster::new(&[1, 101]);
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/first_release/data.tar.gz");
+    succeed(
+        Command::new("tar")
+            .arg("-xzf")
+            .arg(archive)
+            .arg("-C")
+            .arg(cluster.dir()),
+    );
+    let identity = fs::read_to_string(cluster.log_dir(101).join("meta.properties")).unwrap();
+    cluster.set_cluster_id(
+        identity
+            .lines()
+            .find_map(|line| line.strip_prefix("cluster.id="))
+            .unwrap(),
+    );
+    let disks = ["disk-1", "disk-2"].map(|disk| cluster.log_dir(1).join(disk).display().to_string());
+    cluster.set_on(1, "log.dirs", Some(&disks.join(",")));
+    cluster.set_on(1, "offsets.topic.num.partitions", Some("3"));
+    // The data gets older each day, and the groups have no members.
+    cluster.set_on(1, "offsets.retention.minutes", Some(&i32::MAX.to_string()));
+    cluster
 }
 
-impl Cluster {
-    fn start(dir: &Path) -> Self {
-        let port = free_port();
-        let voters = format!("101@127.0.0.1:{}", port + 10_100);
-        let controller = controller_properties(101, port + 10_100, &voters, &dir.join("controller-101"));
-        let mut broker = broker_properties(1, port, &voters, &dir.join("broker-1"));
-        broker.retain(|(key, _)| *key != "log.dirs");
-        let disks = ["disk-1", "disk-2"].map(|disk| dir.join("broker-1").join(disk).display().to_string());
-        broker.extend([
-            ("log.dirs", disks.join(",")),
-            ("offsets.topic.num.partitions", "3".to_owned()),
-            // The data is older each day, and the groups have no members.
-            ("offsets.retention.minutes", i32::MAX.to_string()),
-        ]);
-        let controller = ServerNode::start(dir, "controller", &controller);
-        let mut broker = ServerNode::start(dir, "broker", &broker);
-        broker.expect_ready(loopback(port), READY_WITHIN);
-        Self {
-            broker,
-            controller,
-            port,
-        }
-    }
+fn start(cluster: &mut Cluster) {
+    cluster.start(&[101, 1]);
+    cluster.wait_until_ready(&[1]);
+}
 
-    /// What a command of the binary prints; it must succeed.
-    fn ask(&self, arguments: &[&str]) -> String {
-        let address = format!("127.0.0.1:{}", self.port);
-        let output = ottla(arguments)
-            .env("OTTLA_BOOTSTRAP_SERVER", address)
-            .output()
-            .unwrap();
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{arguments:?}: {said}");
-        String::from_utf8(output.stdout).unwrap()
-    }
-
-    fn rows(&self, arguments: &[&str]) -> Vec<Value> {
-        let printed = self.ask(&[arguments, &["--output", "json"]].concat());
-        serde_json::from_str(&printed).unwrap()
-    }
-
-    /// Every record of a partition, a line each.
-    fn read(&self, topic: &str, partition: usize) -> Vec<String> {
-        let partition = partition.to_string();
-        let arguments = [
-            "consume",
-            topic,
-            "--partition",
-            &partition,
-            "--from-beginning",
-            "--exit",
-            "-K",
-            "=",
-        ];
-        self.ask(&arguments).lines().map(str::to_owned).collect()
-    }
-
-    fn stop(mut self) {
-        self.broker.signal("TERM");
-        let (status, said) = self.broker.expect_end(READY_WITHIN, "the broker ends in order");
-        assert!(status.success(), "{said}");
-    }
+/// Every record of a partition, one per line.
+fn read(cluster: &Cluster, topic: &str, partition: usize) -> Vec<String> {
+    let records = cluster.run(&format!(
+        "consume {topic} --partition {partition} --from-beginning --exit -K ="
+    ));
+    records.lines().map(str::to_owned).collect()
 }
 
 fn numbered(range: std::ops::RangeInclusive<i32>, text: &str) -> Vec<String> {
@@ -99,12 +55,12 @@ fn numbered(range: std::ops::RangeInclusive<i32>, text: &str) -> Vec<String> {
 
 fn check_records(cluster: &Cluster) {
     for (partition, codec) in CODECS.into_iter().enumerate() {
-        let records = cluster.read("codecs", partition);
+        let records = read(cluster, "codecs", partition);
         let values: Vec<_> = records.iter().map(|line| line.trim_start_matches('=')).collect();
         assert_eq!(values, numbered(1..=200, &format!("{codec} record")));
     }
     let trimmed = |topic| {
-        let lines = cluster.read(topic, 0);
+        let lines = read(cluster, topic, 0);
         lines
             .iter()
             .map(|line| line.trim_start_matches('=').to_owned())
@@ -116,7 +72,7 @@ fn check_records(cluster: &Cluster) {
         numbered(76..=120, "shortened record"),
         "DeleteRecords took the rest"
     );
-    let mut latest = cluster.read("compacted", 0);
+    let mut latest = read(cluster, "compacted", 0);
     latest.sort();
     let mut expected: Vec<_> = (1..=40)
         .map(|key| match key {
@@ -130,7 +86,7 @@ fn check_records(cluster: &Cluster) {
 }
 
 fn check_settings_and_groups(cluster: &Cluster) {
-    let settings = cluster.rows(&["configs", "describe", "--topic", "settings"]);
+    let settings = cluster.rows("configs describe --topic settings");
     for (key, value) in [
         ("compression.type", "zstd"),
         ("message.timestamp.type", "LogAppendTime"),
@@ -152,7 +108,7 @@ fn check_settings_and_groups(cluster: &Cluster) {
         ("new-group", "settings", 25),
         ("billing", "codecs", 100),
     ] {
-        let rows = cluster.rows(&["groups", "lag", group]);
+        let rows = cluster.rows(&format!("groups lag {group}"));
         assert!(!rows.is_empty(), "{group}");
         for row in rows {
             assert_eq!(
@@ -164,82 +120,45 @@ fn check_settings_and_groups(cluster: &Cluster) {
     }
 }
 
-/// Starts a controller that is in no quorum, and has it take the founder's place.
-fn replace_founder(cluster: &Cluster, dir: &Path) -> (ServerNode, Output) {
-    let port = free_port();
-    let voters = format!("101@127.0.0.1:{}", cluster.port + 10_100);
-    let newcomer = controller_properties(102, port, &voters, &dir.join("controller-102"));
-    let config = dir.join("format.properties");
-    fs::write(&config, properties(&newcomer)).unwrap();
-    let founder = fs::read_to_string(dir.join("controller-101/meta.properties")).unwrap();
-    let cluster_id = founder.lines().find_map(|line| line.strip_prefix("cluster.id="));
-    let mut format = ottla(&[
-        "format",
-        "--ignore-formatted",
-        "--cluster-id",
-        cluster_id.unwrap(),
-    ]);
-    let formatted = format.arg("--config").arg(config).status().unwrap();
-    assert!(formatted.success());
-    let mut newcomer = ServerNode::start(dir, "newcomer", &newcomer);
-    newcomer.expect_log(READY_WITHIN, "its port is open", |log| {
-        log.contains("controller listening")
-    });
-    let server = loopback(cluster.port).to_string();
-    let address = loopback(port).to_string();
-    let replaced = ottla(&[
-        "quorum",
-        "replace",
-        "101",
-        &address,
-        "--bootstrap-server",
-        &server,
-    ]);
-    (newcomer, { replaced }.output().unwrap())
+/// Starts controller 102 and tries to make it the voter in place of controller 101.
+fn replace_controller(cluster: &mut Cluster) -> (bool, String) {
+    cluster.assign_port(102, free_port());
+    cluster.format(102, &["--ignore-formatted"]);
+    cluster.start(&[102]);
+    cluster.wait_for_log(102, "controller listening");
+    attempt(&mut cluster.command(&format!("quorum replace 101 {}", cluster.address(102))))
 }
 
 fn finalized(cluster: &Cluster) -> Value {
-    cluster.rows(&["features", "describe"])[0]["finalized"].clone()
+    cluster.rows("features describe")[0]["finalized"].clone()
 }
 
 #[test]
 fn data_of_the_first_release_opens_whole() {
-    let dir = tempfile::tempdir().unwrap();
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/first_release/data.tar.gz");
-    let unpacked = Command::new("tar")
-        .arg("-xzf")
-        .arg(archive)
-        .arg("-C")
-        .arg(dir.path())
-        .status();
-    assert!(unpacked.is_ok_and(|status| status.success()));
-
-    let cluster = Cluster::start(dir.path());
+    let mut cluster = unpack();
+    start(&mut cluster);
     check_records(&cluster);
     check_settings_and_groups(&cluster);
     assert_eq!(
         finalized(&cluster),
         1,
-        "an old cluster stays at its level until it is told"
+        "an old cluster stays at its level until it is upgraded"
     );
-    let (_, replaced) = replace_founder(&cluster, dir.path());
-    let said = String::from_utf8_lossy(&replaced.stderr);
-    assert!(
-        !replaced.status.success() && said.contains("kraft.version"),
-        "{said}"
-    );
-    cluster.ask(&["features", "upgrade"]);
+    let (replaced, output) = replace_controller(&mut cluster);
+    assert!(!replaced && output.contains("kraft.version"), "{output}");
+    cluster.kill(&[102]);
+    cluster.run("features upgrade");
     assert_eq!(finalized(&cluster), 4);
-    cluster.stop();
+    cluster.stop(1);
 
-    let mut cluster = Cluster::start(dir.path());
+    start(&mut cluster);
     assert_eq!(finalized(&cluster), 4);
     check_records(&cluster);
     check_settings_and_groups(&cluster);
-    let (_newcomer, replaced) = replace_founder(&cluster, dir.path());
-    assert!(replaced.status.success(), "{replaced:?}");
-    cluster.controller.kill();
-    cluster.ask(&["topics", "create", "without-its-founder"]);
+    let (replaced, output) = replace_controller(&mut cluster);
+    assert!(replaced, "{output}");
+    cluster.kill(&[101]);
+    cluster.run("topics create without-the-first-controller");
     check_settings_and_groups(&cluster);
-    cluster.stop();
+    cluster.stop(1);
 }

@@ -6,9 +6,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
-#[path = "support/mod.rs"]
-mod support;
-
 use std::{
     fs::{self, File},
     io::Write,
@@ -18,6 +15,13 @@ use std::{
     time::{Duration, Instant},
 };
 
+use harness::{
+    Client, batch, free_port,
+    server_node::{
+        ServerNode, broker_properties, client, controller_properties, loopback, ottla, properties,
+    },
+    text, topic_name,
+};
 use kafka_protocol::messages::{
     CreateTopicsRequest, ProduceRequest,
     create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig},
@@ -26,17 +30,10 @@ use kafka_protocol::messages::{
 };
 use protocol::ErrorCode;
 use serde_json::Value;
-use support::{
-    Client, batch, free_port,
-    server_node::{
-        ServerNode, broker_properties, client, controller_properties, loopback, ottla, properties,
-    },
-    text, topic_name,
-};
 
 /// However busy the machine is.
-const A_WHILE: Duration = Duration::from_secs(60);
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 const DISK: u64 = 96 << 20;
 /// Far more than is written between two looks at the disk.
@@ -69,8 +66,8 @@ fn produce(client: &mut Client, topic: &str, partition: i32) -> PartitionProduce
         .with_acks(-1)
         .with_timeout_ms(30_000)
         .with_topic_data(vec![topic]);
-    let mut answer = client.call(VERSION, &request);
-    answer.responses.remove(0).partition_responses.remove(0)
+    let mut response = client.call(VERSION, &request);
+    response.responses.remove(0).partition_responses.remove(0)
 }
 
 fn describe(command: impl Fn(&[&str]) -> Command, topic: &str) -> Vec<Value> {
@@ -107,7 +104,7 @@ fn create(client: &mut Client, topic: &str) -> [i32; 2] {
 }
 
 #[test]
-fn a_full_disk_refuses_producers_by_name_until_a_topic_is_deleted() {
+fn a_full_disk_rejects_producers_by_name_until_a_topic_is_deleted() {
     let dir = tempfile::tempdir().unwrap();
     let disk = dir.path().join("broker-1");
     fs::create_dir(&disk).unwrap();
@@ -137,8 +134,8 @@ fn a_full_disk_refuses_producers_by_name_until_a_topic_is_deleted() {
     let mut small = ServerNode::spawn(server, dir.path().join("1.log"));
     let entries = broker_properties(2, ports[1], &voters, &dir.path().join("broker-2"));
     let mut large = ServerNode::start(dir.path(), "2", &entries);
-    small.expect_ready(loopback(ports[0]), A_WHILE);
-    large.expect_ready(loopback(ports[1]), A_WHILE);
+    small.expect_ready(loopback(ports[0]), WAIT_TIMEOUT);
+    large.expect_ready(loopback(ports[1]), WAIT_TIMEOUT);
 
     let command = |arguments: &[&str]| {
         let mut command = ottla(arguments);
@@ -147,11 +144,11 @@ fn a_full_disk_refuses_producers_by_name_until_a_topic_is_deleted() {
     };
     let [mut at_small, mut at_large] = ports.map(client);
     let [on_small, on_large] = create(&mut at_large, "clicks");
-    let deadline = Instant::now() + A_WHILE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     for (client, partition) in [(&mut at_small, on_small), (&mut at_large, on_large)] {
         while produce(client, "clicks", partition).error_code != 0 {
             assert!(Instant::now() < deadline, "partition {partition} has no leader");
-            thread::sleep(LOOK_AGAIN);
+            thread::sleep(POLL_INTERVAL);
         }
     }
     let refused = loop {
@@ -160,9 +157,9 @@ fn a_full_disk_refuses_producers_by_name_until_a_topic_is_deleted() {
             0,
             "its disk has room"
         );
-        let answer = produce(&mut at_small, "clicks", on_small);
-        if answer.error_code != 0 {
-            break answer;
+        let response = produce(&mut at_small, "clicks", on_small);
+        if response.error_code != 0 {
+            break response;
         }
         assert!(Instant::now() < deadline, "the disk takes more than it has");
     };
@@ -175,20 +172,16 @@ fn a_full_disk_refuses_producers_by_name_until_a_topic_is_deleted() {
     assert_eq!(produce(&mut at_large, "clicks", on_large).error_code, 0);
 
     let mut waiting = command(&["produce", "clicks", "--partition", &on_small.to_string()]);
-    let complaints = File::create(dir.path().join("complaints")).unwrap();
-    let waiting = waiting.stdin(Stdio::piped()).stderr(complaints);
+    let log_limiter = File::create(dir.path().join("complaints")).unwrap();
+    let waiting = waiting.stdin(Stdio::piped()).stderr(log_limiter);
     let mut waiting = waiting.spawn().unwrap();
     writeln!(waiting.stdin.as_mut().unwrap(), "a line").unwrap();
-    let complained = || fs::read_to_string(dir.path().join("complaints")).unwrap();
-    while !complained().contains(&*disk.to_string_lossy()) {
-        assert!(
-            Instant::now() < deadline,
-            "it waits without a word: {}",
-            complained()
-        );
-        thread::sleep(LOOK_AGAIN);
+    let logged = || fs::read_to_string(dir.path().join("complaints")).unwrap();
+    while !logged().contains(&*disk.to_string_lossy()) {
+        assert!(Instant::now() < deadline, "it waits without a word: {}", logged());
+        thread::sleep(POLL_INTERVAL);
     }
-    println!("a producer and a full disk | {}", complained().trim_end());
+    println!("a producer and a full disk | {}", logged().trim_end());
     waiting.kill().unwrap();
     waiting.wait().unwrap();
 
@@ -201,7 +194,7 @@ fn a_full_disk_refuses_producers_by_name_until_a_topic_is_deleted() {
             "it never takes records again:\n{}",
             small.log()
         );
-        thread::sleep(LOOK_AGAIN);
+        thread::sleep(POLL_INTERVAL);
     }
 
     // Where another broker has the records too, it takes over, and nobody is refused.
@@ -219,10 +212,10 @@ fn a_full_disk_refuses_producers_by_name_until_a_topic_is_deleted() {
         run(command(&["configs", "alter", "--broker", "1", "--set", &reserve]));
     };
     let wait_for = |what: &str, holds: &dyn Fn(&Value) -> bool| {
-        let deadline = Instant::now() + A_WHILE;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         while !describe(command, "safe").iter().all(holds) {
             assert!(Instant::now() < deadline, "{what}: not in time");
-            thread::sleep(LOOK_AGAIN);
+            thread::sleep(POLL_INTERVAL);
         }
     };
     let in_sync = |row: &Value| row["isr"].as_array().unwrap().len();

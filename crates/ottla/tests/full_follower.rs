@@ -4,9 +4,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
-#[path = "support/mod.rs"]
-mod support;
-
 use std::{
     fs,
     io::Write,
@@ -15,17 +12,17 @@ use std::{
     time::{Duration, Instant},
 };
 
-use serde_json::Value;
-use support::{
+use harness::{
     free_port,
     server_node::{
         Descriptors, ServerNode, broker_properties, controller_properties, loopback, ottla, properties,
     },
 };
+use serde_json::Value;
 
 /// However busy the machine is.
-const A_WHILE: Duration = Duration::from_secs(60);
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A follower that is only silent is waited for that long: `replica.lag.time.max.ms`.
 const SILENT_FOLLOWER: &str = "600000";
 
@@ -54,10 +51,10 @@ fn described(command: impl Fn(&[&str]) -> Command) -> Partition {
 }
 
 fn wait_for_in_sync(command: impl Fn(&[&str]) -> Command, count: usize) {
-    let deadline = Instant::now() + A_WHILE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     while described(&command).in_sync != count {
         assert!(Instant::now() < deadline, "never {count} in sync");
-        thread::sleep(LOOK_AGAIN);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -83,7 +80,7 @@ fn a_follower_without_room_leaves_the_isr_and_comes_back() {
         })
         .collect();
     for (broker, port) in brokers.iter_mut().zip(ports) {
-        broker.expect_ready(loopback(port), A_WHILE);
+        broker.expect_ready(loopback(port), WAIT_TIMEOUT);
     }
 
     let command_at = |port: u16, arguments: &[&str]| {

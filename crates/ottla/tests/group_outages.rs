@@ -6,8 +6,6 @@
 #[allow(dead_code, reason = "records over gRPC use the rest")]
 #[path = "grpc_records/cluster.rs"]
 mod cluster;
-#[path = "support/mod.rs"]
-mod support;
 
 use std::time::Duration;
 
@@ -19,7 +17,7 @@ use protocol::grpc::v1::{
 };
 use tokio::time::{Instant, sleep};
 
-use cluster::{Cluster, PATIENCE, run, to, value};
+use cluster::{Cluster, TIMEOUT, run, to, value};
 
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -43,14 +41,18 @@ async fn commit(cluster: &Cluster, group: &str, topic: &str, offsets: &[i64]) {
     // The first call of all creates the topic that groups are kept in, with as many replicas as the asked
     // broker wants: `ottla dev`, which is broker 1, wants one.
     // On a slow disk that may take longer than a commit may: it is repeated.
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
-        let answer = cluster.records(3).commit(request.clone()).await;
-        let committed = |answer: &CommitResponse| answer.offsets.iter().all(|offset| offset.error.is_none());
-        if answer.as_ref().is_ok_and(|answer| committed(answer.get_ref())) {
+        let response = cluster.records(3).commit(request.clone()).await;
+        let committed =
+            |response: &CommitResponse| response.offsets.iter().all(|offset| offset.error.is_none());
+        if response
+            .as_ref()
+            .is_ok_and(|response| committed(response.get_ref()))
+        {
             return;
         }
-        assert!(Instant::now() < deadline, "{answer:?}");
+        assert!(Instant::now() < deadline, "{response:?}");
         sleep(PAUSE).await;
     }
 }
@@ -59,8 +61,8 @@ async fn describe(cluster: &Cluster, broker: usize, group: &str) -> DescribeGrou
     let request = DescribeGroupRequest {
         group_id: group.to_owned(),
     };
-    let answer = cluster.admin(broker).describe_group(request).await;
-    answer.unwrap().into_inner()
+    let response = cluster.admin(broker).describe_group(request).await;
+    response.unwrap().into_inner()
 }
 
 async fn reset(cluster: &Cluster, broker: usize, group: &str, to: To) -> ResetGroupOffsetsResponse {
@@ -71,8 +73,8 @@ async fn reset(cluster: &Cluster, broker: usize, group: &str, to: To) -> ResetGr
         execute: true,
         read_committed: false,
     };
-    let answer = cluster.admin(broker).reset_group_offsets(request).await;
-    answer.unwrap().into_inner()
+    let response = cluster.admin(broker).reset_group_offsets(request).await;
+    response.unwrap().into_inner()
 }
 
 /// Groups that brokers 1, 2 and 3 coordinate, each with these offsets of the topic.
@@ -97,8 +99,8 @@ async fn write(cluster: &Cluster, topic: &str, partition: i32, records: usize) {
         ..value("v")
     };
     let request = to(topic, (0..records).map(record).collect());
-    let answer = cluster.records(1).produce(request).await.unwrap().into_inner();
-    assert_eq!(answer.failed, 0);
+    let response = cluster.records(1).produce(request).await.unwrap().into_inner();
+    assert_eq!(response.failed, 0);
 }
 
 #[test]
@@ -113,7 +115,7 @@ fn a_partition_without_a_leader_hides_nothing_else() {
         cluster.kill(2);
 
         // Those that broker 2 coordinated have another coordinator now, and none is missing.
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let listed = cluster.admin(1).list_groups(ListGroupsRequest::default()).await;
             let listed = listed.unwrap().into_inner();
@@ -131,7 +133,7 @@ fn a_partition_without_a_leader_hides_nothing_else() {
         // Each of both that are left is told of the other's group as of its own.
         let told = async |broker, group| {
             // A leader that lives may be asked in vain too, for as long as a broker asks: once more then.
-            let deadline = Instant::now() + PATIENCE;
+            let deadline = Instant::now() + TIMEOUT;
             loop {
                 let described = describe(&cluster, broker, group).await;
                 let told: Vec<_> = described
@@ -145,14 +147,14 @@ fn a_partition_without_a_leader_hides_nothing_else() {
                 assert!(Instant::now() < deadline, "{group} at {broker}: {described:?}");
             }
 
-            let answer = loop {
-                let answer = reset(&cluster, broker, group, To::Earliest(EarliestOffset {})).await;
-                let known = answer.offsets.iter().any(|offset| offset.after.is_some());
+            let response = loop {
+                let response = reset(&cluster, broker, group, To::Earliest(EarliestOffset {})).await;
+                let known = response.offsets.iter().any(|offset| offset.after.is_some());
                 if known || Instant::now() >= deadline {
-                    break answer;
+                    break response;
                 }
             };
-            let told: Vec<_> = answer
+            let told: Vec<_> = response
                 .offsets
                 .iter()
                 .map(|offset| (offset.before, offset.after, code(offset.error.as_ref())))
@@ -161,7 +163,7 @@ fn a_partition_without_a_leader_hides_nothing_else() {
                 (Some(4), Some(0), ErrorCode::None),
                 (Some(6), None, ErrorCode::LeaderNotAvailable),
             ];
-            assert_eq!(told, expected, "{group} at {broker}: {answer:?}");
+            assert_eq!(told, expected, "{group} at {broker}: {response:?}");
         };
         tokio::join!(told(3, &groups[0]), told(1, &groups[2]), told(3, &groups[1]));
     });
@@ -177,20 +179,20 @@ fn a_shift_whose_coordinator_hangs_is_not_done_twice() {
         write(&cluster, "shifted", 0, 100).await;
         let [_, group, _] = one_group_each(&cluster, "shifted", &[BEFORE]).await;
         cluster.signal(2, "STOP");
-        let answer = reset(&cluster, 1, &group, To::ShiftBy(-SHIFT)).await;
+        let response = reset(&cluster, 1, &group, To::ShiftBy(-SHIFT)).await;
         cluster.signal(2, "CONT");
-        match code(answer.error.as_ref()) {
+        match code(response.error.as_ref()) {
             // It got another coordinator before it was asked.
-            ErrorCode::None => assert_eq!(answer.offsets[0].after, Some(BEFORE - SHIFT), "{answer:?}"),
+            ErrorCode::None => assert_eq!(response.offsets[0].after, Some(BEFORE - SHIFT), "{response:?}"),
             ErrorCode::RequestTimedOut => {
-                let said = answer.error.unwrap_or_default().message;
-                assert!(said.contains("may have been done"), "{said}");
+                let output = response.error.unwrap_or_default().message;
+                assert!(output.contains("may have been applied"), "{output}");
             }
-            other => panic!("{other:?}: {answer:?}"),
+            other => panic!("{other:?}: {response:?}"),
         }
 
         // At every broker: not shifted twice.
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         for broker in [1, 2, 3] {
             let described = loop {
                 let described = describe(&cluster, broker, &group).await;
@@ -207,14 +209,14 @@ fn a_shift_whose_coordinator_hangs_is_not_done_twice() {
             );
         }
         // What may be repeated is done.
-        let answer = loop {
-            let answer = reset(&cluster, 3, &group, To::Offset(7)).await;
-            if answer.error.is_none() {
-                break answer;
+        let response = loop {
+            let response = reset(&cluster, 3, &group, To::Offset(7)).await;
+            if response.error.is_none() {
+                break response;
             }
-            assert!(Instant::now() < deadline, "{answer:?}");
+            assert!(Instant::now() < deadline, "{response:?}");
             sleep(PAUSE).await;
         };
-        assert_eq!(answer.offsets[0].after, Some(7), "{answer:?}");
+        assert_eq!(response.offsets[0].after, Some(7), "{response:?}");
     });
 }

@@ -2,9 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
-#[path = "support/mod.rs"]
-mod support;
-
 use std::{
     collections::{BTreeMap, BTreeSet},
     io::Write,
@@ -14,16 +11,16 @@ use std::{
 };
 
 use broker::metric_names;
+use harness::{DevNode, server_node::ottla};
 use regex::Regex;
-use support::{DevNode, server_node::ottla};
 
 const RULES: &str = include_str!("../../../deploy/alerts.yml");
 const DASHBOARD: &str = include_str!("../../../deploy/monitoring/dashboard.json");
 
 /// Series that take a fault, a certificate or a measured group. `tests/deploy/run.sh alerts` sees them.
 const CONDITIONAL: [&str; 6] = [
-    metric_names::ASIDE_BYTES,
-    metric_names::CERTIFICATE_EXPIRY,
+    metric_names::STRAY_BYTES,
+    server::metric_names::CERTIFICATE_EXPIRY,
     metric_names::GROUP_LAG,
     metric_names::GROUP_LAG_SECONDS,
     storage::metric_names::FLUSH_FAILURES_TOTAL,
@@ -31,8 +28,8 @@ const CONDITIONAL: [&str; 6] = [
 ];
 
 /// However busy the machine is.
-const A_WHILE: Duration = Duration::from_secs(60);
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs a command with this input; whether it succeeded.
 fn run(node: &DevNode, line: &str, input: &str) -> bool {
@@ -61,7 +58,7 @@ fn scrape(node: &DevNode) -> BTreeMap<String, f64> {
 
 /// Some gauges are set by timers.
 fn expect_served(node: &DevNode, mut names: BTreeSet<&str>) {
-    let deadline = Instant::now() + A_WHILE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
         for series in scrape(node).keys() {
             names.remove(series.split('{').next().unwrap());
@@ -70,7 +67,7 @@ fn expect_served(node: &DevNode, mut names: BTreeSet<&str>) {
             return;
         }
         assert!(Instant::now() < deadline, "not served: {names:?}");
-        thread::sleep(LOOK_AGAIN);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -96,12 +93,12 @@ fn a_node_serves_what_rules_and_dashboard_ask_for() {
     assert!(!run(&node, "produce orders", &too_large.concat()));
 
     let name = Regex::new(r"\bottla_\w+").unwrap();
-    let asked = name.find_iter(RULES).chain(name.find_iter(DASHBOARD));
-    let mut asked: BTreeSet<_> = asked.map(|name| name.as_str()).collect();
+    let requested = name.find_iter(RULES).chain(name.find_iter(DASHBOARD));
+    let mut requested: BTreeSet<_> = requested.map(|name| name.as_str()).collect();
     for name in CONDITIONAL {
-        assert!(asked.remove(name), "nothing asks for {name}");
+        assert!(requested.remove(name), "nothing asks for {name}");
     }
-    expect_served(&node, asked);
+    expect_served(&node, requested);
 
     let page = scrape(&node);
     assert!(page[r#"ottla_topic_messages_in_total{topic="orders"}"#] >= 2.0);

@@ -31,7 +31,7 @@ use tonic::Code;
 use transport::{ClientTls, Dialer};
 
 /// No step takes longer, however busy the machine is.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 /// Between two lines of the load.
 const PACE: Duration = Duration::from_millis(2);
 
@@ -111,15 +111,15 @@ impl Cluster {
 
     fn expect_ready(&mut self, at: usize) {
         let address = loopback(self.internal(at));
-        self.running[at].expect_ready(address, PATIENCE);
+        self.running[at].expect_ready(address, TIMEOUT);
     }
 
     /// Stops one node after the other in order, and starts it again on the settings as they are now.
     fn restart_each(&mut self) {
         for at in 0..NODES.len() {
             self.running[at].signal("TERM");
-            let (status, said) = self.running[at].expect_end(PATIENCE, "an orderly end");
-            assert!(status.success(), "{said}");
+            let (status, output) = self.running[at].wait_for_exit(TIMEOUT, "an orderly end");
+            assert!(status.success(), "{output}");
             self.running[at] = self.spawn(at);
             self.expect_ready(at);
             self.expect_in_sync();
@@ -129,7 +129,7 @@ impl Cluster {
     /// Waits until every partition has both replicas in sync.
     fn expect_in_sync(&self) {
         let bootstrap = self.bootstrap();
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let arguments = [
                 "topics",
@@ -190,7 +190,7 @@ impl Cluster {
     /// Waits until the log of each node says this once more.
     fn expect_each_log(&mut self, what: &str, times: usize) {
         for node in &mut self.running {
-            node.expect_log(PATIENCE, what, |log| log.matches(what).count() >= times);
+            node.expect_log(TIMEOUT, what, |log| log.matches(what).count() >= times);
         }
     }
 }
@@ -205,8 +205,8 @@ fn all_in_sync(described: &str) -> bool {
 /// Runs a command of the binary that must succeed; what it printed.
 fn run(arguments: &[&str]) -> String {
     let output = ottla(arguments).output().unwrap();
-    let complaints = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{arguments:?}: {complaints}");
+    let log_limiter = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{arguments:?}: {log_limiter}");
     String::from_utf8(output.stdout).unwrap()
 }
 
@@ -330,7 +330,7 @@ fn a_cluster_comes_to_tls_in_three_rolling_restarts() {
             // What the manual has people look at before the last step.
             for (at, id) in NODES.into_iter().enumerate() {
                 let address = loopback(cluster.internal(at));
-                let deadline = Instant::now() + PATIENCE;
+                let deadline = Instant::now() + TIMEOUT;
                 while plain_connections(&http_get(address, "/metrics").expect("it listens")) != Some(0.0) {
                     assert!(Instant::now() < deadline, "node {id} has plain peers");
                 }

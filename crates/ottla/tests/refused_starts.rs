@@ -2,9 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
-#[path = "support/mod.rs"]
-mod support;
-
 use std::{
     fs,
     net::{Ipv4Addr, TcpListener},
@@ -13,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use support::{
+use harness::{
     DevNode, free_port,
     server_node::{ServerNode, broker_properties, controller_properties, loopback, ottla, properties},
 };
@@ -21,17 +18,17 @@ use support::{
 /// A refusal takes no longer, however busy the machine is.
 const AT_ONCE: Duration = Duration::from_secs(60);
 /// What takes an election, or a second complaint.
-const A_WHILE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs the command to its end, which must be a refusal; what it said.
 fn refused(dir: &Path, what: &str, command: Command) -> String {
     let mut node = ServerNode::spawn(command, dir.join("refused.log"));
-    let (status, said) = node.expect_end(AT_ONCE, what);
-    assert_eq!(status.code(), Some(1), "{what}: {said}");
-    assert!(!said.contains("panicked"), "{what}: {said}");
-    let last = said.lines().last().unwrap_or_default();
+    let (status, output) = node.wait_for_exit(AT_ONCE, what);
+    assert_eq!(status.code(), Some(1), "{what}: {output}");
+    assert!(!output.contains("panicked"), "{what}: {output}");
+    let last = output.lines().last().unwrap_or_default();
     println!("{what} | {last}");
-    assert!(last.starts_with("ottla: "), "{what}: {said}");
+    assert!(last.starts_with("ottla: "), "{what}: {output}");
     last.to_owned()
 }
 
@@ -103,27 +100,27 @@ fn keys_and_values_that_are_none() {
         ),
     ] {
         let command = server(dir.path(), &with(sound(), key, value));
-        let said = refused(dir.path(), &format!("{key}={value}"), command);
+        let output = refused(dir.path(), &format!("{key}={value}"), command);
         for word in says {
-            assert!(said.contains(word), "{key}={value}: {said} lacks {word}");
+            assert!(output.contains(word), "{key}={value}: {output} lacks {word}");
         }
     }
     // The same from the command line. Of the environment only values can be wrong: others set variables there too.
     let mut command = server(dir.path(), &sound());
     command.args(["--set", "num.partition=3"]);
-    let said = refused(dir.path(), "--set num.partition=3", command);
-    assert!(said.contains("num.partitions"), "{said}");
+    let output = refused(dir.path(), "--set num.partition=3", command);
+    assert!(output.contains("num.partitions"), "{output}");
     let mut command = server(dir.path(), &sound());
     command.args(["--set", "num.partitions"]);
-    let said = refused(dir.path(), "--set num.partitions", command);
-    assert!(said.contains("key=value"), "{said}");
+    let output = refused(dir.path(), "--set num.partitions", command);
+    assert!(output.contains("key=value"), "{output}");
     let missing = dir.path().join("nowhere.properties").display().to_string();
-    let said = refused(
+    let output = refused(
         dir.path(),
         "no such file",
         ottla(&["server", "--config", &missing]),
     );
-    assert!(said.contains(&missing), "{said}");
+    assert!(output.contains(&missing), "{output}");
     assert!(!dir.path().join("logs").exists(), "nothing was made");
 }
 
@@ -139,21 +136,21 @@ fn a_port_in_use() {
     ] {
         let holder = TcpListener::bind((Ipv4Addr::LOCALHOST, taken)).unwrap();
         let command = ottla(&["dev", "--data", &data, "--port", &port.to_string()]);
-        let said = refused(dir.path(), &format!("{what} in use"), command);
+        let output = refused(dir.path(), &format!("{what} in use"), command);
         assert!(
-            said.contains(&taken.to_string()) && said.contains("in use"),
-            "{said}"
+            output.contains(&taken.to_string()) && output.contains("in use"),
+            "{output}"
         );
         drop(holder);
     }
     // The directory that was formatted on the way is as good as new.
     let command = ottla(&["dev", "--data", &data, "--port", &port.to_string()]);
     let mut node = ServerNode::spawn(command, dir.path().join("dev.log"));
-    node.expect_ready(loopback(port), A_WHILE);
+    node.expect_ready(loopback(port), WAIT_TIMEOUT);
     // A second one on the same data, at other ports.
     let command = ottla(&["dev", "--data", &data, "--port", &free_port().to_string()]);
-    let said = refused(dir.path(), "data in use", command);
-    assert!(said.contains("in use by another process"), "{said}");
+    let output = refused(dir.path(), "data in use", command);
+    assert!(output.contains("in use by another process"), "{output}");
     node.expect_ready(loopback(port), AT_ONCE);
 }
 
@@ -181,37 +178,37 @@ fn directories_of_others() {
     formatted(dir.path(), "another-cluster", &as_node(7));
     let before = fs::read(logs.join("meta.properties")).unwrap();
 
-    let said = refused(
+    let output = refused(
         dir.path(),
         "a directory of node 7",
         server(dir.path(), &as_node(8)),
     );
     assert!(
-        said.contains("node 7") && said.contains(&*logs.to_string_lossy()),
-        "{said}"
+        output.contains("node 7") && output.contains(&*logs.to_string_lossy()),
+        "{output}"
     );
-    let said = refused(
+    let output = refused(
         dir.path(),
         "a directory of another cluster",
         server(dir.path(), &as_node(7)),
     );
-    assert!(said.contains("another-cluster"), "{said}");
-    let said = refused(
+    assert!(output.contains("another-cluster"), "{output}");
+    let output = refused(
         dir.path(),
         "formatted again for a third cluster",
         format(dir.path(), "third", &as_node(7)),
     );
-    assert!(said.contains("another-cluster"), "{said}");
+    assert!(output.contains("another-cluster"), "{output}");
     assert_eq!(
         fs::read(logs.join("meta.properties")).unwrap(),
         before,
-        "nothing was written"
+        "no abort marker was written"
     );
 
     let stuff = dir.path().join("stuff");
     fs::create_dir(&stuff).unwrap();
     fs::write(stuff.join("thesis.txt"), "irreplaceable").unwrap();
-    let said = refused(
+    let output = refused(
         dir.path(),
         "a directory with something else in it",
         server(
@@ -219,7 +216,7 @@ fn directories_of_others() {
             &with(as_node(7), "log.dirs", &stuff.display().to_string()),
         ),
     );
-    assert!(said.contains("thesis.txt"), "{said}");
+    assert!(output.contains("thesis.txt"), "{output}");
     let mut names: Vec<_> = fs::read_dir(&stuff)
         .unwrap()
         .map(|entry| entry.unwrap().file_name())
@@ -228,18 +225,18 @@ fn directories_of_others() {
     assert_eq!(names, [".lock", "thesis.txt"], "nothing was written but the lock");
 
     fs::write(logs.join("meta.properties"), "version=99\nnode.id=7\n").unwrap();
-    let said = refused(dir.path(), "a newer format", server(dir.path(), &as_node(7)));
-    assert!(said.contains("99"), "{said}");
+    let output = refused(dir.path(), "a newer format", server(dir.path(), &as_node(7)));
+    assert!(output.contains("99"), "{output}");
     fs::write(logs.join("meta.properties"), [0xff, 0x00, 0x13]).unwrap();
-    let said = refused(
+    let output = refused(
         dir.path(),
         "damaged meta.properties",
         server(dir.path(), &as_node(7)),
     );
-    assert!(said.contains("meta.properties"), "{said}");
+    assert!(output.contains("meta.properties"), "{output}");
     assert!(
         node.http_get("/readyz")
-            .is_some_and(|answer| answer.starts_with("HTTP/1.1 200")),
+            .is_some_and(|response| response.starts_with("HTTP/1.1 200")),
         "the cluster goes on"
     );
 }
@@ -258,12 +255,12 @@ fn a_controller_that_was_never_formatted() {
         } else {
             "no directory"
         };
-        let said = refused(
+        let output = refused(
             dir.path(),
             &format!("a controller with {what}"),
             server(dir.path(), &entries),
         );
-        assert!(said.contains("ottla format"), "{said}");
+        assert!(output.contains("ottla format"), "{output}");
         assert!(!logs.join("meta.properties").exists(), "it formatted itself");
     }
 }
@@ -277,21 +274,21 @@ fn directories_that_cannot_be_written() {
     for path in [file.join("logs"), file.clone(), "/proc/ottla/logs".into()] {
         let entries = broker_properties(7, free_port(), "101@127.0.0.1:9", &path);
         let name = path.display().to_string();
-        let said = refused(
+        let output = refused(
             dir.path(),
             &format!("log.dirs={name}"),
             server(dir.path(), &entries),
         );
-        assert!(said.contains(&name), "{said}");
+        assert!(output.contains(&name), "{output}");
         let data = ottla(&["dev", "--data", &name, "--port", &free_port().to_string()]);
-        let said = refused(dir.path(), &format!("dev --data {name}"), data);
-        assert!(said.contains(&name), "{said}");
+        let output = refused(dir.path(), &format!("dev --data {name}"), data);
+        assert!(output.contains(&name), "{output}");
         let config = dir.path().join("format.properties");
         fs::write(&config, properties(&entries)).unwrap();
         let mut command = ottla(&["format", "--cluster-id", "c", "--config"]);
         command.arg(config);
-        let said = refused(dir.path(), &format!("format {name}"), command);
-        assert!(said.contains(&name), "{said}");
+        let output = refused(dir.path(), &format!("format {name}"), command);
+        assert!(output.contains(&name), "{output}");
     }
     assert_eq!(fs::read_to_string(&file).unwrap(), "not a directory");
 }
@@ -314,11 +311,11 @@ fn a_quorum_that_cannot_be_reached() {
     let mut first = ServerNode::start(dir.path(), "101", &controller(101, ports[0]));
 
     let complains = "no session with the controllers";
-    broker.expect_log(A_WHILE, "the broker complains again and again", |log| {
+    broker.expect_log(WAIT_TIMEOUT, "the broker complains again and again", |log| {
         log.matches(complains).count() >= 2
     });
     let waits = "no quorum of controllers";
-    first.expect_log(A_WHILE, "the controller complains again and again", |log| {
+    first.expect_log(WAIT_TIMEOUT, "the controller complains again and again", |log| {
         log.matches(waits).count() >= 2
     });
     for (log, what) in [(broker.log(), complains), (first.log(), waits)] {
@@ -327,7 +324,7 @@ fn a_quorum_that_cannot_be_reached() {
     }
     // It has not given up.
     let _second = ServerNode::start(dir.path(), "102", &controller(102, ports[1]));
-    broker.expect_ready(loopback(ports[2]), A_WHILE);
+    broker.expect_ready(loopback(ports[2]), WAIT_TIMEOUT);
     println!("the second of two controllers starts | the broker is ready");
 }
 
@@ -350,13 +347,13 @@ fn topics_that_cannot_be() {
     ] {
         let mut command = ottla(&["topics", "create", name, "--bootstrap-server", &server]);
         command.args(more);
-        let said = refused(
+        let output = refused(
             dir.path(),
             &format!("topics create {name} {}", more.join(" ")),
             command,
         );
         for word in says {
-            assert!(said.contains(word), "{said} lacks {word}");
+            assert!(output.contains(word), "{output} lacks {word}");
         }
     }
 }

@@ -3,15 +3,12 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
-#[path = "support/mod.rs"]
-mod support;
-
 use std::{
     collections::BTreeSet,
     fs,
     io::{BufRead, BufReader, Write},
     path::Path,
-    process::{Child, ChildStdin, Command, Stdio},
+    process::{Child, ChildStdin, Stdio},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -20,30 +17,13 @@ use std::{
     time::{Duration, Instant},
 };
 
+use harness::{Cluster, wait_until};
 use serde_json::{Value, json};
-use support::{
-    free_port,
-    server_node::{ServerNode, broker_properties, controller_properties, loopback, ottla, properties},
-};
 
 /// However busy the machine is.
-const A_WHILE: Duration = Duration::from_secs(90);
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
-const BROKERS: usize = 5;
+const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const TOPIC: &str = "orders";
-
-struct Cluster {
-    _controller: ServerNode,
-    brokers: Vec<ServerNode>,
-    ports: Vec<u16>,
-    voters: String,
-}
-
-fn start_broker(dir: &Path, id: i32, port: u16, voters: &str) -> ServerNode {
-    let name = format!("broker-{id}");
-    let entries = broker_properties(id, port, voters, &dir.join(&name));
-    ServerNode::start(dir, &name, &entries)
-}
 
 /// A directory of the topic's that is in a broker's log directory.
 fn directory_of(broker: &Path, topic: &str) -> Option<String> {
@@ -54,73 +34,20 @@ fn directory_of(broker: &Path, topic: &str) -> Option<String> {
     names.into_iter().find(|name| name.starts_with(topic))
 }
 
-impl Cluster {
-    fn start(dir: &Path) -> Self {
-        let quorum = free_port();
-        let voters = format!("101@127.0.0.1:{quorum}");
-        let mut controller = controller_properties(101, quorum, &voters, &dir.join("controller"));
-        controller.push(("ottla.replica.recovery.delay.ms", "1000".to_owned()));
-        let config = dir.join("format.properties");
-        fs::write(&config, properties(&controller)).unwrap();
-        let mut format = ottla(&["format", "--cluster-id", "ours", "--config"]);
-        assert!(format.arg(config).output().unwrap().status.success());
-        let controller = ServerNode::start(dir, "101", &controller);
-        let ports: Vec<_> = (0..BROKERS).map(|_| free_port()).collect();
-        let start = |(id, &port)| start_broker(dir, id, port, &voters);
-        let mut brokers: Vec<_> = (1..).zip(&ports).map(start).collect();
-        for (broker, &port) in brokers.iter_mut().zip(&ports) {
-            broker.expect_ready(loopback(port), A_WHILE);
-        }
-        Self {
-            _controller: controller,
-            brokers,
-            ports,
-            voters,
-        }
-    }
-
-    fn start_again(&mut self, dir: &Path, id: usize) {
-        let port = self.ports[id - 1];
-        self.brokers[id - 1] = start_broker(dir, id as i32, port, &self.voters);
-        self.brokers[id - 1].expect_ready(loopback(port), A_WHILE);
-    }
-
-    fn command(&self, arguments: &[&str]) -> Command {
-        let servers: Vec<_> = self
-            .ports
+/// Waits until every partition has three replicas in sync, and none on this broker.
+fn wait_until_replicated_without(cluster: &Cluster, broker: i32) {
+    let is_replicated = |row: &Value| {
+        let in_sync = row["isr"].as_array().unwrap();
+        in_sync.len() == 3
+            && row["replicas"].as_array().unwrap().len() == 3
+            && !in_sync.contains(&broker.into())
+    };
+    wait_until(&format!("no replica is left on broker {broker}"), || {
+        cluster
+            .rows(&format!("topics describe {TOPIC}"))
             .iter()
-            .map(|&port| loopback(port).to_string())
-            .collect();
-        let mut command = ottla(arguments);
-        command.env("OTTLA_BOOTSTRAP_SERVER", servers.join(","));
-        command
-    }
-
-    fn run(&self, arguments: &[&str]) -> String {
-        let done = self.command(arguments).output().unwrap();
-        assert!(done.status.success(), "{done:?}");
-        String::from_utf8(done.stdout).unwrap()
-    }
-
-    /// Waits until every partition has three replicas in sync, and none at this broker.
-    fn wait_until_whole_without(&self, broker: usize) {
-        let deadline = Instant::now() + A_WHILE;
-        loop {
-            let printed = self.run(&["topics", "describe", TOPIC, "--output", "json"]);
-            let rows: Vec<Value> = serde_json::from_str(&printed).unwrap();
-            let is_whole = |row: &Value| {
-                let in_sync = row["isr"].as_array().unwrap();
-                in_sync.len() == 3
-                    && row["replicas"].as_array().unwrap().len() == 3
-                    && !in_sync.contains(&broker.into())
-            };
-            if rows.iter().all(is_whole) {
-                return;
-            }
-            assert!(Instant::now() < deadline, "not whole without {broker}: {printed}");
-            thread::sleep(LOOK_AGAIN);
-        }
-    }
+            .all(is_replicated)
+    });
 }
 
 /// Writes numbers, one a line, until it is told to stop; says how many.
@@ -132,7 +59,7 @@ struct Writer {
 
 impl Writer {
     fn start(cluster: &Cluster) -> Self {
-        let mut producer = cluster.command(&["produce", TOPIC]);
+        let mut producer = cluster.command(&format!("produce {TOPIC}"));
         let mut producer = producer
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
@@ -169,32 +96,27 @@ impl Writer {
 
 /// Which of the numbers below `count` cannot be read.
 fn missing(cluster: &Cluster, count: u64) -> Vec<u64> {
-    let read = cluster.run(&["consume", TOPIC, "--from-beginning", "--exit"]);
+    let read = cluster.run(&format!("consume {TOPIC} --from-beginning --exit"));
     let read: BTreeSet<u64> = read.lines().map(|line| line.parse().unwrap()).collect();
     (0..count).filter(|number| !read.contains(number)).collect()
 }
 
 #[test]
 fn replicas_leave_a_lost_broker_and_a_decommissioned_one() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::start(dir.path());
-    cluster.run(&[
-        "topics",
-        "create",
-        TOPIC,
-        "--partitions",
-        "4",
-        "--replication-factor",
-        "3",
-    ]);
+    let mut cluster = Cluster::new(&[1, 2, 3, 4, 5, 101])
+        .with(&[("ottla.replica.recovery.delay.ms", "1000")])
+        .started();
+    cluster.run(&format!(
+        "topics create {TOPIC} --partitions 4 --replication-factor 3"
+    ));
     let writer = Writer::start(&cluster);
 
-    cluster.brokers[4].kill();
-    cluster.wait_until_whole_without(5);
-    let said = cluster.run(&["brokers", "decommission", "4"]);
-    assert!(said.contains("broker 4 is unregistered"), "{said}");
-    cluster.wait_until_whole_without(4);
-    let refused = cluster.command(&["brokers", "drain", "3"]).output().unwrap();
+    cluster.kill(&[5]);
+    wait_until_replicated_without(&cluster, 5);
+    let output = cluster.run("brokers decommission 4");
+    assert!(output.contains("broker 4 is unregistered"), "{output}");
+    wait_until_replicated_without(&cluster, 4);
+    let refused = cluster.command("brokers drain 3").output().unwrap();
     let refused = String::from_utf8(refused.stderr).unwrap();
     assert!(
         refused.contains(TOPIC),
@@ -202,11 +124,12 @@ fn replicas_leave_a_lost_broker_and_a_decommissioned_one() {
     );
 
     // The lost one comes back: what it has of the partitions is needed no more.
-    cluster.start_again(dir.path(), 5);
-    let deadline = Instant::now() + A_WHILE;
-    while let Some(left) = directory_of(&dir.path().join("broker-5"), TOPIC) {
+    cluster.start(&[5]);
+    cluster.wait_until_ready(&[5]);
+    let deadline = Instant::now() + WAIT_TIMEOUT;
+    while let Some(left) = directory_of(&cluster.log_dir(5), TOPIC) {
         assert!(Instant::now() < deadline, "{left} stays");
-        thread::sleep(LOOK_AGAIN);
+        thread::sleep(POLL_INTERVAL);
     }
 
     let count = writer.end();
@@ -217,45 +140,26 @@ fn replicas_leave_a_lost_broker_and_a_decommissioned_one() {
 
 /// Broker 5 dies with the only replica of a partition. This shares the cluster above, which takes long to start.
 fn commands_say_why_a_replica_cannot_move(cluster: &mut Cluster) {
-    let reassign = |to| {
-        [
-            "partitions",
-            "reassign",
-            "--topic",
-            "single",
-            "--partition",
-            "0",
-            "--to",
-            to,
-        ]
-    };
+    let reassign = |to| format!("partitions reassign --topic single --partition 0 --to {to}");
     let describe = |cluster: &Cluster| -> Value {
-        serde_json::from_str(&cluster.run(&["topics", "describe", "single", "--output", "json"])).unwrap()
+        serde_json::from_str(&cluster.run("topics describe single --output json")).unwrap()
     };
-    cluster.run(&[
-        "topics",
-        "create",
-        "single",
-        "--partitions",
-        "1",
-        "--replication-factor",
-        "1",
-    ]);
+    cluster.run("topics create single --partitions 1 --replication-factor 1");
     cluster.run(&reassign("5"));
     wait_until("the replica is on broker 5", || {
         describe(cluster)[0]["replicas"] == json!([5])
     });
-    let is_pinned = |cluster: &Cluster| cluster.run(&["balance", "status"]).contains("pinned");
+    let is_pinned = |cluster: &Cluster| cluster.run("balance status").contains("pinned");
     wait_until("the partition is pinned", || is_pinned(cluster));
-    cluster.run(&["partitions", "unpin", "single"]);
+    cluster.run("partitions unpin single");
     wait_until("the partition is unpinned", || !is_pinned(cluster));
 
-    cluster.brokers[4].kill();
+    cluster.kill(&[5]);
     let reason = "the partition has no leader to copy from";
     wait_until("the balancer gives the reason", || {
-        cluster.run(&["balance", "status"]).contains(reason)
+        cluster.run("balance status").contains(reason)
     });
-    let mut waiting = cluster.command(&["brokers", "decommission", "5"]);
+    let mut waiting = cluster.command("brokers decommission 5");
     let mut waiting = waiting.stdout(Stdio::piped()).spawn().unwrap();
     let lines = BufReader::new(waiting.stdout.take().unwrap()).lines();
     let printed: Vec<String> = lines.take(2).map(Result::unwrap).collect();
@@ -266,7 +170,7 @@ fn commands_say_why_a_replica_cannot_move(cluster: &mut Cluster) {
         "{printed:?}"
     );
 
-    let doctor = cluster.command(&["doctor", "--interval", "1"]).output().unwrap();
+    let doctor = cluster.command("doctor --interval 1").output().unwrap();
     assert!(
         String::from_utf8_lossy(&doctor.stdout).contains(reason),
         "{doctor:?}"
@@ -276,12 +180,4 @@ fn commands_say_why_a_replica_cannot_move(cluster: &mut Cluster) {
         String::from_utf8_lossy(&accepted.stderr).contains(reason),
         "{accepted:?}"
     );
-}
-
-fn wait_until(what: &str, holds: impl Fn() -> bool) {
-    let deadline = Instant::now() + A_WHILE;
-    while !holds() {
-        assert!(Instant::now() < deadline, "timed out waiting until {what}");
-        thread::sleep(LOOK_AGAIN);
-    }
 }

@@ -1,184 +1,109 @@
-//! What a rolling restart relies on, with real processes: `/readyz` waits for replicas, a stop waits for
-//! `min.insync.replicas`, and neither waits for what cannot happen.
+//! What a rolling restart relies on: `/readyz` waits for replicas, a shutdown waits for `min.insync.replicas`, and
+//! neither waits for something that cannot happen.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
-#[path = "support/mod.rs"]
-mod support;
+use std::process::Command;
+use std::time::Duration;
 
-use std::{
-    collections::BTreeMap,
-    fs::{self, File},
-    process::Command,
-    thread,
-    time::{Duration, Instant},
-};
-
+use harness::server_node::ottla;
+use harness::{Cluster, TIMEOUT, http_get, succeed, wait_until};
 use serde_json::Value;
-use support::{
-    free_port, http_get,
-    server_node::{ServerNode, broker_properties, controller_properties, loopback, ottla, properties},
-};
-use tempfile::TempDir;
 
-/// However busy the machine is.
-const A_WHILE: Duration = Duration::from_secs(60);
-/// A timeout that no test sees end.
-const NEVER: Duration = Duration::from_secs(600);
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+/// A timeout in milliseconds that does not expire during a test.
+const NEVER: &str = "600000";
+const MIN_ISR_WAIT: &str = "ottla.controlled.shutdown.min.isr.wait.ms";
 
-/// One controller and three brokers. Nobody is fenced or leaves an ISR for being slow or paused.
-struct Cluster {
-    brokers: BTreeMap<i32, ServerNode>,
-    ports: BTreeMap<i32, u16>,
-    voters: String,
-    _controller: ServerNode,
-    dir: TempDir,
+/// One controller and three brokers. A slow or paused broker is neither fenced nor removed from an ISR.
+fn start_cluster() -> Cluster {
+    let timeouts = [
+        "broker.session.timeout.ms",
+        "replica.lag.time.max.ms",
+        MIN_ISR_WAIT,
+    ];
+    Cluster::new(&[1, 2, 3, 101])
+        .with(&timeouts.map(|key| (key, NEVER)))
+        .started()
 }
 
-impl Cluster {
-    fn start() -> Self {
-        let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
-        let voters = format!("101@127.0.0.1:{port}");
-        let mut entries = controller_properties(101, port, &voters, &dir.path().join("101"));
-        entries.push(("broker.session.timeout.ms", millis(NEVER)));
-        let config = dir.path().join("format.properties");
-        fs::write(&config, properties(&entries)).unwrap();
-        run(ottla(&["format", "--cluster-id", "ours", "--config"]).arg(config));
-        let mut cluster = Self {
-            brokers: BTreeMap::new(),
-            ports: (1..=3).map(|id| (id, free_port())).collect(),
-            voters,
-            _controller: ServerNode::start(dir.path(), "101", &entries),
-            dir,
-        };
-        (1..=3).for_each(|id| cluster.start_broker(id, NEVER));
-        (1..=3).for_each(|id| cluster.expect_ready(id));
-        cluster
-    }
-
-    fn start_broker(&mut self, id: i32, min_isr_wait: Duration) {
-        let (dir, name) = (self.dir.path(), id.to_string());
-        let mut entries = broker_properties(id, self.ports[&id], &self.voters, &dir.join(&name));
-        entries.extend([
-            ("broker.session.timeout.ms", millis(NEVER)),
-            ("replica.lag.time.max.ms", millis(NEVER)),
-            ("ottla.controlled.shutdown.min.isr.wait.ms", millis(min_isr_wait)),
-        ]);
-        self.brokers.insert(id, ServerNode::start(dir, &name, &entries));
-    }
-
-    fn broker(&mut self, id: i32) -> &mut ServerNode {
-        self.brokers.get_mut(&id).unwrap()
-    }
-
-    fn command(&self, id: i32, line: &str) -> Command {
-        let mut command = ottla(&line.split(' ').collect::<Vec<_>>());
-        command.env("OTTLA_BOOTSTRAP_SERVER", loopback(self.ports[&id]).to_string());
-        command
-    }
-
-    fn healthcheck(&self, id: i32, wait: Duration) -> Command {
-        let address = loopback(self.ports[&id]).to_string();
-        ottla(&["healthcheck", "--address", &address, "--wait", &millis(wait)])
-    }
-
-    fn expect_ready(&self, id: i32) {
-        assert_eq!(run(&mut self.healthcheck(id, A_WHILE)), "ready\n");
-    }
-
-    /// Waits for an orderly end; what the broker has logged.
-    fn expect_end(&mut self, id: i32) -> String {
-        let (status, log) = self.broker(id).expect_end(A_WHILE, "an orderly end");
-        assert!(status.success(), "{log}");
-        log
-    }
-
-    /// The one partition of `orders`, as this broker knows it.
-    fn orders(&self, id: i32) -> Value {
-        let printed = run(&mut self.command(id, "topics describe orders --output json"));
-        serde_json::from_str::<Value>(&printed).unwrap()[0].take()
-    }
-
-    fn expect_in_sync(&self, seen_by: i32, count: usize) {
-        let in_sync = || self.orders(seen_by)["isr"].as_array().unwrap().len();
-        eventually(&format!("{count} in sync"), || in_sync() == count);
-    }
-
-    fn produce(&self, id: i32) {
-        let lines = self.dir.path().join("lines");
-        fs::write(&lines, "one\n").unwrap();
-        run(self
-            .command(id, "produce orders")
-            .stdin(File::open(lines).unwrap()));
-    }
+fn restart(cluster: &mut Cluster, id: i32, min_isr_wait: &str) {
+    cluster.set_on(id, MIN_ISR_WAIT, Some(min_isr_wait));
+    cluster.start(&[id]);
 }
 
-fn millis(time: Duration) -> String {
-    time.as_millis().to_string()
+fn healthcheck(cluster: &Cluster, id: i32, wait: Duration) -> Command {
+    let (address, wait) = (cluster.address(id).to_string(), wait.as_millis().to_string());
+    ottla(&["healthcheck", "--address", &address, "--wait", &wait])
 }
 
-fn run(command: &mut Command) -> String {
-    let done = command.output().unwrap();
-    assert!(done.status.success(), "{command:?}: {done:?}");
-    String::from_utf8(done.stdout).unwrap()
+fn expect_ready(cluster: &Cluster, id: i32) {
+    assert_eq!(succeed(&mut healthcheck(cluster, id, TIMEOUT)), "ready\n");
 }
 
-fn eventually(what: &str, holds: impl Fn() -> bool) {
-    let deadline = Instant::now() + A_WHILE;
-    while !holds() {
-        assert!(Instant::now() < deadline, "never: {what}");
-        thread::sleep(LOOK_AGAIN);
-    }
+/// The only partition of `orders`, as this broker sees it.
+fn orders(cluster: &Cluster, id: i32) -> Value {
+    let printed = succeed(&mut cluster.command_at(id, "topics describe orders --output json"));
+    serde_json::from_str::<Value>(&printed).unwrap()[0].take()
+}
+
+fn expect_in_sync(cluster: &Cluster, seen_by: i32, count: usize) {
+    let in_sync = || orders(cluster, seen_by)["isr"].as_array().unwrap().len();
+    wait_until(&format!("{count} replicas are in sync"), || in_sync() == count);
 }
 
 #[test]
 fn readiness_and_shutdown_wait_for_replicas_that_can_catch_up() {
-    let mut cluster = Cluster::start();
-    run(&mut cluster.command(1, "topics create orders --partitions 1 --replication-factor 3"));
-    run(&mut cluster.command(1, "topics create single --partitions 3 --replication-factor 1"));
-    (1..=3).for_each(|id| cluster.expect_in_sync(id, 3));
-    let leader = cluster.orders(1)["leader"].as_i64().unwrap() as i32;
+    let mut cluster = start_cluster();
+    cluster.run("topics create orders --partitions 1 --replication-factor 3");
+    cluster.run("topics create single --partitions 3 --replication-factor 1");
+    (1..=3).for_each(|id| expect_in_sync(&cluster, id, 3));
+    let leader = orders(&cluster, 1)["leader"].as_i64().unwrap() as i32;
     let (first, second) = (leader % 3 + 1, (leader + 1) % 3 + 1);
 
     // The first follower may go at once, although it has a partition's only replica.
-    cluster.broker(first).signal("TERM");
-    assert!(!cluster.expect_end(first).contains("the shutdown waits"));
+    cluster.node(first).signal("TERM");
+    assert!(!cluster.wait_for_exit(first).contains("delaying shutdown"));
 
     // The second stays, and goes on acknowledging.
-    cluster.expect_in_sync(second, 2);
-    cluster.broker(second).signal("TERM");
+    expect_in_sync(&cluster, second, 2);
+    cluster.node(second).signal("TERM");
     cluster
-        .broker(second)
-        .expect_log(A_WHILE, "it waits", |log| log.contains("the shutdown waits"));
-    cluster.produce(second);
+        .node(second)
+        .expect_log(TIMEOUT, "it waits", |log| log.contains("delaying shutdown"));
+    succeed(
+        cluster
+            .command_at(second, "produce orders")
+            .stdin(cluster.input("one\n")),
+    );
 
     // The first is back, and cannot catch up with a paused leader.
-    cluster.broker(leader).signal("STOP");
-    cluster.start_broker(first, Duration::from_millis(100));
-    eventually("it says what it waits for", || {
-        let answer = http_get(loopback(cluster.ports[&first]), "/readyz").unwrap_or_default();
-        assert!(!answer.starts_with("HTTP/1.1 200"), "ready and not in sync");
-        answer.ends_with("replicas that are not in sync yet: 1\n")
+    cluster.node(leader).signal("STOP");
+    restart(&mut cluster, first, "100");
+    wait_until("it says what it waits for", || {
+        let response = http_get(cluster.address(first), "/readyz").unwrap_or_default();
+        assert!(!response.starts_with("HTTP/1.1 200"), "ready and not in sync");
+        response.ends_with("replicas that are not in sync yet: 1\n")
     });
-    let gave_up = cluster.healthcheck(first, LOOK_AGAIN).output().unwrap();
+    let gave_up = healthcheck(&cluster, first, Duration::from_millis(20))
+        .output()
+        .unwrap();
     assert_eq!(gave_up.status.code(), Some(1), "{gave_up:?}");
 
     // Once it has, it is ready, and the second goes.
-    cluster.broker(leader).signal("CONT");
-    cluster.expect_ready(first);
-    assert!(!cluster.expect_end(second).contains("waits no longer"));
+    cluster.node(leader).signal("CONT");
+    expect_ready(&cluster, first);
+    assert!(!cluster.wait_for_exit(second).contains("without further delay"));
 
     // The wait is bounded.
-    cluster.expect_in_sync(first, 2);
-    cluster.broker(first).signal("TERM");
-    assert!(cluster.expect_end(first).contains("waits no longer"));
+    expect_in_sync(&cluster, first, 2);
+    cluster.node(first).signal("TERM");
+    assert!(cluster.wait_for_exit(first).contains("without further delay"));
 
     // A cold start, one broker after the other, beginning with the one that may not lead.
-    cluster.broker(leader).kill();
+    cluster.node(leader).kill();
     for id in [second, leader, first] {
-        cluster.start_broker(id, NEVER);
-        cluster.expect_ready(id);
+        restart(&mut cluster, id, NEVER);
+        expect_ready(&cluster, id);
     }
-    cluster.expect_in_sync(first, 3);
+    expect_in_sync(&cluster, first, 3);
 }

@@ -1,146 +1,86 @@
-//! From the first user of a cluster to one who may do little: everything by the command line, on a listener that asks for a
-//! password. No log of any node has one, however much it tells.
+//! Managing users, ACLs and quotas with the CLI on a SASL listener. No password appears in any node's trace log.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
-
-#[path = "support/mod.rs"]
-mod support;
-
-use std::{fs, path::PathBuf, time::Duration};
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use support::{
-    free_port,
-    server_node::{ServerNode, broker_properties, controller_properties, loopback, ottla, properties},
-};
-use tempfile::TempDir;
+use harness::server_node::ottla;
+use harness::{Cluster, attempt};
 
-const PATIENCE: Duration = Duration::from_secs(120);
-/// Passwords, by which logs are searched.
+/// The passwords that the logs are searched for.
 const ADMINS: &str = "Geheim-Franz";
 const ALICES: &str = "Geheim-Ottla";
 
-/// A controller and a broker.
-struct Cluster {
-    dir: TempDir,
-    port: u16,
-    _nodes: [ServerNode; 2],
-}
-
-/// What a command has said, and whether it succeeded.
+/// A command's exit status and output.
 #[derive(Debug)]
-struct Said {
+struct CommandResult {
     is_success: bool,
     text: String,
 }
 
-impl Cluster {
-    fn start() -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let (controller_port, port) = (free_port(), free_port());
-        let voters = format!("101@127.0.0.1:{controller_port}");
-        let controller = controller_properties(101, controller_port, &voters, &dir.path().join("controller"));
-        let config = dir.path().join("controller.properties");
-        fs::write(&config, properties(&controller)).unwrap();
-        let first = format!("SCRAM-SHA-256=[name=admin,password={ADMINS}]");
-        let mut format = ottla(&[
-            "format",
-            "--cluster-id",
-            "rights",
+/// A controller and a broker that log at trace level, with the user `admin`.
+fn start_cluster() -> Cluster {
+    let mut cluster = Cluster::new(&[1, 101]);
+    cluster.format(
+        101,
+        &[
             "--add-scram",
-            &first,
-            "--config",
-        ]);
-        let formatted = format.arg(&config).output().unwrap();
-        assert!(formatted.status.success(), "{formatted:?}");
-
-        let mut broker = broker_properties(1, port, &voters, &dir.path().join("broker"));
-        for (key, value) in &mut broker {
-            if *key == "listeners" {
-                *value = value.replace("PLAINTEXT:", "CLIENTS:");
-            }
-        }
-        let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-        broker.extend(
-            [
-                (
-                    "listener.security.protocol.map",
-                    "CLIENTS:SASL_PLAINTEXT,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT",
-                ),
-                ("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512"),
-                ("authorizer.class.name", authorizer),
-                ("super.users", "User:admin"),
-            ]
-            .map(|(key, value)| (key, value.to_owned())),
-        );
-        let start = |name: &str, entries: &[(&str, String)]| {
-            let config = dir.path().join(format!("{name}.properties"));
-            fs::write(&config, properties(entries)).unwrap();
-            let mut command = ottla(&["server", "--config"]);
-            command.arg(config).env("OTTLA_LOG", "trace");
-            ServerNode::spawn(command, dir.path().join(format!("{name}.log")))
-        };
-        let controller = start("controller", &controller);
-        let mut broker = start("broker", &broker);
-        broker.expect_ready(loopback(port), PATIENCE);
-        Self {
-            dir,
-            port,
-            _nodes: [controller, broker],
-        }
+            &format!("SCRAM-SHA-256=[name=admin,password={ADMINS}]"),
+        ],
+    );
+    let port = cluster.port(1);
+    let listeners = format!(
+        "CLIENTS://127.0.0.1:{port},INTERNAL://127.0.0.1:{}",
+        port + 10_000
+    );
+    for (key, value) in [
+        ("listeners", listeners.as_str()),
+        (
+            "listener.security.protocol.map",
+            "CLIENTS:SASL_PLAINTEXT,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT",
+        ),
+        ("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512"),
+        (
+            "authorizer.class.name",
+            "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        ),
+        ("super.users", "User:admin"),
+    ] {
+        cluster.set_on(1, key, Some(value));
     }
-
-    /// What Kafka's tools would be given to log in with.
-    fn login(&self, user: &str, password: &str) -> PathBuf {
-        let file = self.dir.path().join(format!("{user}.client"));
-        let module = "org.apache.kafka.common.security.scram.ScramLoginModule";
-        let entries = [
-            ("security.protocol", "SASL_PLAINTEXT".to_owned()),
-            ("sasl.mechanism", "SCRAM-SHA-256".to_owned()),
-            (
-                "sasl.jaas.config",
-                format!("{module} required username=\"{user}\" password=\"{password}\";"),
-            ),
-        ];
-        fs::write(&file, properties(&entries)).unwrap();
-        file
+    for id in [101, 1] {
+        let mut server = ottla(&["server"]);
+        server.env("OTTLA_LOG", "trace");
+        cluster.start_with(id, server);
     }
+    cluster.wait_until_ready(&[1]);
+    cluster
+}
 
-    /// Runs a command of the binary as somebody.
-    fn run(&self, user: &str, password: &str, command: &str) -> Said {
-        let words: Vec<&str> = command.split(' ').collect();
-        let output = ottla(&words)
-            .arg("--bootstrap-server")
-            .arg(format!("127.0.0.1:{}", self.port))
-            .arg("--command-config")
-            .arg(self.login(user, password))
-            .output()
-            .unwrap();
-        let text = [output.stdout, output.stderr].concat();
-        Said {
-            is_success: output.status.success(),
-            text: String::from_utf8(text).unwrap(),
-        }
-    }
+fn run_as(cluster: &Cluster, user: &str, password: &str, line: &str) -> CommandResult {
+    let module = "org.apache.kafka.common.security.scram.ScramLoginModule";
+    let login = format!(
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-256\n\
+         sasl.jaas.config={module} required username=\"{user}\" password=\"{password}\";"
+    );
+    let file = cluster.write(&format!("{user}.client"), &login);
+    let (is_success, text) = attempt(cluster.command(line).args(["--command-config", &file]));
+    CommandResult { is_success, text }
+}
 
-    fn admin(&self, command: &str) -> String {
-        let said = self.run("admin", ADMINS, command);
-        assert!(said.is_success, "{command}: {}", said.text);
-        said.text
-    }
+fn admin(cluster: &Cluster, line: &str) -> String {
+    let result = run_as(cluster, "admin", ADMINS, line);
+    assert!(result.is_success, "{line}: {}", result.text);
+    result.text
+}
 
-    /// A file with a password in it.
-    fn password(&self, password: &str) -> String {
-        let file = self.dir.path().join("password");
-        fs::write(&file, format!("{password}\n")).unwrap();
-        file.display().to_string()
-    }
+fn password_file(cluster: &Cluster, password: &str) -> String {
+    cluster.write("password", &format!("{password}\n"))
 }
 
 #[test]
 fn a_cluster_has_its_first_user_from_birth_and_others_only_what_they_are_given() {
-    let cluster = Cluster::start();
-    let users = cluster.admin("users list");
+    let mut cluster = start_cluster();
+    let users = admin(&cluster, "users list");
     assert!(
         users.contains("admin") && users.contains("SCRAM-SHA-256"),
         "{users}"
@@ -148,20 +88,26 @@ fn a_cluster_has_its_first_user_from_birth_and_others_only_what_they_are_given()
 
     let set = format!(
         "users set-password alice --password-file {}",
-        cluster.password(ALICES)
+        password_file(&cluster, ALICES)
     );
-    cluster.admin(&set);
-    cluster.admin("topics create orders-eu --partitions 1 --replication-factor 1");
-    let alice = |command: &str| cluster.run("alice", ALICES, command);
+    admin(&cluster, &set);
+    admin(
+        &cluster,
+        "topics create orders-eu --partitions 1 --replication-factor 1",
+    );
+    let alice = |command: &str| run_as(&cluster, "alice", ALICES, command);
     let hidden = alice("topics describe orders-eu");
     assert!(hidden.text.contains("TOPIC_AUTHORIZATION_FAILED"), "{hidden:?}");
     let refused = alice("users list");
     assert!(!refused.is_success, "{refused:?}");
 
     let explain = "acls explain --principal User:alice --operation read --topic orders-eu";
-    assert!(cluster.admin(explain).starts_with("no: "));
-    cluster.admin("acls add --principal User:alice --operation read --topic orders- --prefixed");
-    let explained = cluster.admin(explain);
+    assert!(admin(&cluster, explain).starts_with("no: "));
+    admin(
+        &cluster,
+        "acls add --principal User:alice --operation read --topic orders- --prefixed",
+    );
+    let explained = admin(&cluster, explain);
     assert!(
         explained.starts_with("yes: ") && explained.contains("PREFIXED"),
         "{explained}"
@@ -173,8 +119,11 @@ fn a_cluster_has_its_first_user_from_birth_and_others_only_what_they_are_given()
     );
 
     // Who may alter the cluster could otherwise become a super user.
-    cluster.admin("acls add --principal User:alice --operation alter --cluster");
-    let file = cluster.password("Geheim-Milena");
+    admin(
+        &cluster,
+        "acls add --principal User:alice --operation alter --cluster",
+    );
+    let file = password_file(&cluster, "Geheim-Milena");
     let taken = alice(&format!("users set-password admin --password-file {file}"));
     assert!(
         !taken.is_success && taken.text.contains("super.users"),
@@ -182,24 +131,24 @@ fn a_cluster_has_its_first_user_from_birth_and_others_only_what_they_are_given()
     );
     assert!(alice(&format!("users set-password bob --password-file {file}")).is_success);
 
-    cluster.admin("quotas set --user alice producer_byte_rate=1048576");
-    assert!(cluster.admin("quotas list --user alice").contains("1048576"));
-    cluster.admin("quotas remove --user alice");
-    assert!(!cluster.admin("quotas list").contains("alice"));
+    admin(&cluster, "quotas set --user alice producer_byte_rate=1048576");
+    assert!(admin(&cluster, "quotas list --user alice").contains("1048576"));
+    admin(&cluster, "quotas remove --user alice");
+    assert!(!admin(&cluster, "quotas list").contains("alice"));
 
-    let removed = cluster.admin("acls remove --principal User:alice");
+    let removed = admin(&cluster, "acls remove --principal User:alice");
     assert_eq!(removed.matches("User:alice").count(), 2, "{removed}");
     assert!(
-        !cluster.run("admin", ALICES, "users list").is_success,
+        !run_as(&cluster, "admin", ALICES, "users list").is_success,
         "a wrong password"
     );
-    cluster.admin("users remove alice");
+    admin(&cluster, "users remove alice");
     assert!(!alice("topics list").is_success, "she is gone");
 
     // As they are typed, and as they stand in a request's header.
     let header = STANDARD.encode(format!("admin:{ADMINS}"));
-    for node in ["controller", "broker"] {
-        let log = fs::read_to_string(cluster.dir.path().join(format!("{node}.log"))).unwrap();
+    for node in [101, 1] {
+        let log = cluster.node(node).log();
         assert!(log.contains("TRACE"), "{node} tells everything");
         let secret = log
             .lines()

@@ -2,9 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
-#[path = "support/mod.rs"]
-mod support;
-
 use std::{
     fs,
     net::SocketAddr,
@@ -14,6 +11,11 @@ use std::{
 };
 
 use bytes::Bytes;
+use harness::{
+    Client, DevNode, free_port,
+    server_node::{ServerNode, broker_properties, loopback, ottla, properties},
+    text, topic_name,
+};
 use kafka_protocol::messages::{
     FindCoordinatorRequest, GroupId, HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest,
     ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest, SyncGroupRequest,
@@ -22,15 +24,10 @@ use kafka_protocol::messages::{
     sync_group_request::SyncGroupRequestAssignment,
 };
 use protocol::ErrorCode;
-use support::{
-    Client, DevNode, free_port,
-    server_node::{ServerNode, broker_properties, loopback, ottla, properties},
-    text, topic_name,
-};
 
 /// However busy the machine is.
-const A_WHILE: Duration = Duration::from_secs(60);
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const MONTH: &str = "+30d";
 
 /// Debian's libfaketime, on any architecture.
@@ -44,10 +41,10 @@ fn faketime() -> PathBuf {
 }
 
 fn wait_for(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + A_WHILE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     while !holds() {
         assert!(Instant::now() < deadline, "{what}: not in time");
-        thread::sleep(LOOK_AGAIN);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -64,8 +61,8 @@ fn groups_of(address: SocketAddr) -> impl Iterator<Item = String> {
             let find = FindCoordinatorRequest::default().with_key(text(group));
             let mut found = None;
             wait_for("a coordinator", || {
-                let answer = client.call(0, &find);
-                found = (answer.error_code == 0).then_some(answer.port);
+                let response = client.call(0, &find);
+                found = (response.error_code == 0).then_some(response.port);
                 found.is_some()
             });
             if found != Some(i32::from(address.port())) {
@@ -99,9 +96,9 @@ fn committed(client: &mut Client, group: &str) -> Option<i64> {
     let request = OffsetFetchRequest::default()
         .with_group_id(group_id(group))
         .with_topics(None);
-    let answer = client.call(5, &request);
-    assert_eq!(answer.error_code, 0);
-    Some(answer.topics.first()?.partitions.first()?.committed_offset)
+    let response = client.call(5, &request);
+    assert_eq!(response.error_code, 0);
+    Some(response.topics.first()?.partitions.first()?.committed_offset)
 }
 
 /// Has the coordinator look for what has expired once more: a group that somebody joined and left, and that has no
@@ -154,13 +151,13 @@ fn a_coordinator_a_month_ahead_expires_no_offsets() {
             .env("FAKETIME", clock)
             .env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
         let mut node = ServerNode::spawn(command, dir.path().join(format!("{id}.log")));
-        node.expect_ready(loopback(port), A_WHILE);
+        node.expect_ready(loopback(port), WAIT_TIMEOUT);
         (node, loopback(port))
     };
     let (_right, _) = start(3, "+0");
     let (mut wrong, address) = start(2, MONTH);
-    wrong.expect_log(A_WHILE, "the difference is said", |log| {
-        log.contains("this machine's clock differs from most of the cluster's")
+    wrong.expect_log(WAIT_TIMEOUT, "the difference is said", |log| {
+        log.contains("this machine's clock differs from that of most brokers")
     });
 
     // Where the offsets topic lies is up to the broker that is asked first: this one wants three replicas.

@@ -63,7 +63,7 @@ pub enum TimestampType {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
     /// The input is shorter than a header, or than the batch's declared length.
-    #[error("batch needs {needed} bytes, {available} are there")]
+    #[error("the batch needs {needed} bytes, but only {available} are available")]
     Truncated {
         /// The number of bytes needed.
         needed: usize,
@@ -71,7 +71,7 @@ pub enum BatchError {
         available: usize,
     },
     /// The length field is negative or too small for a header.
-    #[error("batch length {0} is impossible")]
+    #[error("invalid batch length {0}")]
     Length(i32),
     /// Not record format v2.
     #[error("batch magic is {0}, only 2 is supported")]
@@ -88,7 +88,7 @@ pub enum BatchError {
     #[error("batch compression code {0} is unknown")]
     Compression(u8),
     /// The last offset delta is negative or leads past the last possible offset.
-    #[error("batch last offset delta {0} is impossible")]
+    #[error("invalid last offset delta {0} in the batch")]
     OffsetDelta(i32),
 }
 
@@ -303,7 +303,7 @@ pub fn set_log_append_time(batch: &mut [u8], timestamp: i64) {
 /// The header fields that compaction changes when it removes records from a batch. The offsets, producer and sequence
 /// numbers keep their original values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Thinned {
+pub struct CompactedHeaderFields {
     /// The number of remaining records.
     pub record_count: i32,
     /// The base of their timestamp deltas, in milliseconds since 1970.
@@ -318,7 +318,7 @@ pub struct Thinned {
 ///
 /// # Panics
 /// When `batch` is shorter than a header; callers hold a parsed batch.
-pub fn thin(batch: &mut [u8], thinned: &Thinned) {
+pub fn thin(batch: &mut [u8], thinned: &CompactedHeaderFields) {
     let mut attributes = i16::from_be_bytes(bytes_at(batch, CRC_FROM)) & !DELETE_HORIZON_BIT;
     if thinned.delete_horizon {
         attributes |= DELETE_HORIZON_BIT;
@@ -344,7 +344,7 @@ pub fn emptied(batch: &[u8]) -> [u8; HEADER_LEN] {
     let max_timestamp = i64::from_be_bytes(bytes_at(batch, 35));
     thin(
         &mut empty,
-        &Thinned {
+        &CompactedHeaderFields {
             record_count: 0,
             base_timestamp: -1,
             delete_horizon: false,
@@ -392,13 +392,13 @@ pub fn get_varint(bytes: &[u8]) -> Option<(i64, usize)> {
 /// An iterator over the consecutive batches in a buffer, which yields slices that share its memory. It ends after the
 /// first error, and `consumed` then gives the position of the invalid batch.
 #[derive(Clone, Debug)]
-pub struct Batches {
+pub struct BatchIterator {
     bytes: Bytes,
     at: usize,
     failed: bool,
 }
 
-impl Batches {
+impl BatchIterator {
     /// Iterates over the batches in `bytes`.
     pub fn new(bytes: Bytes) -> Self {
         Self {
@@ -414,7 +414,7 @@ impl Batches {
     }
 }
 
-impl Iterator for Batches {
+impl Iterator for BatchIterator {
     type Item = Result<(BatchHeader, Bytes), BatchError>;
 
     fn next(&mut self) -> Option<Self::Item> {
@@ -484,7 +484,7 @@ mod tests {
         assert_eq!(before.delete_horizon(), None);
 
         let mut thinned = batch;
-        let change = Thinned {
+        let change = CompactedHeaderFields {
             record_count: 1,
             base_timestamp: 1000,
             delete_horizon: true,
@@ -529,7 +529,7 @@ mod tests {
         let one = BatchBuilder::default().build_records(&[(None, Some(b"v"))]);
         let mut bytes = one.clone();
         bytes.extend_from_slice(&one[..one.len() - 1]);
-        let mut walk = Batches::new(bytes.into());
+        let mut walk = BatchIterator::new(bytes.into());
         assert!(walk.next().is_some_and(|b| b.is_ok()));
         assert!(matches!(walk.next(), Some(Err(BatchError::Truncated { .. }))));
         assert!(walk.next().is_none());
@@ -549,7 +549,7 @@ mod tests {
             let _ = BatchHeader::parse(&bytes);
             let _ = verify_crc(&bytes);
             let _ = get_varint(&bytes);
-            prop_assert!(Batches::new(bytes.into()).count() < 200);
+            prop_assert!(BatchIterator::new(bytes.into()).count() < 200);
         }
     }
 }

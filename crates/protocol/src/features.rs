@@ -50,7 +50,7 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 
 /// A feature and the range of levels that a binary supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Supported {
+pub struct SupportedFeatureRange {
     /// Its name, as Kafka's tools show it.
     pub name: &'static str,
     /// The lowest level.
@@ -59,7 +59,7 @@ pub struct Supported {
     pub max: i16,
 }
 
-impl Supported {
+impl SupportedFeatureRange {
     /// Converts to the form that nodes exchange.
     pub fn to_wire(&self) -> SupportedFeature {
         SupportedFeature {
@@ -78,23 +78,23 @@ pub const KRAFT_VERSION: &str = "kraft.version";
 pub const VOTERS_CHANGE: i16 = 1;
 
 /// The features and levels that this binary supports.
-pub const SUPPORTED: &[Supported] = &[
-    Supported {
+pub const SUPPORTED: &[SupportedFeatureRange] = &[
+    SupportedFeatureRange {
         name: METADATA_VERSION,
         min: 1,
         max: NEWEST_METADATA_VERSION,
     },
-    Supported {
+    SupportedFeatureRange {
         name: COORDINATOR_PLACEMENT,
         min: 0,
         max: 1,
     },
-    Supported {
+    SupportedFeatureRange {
         name: TRANSACTION_VERSION,
         min: 0,
         max: 2,
     },
-    Supported {
+    SupportedFeatureRange {
         name: KRAFT_VERSION,
         min: 0,
         max: VOTERS_CHANGE,

@@ -23,12 +23,12 @@ pub struct LocalNode<'a> {
 
 /// Why a peer's handshake is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum HelloMismatch {
+pub enum HandshakeMismatch {
     /// The nodes have no internal protocol version in common.
     #[error(
-        "node {peer} speaks versions {lowest} to {highest} of the internal protocol; this node speaks \
-         {LOWEST_INTERNAL_VERSION} to {HIGHEST_INTERNAL_VERSION}: upgrade the older of the two first to a release \
-         between them"
+        "node {peer} supports versions {lowest} to {highest} of the internal protocol, and this node supports \
+         {LOWEST_INTERNAL_VERSION} to {HIGHEST_INTERNAL_VERSION}. Upgrade the older node to an intermediate \
+         release first"
     )]
     ProtocolVersion {
         /// The peer.
@@ -76,8 +76,8 @@ pub enum HelloMismatch {
 }
 
 /// Converts to `FAILED_PRECONDITION`, with a message that describes the mismatch (see `common.proto`).
-impl From<HelloMismatch> for tonic::Status {
-    fn from(mismatch: HelloMismatch) -> Self {
+impl From<HandshakeMismatch> for tonic::Status {
+    fn from(mismatch: HandshakeMismatch) -> Self {
         Self::failed_precondition(mismatch.to_string())
     }
 }
@@ -97,7 +97,7 @@ impl LocalNode<'_> {
             max_protocol_version: HIGHEST_INTERNAL_VERSION,
             features: features::SUPPORTED
                 .iter()
-                .map(features::Supported::to_wire)
+                .map(features::SupportedFeatureRange::to_wire)
                 .collect(),
             lineage_id: bytes::Bytes::new(),
             expected_directory_id: bytes::Bytes::new(),
@@ -108,10 +108,10 @@ impl LocalNode<'_> {
     }
 
     /// Validates a peer's handshake. If either side does not know its cluster id yet, any cluster id matches.
-    pub fn check(&self, hello: &InternalHello) -> Result<(), HelloMismatch> {
+    pub fn check(&self, hello: &InternalHello) -> Result<(), HandshakeMismatch> {
         let peer = BrokerId(hello.node_id);
         if common_version(hello).is_none() {
-            return Err(HelloMismatch::ProtocolVersion {
+            return Err(HandshakeMismatch::ProtocolVersion {
                 peer,
                 lowest: hello.protocol_version,
                 highest: hello.max_protocol_version.max(hello.protocol_version),
@@ -121,7 +121,7 @@ impl LocalNode<'_> {
             && !hello.cluster_id.is_empty()
             && hello.cluster_id != own.as_str()
         {
-            return Err(HelloMismatch::Cluster {
+            return Err(HandshakeMismatch::Cluster {
                 peer,
                 found: hello
                     .cluster_id
@@ -133,7 +133,7 @@ impl LocalNode<'_> {
             });
         }
         if hello.expected_node_id >= 0 && hello.expected_node_id != self.node_id.get() {
-            return Err(HelloMismatch::WrongNode {
+            return Err(HandshakeMismatch::WrongNode {
                 peer,
                 expected: BrokerId(hello.expected_node_id),
                 own: self.node_id,
@@ -142,7 +142,7 @@ impl LocalNode<'_> {
         if let Some(expected) = DirectoryId::from_slice(&hello.expected_directory_id)
             && expected != self.directory_id
         {
-            return Err(HelloMismatch::WrongDirectory {
+            return Err(HandshakeMismatch::WrongDirectory {
                 peer,
                 own: self.node_id,
                 expected,
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stranger_is_refused_by_name() {
+    fn a_stranger_is_rejected_by_name() {
         let (ours, theirs) = (cluster("ours"), cluster("theirs"));
         let refused = node(1, Some(&ours)).check(&node(2, Some(&theirs)).hello(None));
         assert_eq!(
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn another_version_is_refused_before_anything_else() {
+    fn another_version_is_rejected_before_anything_else() {
         let (ours, theirs) = (cluster("ours"), cluster("theirs"));
         let mut hello = node(2, Some(&theirs)).hello(None);
         hello.protocol_version = HIGHEST_INTERNAL_VERSION + 1;
@@ -242,7 +242,7 @@ mod tests {
         let refused = node(1, Some(&ours)).check(&hello);
         assert_eq!(
             refused,
-            Err(HelloMismatch::ProtocolVersion {
+            Err(HandshakeMismatch::ProtocolVersion {
                 peer: BrokerId(2),
                 lowest: HIGHEST_INTERNAL_VERSION + 1,
                 highest: HIGHEST_INTERNAL_VERSION + 3,
@@ -270,7 +270,7 @@ mod tests {
         let ours = cluster("ours");
         let mut hello = node(2, None).hello(None);
         hello.cluster_id = format!("\u{1b}[2J{}", "x".repeat(10_000));
-        let Err(HelloMismatch::Cluster { found, .. }) = node(1, Some(&ours)).check(&hello) else {
+        let Err(HandshakeMismatch::Cluster { found, .. }) = node(1, Some(&ours)).check(&hello) else {
             panic!("another cluster");
         };
         assert!(found.starts_with("\\u{1b}[2J") && found.len() < 100, "{found}");

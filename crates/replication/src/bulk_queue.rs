@@ -20,16 +20,16 @@ const BUSY_WAITERS: usize = 16;
 
 /// A queue that admits large copies one at a time. Clones share the same queue.
 #[derive(Clone, Debug, Default)]
-pub struct BulkQueue(Arc<Mutex<State>>);
+pub struct BulkCopyQueue(Arc<Mutex<BulkCopyQueueState>>);
 
 #[derive(Debug, Default)]
-struct State {
+struct BulkCopyQueueState {
     waiting: VecDeque<oneshot::Sender<()>>,
     /// The number of tasks that wake waiters. It is at least one while any waiter is queued.
     dispatchers: usize,
 }
 
-impl BulkQueue {
+impl BulkCopyQueue {
     /// Waits until an operation on `bytes` bytes may run. The caller must run it before it awaits anything else.
     pub async fn turn(&self, bytes: usize) {
         if bytes < BULK_BYTES {
@@ -44,10 +44,10 @@ impl BulkQueue {
     fn join(&self, waiter: oneshot::Sender<()>) {
         let runtime = Handle::current();
         // Leave one worker for all other tasks.
-        let most = (runtime.metrics().num_workers() - 1).max(1);
+        let limit = (runtime.metrics().num_workers() - 1).max(1);
         let mut state = self.0.lock();
         state.waiting.push_back(waiter);
-        if state.dispatchers < most {
+        if state.dispatchers < limit {
             state.dispatchers += 1;
             drop(state);
             runtime.spawn(self.clone().dispatch());
@@ -83,7 +83,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_small_step_overtakes_hundreds_of_large_ones_which_keep_their_order() {
-        let (queue, taken) = (BulkQueue::default(), Arc::new(Mutex::new(Vec::new())));
+        let (queue, taken) = (BulkCopyQueue::default(), Arc::new(Mutex::new(Vec::new())));
         let sizes: Vec<_> = (BULK_BYTES..BULK_BYTES + 500).collect();
         let steps = sizes.iter().chain(&[100]).map(|&bytes| {
             let (queue, taken) = (queue.clone(), Arc::clone(&taken));
@@ -98,7 +98,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_waiter_that_is_not_polled_holds_up_nobody() {
-        let queue = BulkQueue::default();
+        let queue = BulkCopyQueue::default();
         let mut forgotten = Box::pin(queue.turn(BULK_BYTES));
         assert!(poll!(&mut forgotten).is_pending());
         queue.turn(BULK_BYTES).await;

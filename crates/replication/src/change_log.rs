@@ -34,10 +34,10 @@ const BURST: Duration = Duration::from_secs(10);
 
 /// The rate limiter that decides which changes are logged at info level.
 #[derive(Debug, Default)]
-pub(crate) struct ChangeLogLimiter(Mutex<Burst>);
+pub(crate) struct PartitionChangeLogLimiter(Mutex<LogBurst>);
 
 #[derive(Debug, Default)]
-struct Burst {
+struct LogBurst {
     since: Option<Instant>,
     lines: u32,
     suppressed: SuppressedCounts,
@@ -51,7 +51,7 @@ struct SuppressedCounts {
     in_sync_sets: u64,
 }
 
-impl ChangeLogLimiter {
+impl PartitionChangeLogLimiter {
     /// Returns whether this change may be logged at info level. If not, the change is counted as suppressed.
     pub(crate) fn allows_info(&self, change: PartitionChange) -> bool {
         self.0.lock().take(change, Instant::now())
@@ -76,7 +76,7 @@ impl ChangeLogLimiter {
     }
 }
 
-impl Burst {
+impl LogBurst {
     fn take(&mut self, change: PartitionChange, now: Instant) -> bool {
         self.since.get_or_insert(now);
         if self.lines < LINES {
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn a_burst_is_counted_and_the_next_change_has_a_line_again() {
-        let (mut burst, began) = (Burst::default(), Instant::now());
+        let (mut burst, began) = (LogBurst::default(), Instant::now());
         let told = (0..1000).filter(|_| burst.take(PartitionChange::Leads, began));
         assert_eq!(told.count(), LINES as usize);
         assert!(!burst.take(PartitionChange::Follows, began));

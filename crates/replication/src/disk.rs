@@ -1,6 +1,6 @@
 //! Thread pools for blocking disk I/O, so that no tokio worker blocks on the disk.
 //!
-//! A [`Strand`] runs its jobs one at a time in submission order, so a partition's appends, truncations and role changes
+//! A [`SerialExecutor`] runs its jobs one at a time in submission order, so a partition's appends, truncations and role changes
 //! never overlap. Strands share the pool's threads and yield after a few jobs. The queues are bounded: when one is
 //! full, the caller gets a "disk busy" error and memory does not grow.
 
@@ -17,7 +17,7 @@ use crate::metric_names;
 /// The disk queue is full, or the pool has been shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the disk queue is full")]
-pub(crate) struct DiskBusy;
+pub(crate) struct DiskQueueFull;
 
 /// A strand yields its thread to others after this many jobs.
 const JOBS_PER_TURN: usize = 16;
@@ -26,49 +26,49 @@ const JOBS_PER_TURN: usize = 16;
 /// flight. This limit bounds the queue of one slow disk.
 const JOBS_PER_STRAND_MAX: usize = 4096;
 
-type Job = Box<dyn FnOnce() + Send>;
-type StrandJob = Box<dyn FnOnce() -> Option<Epilogue> + Send>;
+type DiskJob = Box<dyn FnOnce() + Send>;
+type SerialJob = Box<dyn FnOnce() -> Option<FollowUpJob> + Send>;
 
 /// Follow-up work that a strand's job returns. It does not need to run in order with other jobs.
-pub(crate) type Epilogue = Box<dyn FnOnce(Blocking)>;
+pub(crate) type FollowUpJob = Box<dyn FnOnce(BlockingMode)>;
 
-/// Whether an [`Epilogue`] may block on the disk.
+/// Whether an [`FollowUpJob`] may block on the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Blocking {
+pub(crate) enum BlockingMode {
     /// The strand has been released, and at least half of the pool is idle.
     Allowed,
     /// Other jobs need the thread.
     Forbidden,
 }
 
-enum Task {
-    Job(Job),
-    Strand(Arc<StrandQueue>),
+enum DiskTask {
+    Job(DiskJob),
+    Strand(Arc<SerialExecutorInner>),
 }
 
 #[derive(Default)]
-struct Ready {
-    tasks: VecDeque<Task>,
+struct ReadyTaskQueue {
+    tasks: VecDeque<DiskTask>,
     /// Sleeping threads. The last one is woken first, because its stack and allocator memory are still in the CPU
     /// caches.
     idle: Vec<Thread>,
     closed: bool,
 }
 
-struct PoolShared {
-    ready: Mutex<Ready>,
+struct DiskPoolInner {
+    ready: Mutex<ReadyTaskQueue>,
     threads: usize,
     jobs_max: usize,
 }
 
 #[derive(Default)]
-struct StrandQueue {
-    state: Mutex<StrandState>,
+struct SerialExecutorInner {
+    state: Mutex<SerialExecutorState>,
 }
 
 #[derive(Default)]
-struct StrandState {
-    jobs: VecDeque<StrandJob>,
+struct SerialExecutorState {
+    jobs: VecDeque<SerialJob>,
     /// Whether the strand is in the pool's queue, on one of its threads, or parked.
     scheduled: bool,
     /// Whether a `StrandHold` exists. No job starts while it does.
@@ -78,35 +78,35 @@ struct StrandState {
 }
 
 /// A fixed number of threads for disk work.
-pub(crate) struct DiskPool {
-    shared: Arc<PoolShared>,
+pub(crate) struct DiskThreadPool {
+    shared: Arc<DiskPoolInner>,
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
-/// A queue of jobs that run one at a time, in order, on a [`DiskPool`].
+/// A queue of jobs that run one at a time, in order, on a [`DiskThreadPool`].
 #[derive(Clone)]
-pub(crate) struct Strand {
-    pool: Arc<PoolShared>,
-    queue: Arc<StrandQueue>,
+pub(crate) struct SerialExecutor {
+    pool: Arc<DiskPoolInner>,
+    queue: Arc<SerialExecutorInner>,
 }
 
-impl std::fmt::Debug for DiskPool {
+impl std::fmt::Debug for DiskThreadPool {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("DiskPool").finish_non_exhaustive()
     }
 }
 
-impl std::fmt::Debug for Strand {
+impl std::fmt::Debug for SerialExecutor {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Strand").finish_non_exhaustive()
     }
 }
 
-impl DiskPool {
+impl DiskThreadPool {
     /// Starts `threads` threads (at least one), named `name-N`. At most `jobs_max` jobs may be queued outside of
     /// strands.
     pub(crate) fn new(name: &str, threads: usize, jobs_max: usize) -> std::io::Result<Self> {
-        let shared = Arc::new(PoolShared {
+        let shared = Arc::new(DiskPoolInner {
             ready: Mutex::default(),
             threads: threads.max(1),
             jobs_max,
@@ -126,8 +126,8 @@ impl DiskPool {
     }
 
     /// Creates an empty strand.
-    pub(crate) fn strand(&self) -> Strand {
-        Strand {
+    pub(crate) fn strand(&self) -> SerialExecutor {
+        SerialExecutor {
             pool: Arc::clone(&self.shared),
             queue: Arc::default(),
         }
@@ -137,13 +137,13 @@ impl DiskPool {
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         job: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, DiskBusy> {
+    ) -> Result<T, DiskQueueFull> {
         let (done, result) = oneshot::channel();
         self.shared.push_job(Box::new(move || {
             // The job runs even if the caller no longer waits for it.
             let _ = done.send(job());
         }))?;
-        result.await.map_err(|_| DiskBusy)
+        result.await.map_err(|_| DiskQueueFull)
     }
 
     /// Rejects new jobs, lets the queued ones finish, and blocks until the threads have exited.
@@ -158,26 +158,26 @@ impl DiskPool {
     }
 }
 
-impl Drop for DiskPool {
+impl Drop for DiskThreadPool {
     fn drop(&mut self) {
         // The threads exit on their own. Call `shutdown` to wait for them.
         self.shared.close();
     }
 }
 
-impl PoolShared {
-    fn push_job(&self, job: Job) -> Result<(), DiskBusy> {
+impl DiskPoolInner {
+    fn push_job(&self, job: DiskJob) -> Result<(), DiskQueueFull> {
         let ready = self.ready.lock();
         if ready.closed || ready.tasks.len() >= self.jobs_max {
             metrics::counter!(metric_names::DISK_BUSY).increment(1);
-            return Err(DiskBusy);
+            return Err(DiskQueueFull);
         }
-        push_task(ready, Task::Job(job));
+        push_task(ready, DiskTask::Job(job));
         Ok(())
     }
 
-    fn push_strand(&self, strand: Arc<StrandQueue>) {
-        push_task(self.ready.lock(), Task::Strand(strand));
+    fn push_strand(&self, strand: Arc<SerialExecutorInner>) {
+        push_task(self.ready.lock(), DiskTask::Strand(strand));
     }
 
     fn close(&self) {
@@ -205,13 +205,13 @@ impl PoolShared {
                 }
             };
             match task {
-                Task::Job(job) => run(job),
-                Task::Strand(strand) => self.take_turn(strand),
+                DiskTask::Job(job) => run(job),
+                DiskTask::Strand(strand) => self.take_turn(strand),
             }
         }
     }
 
-    fn take_turn(&self, strand: Arc<StrandQueue>) {
+    fn take_turn(&self, strand: Arc<SerialExecutorInner>) {
         for _ in 0..JOBS_PER_TURN {
             let job = {
                 let mut state = strand.state.lock();
@@ -230,16 +230,16 @@ impl PoolShared {
             if let Some(epilogue) = run(job) {
                 let half_is_idle = self.ready.lock().idle.len() * 2 >= self.threads;
                 if half_is_idle && strand.release_if_empty() {
-                    return run(|| epilogue(Blocking::Allowed));
+                    return run(|| epilogue(BlockingMode::Allowed));
                 }
-                run(|| epilogue(Blocking::Forbidden));
+                run(|| epilogue(BlockingMode::Forbidden));
             }
         }
         self.push_strand(strand);
     }
 }
 
-impl StrandQueue {
+impl SerialExecutorInner {
     /// Releases the strand if it has no queued job, and returns whether it did. The next job is then scheduled
     /// separately.
     fn release_if_empty(&self) -> bool {
@@ -249,7 +249,7 @@ impl StrandQueue {
     }
 }
 
-fn push_task(mut ready: MutexGuard<'_, Ready>, task: Task) {
+fn push_task(mut ready: MutexGuard<'_, ReadyTaskQueue>, task: DiskTask) {
     ready.tasks.push_back(task);
     let idle = ready.idle.pop();
     drop(ready);
@@ -266,12 +266,12 @@ fn run<T: Default>(job: impl FnOnce() -> T) -> T {
     })
 }
 
-impl Strand {
+impl SerialExecutor {
     /// Queues a job. Fails if the strand's queue is full.
     pub(crate) fn submit(
         &self,
-        job: impl FnOnce() -> Option<Epilogue> + Send + 'static,
-    ) -> Result<(), DiskBusy> {
+        job: impl FnOnce() -> Option<FollowUpJob> + Send + 'static,
+    ) -> Result<(), DiskQueueFull> {
         self.push(JOBS_PER_STRAND_MAX, Box::new(job))
     }
 
@@ -280,7 +280,7 @@ impl Strand {
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         job: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, DiskBusy> {
+    ) -> Result<T, DiskQueueFull> {
         let (done, result) = oneshot::channel();
         self.push(
             usize::MAX,
@@ -290,28 +290,28 @@ impl Strand {
                 None
             }),
         )?;
-        result.await.map_err(|_| DiskBusy)
+        result.await.map_err(|_| DiskQueueFull)
     }
 
     /// Waits for all queued jobs, and then pauses the strand until the guard is dropped. New jobs are queued in the
     /// meantime. This is for slow work that runs elsewhere and needs the log to stay unchanged.
-    pub(crate) async fn hold(&self) -> Result<StrandHold, DiskBusy> {
+    pub(crate) async fn hold(&self) -> Result<SerialExecutorPause, DiskQueueFull> {
         let strand = self.clone();
         self.run(move || {
             strand.queue.state.lock().held = true;
-            StrandHold(strand)
+            SerialExecutorPause(strand)
         })
         .await
     }
 
-    fn push(&self, jobs_max: usize, job: StrandJob) -> Result<(), DiskBusy> {
+    fn push(&self, jobs_max: usize, job: SerialJob) -> Result<(), DiskQueueFull> {
         if self.pool.ready.lock().closed {
-            return Err(DiskBusy);
+            return Err(DiskQueueFull);
         }
         let mut state = self.queue.state.lock();
         if state.jobs.len() >= jobs_max {
             metrics::counter!(metric_names::DISK_BUSY).increment(1);
-            return Err(DiskBusy);
+            return Err(DiskQueueFull);
         }
         state.jobs.push_back(job);
         let idle = !std::mem::replace(&mut state.scheduled, true);
@@ -323,11 +323,11 @@ impl Strand {
     }
 }
 
-/// A guard that keeps a strand from running jobs. See [`Strand::hold`].
+/// A guard that keeps a strand from running jobs. See [`SerialExecutor::hold`].
 #[derive(Debug)]
-pub(crate) struct StrandHold(Strand);
+pub(crate) struct SerialExecutorPause(SerialExecutor);
 
-impl Drop for StrandHold {
+impl Drop for SerialExecutorPause {
     fn drop(&mut self) {
         let mut state = self.0.queue.state.lock();
         state.held = false;
@@ -347,7 +347,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_strand_keeps_order_and_never_overlaps() {
-        let pool = DiskPool::new("test-disk", 4, 16).unwrap();
+        let pool = DiskThreadPool::new("test-disk", 4, 16).unwrap();
         let strand = pool.strand();
         let seen = Arc::new(Mutex::new(Vec::new()));
         let running = Arc::new(AtomicUsize::new(0));
@@ -369,15 +369,19 @@ mod tests {
 
     #[tokio::test]
     async fn epilogues_that_block_leave_their_strand_and_half_of_the_pool_to_others() {
-        let pool = DiskPool::new("test-disk", 4, 16).unwrap();
+        let pool = DiskThreadPool::new("test-disk", 4, 16).unwrap();
         let (strand, mut blocked) = (pool.strand(), Vec::new());
-        for expected in [Blocking::Allowed, Blocking::Allowed, Blocking::Forbidden] {
+        for expected in [
+            BlockingMode::Allowed,
+            BlockingMode::Allowed,
+            BlockingMode::Forbidden,
+        ] {
             while pool.shared.ready.lock().idle.len() < 4 - blocked.len() {
                 std::thread::yield_now();
             }
-            let ((tell, told), (release, released)) = (oneshot::channel(), oneshot::channel::<()>());
+            let ((notify, told), (release, released)) = (oneshot::channel(), oneshot::channel::<()>());
             let epilogue = move |blocking| {
-                tell.send(blocking).unwrap();
+                notify.send(blocking).unwrap();
                 let _ = released.blocking_recv();
             };
             strand.submit(|| Some(Box::new(epilogue))).unwrap();
@@ -390,7 +394,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_held_strand_runs_nothing_and_then_everything_in_order() {
-        let pool = DiskPool::new("test-disk", 2, 16).unwrap();
+        let pool = DiskThreadPool::new("test-disk", 2, 16).unwrap();
         let (strand, other) = (pool.strand(), pool.strand());
         let seen = Arc::new(Mutex::new(Vec::new()));
         let mut expected = Vec::new();
@@ -418,7 +422,7 @@ mod tests {
 
     #[tokio::test]
     async fn what_waits_is_bounded_and_a_panic_ends_nothing() {
-        let pool = DiskPool::new("test-disk", 1, 2).unwrap();
+        let pool = DiskThreadPool::new("test-disk", 1, 2).unwrap();
         let gate = Arc::new(Mutex::new(()));
         let held = gate.lock();
         let strand = pool.strand();
@@ -436,10 +440,13 @@ mod tests {
         // The first job may or may not have left the queue already.
         assert!((10..=11).contains(&refused), "{refused}");
         drop(held);
-        assert_eq!(strand.run(|| panic!("on purpose")).await, Err::<(), _>(DiskBusy));
+        assert_eq!(
+            strand.run(|| panic!("on purpose")).await,
+            Err::<(), _>(DiskQueueFull)
+        );
         assert_eq!(strand.run(|| 7).await, Ok(7));
         assert_eq!(pool.run(|| 8).await, Ok(8));
         pool.shutdown();
-        assert_eq!(pool.run(|| 8).await, Err(DiskBusy));
+        assert_eq!(pool.run(|| 8).await, Err(DiskQueueFull));
     }
 }

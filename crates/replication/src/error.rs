@@ -9,18 +9,18 @@ pub enum RoleError {
     #[error("this broker does not lead the partition")]
     NotLeader,
     /// The caller's leader epoch is older than the replica's (KIP-320).
-    #[error("leader epoch {asked} is fenced: the current leader epoch is {current}")]
+    #[error("leader epoch {requested} is fenced: the current leader epoch is {current}")]
     Fenced {
         /// The epoch in the request.
-        asked: LeaderEpoch,
+        requested: LeaderEpoch,
         /// The replica's current epoch.
         current: LeaderEpoch,
     },
     /// The caller's leader epoch is newer than the replica's (KIP-320).
-    #[error("leader epoch {asked} is newer than this broker's leader epoch {current}")]
+    #[error("leader epoch {requested} is newer than this broker's leader epoch {current}")]
     UnknownEpoch {
         /// The epoch in the request.
-        asked: LeaderEpoch,
+        requested: LeaderEpoch,
         /// The replica's current epoch.
         current: LeaderEpoch,
     },
@@ -51,10 +51,10 @@ pub enum FollowerFetchError {
     #[error("broker {0} holds no replica of the partition")]
     NotReplica(BrokerId),
     /// The fetch comes from an earlier incarnation of the broker (KIP-903).
-    #[error("broker epoch {asked} is stale: the current broker epoch is {current}")]
+    #[error("broker epoch {requested} is stale: the current broker epoch is {current}")]
     StaleBrokerEpoch {
         /// The broker epoch in the fetch.
-        asked: BrokerEpoch,
+        requested: BrokerEpoch,
         /// The latest broker epoch that the leader knows.
         current: BrokerEpoch,
     },
@@ -113,7 +113,7 @@ pub enum PartitionReadError {
     #[error("the log could not be read")]
     Storage,
     /// The log is corrupt.
-    #[error("the log is damaged")]
+    #[error("the log is corrupt")]
     Corrupt,
     /// The disk queue is full. A retry may succeed.
     #[error("the disk queue is full")]

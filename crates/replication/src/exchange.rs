@@ -35,7 +35,7 @@ pub struct FollowerFetch {
 
 /// The leader's decision on a follower's fetch that it does not reject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FetchVerdict {
+pub enum FollowerFetchDecision {
     /// The follower's log is a prefix of the leader's log. Replication continues at `next`.
     Continue {
         /// The follower's log end offset.

@@ -33,27 +33,28 @@ mod throttles;
 mod time;
 mod waiters;
 
-pub use bulk_queue::BulkQueue;
+pub use bulk_queue::BulkCopyQueue;
 pub use error::{FollowerFetchError, PartitionAppendError, PartitionReadError, ReplicationError, RoleError};
 pub use exchange::{
-    AlterIsr, AlteredPartition, AssignError, DirectoryChannel, FetchVerdict, FollowerFetch, FollowerSnapshot,
-    FollowerStatus, IsrChannel, IsrError, LeaderOffsets, LogPosition, ProgressListener, ReplicaFetcher,
-    ReplicaRead,
+    AlterIsr, AlteredPartition, AssignError, DirectoryChannel, FollowerFetch, FollowerFetchDecision,
+    FollowerSnapshot, FollowerStatus, IsrChannel, IsrError, LeaderOffsets, LogPosition, ProgressListener,
+    ReplicaFetcher, ReplicaRead,
 };
-pub use listeners::Subscription;
+pub use listeners::ListenerSubscription;
 pub use manager::{LogDirectory, LogInDirectory, ReplicaManager, ReplicaManagerConfig};
 pub use partition::{
-    Acks, AppendTicket, DiskFullError, EndTransaction, EpochEnd, FetchRead, FetchedRecords, Isolation,
-    Partition, PartitionOffsets, PartitionStatus, ProduceAppend, ReplicaRole, Traffic, TrafficCounts,
+    Acks, AppendTicket, ClientReadRequest, DiskFullError, EndTransaction, EpochEndOffset, FetchIsolation,
+    FetchedRecords, Partition, PartitionOffsets, PartitionStatus, ProduceAppend, ReplicaRole,
+    TrafficCounters, TrafficCounts,
 };
 pub use shared::LeadershipLease;
 pub use state::{
-    Assignment, BrokerLookup, Effects, EpochLookup, EventContext, FollowerProgress, FollowerState, IsrState,
-    LeaderState, LogView, PartitionState, Proposal, Role, Transition,
+    BrokerLookup, EpochLookup, EventContext, FollowerProgress, FollowerState, IsrState, LeaderState, LogView,
+    PartitionAssignment, PartitionEffects, PartitionState, PendingIsrChange, Role, RoleTransition,
 };
 pub use storage::{
-    AbortedTransaction, CompactionProgress, OpenTransaction, Origin, Permit, ProducerEntry, RemovalBounds,
-    TimestampedOffset, TransactionGuard, TransactionVerification,
+    AbortedTransaction, AppendOrigin, CompactionProgress, OpenTransaction, ProducerEntry, RemovalBounds,
+    TimestampedOffset, TransactionPermit, TransactionVerification, VerificationGuard,
 };
-pub use time::Now;
+pub use time::MonotonicTime;
 pub use waiters::AppendResult;

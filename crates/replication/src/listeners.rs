@@ -21,24 +21,24 @@ pub(crate) enum ChangeKind {
     HighWatermark,
 }
 
-type Listener = (ChangeKind, Arc<dyn ProgressListener>);
+type ListenerEntry = (ChangeKind, Arc<dyn ProgressListener>);
 
 /// A partition's listeners. Thousands of fetches may wait on one partition, and each subscribes and unsubscribes with
 /// every append, so neither operation scans the other listeners.
 #[derive(Default)]
-pub(crate) struct Listeners {
-    by_id: Mutex<BTreeMap<u64, Listener>>,
+pub(crate) struct ProgressListeners {
+    by_id: Mutex<BTreeMap<u64, ListenerEntry>>,
     next_id: AtomicU64,
 }
 
 /// Keeps a listener subscribed for as long as it is held.
 #[must_use = "dropping it ends the subscription"]
-pub struct Subscription {
-    listeners: Weak<Listeners>,
+pub struct ListenerSubscription {
+    listeners: Weak<ProgressListeners>,
     id: u64,
 }
 
-impl std::fmt::Debug for Subscription {
+impl std::fmt::Debug for ListenerSubscription {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Subscription")
             .field("id", &self.id)
@@ -46,15 +46,15 @@ impl std::fmt::Debug for Subscription {
     }
 }
 
-impl Listeners {
+impl ProgressListeners {
     pub(crate) fn subscribe(
         self: &Arc<Self>,
         interest: ChangeKind,
         listener: Arc<dyn ProgressListener>,
-    ) -> Subscription {
+    ) -> ListenerSubscription {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         self.by_id.lock().insert(id, (interest, listener));
-        Subscription {
+        ListenerSubscription {
             listeners: Arc::downgrade(self),
             id,
         }
@@ -70,7 +70,7 @@ impl Listeners {
     }
 }
 
-impl Drop for Subscription {
+impl Drop for ListenerSubscription {
     fn drop(&mut self) {
         if let Some(listeners) = self.listeners.upgrade() {
             // Drop the listener after the lock is released, because its destructor may run arbitrary code.

@@ -17,11 +17,14 @@ use std::time::Duration;
 use metadata::{ClusterImage, configs::NodeDefaults};
 use parking_lot::{Mutex, RwLock};
 use protocol::{BrokerEpoch, BrokerId, DirectoryId, ErrorCode, TopicPartition};
-use storage::{LogManager, hints::HintStore};
+use storage::{LogManager, hints::HighWatermarkHintStore};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use crate::{IsrChannel, LeadershipLease, Partition, ReplicaFetcher, disk::DiskPool, shared::Shared};
+use crate::{
+    IsrChannel, LeadershipLease, Partition, ReplicaFetcher, disk::DiskThreadPool,
+    shared::SharedReplicaContext,
+};
 
 /// The maximum number of reads and one-off jobs that may wait for a disk thread.
 const WAITING_READS_MAX: usize = 16 * 1024;
@@ -38,7 +41,7 @@ pub struct ReplicaManagerConfig {
     /// The broker's static configuration, which topic configurations override.
     pub node_defaults: NodeDefaults,
     /// The store that keeps high watermarks across restarts, if it could be opened.
-    pub hints: Option<HintStore>,
+    pub hints: Option<HighWatermarkHintStore>,
 }
 
 /// The state of a replica that this broker hosts.
@@ -52,20 +55,20 @@ enum HostedReplica {
 /// The set of replicas on one broker.
 pub struct ReplicaManager {
     me: Weak<Self>,
-    shared: Arc<Shared>,
+    shared: Arc<SharedReplicaContext>,
     lag_max: Duration,
     node_defaults: NodeDefaults,
-    hints: Option<Arc<HintStore>>,
+    hints: Option<Arc<HighWatermarkHintStore>>,
     partitions: RwLock<HashMap<TopicPartition, HostedReplica>>,
     /// Held while a metadata image is applied, so that images are applied one at a time.
-    applying: tokio::sync::Mutex<reconcile::LastApplied>,
+    applying: tokio::sync::Mutex<reconcile::LastAppliedImage>,
     /// Whether high watermarks are being written to the hint store.
     saving_hints: AtomicBool,
     /// Replicas whose log directory is being reported to the controller.
     reporting_directory: Mutex<HashSet<TopicPartition>>,
     /// Replicas that were assigned to this broker in its last run, until the first image is applied.
     earlier_assignment: Mutex<HashSet<(DirectoryId, TopicPartition)>>,
-    moves: moves::Moves,
+    moves: moves::LogDirMoves,
     stop: CancellationToken,
     ticking: Mutex<Option<tokio::task::JoinHandle<()>>>,
 }
@@ -89,14 +92,20 @@ impl ReplicaManager {
     ) -> std::io::Result<Arc<Self>> {
         crate::metric_names::describe();
         let pools = (
-            DiskPool::new("ottla-append", config.disk_threads, WAITING_READS_MAX)?,
-            DiskPool::new("ottla-read", config.disk_threads, WAITING_READS_MAX)?,
+            DiskThreadPool::new("ottla-append", config.disk_threads, WAITING_READS_MAX)?,
+            DiskThreadPool::new("ottla-read", config.disk_threads, WAITING_READS_MAX)?,
         );
         let runtime = tokio::runtime::Handle::current();
         let directories = logs.directories().len();
         let manager = Arc::new_cyclic(|me| Self {
             me: Weak::clone(me),
-            shared: Arc::new(Shared::new(config.broker_id, logs, pools, isr_channel, runtime)),
+            shared: Arc::new(SharedReplicaContext::new(
+                config.broker_id,
+                logs,
+                pools,
+                isr_channel,
+                runtime,
+            )),
             lag_max: config.lag_max,
             node_defaults: config.node_defaults,
             hints: config.hints.map(Arc::new),
@@ -105,7 +114,7 @@ impl ReplicaManager {
             saving_hints: AtomicBool::new(false),
             reporting_directory: Mutex::default(),
             earlier_assignment: Mutex::default(),
-            moves: moves::Moves::new(directories),
+            moves: moves::LogDirMoves::new(directories),
             stop: CancellationToken::new(),
             ticking: Mutex::default(),
         });
@@ -133,7 +142,7 @@ impl ReplicaManager {
 
     /// Returns the queue for large reads. Other code that copies many bytes on this broker's workers uses the same
     /// queue.
-    pub fn bulk_queue(&self) -> &crate::BulkQueue {
+    pub fn bulk_queue(&self) -> &crate::BulkCopyQueue {
         &self.shared.bulk
     }
 

@@ -251,7 +251,7 @@ pub(crate) fn settle(current: &Log, future: &Log) -> Result<u64, MoveError> {
 mod tests {
     use bytes::Bytes;
     use protocol::batch::BatchBuilder;
-    use storage::{LeaderAppend, LogConfig, OpenOptions, Origin, Permit};
+    use storage::{AppendOrigin, LeaderAppend, LogConfig, OpenOptions, TransactionPermit};
     use tempfile::TempDir;
 
     use super::*;
@@ -263,14 +263,18 @@ mod tests {
     }
 
     impl EpochLookup for Epochs {
-        fn end_offset_for_epoch(&self, asked: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+        fn end_offset_for_epoch(&self, requested: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
             let first = self.starts.first()?;
-            let next = self.starts.iter().find(|&&(epoch, _)| epoch > asked.get());
+            let next = self.starts.iter().find(|&&(epoch, _)| epoch > requested.get());
             let end = next.map_or(self.end, |&(_, start)| start);
-            let found = self.starts.iter().rev().find(|&&(epoch, _)| epoch <= asked.get());
+            let found = self
+                .starts
+                .iter()
+                .rev()
+                .find(|&&(epoch, _)| epoch <= requested.get());
             Some(match found {
                 Some(&(epoch, _)) => (LeaderEpoch(epoch), Offset(end)),
-                None => (asked, Offset(first.1)),
+                None => (requested, Offset(first.1)),
             })
         }
     }
@@ -317,7 +321,7 @@ mod tests {
             leader_epoch: LeaderEpoch(epoch),
             now_ms: 0,
             log_append_time: None,
-            origin: Origin::Client(Permit::Inside),
+            origin: AppendOrigin::Client(TransactionPermit::Inside),
         };
         log.append_as_leader(append).expect("appended");
     }
@@ -356,7 +360,7 @@ mod tests {
     /// An older release may have left such a copy: the last epochs match, but the copy has an earlier batch that the
     /// log does not have.
     #[test]
-    fn a_copy_that_was_mixed_of_two_histories_is_mended() {
+    fn a_copy_that_was_mixed_of_two_histories_is_repaired() {
         let directory = TempDir::new().expect("a temporary directory");
         let (current, future) = (log(&directory, "t-0"), log(&directory, "t-0-future"));
         write(&current, 0, "kept");
@@ -397,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_does_not_reach_the_log_begins_anew() {
+    fn a_copy_that_does_not_reach_the_log_begins_again() {
         let current: (i64, &[(i32, i64)], i64) = (60, &[(1, 60)], 100);
         assert_eq!(step(current, (0, &[(0, 0)], 40)), CopyStep::Restart(Offset(60)));
         assert_eq!(

@@ -38,25 +38,25 @@ use storage::{FlushFailed, FlushListener, Log, StorageError};
 
 pub use append::{Acks, AppendTicket, ProduceAppend};
 pub use disk_space::DiskFullError;
-pub use read::{EpochEnd, FetchRead, FetchedRecords, Isolation};
+pub use read::{ClientReadRequest, EpochEndOffset, FetchIsolation, FetchedRecords};
 pub(crate) use replicate::append_following;
 pub(crate) use role::RoleAssignment;
 pub(crate) use status::ReplicaCounts;
 pub use status::{PartitionOffsets, PartitionStatus, ReplicaRole};
 pub(crate) use tail::TailBudget;
 pub(crate) use throttling::ThrottleConfig;
-pub use traffic::{Traffic, TrafficCounts};
+pub use traffic::{TrafficCounters, TrafficCounts};
 pub use transactions::EndTransaction;
 
 use crate::{
-    AlterIsr, Effects, EpochLookup, EventContext, LogPosition, LogView, PartitionAppendError, PartitionState,
-    ProgressListener, RoleError,
+    AlterIsr, EpochLookup, EventContext, LogPosition, LogView, PartitionAppendError, PartitionEffects,
+    PartitionState, ProgressListener, RoleError,
     change_log::log_change,
-    disk::{Blocking, Strand},
-    listeners::{ChangeKind, Listeners, Subscription},
+    disk::{BlockingMode, SerialExecutor},
+    listeners::{ChangeKind, ListenerSubscription, ProgressListeners},
     metric_names,
-    shared::Shared,
-    waiters::{ReadyResponse, Waiters},
+    shared::SharedReplicaContext,
+    waiters::{ProduceWaiters, ReadyResponse},
 };
 use delete::PendingDeletion;
 use tail::TailCache;
@@ -67,11 +67,11 @@ pub struct Partition {
     topic: TopicName,
     /// The replica's log. A move to another log directory replaces it with a log that has the same contents.
     log: ArcSwap<Log>,
-    strand: Strand,
-    shared: Arc<Shared>,
+    strand: SerialExecutor,
+    shared: Arc<SharedReplicaContext>,
     core: Mutex<PartitionCore>,
-    listeners: Arc<Listeners>,
-    traffic: Traffic,
+    listeners: Arc<ProgressListeners>,
+    traffic: TrafficCounters,
     me: Weak<Self>,
 }
 
@@ -86,9 +86,9 @@ struct PartitionCore {
     /// Epoch of the last batch; changes together with `end`.
     last_epoch: Option<LeaderEpoch>,
     /// `acks=all`: waiting for the high watermark.
-    committed: Waiters,
+    committed: ProduceWaiters,
     /// `acks=1`: waiting for the leader's durable offset.
-    durable_here: Waiters,
+    durable_here: ProduceWaiters,
     /// DeleteRecords: waiting for the followers.
     deletions: Vec<PendingDeletion>,
     /// The cache of the newest batches, from which a leader serves its followers.
@@ -107,14 +107,14 @@ struct PartitionCore {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct DiskStatus {
     /// Whether the last append or truncation ran out of disk space or file descriptors.
-    refuses_writes: bool,
+    rejects_writes: bool,
     /// Whether the last flush ran out of disk space or file descriptors.
-    refuses_flushes: bool,
+    rejects_flushes: bool,
 }
 
 impl DiskStatus {
     fn is_lacking(self) -> bool {
-        self.refuses_writes || self.refuses_flushes
+        self.rejects_writes || self.rejects_flushes
     }
 }
 
@@ -174,7 +174,7 @@ impl PartitionCore {
         &mut self,
         partition: &Partition,
         after: &mut DeferredActions,
-        event: impl FnOnce(&mut PartitionState, &EventContext<'_>) -> Effects,
+        event: impl FnOnce(&mut PartitionState, &EventContext<'_>) -> PartitionEffects,
     ) {
         let image = partition.shared.image.load();
         let log = self.view(&partition.log.load());
@@ -254,7 +254,7 @@ impl Partition {
         tp: TopicPartition,
         topic: TopicName,
         log: Arc<Log>,
-        shared: &Arc<Shared>,
+        shared: &Arc<SharedReplicaContext>,
         lag_max: std::time::Duration,
         remembered: Option<Offset>,
     ) -> Arc<Self> {
@@ -277,8 +277,8 @@ impl Partition {
                 durable: view.durable,
                 start: view.start,
                 last_epoch: last_epoch(&log, view.end),
-                committed: Waiters::default(),
-                durable_here: Waiters::default(),
+                committed: ProduceWaiters::default(),
+                durable_here: ProduceWaiters::default(),
                 deletions: Vec::new(),
                 tail: TailCache::new(&shared.tails),
                 room: DiskStatus::default(),
@@ -287,7 +287,7 @@ impl Partition {
                 retention_checked: None,
             }),
             listeners: Arc::default(),
-            traffic: Traffic::default(),
+            traffic: TrafficCounters::default(),
             me: Weak::clone(me),
             log: ArcSwap::new(log),
         })
@@ -299,7 +299,7 @@ impl Partition {
     }
 
     /// Returns the replica's client traffic counters, which the request handlers update.
-    pub fn traffic(&self) -> &Traffic {
+    pub fn traffic(&self) -> &TrafficCounters {
         &self.traffic
     }
 
@@ -325,7 +325,7 @@ impl Partition {
             due.send();
         }
         if after.flush {
-            self.flush(Blocking::Forbidden);
+            self.flush(BlockingMode::Forbidden);
         }
         if after.high_watermark_moved {
             self.listeners.notify(self.tp, ChangeKind::HighWatermark);
@@ -339,11 +339,11 @@ impl Partition {
         }
     }
 
-    fn flush(&self, blocking: Blocking) {
+    fn flush(&self, blocking: BlockingMode) {
         let (flusher, log) = (self.shared.logs.flusher(), self.log.load_full());
         match blocking {
-            Blocking::Allowed => flusher.run_or_request(log, self.this()),
-            Blocking::Forbidden => flusher.request(log, self.this()),
+            BlockingMode::Allowed => flusher.run_or_request(log, self.this()),
+            BlockingMode::Forbidden => flusher.request(log, self.this()),
         }
     }
 
@@ -363,10 +363,10 @@ impl Partition {
         metrics::counter!(metric).increment(1);
         self.want_next_tick();
         log_change!(self, InSyncSet, ?change, "proposing an ISR change");
-        let answer = self.shared.isr_channel.propose(self.tp, change.clone());
+        let response = self.shared.isr_channel.propose(self.tp, change.clone());
         let partition = self.this();
         self.shared.runtime.spawn(async move {
-            let outcome = answer.await;
+            let outcome = response.await;
             if let Err(error) = &outcome {
                 log_change!(partition, InSyncSet, %error, "the ISR change was not confirmed");
             }
@@ -403,17 +403,17 @@ impl Partition {
     }
 
     /// Subscribes to every change of the log end offset, the durable offset, the high watermark and the role.
-    pub fn subscribe_append(&self, listener: Arc<dyn ProgressListener>) -> Subscription {
+    pub fn subscribe_append(&self, listener: Arc<dyn ProgressListener>) -> ListenerSubscription {
         self.listeners.subscribe(ChangeKind::Durable, listener)
     }
 
     /// Subscribes to the changes that a leader sends to its followers, which exclude the durable offset.
-    pub(crate) fn subscribe_log(&self, listener: Arc<dyn ProgressListener>) -> Subscription {
+    pub(crate) fn subscribe_log(&self, listener: Arc<dyn ProgressListener>) -> ListenerSubscription {
         self.listeners.subscribe(ChangeKind::Log, listener)
     }
 
     /// Subscribes to changes of the high watermark and the role, which is what a waiting fetch needs.
-    pub fn subscribe_high_watermark(&self, listener: Arc<dyn ProgressListener>) -> Subscription {
+    pub fn subscribe_high_watermark(&self, listener: Arc<dyn ProgressListener>) -> ListenerSubscription {
         self.listeners.subscribe(ChangeKind::HighWatermark, listener)
     }
 }
@@ -429,7 +429,7 @@ impl FlushListener for Partition {
             tracing::error!(topic = %self.topic, partition = %self.tp.partition, %error, "flush failed");
             self.storage_failed_if_dead();
             if matches!(&error, FlushFailed::Storage(error) if error.is_exhaustion()) {
-                self.core.lock().room.refuses_flushes = true;
+                self.core.lock().room.rejects_flushes = true;
                 self.want_next_tick();
                 // Report this to the leader, so that it does not wait for this replica.
                 self.listeners.notify(self.tp, ChangeKind::Log);
@@ -439,7 +439,7 @@ impl FlushListener for Partition {
         let mut after = DeferredActions::default();
         {
             let mut core = self.core.lock();
-            after.moved |= std::mem::take(&mut core.room.refuses_flushes);
+            after.moved |= std::mem::take(&mut core.room.rejects_flushes);
             core.durable_moved(&self.log.load(), &mut after);
             core.event(self, &mut after, PartitionState::on_log_progress);
         }

@@ -8,7 +8,7 @@ use protocol::{BrokerId, LeaderEpoch, TopicPartition};
 
 /// A copy of a partition on a broker's disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LocalCopy {
+pub struct LocalReplicaCopy {
     /// The partition.
     pub partition: TopicPartition,
     /// Whether an earlier state of the current metadata log assigned this copy to the broker. If it did not, the other replicas
@@ -20,7 +20,7 @@ pub struct LocalCopy {
 
 /// What a broker does with a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CopyDecision {
+pub enum ReplicaRemovalDecision {
     /// The metadata assigns the partition to this broker.
     Assigned,
     /// The copy is not used, and stays on disk.
@@ -31,7 +31,7 @@ pub enum CopyDecision {
     ReplicatedElsewhere,
 }
 
-impl CopyDecision {
+impl ReplicaRemovalDecision {
     /// Whether the copy is removed.
     pub fn removes(self) -> bool {
         matches!(self, Self::TopicDeleted | Self::ReplicatedElsewhere)
@@ -45,25 +45,25 @@ pub(crate) fn is_superseded(reset: Option<LeaderEpoch>, last_epoch: Option<Leade
 }
 
 /// Decides what `broker` does with `copy`.
-pub fn decide_copy(image: &ClusterImage, broker: BrokerId, copy: LocalCopy) -> CopyDecision {
+pub fn decide_copy(image: &ClusterImage, broker: BrokerId, copy: LocalReplicaCopy) -> ReplicaRemovalDecision {
     if image.is_topic_deleted(copy.partition.topic_id) {
-        return CopyDecision::TopicDeleted;
+        return ReplicaRemovalDecision::TopicDeleted;
     }
     let Some(record) = image.partition(copy.partition) else {
-        return CopyDecision::KeepAsStray;
+        return ReplicaRemovalDecision::KeepAsStray;
     };
     if is_superseded(image.log_resets.get(&copy.partition).copied(), copy.last_epoch) {
-        return CopyDecision::KeepAsStray;
+        return ReplicaRemovalDecision::KeepAsStray;
     }
     if record.replicas.contains(&broker) {
-        return CopyDecision::Assigned;
+        return ReplicaRemovalDecision::Assigned;
     }
     let fully_replicated =
         record.leader.is_some() && record.replicas.iter().all(|id| record.isr.contains(id));
     if copy.was_assigned && fully_replicated && copy.last_epoch <= Some(record.leader_epoch) {
-        CopyDecision::ReplicatedElsewhere
+        ReplicaRemovalDecision::ReplicatedElsewhere
     } else {
-        CopyDecision::KeepAsStray
+        ReplicaRemovalDecision::KeepAsStray
     }
 }
 
@@ -98,8 +98,8 @@ mod tests {
         ClusterImage::default().speculate(&made).expect("fits")
     }
 
-    fn copy() -> LocalCopy {
-        LocalCopy {
+    fn copy() -> LocalReplicaCopy {
+        LocalReplicaCopy {
             partition: TopicPartition::new(TopicId::random(), PartitionIndex(0)),
             was_assigned: true,
             last_epoch: Some(LeaderEpoch(7)),
@@ -110,31 +110,34 @@ mod tests {
     fn a_missing_topic_is_kept_and_a_deleted_one_is_removed() {
         let copy = copy();
         let decide = |image: &ClusterImage| decide_copy(image, ME, copy);
-        assert_eq!(decide(&ClusterImage::default()), CopyDecision::KeepAsStray);
+        assert_eq!(
+            decide(&ClusterImage::default()),
+            ReplicaRemovalDecision::KeepAsStray
+        );
         let known = image(copy.partition, &[1], &[1]);
-        assert_eq!(decide(&known), CopyDecision::Assigned);
+        assert_eq!(decide(&known), ReplicaRemovalDecision::Assigned);
         let removal = records::record(Record::RemoveTopic(RemoveTopicRecord {
             topic_id: copy.partition.topic_id.to_vec().into(),
         }));
         let deleted = known.speculate(&[removal]).expect("fits");
-        assert_eq!(decide(&deleted), CopyDecision::TopicDeleted);
+        assert_eq!(decide(&deleted), ReplicaRemovalDecision::TopicDeleted);
     }
 
     #[test]
     fn a_moved_copy_is_removed_only_when_its_successors_are_all_in_sync() {
         let copy = copy();
-        let removes = |copy: LocalCopy, replicas, isr| {
+        let removes = |copy: LocalReplicaCopy, replicas, isr| {
             decide_copy(&image(copy.partition, replicas, isr), ME, copy).removes()
         };
         assert!(removes(copy, &[2, 3], &[2, 3]));
         assert!(!removes(copy, &[2, 3], &[2]));
         assert!(!removes(copy, &[2], &[]));
-        let forgotten_move = LocalCopy {
+        let forgotten_move = LocalReplicaCopy {
             was_assigned: false,
             ..copy
         };
         assert!(!removes(forgotten_move, &[2, 3], &[2, 3]));
-        let newer_than_the_metadata = LocalCopy {
+        let newer_than_the_metadata = LocalReplicaCopy {
             last_epoch: Some(LeaderEpoch(8)),
             ..copy
         };

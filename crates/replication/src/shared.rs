@@ -13,11 +13,11 @@ use storage::LogManager;
 use tokio::sync::watch;
 
 use crate::{
-    BulkQueue, DirectoryChannel, IsrChannel, Now, ReplicaFetcher,
-    change_log::ChangeLogLimiter,
-    disk::{DiskBusy, DiskPool},
+    BulkCopyQueue, DirectoryChannel, IsrChannel, MonotonicTime, ReplicaFetcher,
+    change_log::PartitionChangeLogLimiter,
+    disk::{DiskQueueFull, DiskThreadPool},
     partition::TailBudget,
-    throttles::Throttles,
+    throttles::ReplicationThrottles,
 };
 
 /// A token for the period in which a broker may lead partitions. It ends when the broker resigns its leaderships,
@@ -26,22 +26,22 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeadershipLease(u64);
 
-pub(crate) struct Shared {
+pub(crate) struct SharedReplicaContext {
     pub(crate) broker: BrokerId,
     pub(crate) logs: Arc<LogManager>,
     /// The pool whose strands run appends, truncations and role changes.
-    pub(crate) writes: DiskPool,
+    pub(crate) writes: DiskThreadPool,
     /// The pool for reads. It is separate, so that slow cold reads never delay a write.
-    pub(crate) reads: DiskPool,
+    pub(crate) reads: DiskThreadPool,
     /// The queue for large reads that are served from the page cache on a tokio worker.
-    pub(crate) bulk: BulkQueue,
+    pub(crate) bulk: BulkCopyQueue,
     pub(crate) isr_channel: Arc<dyn IsrChannel>,
     /// For tasks that are started from disk threads.
     pub(crate) runtime: tokio::runtime::Handle,
     /// The memory budget of the leaders' tail caches.
     pub(crate) tails: Arc<TailBudget>,
     /// The replication throttles for out-of-sync replicas.
-    pub(crate) throttles: Throttles,
+    pub(crate) throttles: ReplicationThrottles,
     /// `ottla.follower.page.cache.bytes`.
     pub(crate) follower_cache_bytes: AtomicU64,
     /// The latest image that was handed to the manager.
@@ -58,15 +58,15 @@ pub(crate) struct Shared {
     /// Replicas that may have a retry pending. The next tick processes them out of turn.
     pub(crate) retrying: Mutex<HashSet<TopicPartition>>,
     /// The rate limiter for logging role and ISR changes.
-    pub(crate) changes: ChangeLogLimiter,
+    pub(crate) changes: PartitionChangeLogLimiter,
     started: Instant,
 }
 
-impl Shared {
+impl SharedReplicaContext {
     pub(crate) fn new(
         broker: BrokerId,
         logs: Arc<LogManager>,
-        (writes, reads): (DiskPool, DiskPool),
+        (writes, reads): (DiskThreadPool, DiskThreadPool),
         isr_channel: Arc<dyn IsrChannel>,
         runtime: tokio::runtime::Handle,
     ) -> Self {
@@ -75,11 +75,11 @@ impl Shared {
             logs,
             writes,
             reads,
-            bulk: BulkQueue::default(),
+            bulk: BulkCopyQueue::default(),
             isr_channel,
             runtime,
             tails: Arc::default(),
-            throttles: Throttles::default(),
+            throttles: ReplicationThrottles::default(),
             follower_cache_bytes: AtomicU64::new(u64::MAX),
             image: ArcSwap::default(),
             my_epoch: AtomicI64::new(-1),
@@ -89,7 +89,7 @@ impl Shared {
             failures: watch::Sender::default(),
             failed: Mutex::default(),
             retrying: Mutex::default(),
-            changes: ChangeLogLimiter::default(),
+            changes: PartitionChangeLogLimiter::default(),
             started: Instant::now(),
         }
     }
@@ -99,12 +99,12 @@ impl Shared {
     pub(crate) async fn run_for_metadata<T: Send + 'static>(
         &self,
         job: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, DiskBusy> {
+    ) -> Result<T, DiskQueueFull> {
         self.writes.strand().run(job).await
     }
 
-    pub(crate) fn now(&self) -> Now {
-        Now(u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX))
+    pub(crate) fn now(&self) -> MonotonicTime {
+        MonotonicTime(u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX))
     }
 
     /// Milliseconds since 1970, for timestamps and segment ages only; 0 before 1970.

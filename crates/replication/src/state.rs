@@ -1,4 +1,4 @@
-//! The state machine of one replica. It is pure: it takes events and [`EventContext`] and returns [`Effects`], and uses no
+//! The state machine of one replica. It is pure: it takes events and [`EventContext`] and returns [`PartitionEffects`], and uses no
 //! clock, file, socket, task or randomness. The shell ([`crate::Partition`]) and the simulation both drive this same
 //! code.
 
@@ -17,18 +17,18 @@ use protocol::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch};
 use storage::{CompactionProgress, RemovalBounds};
 
 pub use facts::{BrokerLookup, EpochLookup, EventContext, LogView};
-pub use isr::{IsrState, Proposal};
+pub use isr::{IsrState, PendingIsrChange};
 pub use leader::LeaderState;
 pub use progress::FollowerProgress;
 
 use crate::{
-    AlterIsr, AlteredPartition, FetchVerdict, FollowerFetch, FollowerStatus, IsrError,
+    AlterIsr, AlteredPartition, FollowerFetch, FollowerFetchDecision, FollowerStatus, IsrError,
     error::{FollowerFetchError, PartitionReadError, RoleError},
 };
 
 /// A partition's registration, with the broker state and topic configuration that are needed to apply it.
 #[derive(Clone, Copy, Debug)]
-pub struct Assignment<'a> {
+pub struct PartitionAssignment<'a> {
     /// The partition's registration in the metadata.
     pub registration: &'a PartitionRegistration,
     /// The epoch of this broker's own registration.
@@ -43,7 +43,7 @@ pub struct Assignment<'a> {
 
 /// The role change that results from applying a partition registration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Transition {
+pub enum RoleTransition {
     /// The replica became the leader at offset `start`. The log records the epoch's start before anything is appended.
     BecameLeader {
         /// The new epoch.
@@ -68,7 +68,7 @@ pub enum Transition {
 
 /// The actions that the shell must take after an event.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Effects {
+pub struct PartitionEffects {
     /// The new high watermark, if it has advanced.
     pub high_watermark: Option<Offset>,
     /// An ISR change to propose to the controller. Pass the outcome to [`PartitionState::on_alter_isr_result`].
@@ -129,10 +129,10 @@ pub struct PartitionState {
     removal: RemovalBounds,
 }
 
-pub(crate) fn check_epoch(asked: Option<LeaderEpoch>, current: LeaderEpoch) -> Result<(), RoleError> {
-    match asked {
-        Some(asked) if asked < current => Err(RoleError::Fenced { asked, current }),
-        Some(asked) if asked > current => Err(RoleError::UnknownEpoch { asked, current }),
+pub(crate) fn check_epoch(requested: Option<LeaderEpoch>, current: LeaderEpoch) -> Result<(), RoleError> {
+    match requested {
+        Some(requested) if requested < current => Err(RoleError::Fenced { requested, current }),
+        Some(requested) if requested > current => Err(RoleError::UnknownEpoch { requested, current }),
         _ => Ok(()),
     }
 }
@@ -154,12 +154,12 @@ impl PartitionState {
     /// Applies a new partition registration, or the same registration with new configuration.
     pub fn apply_registration(
         &mut self,
-        assignment: &Assignment<'_>,
+        assignment: &PartitionAssignment<'_>,
         facts: &EventContext<'_>,
-    ) -> (Transition, Effects) {
+    ) -> (RoleTransition, PartitionEffects) {
         let record = assignment.registration;
         if matches!(self.role, Role::Failed) {
-            return (Transition::Failed, Effects::default());
+            return (RoleTransition::Failed, PartitionEffects::default());
         }
         if self
             .known_epochs()
@@ -167,11 +167,11 @@ impl PartitionState {
                 record.leader_epoch < leader_epoch || record.partition_epoch < partition_epoch
             })
         {
-            return (Transition::Stale, Effects::default());
+            return (RoleTransition::Stale, PartitionEffects::default());
         }
         if !assignment.may_lead && self.led_in(record.leader_epoch) {
             // The broker has resigned or is about to. The next image decides whether it leads again.
-            return (Transition::Stale, Effects::default());
+            return (RoleTransition::Stale, PartitionEffects::default());
         }
         let was_under = self.is_under_min_isr();
         let transition = if record.leader == Some(self.me) && assignment.may_lead {
@@ -179,26 +179,26 @@ impl PartitionState {
         } else {
             self.follow(record)
         };
-        let mut effects = Effects::default();
+        let mut effects = PartitionEffects::default();
         self.advance(facts, &mut effects);
         effects.fell_under_min_isr = !was_under && self.is_under_min_isr();
         (transition, effects)
     }
 
-    fn lead(&mut self, assignment: &Assignment<'_>, facts: &EventContext<'_>) -> Transition {
+    fn lead(&mut self, assignment: &PartitionAssignment<'_>, facts: &EventContext<'_>) -> RoleTransition {
         let epoch = assignment.registration.leader_epoch;
         match std::mem::replace(&mut self.role, Role::Unassigned) {
             Role::Leader(mut leader) if leader.epoch() == epoch => {
                 leader.update(assignment, facts);
                 self.role = Role::Leader(leader);
-                Transition::Updated
+                RoleTransition::Updated
             }
             // This is the same process and nothing was appended in between, so the same leadership continues.
             Role::Resigned(mut leader) if leader.epoch() == epoch => {
                 leader.update(assignment, facts);
                 let start = leader.start();
                 self.role = Role::Leader(leader);
-                Transition::BecameLeader { epoch, start }
+                RoleTransition::BecameLeader { epoch, start }
             }
             _ => {
                 let leader = LeaderState::new(self.me, self.lag_max, assignment, facts);
@@ -206,12 +206,12 @@ impl PartitionState {
                 // After an unclean election, the offsets from here on get new records.
                 self.removal.removed_below = self.removal.removed_below.min(start);
                 self.role = Role::Leader(leader);
-                Transition::BecameLeader { epoch, start }
+                RoleTransition::BecameLeader { epoch, start }
             }
         }
     }
 
-    fn follow(&mut self, record: &PartitionRegistration) -> Transition {
+    fn follow(&mut self, record: &PartitionRegistration) -> RoleTransition {
         // The named leader may be an earlier process of this broker, which cannot be followed.
         let leader = record.leader.filter(|&leader| leader != self.me);
         let in_sync = record.isr.contains(&self.me);
@@ -221,7 +221,7 @@ impl PartitionState {
         {
             follower.partition_epoch = record.partition_epoch;
             follower.in_sync = in_sync;
-            return Transition::Updated;
+            return RoleTransition::Updated;
         }
         self.clear_removal_bounds();
         self.role = Role::Follower(FollowerState {
@@ -231,15 +231,15 @@ impl PartitionState {
             in_sync,
             leader_high_watermark: self.high_watermark,
         });
-        Transition::BecameFollower {
+        RoleTransition::BecameFollower {
             leader,
             epoch: record.leader_epoch,
         }
     }
 
     /// Handles an advance of the log end offset or the durable offset.
-    pub fn on_log_progress(&mut self, facts: &EventContext<'_>) -> Effects {
-        let mut effects = Effects::default();
+    pub fn on_log_progress(&mut self, facts: &EventContext<'_>) -> PartitionEffects {
+        let mut effects = PartitionEffects::default();
         self.advance(facts, &mut effects);
         effects
     }
@@ -252,12 +252,12 @@ impl PartitionState {
         fetch: &FollowerFetch,
         epochs: &dyn EpochLookup,
         facts: &EventContext<'_>,
-    ) -> Result<(FetchVerdict, Effects), FollowerFetchError> {
+    ) -> Result<(FollowerFetchDecision, PartitionEffects), FollowerFetchError> {
         let (high_watermark, removed_below) = (self.high_watermark, self.removal.removed_below);
         let leader = self.leader_mut()?;
         let verdict = leader.fetch(from, broker_epoch, fetch, removed_below, epochs, facts)?;
-        let mut effects = Effects::default();
-        if matches!(verdict, FetchVerdict::Continue { .. }) {
+        let mut effects = PartitionEffects::default();
+        if matches!(verdict, FollowerFetchDecision::Continue { .. }) {
             // Propose before advancing the high watermark, so that a joining follower already limits the advance.
             effects.propose_isr = leader.propose_expand(from, high_watermark, facts);
             self.advance(facts, &mut effects);
@@ -272,8 +272,8 @@ impl PartitionState {
         leader_epoch: LeaderEpoch,
         condition: FollowerStatus,
         facts: &EventContext<'_>,
-    ) -> Effects {
-        let mut effects = Effects::default();
+    ) -> PartitionEffects {
+        let mut effects = PartitionEffects::default();
         if let Ok(leader) = self.leader_mut()
             && leader.epoch() == leader_epoch
         {
@@ -294,8 +294,8 @@ impl PartitionState {
         change: &AlterIsr,
         outcome: Result<AlteredPartition, IsrError>,
         facts: &EventContext<'_>,
-    ) -> Effects {
-        let mut effects = Effects::default();
+    ) -> PartitionEffects {
+        let mut effects = PartitionEffects::default();
         let was_under = self.is_under_min_isr();
         if let Role::Leader(leader) | Role::Resigned(leader) = &mut self.role {
             leader.altered(change, outcome, facts);
@@ -306,8 +306,8 @@ impl PartitionState {
     }
 
     /// Runs the periodic checks for follower lag and for proposals to retry.
-    pub fn on_tick(&mut self, facts: &EventContext<'_>) -> Effects {
-        let mut effects = Effects::default();
+    pub fn on_tick(&mut self, facts: &EventContext<'_>) -> PartitionEffects {
+        let mut effects = PartitionEffects::default();
         if let Role::Leader(leader) = &mut self.role {
             effects.propose_isr = leader.tick(facts);
         }
@@ -316,7 +316,11 @@ impl PartitionState {
     }
 
     /// Handles the high watermark that a follower receives from its leader.
-    pub fn on_leader_high_watermark(&mut self, high_watermark: Offset, facts: &EventContext<'_>) -> Effects {
+    pub fn on_leader_high_watermark(
+        &mut self,
+        high_watermark: Offset,
+        facts: &EventContext<'_>,
+    ) -> PartitionEffects {
         if let Role::Follower(follower) = &mut self.role {
             follower.leader_high_watermark = follower.leader_high_watermark.max(high_watermark);
         }
@@ -375,7 +379,7 @@ impl PartitionState {
         self.role = Role::Unassigned;
     }
 
-    fn advance(&mut self, facts: &EventContext<'_>, effects: &mut Effects) {
+    fn advance(&mut self, facts: &EventContext<'_>, effects: &mut PartitionEffects) {
         let reachable = match &self.role {
             Role::Leader(leader) => leader.committable(facts),
             Role::Follower(follower) => Some(follower.leader_high_watermark.min(facts.log.end)),
@@ -390,9 +394,9 @@ impl PartitionState {
     }
 
     /// Checks that a client may append in the requested epoch, and returns the current leader epoch.
-    pub fn check_append(&self, asked: Option<LeaderEpoch>) -> Result<LeaderEpoch, RoleError> {
+    pub fn check_append(&self, requested: Option<LeaderEpoch>) -> Result<LeaderEpoch, RoleError> {
         let leader = self.leader()?;
-        leader.check_epoch(asked)?;
+        leader.check_epoch(requested)?;
         Ok(leader.epoch())
     }
 
@@ -416,7 +420,7 @@ impl PartitionState {
     pub fn check_read(
         &self,
         from: Offset,
-        asked: Option<LeaderEpoch>,
+        requested: Option<LeaderEpoch>,
         follower_ok: bool,
         log: LogView,
     ) -> Result<Offset, PartitionReadError> {
@@ -430,14 +434,14 @@ impl PartitionState {
         };
         match &self.role {
             Role::Leader(leader) => {
-                leader.check_epoch(asked)?;
+                leader.check_epoch(requested)?;
                 if from < log.start || from > log.end {
                     return out_of_range(log.end);
                 }
                 Ok(high_watermark)
             }
             Role::Follower(follower) => {
-                check_epoch(asked, follower.epoch)?;
+                check_epoch(requested, follower.epoch)?;
                 if !follower_ok {
                     return Err(RoleError::NotLeader.into());
                 }
@@ -456,9 +460,12 @@ impl PartitionState {
 
     /// Returns the high watermark that may be reported as the partition's latest offset. Fails unless this replica
     /// leads in the requested epoch and its high watermark has reached the start of that epoch.
-    pub fn settled_high_watermark(&self, asked: Option<LeaderEpoch>) -> Result<Offset, PartitionReadError> {
+    pub fn settled_high_watermark(
+        &self,
+        requested: Option<LeaderEpoch>,
+    ) -> Result<Offset, PartitionReadError> {
         let leader = self.leader()?;
-        leader.check_epoch(asked)?;
+        leader.check_epoch(requested)?;
         if self.high_watermark < leader.start() {
             return Err(PartitionReadError::NotAvailable);
         }

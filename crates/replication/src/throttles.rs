@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use metadata::configs::{ReplicationRates, ThrottleSide};
-use storage::Throttle;
+use storage::IoThrottler;
 
 use crate::metric_names;
 
@@ -23,27 +23,27 @@ pub(crate) enum ThrottleKind {
 
 /// A broker's replication throttles. Sending and receiving each have their own rate, which all partitions share.
 #[derive(Debug, Default)]
-pub(crate) struct Throttles {
-    listed: ThrottlePair,
-    recovery: ThrottlePair,
+pub(crate) struct ReplicationThrottles {
+    listed: SendReceiveThrottles,
+    recovery: SendReceiveThrottles,
 }
 
 #[derive(Debug)]
-struct ThrottlePair {
-    sent: Throttle,
-    received: Throttle,
+struct SendReceiveThrottles {
+    sent: IoThrottler,
+    received: IoThrottler,
 }
 
-impl Default for ThrottlePair {
+impl Default for SendReceiveThrottles {
     fn default() -> Self {
         Self {
-            sent: Throttle::new(f64::INFINITY),
-            received: Throttle::new(f64::INFINITY),
+            sent: IoThrottler::new(f64::INFINITY),
+            received: IoThrottler::new(f64::INFINITY),
         }
     }
 }
 
-impl Throttles {
+impl ReplicationThrottles {
     /// Sets new rate limits.
     pub(crate) fn set(&self, rates: ReplicationRates) {
         self.listed.sent.set_rate(bytes_per_second(rates.leader));
@@ -52,7 +52,7 @@ impl Throttles {
         self.recovery.received.set_rate(bytes_per_second(rates.recovery));
     }
 
-    fn at(&self, end: ThrottleSide, rate: ThrottleKind) -> &Throttle {
+    fn at(&self, end: ThrottleSide, rate: ThrottleKind) -> &IoThrottler {
         let ends = match rate {
             ThrottleKind::Listed => &self.listed,
             ThrottleKind::Recovery => &self.recovery,
@@ -84,7 +84,7 @@ impl Throttles {
     }
 }
 
-/// Converts a configured rate for [`Throttle`]. A rate of zero pauses the work until the rate changes, except for one
+/// Converts a configured rate for [`IoThrottler`]. A rate of zero pauses the work until the rate changes, except for one
 /// chunk per hour.
 pub(crate) fn bytes_per_second(rate: u64) -> f64 {
     if rate == 0 { f64::MIN_POSITIVE } else { rate as f64 }

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 /// A time in milliseconds on a monotonic clock. It has no meaning outside this process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Now(pub u64);
+pub struct MonotonicTime(pub u64);
 
-impl Now {
+impl MonotonicTime {
     /// Returns the time since `earlier`, or zero if `earlier` is later.
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_millis(self.0.saturating_sub(earlier.0))

@@ -20,30 +20,33 @@ pub struct AppendResult {
 }
 
 /// The sender for an append's outcome. Dropping it tells the receiver that the outcome is unknown.
-pub(crate) type Reply = oneshot::Sender<Result<AppendResult, PartitionAppendError>>;
+pub(crate) type AppendResultSender = oneshot::Sender<Result<AppendResult, PartitionAppendError>>;
 
 /// A response that is ready. It is sent after the partition's lock is released.
 #[derive(Debug)]
 pub(crate) struct ReadyResponse {
-    reply: Reply,
-    answer: Result<AppendResult, PartitionAppendError>,
+    reply: AppendResultSender,
+    response: Result<AppendResult, PartitionAppendError>,
 }
 
 impl ReadyResponse {
-    pub(crate) fn new(reply: Reply, answer: Result<AppendResult, PartitionAppendError>) -> Self {
-        Self { reply, answer }
+    pub(crate) fn new(
+        reply: AppendResultSender,
+        response: Result<AppendResult, PartitionAppendError>,
+    ) -> Self {
+        Self { reply, response }
     }
 
     pub(crate) fn send(self) {
         // The producer may have disconnected or timed out.
-        let _ = self.reply.send(self.answer);
+        let _ = self.reply.send(self.response);
     }
 }
 
 /// The waiting produce requests of one partition.
 #[derive(Debug, Default)]
-pub(crate) struct Waiters {
-    waiting: BTreeMap<(Offset, u64), (AppendResult, Reply)>,
+pub(crate) struct ProduceWaiters {
+    waiting: BTreeMap<(Offset, u64), (AppendResult, AppendResultSender)>,
     next: u64,
     prune_at: usize,
 }
@@ -51,9 +54,9 @@ pub(crate) struct Waiters {
 /// Abandoned requests are not pruned while fewer than this many requests wait.
 const PRUNE_MIN: usize = 256;
 
-impl Waiters {
+impl ProduceWaiters {
     /// Registers a request that completes with `result` once `until` is reached.
-    pub(crate) fn wait(&mut self, until: Offset, result: AppendResult, reply: Reply) {
+    pub(crate) fn wait(&mut self, until: Offset, result: AppendResult, reply: AppendResultSender) {
         // Requests that timed out are removed when their offset is reached. Until then, pruning keeps the total within
         // twice the number of live requests, at constant amortized cost.
         if self.waiting.len() >= self.prune_at.max(PRUNE_MIN) {
@@ -97,26 +100,26 @@ mod tests {
 
     #[test]
     fn progress_releases_in_order_and_no_further() {
-        let mut waiters = Waiters::default();
+        let mut waiters = ProduceWaiters::default();
         let mut answers = Vec::new();
         for until in [3, 1, 2, 2] {
-            let (reply, answer) = oneshot::channel();
+            let (reply, response) = oneshot::channel();
             waiters.wait(Offset(until), result(until - 1), reply);
-            answers.push((until, answer));
+            answers.push((until, response));
         }
         let mut due = Vec::new();
         waiters.release(Offset(2), &mut due);
         assert_eq!(due.len(), 3);
         due.into_iter().for_each(ReadyResponse::send);
-        for (until, mut answer) in answers {
+        for (until, mut response) in answers {
             let expected = (until <= 2).then(|| Ok(result(until - 1)));
-            assert_eq!(answer.try_recv().ok(), expected);
+            assert_eq!(response.try_recv().ok(), expected);
         }
     }
 
     #[test]
     fn those_that_gave_up_do_not_pile_up() {
-        let mut waiters = Waiters::default();
+        let mut waiters = ProduceWaiters::default();
         for until in 0..100_000 {
             let (reply, _) = oneshot::channel();
             waiters.wait(Offset(until), result(until), reply);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use protocol::{Offset, batch::Batches};
+use protocol::{Offset, batch::BatchIterator};
 use replication::{Acks, PartitionAppendError, RoleError};
 use support::{Broker, Cluster, ONE, append, eventually, read_from};
 
@@ -71,7 +71,7 @@ async fn acknowledged_records_keep_their_offsets_through_elections() {
     let mut next = Offset::ZERO;
     while next < end {
         let read = partition.read(read_from(next.0)).await.unwrap();
-        for batch in Batches::new(read.records) {
+        for batch in BatchIterator::new(read.records) {
             let (header, bytes) = batch.unwrap();
             assert_eq!(header.base_offset, next);
             next = header.next_offset();

@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use protocol::batch::{BatchBuilder, Batches, EndMarker, TransactionEnd, TransactionVersion};
+use protocol::batch::{BatchBuilder, BatchIterator, EndMarker, TransactionEnd, TransactionVersion};
 use protocol::{
     BrokerEpoch, BrokerId, CoordinatorEpoch, DirectoryId, ErrorCode, Offset, PartitionIndex, ProducerEpoch,
     ProducerId, TopicName, TopicPartition,
 };
 use replication::{
-    Acks, AssignError, DirectoryChannel, EndTransaction, Origin, Partition, PartitionAppendError, Permit,
-    ProduceAppend, RoleError, TransactionVerification,
+    Acks, AppendOrigin, AssignError, DirectoryChannel, EndTransaction, Partition, PartitionAppendError,
+    ProduceAppend, RoleError, TransactionPermit, TransactionVerification,
 };
 use support::{Broker, Cluster, ONE, TWO, append, eventually, produce, read_from, soon};
 use tokio::time::{Instant, timeout_at};
@@ -119,7 +119,9 @@ async fn values(partition: &Partition) -> usize {
     let mut from = 0;
     while Offset(from) < end {
         let read = partition.read(read_from(from)).await.expect("read");
-        let last = Batches::new(read.records).last().expect("more is committed");
+        let last = BatchIterator::new(read.records)
+            .last()
+            .expect("more is committed");
         from = last.expect("whole batches").0.next_offset().get();
     }
     from as usize
@@ -127,10 +129,10 @@ async fn values(partition: &Partition) -> usize {
 
 #[tokio::test]
 async fn a_replica_moves_while_it_is_written_to() {
-    for lost_answers in [0, 3] {
+    for lost_responses in [0, 3] {
         let cluster = Cluster::with_brokers(&[ONE]);
         let tp = cluster.create_topic("events", &[ONE]);
-        let broker = two_disks(&cluster, lost_answers);
+        let broker = two_disks(&cluster, lost_responses);
         broker.catch_up().await;
         assert_eq!(disk_of(&broker, tp), Some(1));
         let partition = broker.partition(tp);
@@ -361,7 +363,7 @@ async fn nobody_else_waits_for_a_replica_that_waits_for_the_controller() {
 }
 
 #[tokio::test]
-async fn wishes_are_refused_by_name_and_remembered() {
+async fn wishes_are_rejected_by_name_and_remembered() {
     let cluster = Cluster::with_brokers(&[ONE]);
     let tp = cluster.create_topic("events", &[ONE]);
     let broker = two_disks(&cluster, 0);
@@ -543,7 +545,7 @@ async fn a_batch_that_was_verified_before_its_abort_is_rejected_after_a_move() {
         batches: builder.build_records(&[(None, Some(b"late"))]).into(),
         ..produce(&["unused"], Acks::All)
     };
-    let appended = partition.append_from(Origin::Client(Permit::Begin(guard)), late);
+    let appended = partition.append_from(AppendOrigin::Client(TransactionPermit::Begin(guard)), late);
     let error = appended.committed(soon()).await.unwrap_err();
     assert_eq!(error.code(), ErrorCode::InvalidTxnState);
     assert_eq!(partition.open_transactions().unwrap(), []);

@@ -41,7 +41,7 @@ async fn start(cluster: &Cluster) -> Vec<Node> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_are_refused_by_name_and_everything_else_goes_on() {
+async fn clients_are_rejected_by_name_and_everything_else_goes_on() {
     let cluster = Cluster::with_brokers(&[ONE]);
     let tp = cluster.create_topic("events", &[ONE]);
     let broker = Broker::start(&cluster, ONE);
@@ -107,7 +107,7 @@ async fn a_follower_on_a_full_disk_leaves_and_comes_back_by_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_is_needed_stays_and_clients_are_refused() {
+async fn a_follower_that_is_needed_stays_and_clients_are_rejected() {
     let (cluster, tp) = two_replicas("2");
     let nodes = start(&cluster).await;
     let leader = nodes[0].broker.partition(tp);

@@ -29,7 +29,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => broker.clone().prop_map(Step::RaiseWhileLagging),
         1 => (1..4_usize).prop_map(Step::SetMinIsr),
         4 => any::<bool>().prop_map(Step::DecideIsr),
-        3 => any::<bool>().prop_map(Step::AnswerIsr),
+        3 => any::<bool>().prop_map(Step::ResponseIsr),
         2 => Just(Step::PassTime),
         1 => broker.clone().prop_map(Step::Fence),
         1 => (broker.clone(), any::<bool>()).prop_map(|(broker, power)| Step::Crash(broker, power)),
@@ -88,7 +88,7 @@ fn first_seed_that_shows(fault: Fault) -> Option<(u64, String)> {
 fn each_fault_is_found() {
     for (fault, by) in [
         (Fault::ReadsAnotherHistory, "one record, two histories"),
-        (Fault::AdoptsAnswers, "may be elected without"),
+        (Fault::AdoptsResponses, "may be elected without"),
         (
             Fault::LeadsByOldImages,
             "leads by an image from before it resigned",

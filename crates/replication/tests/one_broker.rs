@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use protocol::{BrokerEpoch, ErrorCode, LeaderEpoch, Offset, TopicPartition, batch::BatchBuilder};
 use replication::{
-    Acks, Isolation, PartitionAppendError, PartitionReadError, ProduceAppend, ProgressListener, ReplicaRole,
-    RoleError,
+    Acks, FetchIsolation, PartitionAppendError, PartitionReadError, ProduceAppend, ProgressListener,
+    ReplicaRole, RoleError,
 };
 use support::{Broker, Cluster, ONE, TWO, append, batch, eventually, produce, read_from, soon};
 use tokio::time::Instant;
@@ -67,7 +67,7 @@ async fn the_order_of_calls_is_the_order_of_appends() {
 }
 
 #[tokio::test]
-async fn a_duplicate_is_answered_with_its_first_offset() {
+async fn a_duplicate_is_responded_with_its_first_offset() {
     let (broker, tp) = with_topic().await;
     let partition = broker.partition(tp);
     append(&partition, &["before"], Acks::All).await.unwrap();
@@ -139,17 +139,17 @@ async fn positions_by_time_and_by_name() {
         };
         partition.append(request).committed(soon()).await.unwrap();
     }
-    let at = |time| partition.offset_for_timestamp(time, None, Isolation::ReadUncommitted);
+    let at = |time| partition.offset_for_timestamp(time, None, FetchIsolation::ReadUncommitted);
     assert_eq!(at(1_500).await.unwrap().unwrap().offset, Offset(1));
     assert_eq!(at(9_000).await.unwrap(), None);
     let newest = partition
-        .max_timestamp(None, Isolation::ReadCommitted)
+        .max_timestamp(None, FetchIsolation::ReadCommitted)
         .await
         .unwrap()
         .unwrap();
     assert_eq!((newest.offset, newest.timestamp), (Offset(1), 3_000));
     assert_eq!(
-        partition.latest(None, Isolation::ReadCommitted).unwrap(),
+        partition.latest(None, FetchIsolation::ReadCommitted).unwrap(),
         (Offset(3), LeaderEpoch(0))
     );
     assert_eq!(
@@ -157,7 +157,7 @@ async fn positions_by_time_and_by_name() {
         (Offset(0), Some(LeaderEpoch(0)))
     );
     assert!(matches!(
-        partition.latest(Some(LeaderEpoch(1)), Isolation::ReadUncommitted),
+        partition.latest(Some(LeaderEpoch(1)), FetchIsolation::ReadUncommitted),
         Err(PartitionReadError::Role(RoleError::UnknownEpoch { .. }))
     ));
 

@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use network::{ALL, Node, THREE, catch_up, start, stop};
-use protocol::batch::Batches;
+use protocol::batch::BatchIterator;
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, TopicPartition};
-use replication::{Acks, FetchRead, Partition};
+use replication::{Acks, ClientReadRequest, Partition};
 use support::{Broker, Cluster, ONE, TWO, append, eventually, read_from, soon};
 use tokio::time::Instant;
 
@@ -51,7 +51,7 @@ async fn offsets(partition: &Partition) -> BTreeSet<i64> {
     let mut found = BTreeSet::new();
     loop {
         let next = found.last().map_or(0, |last| last + 1);
-        let read = FetchRead {
+        let read = ClientReadRequest {
             from_follower_ok: true,
             ..read_from(next)
         };
@@ -59,7 +59,7 @@ async fn offsets(partition: &Partition) -> BTreeSet<i64> {
         if records.is_empty() {
             return found;
         }
-        let headers = Batches::new(records).map(|batch| batch.expect("whole").0);
+        let headers = BatchIterator::new(records).map(|batch| batch.expect("whole").0);
         found.extend(headers.map(|header| header.base_offset.get()));
     }
 }

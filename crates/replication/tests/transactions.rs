@@ -7,8 +7,9 @@ use protocol::{
     batch::{BatchBuilder, EndMarker, TransactionEnd, TransactionVersion},
 };
 use replication::{
-    AbortedTransaction, Acks, AppendResult, AppendTicket, EndTransaction, FetchRead, Isolation, Origin,
-    Partition, PartitionAppendError, Permit, ProduceAppend, RoleError, TransactionVerification,
+    AbortedTransaction, Acks, AppendOrigin, AppendResult, AppendTicket, ClientReadRequest, EndTransaction,
+    FetchIsolation, Partition, PartitionAppendError, ProduceAppend, RoleError, TransactionPermit,
+    TransactionVerification,
 };
 use support::{Broker, Cluster, ONE, TWO, append, read_from, replicate, soon};
 
@@ -30,13 +31,18 @@ async fn brokers(ids: &[BrokerId]) -> (Vec<Broker>, TopicPartition) {
 fn write(partition: &Partition, epoch: i16, base_sequence: i32) -> AppendTicket {
     let joined = partition.join_transaction(PRODUCER, ProducerEpoch(epoch), TransactionVersion::V2);
     let permit = match joined.expect("the producer's epoch is current") {
-        TransactionVerification::Open => Permit::Inside,
-        TransactionVerification::Ask(guard) => Permit::Begin(guard),
+        TransactionVerification::Open => TransactionPermit::Inside,
+        TransactionVerification::Ask(guard) => TransactionPermit::Begin(guard),
     };
     write_by(partition, permit, epoch, base_sequence)
 }
 
-fn write_by(partition: &Partition, permit: Permit, producer_epoch: i16, base_sequence: i32) -> AppendTicket {
+fn write_by(
+    partition: &Partition,
+    permit: TransactionPermit,
+    producer_epoch: i16,
+    base_sequence: i32,
+) -> AppendTicket {
     let builder = BatchBuilder {
         attributes: 0x10,
         producer_id: PRODUCER.0,
@@ -52,7 +58,7 @@ fn write_by(partition: &Partition, permit: Permit, producer_epoch: i16, base_seq
         leader_epoch: None,
         log_append_time: None,
     };
-    partition.append_from(Origin::Client(permit), request)
+    partition.append_from(AppendOrigin::Client(permit), request)
 }
 
 fn end(partition: &Partition, end: TransactionEnd, epoch: i16, coordinator: i32) -> AppendTicket {
@@ -72,15 +78,18 @@ async fn done(ticket: AppendTicket) -> Result<AppendResult, PartitionAppendError
     ticket.committed(soon()).await
 }
 
-fn committed_from(from: i64) -> FetchRead {
-    FetchRead {
-        isolation: Isolation::ReadCommitted,
+fn committed_from(from: i64) -> ClientReadRequest {
+    ClientReadRequest {
+        isolation: FetchIsolation::ReadCommitted,
         ..read_from(from)
     }
 }
 
 fn latest(partition: &Partition) -> Offset {
-    partition.latest(None, Isolation::ReadCommitted).expect("leads").0
+    partition
+        .latest(None, FetchIsolation::ReadCommitted)
+        .expect("leads")
+        .0
 }
 
 #[tokio::test]
@@ -107,8 +116,8 @@ async fn consumers_of_committed_records_wait_for_the_end_of_a_transaction() {
     );
     assert_eq!(latest(&partition), Offset(1));
     let newest = async |isolation| partition.max_timestamp(None, isolation).await.unwrap();
-    assert_eq!(newest(Isolation::ReadCommitted).await, None);
-    assert!(newest(Isolation::ReadUncommitted).await.is_some());
+    assert_eq!(newest(FetchIsolation::ReadCommitted).await, None);
+    assert!(newest(FetchIsolation::ReadUncommitted).await.is_some());
     let open = partition.open_transactions().unwrap();
     assert_eq!((open.len(), open[0].first_offset), (1, Offset(1)));
 
@@ -135,11 +144,11 @@ async fn consumers_of_committed_records_wait_for_the_end_of_a_transaction() {
 }
 
 #[tokio::test]
-async fn refusals_have_kafkas_codes() {
+async fn rejections_have_kafkas_codes() {
     let (brokers, tp) = brokers(&[ONE]).await;
     let partition = brokers[0].partition(tp);
     let code = async |ticket| done(ticket).await.map_err(PartitionAppendError::code);
-    let unannounced = write_by(&partition, Permit::Inside, 0, 0);
+    let unannounced = write_by(&partition, TransactionPermit::Inside, 0, 0);
     assert_eq!(code(unannounced).await, Err(ErrorCode::InvalidTxnState));
     done(write(&partition, 4, 0)).await.unwrap();
     let early = write(&partition, 5, 0);
@@ -187,7 +196,7 @@ async fn a_transaction_counts_once_its_marker_is_committed() {
     assert_eq!(partition.offsets().last_stable, Offset(2));
     // A follower has the same transaction state, and can serve nearby consumers.
     let follower = two.partition(tp);
-    let theirs = FetchRead {
+    let theirs = ClientReadRequest {
         from_follower_ok: true,
         ..committed_from(0)
     };
@@ -219,7 +228,7 @@ async fn a_guard_ends_with_the_leadership() {
         one.catch_up().await;
         two.catch_up().await;
     }
-    let late = write_by(&partition, Permit::Begin(guard), 0, 0);
+    let late = write_by(&partition, TransactionPermit::Begin(guard), 0, 0);
     assert_eq!(done(late).await, Err(RoleError::NotLeader.into()));
     let mut again = write(&partition, 0, 0);
     again.appended().await.unwrap();

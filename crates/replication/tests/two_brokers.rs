@@ -10,8 +10,10 @@ use std::sync::{
 
 use parking_lot::Mutex;
 use protocol::{LeaderEpoch, Offset, TopicPartition};
-use replication::{Acks, FetchRead, PartitionReadError, ProgressListener, ReplicationError, RoleError};
-use storage::{FlushFailed, FlushListener, ManagerConfig};
+use replication::{
+    Acks, ClientReadRequest, PartitionReadError, ProgressListener, ReplicationError, RoleError,
+};
+use storage::{FlushFailed, FlushListener, LogManagerConfig};
 use support::{
     Broker, Cluster, ONE, TWO, append, eventually, fetch_once, join_isr, produce, read_from, replicate, soon,
 };
@@ -37,7 +39,7 @@ async fn acks_all_waits_for_the_follower() {
     assert_eq!(waiting.committed(soon()).await.unwrap().base_offset, Offset(0));
 
     let follower = two.partition(tp);
-    let from_follower = FetchRead {
+    let from_follower = ClientReadRequest {
         from_follower_ok: true,
         ..read_from(0)
     };
@@ -50,7 +52,7 @@ async fn acks_all_waits_for_the_follower() {
         follower.read(read_from(0)).await.unwrap_err(),
         PartitionReadError::Role(RoleError::NotLeader)
     );
-    let beyond = FetchRead {
+    let beyond = ClientReadRequest {
         from: Offset(4),
         ..from_follower
     };
@@ -89,7 +91,7 @@ impl ProgressListener for CountingListener {
 #[tokio::test]
 async fn news_from_the_metadata_does_not_swallow_a_flush() {
     let (one, two, tp) = pair(&[ONE, TWO]).await;
-    let flush_threads = ManagerConfig::new(Vec::new(), TWO).flush_threads;
+    let flush_threads = LogManagerConfig::new(Vec::new(), TWO).flush_threads;
     let (release, closed) = mpsc::channel();
     let held = Arc::new(BlockingListener {
         threads: AtomicUsize::new(0),
@@ -197,7 +199,7 @@ async fn a_new_leader_says_nothing_of_the_end_before_it_knows_it() {
 }
 
 #[tokio::test]
-async fn an_epoch_without_records_does_not_refuse_older_batches() {
+async fn an_epoch_without_records_does_not_reject_older_batches() {
     let (one, two, tp) = pair(&[ONE, TWO]).await;
     append(&one.partition(tp), &["a"], Acks::Leader).await.unwrap();
     replicate(&one, &two, tp).await;
@@ -216,7 +218,7 @@ async fn an_epoch_without_records_does_not_refuse_older_batches() {
 }
 
 #[tokio::test]
-async fn a_follower_behind_the_leaders_log_start_begins_anew() {
+async fn a_follower_behind_the_leaders_log_start_begins_again() {
     let (one, two, tp) = pair(&[ONE]).await;
     for _ in 0..5 {
         append(&one.partition(tp), &["x"], Acks::All).await.unwrap();
@@ -235,7 +237,7 @@ async fn a_follower_behind_the_leaders_log_start_begins_anew() {
 }
 
 #[tokio::test]
-async fn a_follower_begins_anew_where_the_leaders_log_starts_inside_a_batch() {
+async fn a_follower_begins_again_where_the_leaders_log_starts_inside_a_batch() {
     let (one, two, tp) = pair(&[ONE]).await;
     append(&one.partition(tp), &["a", "b", "c", "d"], Acks::All)
         .await
@@ -257,7 +259,7 @@ async fn a_follower_begins_anew_where_the_leaders_log_starts_inside_a_batch() {
 }
 
 #[tokio::test]
-async fn data_of_an_older_leader_or_out_of_place_is_refused() {
+async fn data_of_an_older_leader_or_out_of_place_is_rejected() {
     let (one, two, tp) = pair(&[ONE, TWO]).await;
     append(&one.partition(tp), &["a"], Acks::Leader).await.unwrap();
     let read = one
@@ -378,7 +380,7 @@ async fn what_is_sent_from_memory_is_what_the_log_has() {
 }
 
 #[tokio::test]
-async fn a_damaged_replica_is_never_served_and_is_built_anew() {
+async fn a_damaged_replica_is_never_served_and_is_built_again() {
     let (one, two, tp) = pair(&[ONE, TWO]).await;
     append(&one.partition(tp), &["a", "b"], Acks::Leader)
         .await

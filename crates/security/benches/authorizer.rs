@@ -6,7 +6,7 @@ use std::time::Duration;
 use rustix::time::{ClockId, clock_gettime};
 use security::Principal;
 use security::acl::{
-    AclBinding, AclSet, Authorizer, Client, Operation, PatternType, Permission, Resource, ResourceType,
+    AclBinding, AclResource, AclSet, AclSubject, Authorizer, Operation, PatternType, Permission, ResourceType,
 };
 
 const ACLS: usize = 10_000;
@@ -55,11 +55,11 @@ fn main() {
     ];
     for (what, user, topic) in questions {
         let principal = Principal::user(user);
-        let client = Client {
+        let client = AclSubject {
             principal: &principal,
             address: [10, 0, 0, 1].into(),
         };
-        let resource = Resource {
+        let resource = AclResource {
             resource_type: ResourceType::Topic,
             name: topic,
         };

@@ -12,11 +12,11 @@ use std::time::Duration;
 use ring::rand::{SecureRandom, SystemRandom};
 use subtle::ConstantTimeEq;
 
-use crate::sasl::{Mechanism, PasswordCheck, SaslSettings};
+use crate::sasl::{PasswordCheck, SaslMechanism, SaslSettings};
 use crate::scram::{
     self, ScramChallenge, ScramCredential, ScramCredentials, ScramError, ScramMechanism, ScramServer,
 };
-use crate::tls::{TlsSettings, TlsStep};
+use crate::tls::{TlsMigrationStage, TlsSettings};
 use crate::{Principal, Secret};
 
 /// A node's security settings for connections to and from other nodes.
@@ -27,7 +27,7 @@ pub struct NodeSecuritySettings {
     /// The hosts that the node advertises to other nodes.
     pub hosts: Vec<String>,
     /// `ottla.internal.tls`, if it is set. It implies node certificates.
-    pub step: Option<TlsStep>,
+    pub step: Option<TlsMigrationStage>,
     /// The inter-broker listener.
     pub brokers: NodeListenerSettings,
     /// The controller listener.
@@ -68,7 +68,7 @@ impl NodeMechanism {
 
     /// The SASL mechanism name.
     pub fn name(self) -> &'static str {
-        Mechanism::from(self).name()
+        SaslMechanism::from(self).name()
     }
 
     /// The mechanism with this SASL name.
@@ -77,7 +77,7 @@ impl NodeMechanism {
     }
 }
 
-impl From<NodeMechanism> for Mechanism {
+impl From<NodeMechanism> for SaslMechanism {
     fn from(mechanism: NodeMechanism) -> Self {
         match mechanism {
             NodeMechanism::Plain => Self::Plain,
@@ -113,7 +113,7 @@ impl NodeLogin {
 
 /// The SASL settings of a listener as they apply to nodes, whose connections never re-authenticate.
 pub fn listener_settings(
-    mechanisms: Vec<Mechanism>,
+    mechanisms: Vec<SaslMechanism>,
     plain_users: Option<BTreeMap<String, Secret>>,
     failure_delay: Duration,
 ) -> SaslSettings {
@@ -276,7 +276,7 @@ mod tests {
     use crate::scram::ScramClient;
     use crate::scram::ScramMechanism::Sha256;
 
-    fn users(enabled: Mechanism, own: NodeMechanism) -> NodeUsers {
+    fn users(enabled: SaslMechanism, own: NodeMechanism) -> NodeUsers {
         let settings = listener_settings(vec![enabled], None, Duration::ZERO);
         let login = NodeLogin {
             mechanism: own,
@@ -307,7 +307,7 @@ mod tests {
 
     #[test]
     fn the_configured_login_works_without_metadata_and_beside_a_stored_password() {
-        let users = users(Mechanism::Scram(Sha256), NodeMechanism::Scram(Sha256));
+        let users = users(SaslMechanism::Scram(Sha256), NodeMechanism::Scram(Sha256));
         let (empty, cluster) = (ScramCredentials::new(), cluster());
         for (cluster, user, password, accepted) in [
             (&empty, "node", "configured", true),
@@ -326,12 +326,12 @@ mod tests {
 
     #[test]
     fn a_mechanism_that_is_not_enabled_accepts_only_the_configured_login() {
-        let scram = users(Mechanism::Plain, NodeMechanism::Scram(Sha256));
+        let scram = users(SaslMechanism::Plain, NodeMechanism::Scram(Sha256));
         assert!(logs_in(&scram, &cluster(), "node", "configured"));
         assert!(!logs_in(&scram, &cluster(), "other", "stored"));
         assert!(!scram.is_own_password("node", &Secret::new("configured")));
 
-        let plain = users(Mechanism::Scram(Sha256), NodeMechanism::Plain);
+        let plain = users(SaslMechanism::Scram(Sha256), NodeMechanism::Plain);
         assert!(plain.is_own_password("node", &Secret::new("configured")));
         assert!(!plain.is_own_password("node", &Secret::new("wrong")));
         assert!(!plain.is_password(&cluster(), "other", &Secret::new("stored")));

@@ -17,19 +17,19 @@ pub struct LogRateLimiter(Arc<LimiterState>);
 struct LimiterState {
     began: Instant,
     next_ms: AtomicU64,
-    swallowed: AtomicU64,
+    suppressed: AtomicU64,
 }
 
 /// Permission to log one line. It displays as a suffix with the number of suppressed lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogPermit {
     /// Lines that were not written since the last one that was.
-    pub swallowed: u64,
+    pub suppressed: u64,
 }
 
 impl fmt::Display for LogPermit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.swallowed {
+        match self.suppressed {
             0 => Ok(()),
             more => write!(f, " ({more} similar messages suppressed)"),
         }
@@ -48,25 +48,25 @@ impl LogRateLimiter {
         Self(Arc::new(LimiterState {
             began: Instant::now(),
             next_ms: AtomicU64::new(0),
-            swallowed: AtomicU64::new(0),
+            suppressed: AtomicU64::new(0),
         }))
     }
 
     /// Returns a permit if a line may be logged now. Otherwise counts the line as suppressed.
     pub fn may_log(&self) -> Option<LogPermit> {
-        let ledger = &self.0;
-        let now = ledger.began.elapsed().as_millis() as u64;
-        let next = ledger.next_ms.load(Ordering::Relaxed);
+        let limiter_state = &self.0;
+        let now = limiter_state.began.elapsed().as_millis() as u64;
+        let next = limiter_state.next_ms.load(Ordering::Relaxed);
         let mine = now >= next
-            && ledger
+            && limiter_state
                 .next_ms
                 .compare_exchange(next, now + LOG_INTERVAL_MS, Ordering::Relaxed, Ordering::Relaxed)
                 .is_ok();
         if mine {
-            let swallowed = ledger.swallowed.swap(0, Ordering::Relaxed);
-            Some(LogPermit { swallowed })
+            let suppressed = limiter_state.suppressed.swap(0, Ordering::Relaxed);
+            Some(LogPermit { suppressed })
         } else {
-            ledger.swallowed.fetch_add(1, Ordering::Relaxed);
+            limiter_state.suppressed.fetch_add(1, Ordering::Relaxed);
             None
         }
     }
@@ -80,12 +80,12 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn one_line_in_a_while_tells_of_the_others() {
-        let complaints = LogRateLimiter::new();
-        assert_eq!(complaints.may_log(), Some(LogPermit { swallowed: 0 }));
-        assert_eq!(complaints.clone().may_log(), None);
-        assert_eq!(complaints.may_log(), None);
+        let log_limiter = LogRateLimiter::new();
+        assert_eq!(log_limiter.may_log(), Some(LogPermit { suppressed: 0 }));
+        assert_eq!(log_limiter.clone().may_log(), None);
+        assert_eq!(log_limiter.may_log(), None);
         tokio::time::advance(Duration::from_millis(LOG_INTERVAL_MS)).await;
-        let turn = complaints.may_log().expect("it has been a while");
+        let turn = log_limiter.may_log().expect("it has been a while");
         assert!(turn.to_string().contains("2 more"), "{turn}");
     }
 }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use security::quota::Windows;
+use security::quota::RateWindows;
 
 /// The cap on the growing delay, however often an address has failed. Client timeouts are longer than this.
 const LONGEST: Duration = Duration::from_secs(5);
@@ -14,7 +14,7 @@ const ADDRESSES: usize = 10_000;
 
 /// Recent failed logins by source address.
 #[derive(Debug, Default)]
-pub struct LoginFailures(Mutex<HashMap<IpAddr, Windows>>);
+pub struct LoginFailures(Mutex<HashMap<IpAddr, RateWindows>>);
 
 impl LoginFailures {
     /// Records a failure and returns how long to delay its response: `delay` for each recent failure of this address,

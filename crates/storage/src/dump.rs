@@ -55,12 +55,12 @@ impl DumpSummary {
 pub enum DumpError {
     /// The file name is not that of a segment file.
     #[error(
-        "{} is no segment file: expected twenty digits and .log, .index, .timeindex, .txnindex or .snapshot",
+        "{} is not a segment file: expected twenty digits and .log, .index, .timeindex, .txnindex or .snapshot",
         .0.display()
     )]
     NotASegmentFile(PathBuf),
     /// The `.log` file that is needed to verify an index is missing.
-    #[error("{} is missing, the log that {} is an index of", log.display(), index.display())]
+    #[error("the segment {} of the index {} is missing", log.display(), index.display())]
     NoLogBeside {
         /// The index.
         index: PathBuf,

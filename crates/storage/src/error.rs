@@ -9,7 +9,7 @@ use protocol::{DirectoryId, LeaderEpoch, Offset, batch::BatchError};
 
 /// The kind of corruption found in a log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Damage {
+pub enum CorruptionKind {
     /// The bytes are not a complete, valid batch.
     #[error(transparent)]
     Batch(#[from] BatchError),
@@ -103,7 +103,7 @@ pub enum StorageError {
         /// Where the damaged batch begins.
         position: u64,
         /// What is wrong with it.
-        damage: Damage,
+        damage: CorruptionKind,
     },
     /// An earlier fsync failed, so the contents of the disk are unknown. The log stays failed until a restart recovers
     /// it.

@@ -37,20 +37,20 @@ pub enum FlushFailed {
 
 /// Threads that flush logs on request.
 pub struct Flusher {
-    shared: Arc<Shared>,
+    shared: Arc<FlusherInner>,
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
-struct Shared {
-    state: Mutex<State>,
+struct FlusherInner {
+    state: Mutex<FlusherState>,
     wake: Condvar,
 }
 
 #[derive(Default)]
-struct State {
+struct FlusherState {
     /// Logs with a flush to begin, in the order of their requests.
-    queue: VecDeque<LogKey>,
-    logs: HashMap<LogKey, Requests>,
+    queue: VecDeque<LogPointerKey>,
+    logs: HashMap<LogPointerKey, FlushRequests>,
     /// How many more flushes may run now, on whatever threads.
     free: usize,
     shut_down: bool,
@@ -58,9 +58,9 @@ struct State {
 
 /// A log's address. It is stable because the same map holds an `Arc` of the log.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-struct LogKey(usize);
+struct LogPointerKey(usize);
 
-struct Requests {
+struct FlushRequests {
     log: Arc<Log>,
     listeners: Vec<Arc<dyn FlushListener>>,
     running: bool,
@@ -68,7 +68,7 @@ struct Requests {
 
 /// A flush to run and its listeners.
 struct FlushJob {
-    key: LogKey,
+    key: LogPointerKey,
     log: Arc<Log>,
     listeners: Vec<Arc<dyn FlushListener>>,
 }
@@ -85,10 +85,10 @@ impl Flusher {
     /// Starts `threads` threads named `ottla-flush-N`, at least one: that many flushes run at once.
     pub fn new(threads: usize) -> io::Result<Self> {
         let flusher = Self {
-            shared: Arc::new(Shared {
-                state: Mutex::new(State {
+            shared: Arc::new(FlusherInner {
+                state: Mutex::new(FlusherState {
                     free: threads.max(1),
-                    ..State::default()
+                    ..FlusherState::default()
                 }),
                 wake: Condvar::new(),
             }),
@@ -114,8 +114,8 @@ impl Flusher {
             done.flushed(Err(FlushFailed::ShutDown));
             return;
         }
-        let key = LogKey(Arc::as_ptr(&log) as usize);
-        let requests = state.logs.entry(key).or_insert_with(|| Requests {
+        let key = LogPointerKey(Arc::as_ptr(&log) as usize);
+        let requests = state.logs.entry(key).or_insert_with(|| FlushRequests {
             log,
             listeners: Vec::with_capacity(1),
             running: false,
@@ -139,13 +139,13 @@ impl Flusher {
     /// As [`Flusher::request`], for a thread that has nothing else to do: where the flush could begin at once, the caller runs it
     /// itself, and no other thread has to wake.
     pub fn run_or_request(&self, log: Arc<Log>, done: Arc<dyn FlushListener>) {
-        let key = LogKey(Arc::as_ptr(&log) as usize);
+        let key = LogPointerKey(Arc::as_ptr(&log) as usize);
         let mut state = self.shared.state.lock();
         if state.shut_down || state.free <= state.queue.len() || state.logs.contains_key(&key) {
             drop(state);
             return self.request(log, done);
         }
-        let requests = Requests {
+        let requests = FlushRequests {
             log,
             listeners: vec![done],
             running: false,
@@ -180,8 +180,8 @@ impl Drop for Flusher {
     }
 }
 
-impl State {
-    fn begin(&mut self, key: LogKey) -> FlushJob {
+impl FlusherState {
+    fn begin(&mut self, key: LogPointerKey) -> FlushJob {
         self.free -= 1;
         let requests = self.logs.get_mut(&key).expect("a queued log has requests");
         requests.running = true;
@@ -193,7 +193,7 @@ impl State {
     }
 }
 
-impl Shared {
+impl FlusherInner {
     fn run(&self) {
         while let Some(turn) = self.next() {
             self.flush(turn);
@@ -233,7 +233,7 @@ impl Shared {
         }
     }
 
-    fn ended(&self, key: LogKey) {
+    fn ended(&self, key: LogPointerKey) {
         let mut state = self.state.lock();
         let requests = state.logs.get_mut(&key).expect("a running log has requests");
         requests.running = false;

@@ -25,12 +25,12 @@ const PAGE_BYTES: usize = 4096;
 
 /// A file of more than one step, held open while it loses its name.
 #[derive(Debug)]
-pub(crate) struct LargeFile {
+pub(crate) struct GraduallyRemovedFile {
     file: File,
     path: PathBuf,
 }
 
-impl LargeFile {
+impl GraduallyRemovedFile {
     /// Returns `None` if the file should be removed in one step.
     pub(crate) fn open(path: &Path) -> Option<Self> {
         let is_large = path.metadata().is_ok_and(|found| found.len() > STEP_BYTES);
@@ -58,7 +58,7 @@ impl LargeFile {
 
 /// [`disk::remove`] for a file in `dir` that nobody reads.
 pub(crate) fn remove(dir: &Path, path: &Path) -> Result<(), StorageError> {
-    let large = LargeFile::open(path);
+    let large = GraduallyRemovedFile::open(path);
     disk::remove(path)?;
     if let Some(large) = large {
         disk::sync_dir(dir)?;

@@ -10,16 +10,16 @@ use std::{
 use crate::{
     error::StorageError,
     manager::DirectorySpace,
-    space::{FullDisk, Space, SpaceLevel},
+    space::{FreeSpaceMonitor, FullDisk, SpaceLevel},
 };
 
 /// A callback for when a directory goes offline or its disk space level changes. It runs on the thread that detected
 /// the change, possibly with locks held, so it must be quick and must not block.
-type Listener = Box<dyn Fn() + Send + Sync>;
+type DirectoryChangeCallback = Box<dyn Fn() + Send + Sync>;
 
 /// Notifies a listener of changes in a directory's state. All directories of a broker share one.
 #[derive(Default)]
-pub(crate) struct DirectoryChangeNotifier(OnceLock<Listener>);
+pub(crate) struct DirectoryChangeNotifier(OnceLock<DirectoryChangeCallback>);
 
 impl fmt::Debug for DirectoryChangeNotifier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -29,7 +29,7 @@ impl fmt::Debug for DirectoryChangeNotifier {
 
 impl DirectoryChangeNotifier {
     /// Sets the listener. Only the first one is kept.
-    pub(crate) fn set(&self, listener: Listener) {
+    pub(crate) fn set(&self, listener: DirectoryChangeCallback) {
         // A second listener is a caller's bug, and is ignored.
         let _ = self.0.set(listener);
     }
@@ -46,17 +46,17 @@ impl DirectoryChangeNotifier {
 pub(crate) struct DirectoryHealth {
     path: PathBuf,
     failure: OnceLock<String>,
-    space: Space,
-    bell: Arc<DirectoryChangeNotifier>,
+    space: FreeSpaceMonitor,
+    notifier: Arc<DirectoryChangeNotifier>,
 }
 
 impl DirectoryHealth {
-    pub(crate) fn new(path: &Path, bell: Arc<DirectoryChangeNotifier>) -> Self {
+    pub(crate) fn new(path: &Path, notifier: Arc<DirectoryChangeNotifier>) -> Self {
         Self {
             path: path.to_owned(),
             failure: OnceLock::new(),
-            space: Space::default(),
-            bell,
+            space: FreeSpaceMonitor::default(),
+            notifier,
         }
     }
 
@@ -77,7 +77,7 @@ impl DirectoryHealth {
                 dir = %self.path.display(), %reason,
                 "log directory is offline; it is used again after a restart"
             );
-            self.bell.ring();
+            self.notifier.ring();
         }
     }
 
@@ -104,26 +104,26 @@ impl DirectoryHealth {
     /// Sets the disk reserve. `None` derives it from the size of the disk.
     pub(crate) fn set_reserve(&self, reserve: Option<u64>) {
         if self.space.set_reserve(reserve) {
-            self.tell_room();
+            self.report_space();
         }
     }
 
     /// Records the latest measurement of free space.
     pub(crate) fn found_space(&self, found: DirectorySpace) {
         if self.space.found(found) {
-            self.tell_room();
+            self.report_space();
         }
     }
 
-    fn tell_room(&self) {
+    fn report_space(&self) {
         match self.full() {
             Some(full) if self.room() == SpaceLevel::Exhausted => {
                 tracing::error!(%full, "all appends are rejected");
             }
             Some(full) => tracing::warn!(%full, "clients' records are rejected or go to other brokers"),
-            None => tracing::info!(dir = %self.path.display(), "the disk has room again"),
+            None => tracing::info!(dir = %self.path.display(), "the disk has free space again"),
         }
-        self.bell.ring();
+        self.notifier.ring();
     }
 
     /// Takes the directory offline if `error` indicates a disk failure.

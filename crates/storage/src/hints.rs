@@ -30,11 +30,11 @@ pub enum HintError {
 
 /// Last known high watermarks, by partition.
 #[derive(Debug)]
-pub struct HintStore {
+pub struct HighWatermarkHintStore {
     db: sled::Db,
 }
 
-impl HintStore {
+impl HighWatermarkHintStore {
     /// Opens or creates the store in `path`, a directory that nothing else uses. A store that fails to open or has
     /// another format is recreated.
     pub fn open(path: &Path) -> Result<Self, HintError> {
@@ -44,7 +44,9 @@ impl HintStore {
             Ok(None) => {
                 tracing::info!(path = %path.display(), "the hint store has another format; recreating it");
             }
-            Err(error) => tracing::warn!(path = %path.display(), %error, "hint store begun anew"),
+            Err(error) => {
+                tracing::warn!(path = %path.display(), %error, "recreated the high watermark hint store")
+            }
         }
         match fs::remove_dir_all(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(HintError::Remove(error)),
@@ -123,7 +125,7 @@ mod tests {
     }
 
     /// sled's threads let go of its lock some time after the drop; a restart would have ended them.
-    fn close(store: HintStore, path: &Path) {
+    fn close(store: HighWatermarkHintStore, path: &Path) {
         drop(store);
         let file = fs::File::open(path.join("db")).expect("sled's file");
         flock(&file, FlockOperation::LockExclusive).expect("lock");
@@ -133,7 +135,7 @@ mod tests {
     fn hints_are_there_after_a_restart() {
         let dir = tempfile::tempdir().expect("temp dir");
         let path = dir.path().join("hints");
-        let store = HintStore::open(&path).expect("open");
+        let store = HighWatermarkHintStore::open(&path).expect("open");
         store
             .set([(partition(0), Offset(7)), (partition(1), Offset(9))])
             .expect("set");
@@ -141,16 +143,16 @@ mod tests {
         store.remove(partition(1)).expect("remove");
         store.flush().expect("flush");
         close(store, &path);
-        let store = HintStore::open(&path).expect("open again");
+        let store = HighWatermarkHintStore::open(&path).expect("open again");
         assert_eq!(store.get(partition(0)).expect("get"), Some(Offset(8)));
         assert_eq!(store.get(partition(1)).expect("get"), None);
     }
 
     #[test]
-    fn a_damaged_store_is_begun_anew() {
+    fn a_damaged_store_is_begun_again() {
         let dir = tempfile::tempdir().expect("temp dir");
         let path = dir.path().join("hints");
-        let store = HintStore::open(&path).expect("open");
+        let store = HighWatermarkHintStore::open(&path).expect("open");
         store.set([(partition(0), Offset(7))]).expect("set");
         store.flush().expect("flush");
         close(store, &path);
@@ -160,21 +162,21 @@ mod tests {
                 fs::write(&file, [0xa5; 4096]).expect("damage");
             }
         }
-        let store = HintStore::open(&path).expect("begun anew");
+        let store = HighWatermarkHintStore::open(&path).expect("begun anew");
         assert_eq!(store.get(partition(0)).expect("get"), None);
         store.set([(partition(0), Offset(1))]).expect("works");
     }
 
     #[test]
-    fn a_store_of_another_format_is_begun_anew() {
+    fn a_store_of_another_format_is_begun_again() {
         let dir = tempfile::tempdir().expect("temp dir");
         let path = dir.path().join("hints");
-        let store = HintStore::open(&path).expect("open");
+        let store = HighWatermarkHintStore::open(&path).expect("open");
         store.set([(partition(0), Offset(7))]).expect("set");
         store.db.insert(FORMAT_KEY, "hints-9").expect("another format");
         store.flush().expect("flush");
         close(store, &path);
-        let store = HintStore::open(&path).expect("begun anew");
+        let store = HighWatermarkHintStore::open(&path).expect("begun anew");
         assert_eq!(store.get(partition(0)).expect("get"), None);
     }
 }

@@ -9,7 +9,7 @@ use std::{io, path::Path};
 use protocol::{Offset, batch::BatchHeader};
 
 use crate::error::StorageError;
-use crate::format::{MAX_RELATIVE, OffsetEntry, TimeEntry};
+use crate::format::{MAX_RELATIVE, OffsetIndexEntry, TimeIndexEntry};
 use crate::fs::disk;
 use crate::fs::durable_file::read_if_present;
 
@@ -18,8 +18,8 @@ use crate::fs::durable_file::read_if_present;
 pub(crate) struct SegmentIndexes {
     base: Offset,
     interval: u64,
-    offsets: Vec<OffsetEntry>,
-    times: Vec<TimeEntry>,
+    offsets: Vec<OffsetIndexEntry>,
+    times: Vec<TimeIndexEntry>,
     newest: Option<(i64, Offset)>,
     bytes_since_entry: u64,
 }
@@ -50,10 +50,10 @@ impl SegmentIndexes {
         else {
             return Ok(None);
         };
-        let Some(offsets) = entries(&offsets, OffsetEntry::LEN, OffsetEntry::from_bytes) else {
+        let Some(offsets) = entries(&offsets, OffsetIndexEntry::LEN, OffsetIndexEntry::from_bytes) else {
             return Ok(None);
         };
-        let Some(times) = entries(&times, TimeEntry::LEN, TimeEntry::from_bytes) else {
+        let Some(times) = entries(&times, TimeIndexEntry::LEN, TimeIndexEntry::from_bytes) else {
             return Ok(None);
         };
         let sane = offsets.is_sorted_by(|a, b| a.relative < b.relative && a.position < b.position)
@@ -89,7 +89,7 @@ impl SegmentIndexes {
         let relative = (last.0 - self.base.0) as u32;
         let covered = self.offsets.last().is_some_and(|e| e.relative >= relative);
         if self.bytes_since_entry > self.interval && !covered {
-            self.offsets.push(OffsetEntry {
+            self.offsets.push(OffsetIndexEntry {
                 relative,
                 position: position as u32,
             });
@@ -115,7 +115,7 @@ impl SegmentIndexes {
         };
         if self.times.last().is_none_or(|e| e.timestamp < timestamp) {
             let relative = (offset.0 - self.base.0) as u32;
-            self.times.push(TimeEntry { timestamp, relative });
+            self.times.push(TimeIndexEntry { timestamp, relative });
         }
     }
 
@@ -188,13 +188,14 @@ impl SegmentIndexes {
 
     /// Bytes of the larger of the two index files.
     pub(crate) fn file_size(&self) -> u64 {
-        (self.offsets.len() * OffsetEntry::LEN).max(self.times.len() * TimeEntry::LEN) as u64
+        (self.offsets.len() * OffsetIndexEntry::LEN).max(self.times.len() * TimeIndexEntry::LEN) as u64
     }
 
     /// Whether one more entry would make an index file larger than `limit` bytes.
     pub(crate) fn is_full(&self, limit: u32) -> bool {
         let limit = limit as usize;
-        (self.offsets.len() + 1) * OffsetEntry::LEN > limit || (self.times.len() + 1) * TimeEntry::LEN > limit
+        (self.offsets.len() + 1) * OffsetIndexEntry::LEN > limit
+            || (self.times.len() + 1) * TimeIndexEntry::LEN > limit
     }
 
     /// Replaces both index files. The caller is responsible for syncing them.

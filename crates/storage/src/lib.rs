@@ -28,7 +28,7 @@
 //! - Metadata that omits a replica may be wrong. [`LogManager::mark_stray`] only renames the replica, and
 //!   [`LogManager::create`] restores it if the metadata assigns it again. Until then, [`LogManager::aside`] lists it
 //!   with its size and the reason. [`LogManager::topic_deleted`] removes it with its topic, and
-//!   [`LogManager::remove_aside`] removes it by name.
+//!   [`LogManager::remove_stray`] removes it by name.
 //! - The system clock may be wrong. Time-based deletion uses a [`DeletionClock`], and pauses while that clock returns
 //!   no time.
 //! - A log directory may be an old copy. [`StartupReport::log_dir_epochs`] gives the broker epoch in which each
@@ -66,26 +66,26 @@ mod scan;
 mod segment;
 mod space;
 
-pub use compaction::{CompactionProgress, Dirtiness, FilterError, RemovalBounds, Throttle};
-pub use error::{Damage, StorageError};
+pub use compaction::{CompactionProgress, DirtyStats, FilterError, IoThrottler, RemovalBounds};
+pub use error::{CorruptionKind, StorageError};
 pub use flush::{FlushFailed, FlushListener, Flusher};
 pub use format::clean_shutdown::boot_id;
 pub use fs::durable_file::{read_if_present, remove_durably, sync_dir, write_atomically, write_for_owner};
-pub use fs::paced_file::PacedFile;
+pub use fs::paced_file::IncrementallySyncedFile;
 pub use log::{
     AbortedTransaction, AppendError, AppendInfo, AppendOutcome, CachedRead, CommittedRead, CompactError,
-    Compacted, CompactionResources, FileRange, LeaderAppend, Log, OpenOptions, ReadOutcome, ReadRequest,
-    Records, TimestampedOffset, Transfer,
+    CompactionResources, CompactionStats, FileRange, LeaderAppend, Log, OpenOptions, ReadOutcome,
+    ReadRequest, Records, TimestampedOffset, TransferMode,
 };
 pub use log_config::LogConfig;
 pub use manager::{
-    CleanerConfig, CleanupBounds, DeletionClock, DirectorySpace, DirectoryStatus, LogManager, ManagerConfig,
-    NamedDirectory, NewLog, OpenError, RemoveStrayError, ReplicaSize, StartupReport, StrayLog, StrayReason,
+    CleanerConfig, CleanupBounds, DeletionClock, DirectorySpace, DirectoryStatus, LogDirLookup, LogManager,
+    LogManagerConfig, NewLog, OpenError, RemoveStrayError, ReplicaSize, StartupReport, StrayLog, StrayReason,
     WallClock,
 };
 pub use producers::{
-    OpenTransaction, Origin, Permit, ProducerBatch, ProducerEntry, ProducerError, ProducerState,
-    SequenceCheck, SequenceError, TransactionError, TransactionGuard, TransactionVerification,
+    AppendOrigin, OpenTransaction, ProducerBatch, ProducerEntry, ProducerError, ProducerState, SequenceCheck,
+    SequenceError, TransactionError, TransactionPermit, TransactionVerification, VerificationGuard,
 };
 pub use recovery::RecoveryReport;
 pub use space::FullDisk;

@@ -48,15 +48,15 @@ use parking_lot::{Mutex, RwLock};
 use protocol::{LeaderEpoch, Offset, ProducerId};
 
 pub use append::{AppendError, AppendInfo, AppendOutcome, LeaderAppend};
-pub use cached_read::{CachedRead, Transfer};
-pub use compact::{CompactError, Compacted, CompactionResources};
+pub use cached_read::{CachedRead, TransferMode};
+pub use compact::{CompactError, CompactionResources, CompactionStats};
 pub use file_range::{FileRange, Records};
 pub use open::OpenOptions;
 pub use read::{ReadOutcome, ReadRequest};
 pub use timestamps::TimestampedOffset;
 pub use transactions::{AbortedTransaction, CommittedRead};
 
-use self::own_checkpoint::{Bounds, OwnCheckpoint};
+use self::own_checkpoint::{CheckpointOffsets, PerLogCheckpoint};
 use crate::error::StorageError;
 use crate::format::epochs::EpochCache;
 use crate::fs::disk;
@@ -79,7 +79,7 @@ pub struct Log {
     end: AtomicI64,
     durable: AtomicI64,
     recovery_point: AtomicI64,
-    own_checkpoint: OwnCheckpoint,
+    own_checkpoint: PerLogCheckpoint,
     /// Whether the log's recovery point is absent from all directory checkpoint files.
     is_alone: bool,
     /// The offset at which compaction resumes.
@@ -90,9 +90,9 @@ pub struct Log {
     /// Modified under the writer lock, except for expiration. This lock is held briefly and never during disk I/O, so
     /// reading the last stable offset does not wait for appends.
     producers: Mutex<ProducerState>,
-    read_hints: Mutex<read::Hints>,
-    verified: Mutex<verified::Verified>,
-    evicted: Mutex<page_cache::Evicted>,
+    read_hints: Mutex<read::ReadPositionCache>,
+    verified: Mutex<verified::VerifiedRangeCache>,
+    evicted: Mutex<page_cache::EvictionProgress>,
     /// Held for the length of one flush: one runs at a time.
     flushing: Mutex<()>,
     failure: OnceLock<String>,
@@ -104,18 +104,18 @@ pub struct Log {
     home: OnceLock<Arc<DirectoryHealth>>,
     /// Segments that were removed from the segment list but whose files have not been renamed yet.
     unlisted: Mutex<VecDeque<Arc<Segment>>>,
-    deleted: Mutex<Vec<retention::Deleted>>,
+    deleted: Mutex<Vec<retention::PendingFileDeletion>>,
     /// See [`pending`].
     pending_work: AtomicBool,
     /// Held while removing segments from the list or replacing their files, and taken before the writer lock. Appends
     /// do not take it, so they do not wait for that disk I/O.
     structure: Mutex<()>,
-    writer: Mutex<Writer>,
+    writer: Mutex<LogWriterState>,
 }
 
 /// The state that the writer lock protects.
 #[derive(Debug)]
-struct Writer {
+struct LogWriterState {
     /// Sealed since the last flush began: their batches, indexes and snapshots are to be synced.
     unsynced: Vec<Arc<Segment>>,
     /// Producer snapshots written since then.
@@ -180,11 +180,11 @@ impl Log {
     pub(crate) fn tell_start(&self) -> Result<(), StorageError> {
         let _structure = self.structure.lock();
         let bounds = self.bounds();
-        self.own_checkpoint.tell(&self.files.dir(), bounds, bounds)
+        self.own_checkpoint.notify(&self.files.dir(), bounds, bounds)
     }
 
-    fn bounds(&self) -> Bounds {
-        Bounds {
+    fn bounds(&self) -> CheckpointOffsets {
+        CheckpointOffsets {
             recovery_point: self.recovery_point(),
             log_start: self.log_start_offset(),
         }
@@ -292,7 +292,7 @@ impl Log {
     /// Links the log to its directory's health, so that a disk failure in either fails both. Call it only once.
     pub(crate) fn live_in(&self, home: Arc<DirectoryHealth>) {
         let first = self.home.set(home).is_ok();
-        debug_assert!(first, "a log stays in its directory");
+        debug_assert!(first, "a log's parent directory never changes");
     }
 
     /// Returns the details if the disk is too full for clients' records. Internal writes that keep the cluster running
@@ -341,7 +341,7 @@ impl Log {
     }
 
     /// Checks that the log is open. The caller holds the writer lock, so the log cannot be closed concurrently.
-    fn check_usable(&self, _held: &Writer) -> Result<(), StorageError> {
+    fn check_usable(&self, _held: &LogWriterState) -> Result<(), StorageError> {
         self.check_open()
     }
 

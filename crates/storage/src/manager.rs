@@ -53,18 +53,18 @@ pub use cleaner::CleanerConfig;
 pub use deletion_clock::{DeletionClock, WallClock};
 pub use describe::{DirectorySpace, DirectoryStatus, ReplicaSize};
 pub use error::OpenError;
-pub use moving::NamedDirectory;
+pub use moving::LogDirLookup;
 pub use new_logs::NewLog;
 pub use startup::StartupReport;
 pub use strays::{RemoveStrayError, StrayLog, StrayReason};
 
-use background::Background;
+use background::BackgroundThread;
 use claims::{ReplicaCopy, offsets_of};
-use cleaner::Cleaners;
+use cleaner::CleanerThreads;
 use directory::DataDirectory;
 
 /// The clock for timers that must not be affected by wall-clock jumps.
-type Monotonic = Instant;
+type MonotonicClock = Instant;
 
 /// The number of logs per directory that are closed concurrently. Closing mostly waits for fsync, and file systems
 /// commit concurrent syncs together.
@@ -72,7 +72,7 @@ const CLOSING_THREADS: usize = 16;
 
 /// The node-level configuration of a [`LogManager`].
 #[derive(Clone, Debug)]
-pub struct ManagerConfig {
+pub struct LogManagerConfig {
     /// `log.dirs`.
     pub log_dirs: Vec<PathBuf>,
     /// The cluster id, if it is known before the quorum is contacted.
@@ -100,7 +100,7 @@ pub struct ManagerConfig {
     pub deletion_clock: Arc<dyn DeletionClock>,
 }
 
-impl ManagerConfig {
+impl LogManagerConfig {
     /// Returns Kafka's defaults, except that checkpoints are written every 4 seconds instead of 60, to keep recovery
     /// short.
     pub fn new(log_dirs: Vec<PathBuf>, node_id: BrokerId) -> Self {
@@ -132,7 +132,7 @@ struct HostedLog {
 
 /// A replica that failed to open. It stays offline until a retry succeeds, it is rebuilt, or the broker restarts.
 #[derive(Clone, Debug)]
-struct Offline {
+struct OfflineReplica {
     name: PartitionName,
     directory: usize,
     /// Where its files are.
@@ -143,9 +143,9 @@ struct Offline {
 }
 
 #[derive(Debug, Default)]
-struct Replicas {
+struct ReplicaRegistry {
     hosted: hosted_logs::HostedLogs,
-    offline: HashMap<TopicPartition, Offline>,
+    offline: HashMap<TopicPartition, OfflineReplica>,
     /// Replicas found in several log directories, until the metadata selects one copy. They are in neither map above.
     contested: HashMap<TopicPartition, Vec<ReplicaCopy>>,
     /// Future logs: the partial copies of replicas that are moving to another log directory.
@@ -155,7 +155,7 @@ struct Replicas {
 
 /// The logs of a broker. Shared by `Arc`; every method that touches the disk blocks.
 pub struct LogManager {
-    config: ManagerConfig,
+    config: LogManagerConfig,
     directories: Vec<DataDirectory>,
     /// Configured directories that could not be used at the start, and why.
     unusable: Vec<(PathBuf, String)>,
@@ -163,16 +163,16 @@ pub struct LogManager {
     boot_id: String,
     /// The epoch of the broker's registration with the controller.
     broker_epoch: Mutex<Option<BrokerEpoch>>,
-    bell: Arc<DirectoryChangeNotifier>,
-    replicas: RwLock<Replicas>,
-    names: NameLocks,
-    wishes: moving::PreferredLogDirs,
-    remover: remover::Remover,
+    notifier: Arc<DirectoryChangeNotifier>,
+    replicas: RwLock<ReplicaRegistry>,
+    names: PartitionNameLocks,
+    requested_changes: moving::PreferredLogDirs,
+    remover: remover::DirectoryRemover,
     aside: Mutex<Vec<StrayLog>>,
-    retries: retry::Retries,
+    retries: retry::OpenRetryQueue,
     flusher: Flusher,
-    background: Background,
-    cleaners: Cleaners,
+    background: BackgroundThread,
+    cleaners: CleanerThreads,
 }
 
 impl fmt::Debug for LogManager {
@@ -216,7 +216,7 @@ impl LogManager {
     /// Registers a listener that is called when a log directory goes offline or its disk space level changes. It runs
     /// on the thread that detected the change, so it must be quick and must not block. Only the first listener is kept.
     pub fn on_directory_change(&self, listener: impl Fn() + Send + Sync + 'static) {
-        self.bell.set(Box::new(listener));
+        self.notifier.set(Box::new(listener));
     }
 
     /// The index of the directory with this id, if it is online.
@@ -244,7 +244,8 @@ impl LogManager {
     /// Replicas that did not open, with the reason, and were not deleted or rebuilt since.
     pub fn offline(&self) -> Vec<(TopicPartition, String)> {
         let replicas = self.replicas.read();
-        let pair = |(&partition, offline): (&TopicPartition, &Offline)| (partition, offline.reason.clone());
+        let pair =
+            |(&partition, offline): (&TopicPartition, &OfflineReplica)| (partition, offline.reason.clone());
         replicas.offline.iter().map(pair).collect()
     }
 
@@ -398,14 +399,14 @@ impl LogManager {
         .count();
         let path = self.directories[directory].path();
         if let Err(error) = self.checkpoint_directory(directory) {
-            tracing::error!(%error, "last checkpoint failed; the next start recovers");
+            tracing::error!(%error, "the final checkpoint failed; the next start will run log recovery");
             return;
         }
         if self.directories[directory].is_offline() {
             return;
         }
         if failures + offline > 0 {
-            tracing::warn!(dir = %path.display(), failures, offline, "not marked as cleanly closed");
+            tracing::warn!(dir = %path.display(), failures, offline, "the log directory is not marked as cleanly shut down");
             return;
         }
         let segments = closed_segments::store(path, named.iter().map(|(name, log)| (name, log)));
@@ -416,7 +417,8 @@ impl LogManager {
                 .ok(),
         };
         if let Err(error) = clean_shutdown::write_marker(path, &marker) {
-            tracing::error!(dir = %path.display(), %error, "clean-shutdown marker not written; the next start recovers");
+            tracing::error!(dir = %path.display(), %error, "failed to write the clean shutdown marker; the next start \
+             will run log recovery");
         }
     }
 
@@ -424,7 +426,7 @@ impl LogManager {
         self.replicas.read().closed
     }
 
-    fn refuse_when_closed(&self) -> Result<(), StorageError> {
+    fn reject_when_closed(&self) -> Result<(), StorageError> {
         if self.is_closed() {
             return Err(StorageError::Closed {
                 path: self.first_dir().to_owned(),
@@ -436,31 +438,31 @@ impl LogManager {
 
 /// Serializes operations on each partition name. Operations on different names run concurrently.
 #[derive(Debug, Default)]
-struct NameLocks {
+struct PartitionNameLocks {
     held: Mutex<HashSet<PartitionName>>,
     released: Condvar,
 }
 
 #[derive(Debug)]
-struct NameGuard<'a> {
-    locks: &'a NameLocks,
+struct PartitionNameGuard<'a> {
+    locks: &'a PartitionNameLocks,
     name: PartitionName,
 }
 
-impl NameLocks {
-    fn lock(&self, name: &PartitionName) -> NameGuard<'_> {
+impl PartitionNameLocks {
+    fn lock(&self, name: &PartitionName) -> PartitionNameGuard<'_> {
         let mut held = self.held.lock();
         while !held.insert(name.clone()) {
             self.released.wait(&mut held);
         }
-        NameGuard {
+        PartitionNameGuard {
             locks: self,
             name: name.clone(),
         }
     }
 }
 
-impl Drop for NameGuard<'_> {
+impl Drop for PartitionNameGuard<'_> {
     fn drop(&mut self) {
         self.locks.held.lock().remove(&self.name);
         self.locks.released.notify_all();

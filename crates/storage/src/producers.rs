@@ -17,11 +17,12 @@ use protocol::{
 };
 
 pub use admission::{
-    Origin, Permit, ProducerError, TransactionError, TransactionGuard, TransactionVerification,
+    AppendOrigin, ProducerError, TransactionError, TransactionPermit, TransactionVerification,
+    VerificationGuard,
 };
 
 use self::undecided::UndecidedTransactions;
-use crate::format::AbortedEntry;
+use crate::format::TransactionIndexEntry;
 
 /// Batches remembered per producer: Kafka's bound on `max.in.flight.requests.per.connection` for
 /// idempotent producers.
@@ -47,7 +48,7 @@ pub enum SequenceCheck {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SequenceError {
     /// A batch before this one is missing. On the wire: `OUT_OF_ORDER_SEQUENCE_NUMBER`.
-    #[error("producer {producer_id}: sequence {found} does not follow, {expected} is expected")]
+    #[error("producer {producer_id}: sequence {found} is out of order; expected {expected}")]
     OutOfOrder {
         /// The producer id.
         producer_id: ProducerId,
@@ -189,7 +190,7 @@ impl ProducerEntry {
 }
 
 #[derive(Clone, Debug)]
-struct Producer {
+struct TrackedProducer {
     entry: ProducerEntry,
     /// When a sweep first found the producer idle; `None` since its last batch.
     idle_since_ms: Option<i64>,
@@ -201,7 +202,7 @@ struct Producer {
     last_marker: Option<Offset>,
 }
 
-impl Producer {
+impl TrackedProducer {
     fn new(epoch: ProducerEpoch) -> Self {
         Self {
             entry: ProducerEntry::new(epoch),
@@ -232,7 +233,7 @@ pub struct OpenTransaction {
 /// The producers of one partition, as of some offset of its log.
 #[derive(Clone, Debug, Default)]
 pub struct ProducerState {
-    producers: HashMap<ProducerId, Producer>,
+    producers: HashMap<ProducerId, TrackedProducer>,
     undecided: UndecidedTransactions,
     /// The offset after the last batch that was taken in.
     end: Offset,
@@ -314,13 +315,17 @@ impl ProducerState {
     /// compaction has emptied still ends a transaction.
     ///
     /// Returns the transaction index entry if the batch aborts a transaction that had data here.
-    pub fn take_in(&mut self, header: &BatchHeader, marker: Option<EndMarker>) -> Option<AbortedEntry> {
+    pub fn take_in(
+        &mut self,
+        header: &BatchHeader,
+        marker: Option<EndMarker>,
+    ) -> Option<TransactionIndexEntry> {
         self.end = header.next_offset();
         let producer_id = header.producer_id?;
         let producer = self
             .producers
             .entry(producer_id)
-            .or_insert_with(|| Producer::new(header.producer_epoch));
+            .or_insert_with(|| TrackedProducer::new(header.producer_epoch));
         producer.idle_since_ms = None;
         let entry = &mut producer.entry;
         if entry.epoch != header.producer_epoch {
@@ -335,7 +340,7 @@ impl ProducerState {
             let first_offset = entry.transaction_start.take()?;
             self.undecided.end(first_offset, header.last_offset());
             let is_aborted = marker.is_some_and(|marker| marker.end == TransactionEnd::Abort);
-            return is_aborted.then(|| AbortedEntry {
+            return is_aborted.then(|| TransactionIndexEntry {
                 producer_id,
                 first_offset,
                 last_offset: header.last_offset(),
@@ -448,7 +453,7 @@ impl ProducerState {
         let producer = self
             .producers
             .entry(producer_id)
-            .or_insert_with(|| Producer::new(epoch));
+            .or_insert_with(|| TrackedProducer::new(epoch));
         if producer.entry.epoch != epoch {
             producer.entry = ProducerEntry::new(epoch);
         }

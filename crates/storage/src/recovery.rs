@@ -16,14 +16,14 @@ use protocol::{
     batch::{BatchError, BatchHeader, HEADER_LEN, LENGTH_OVERHEAD, MAGIC, verify_crc},
 };
 
-use crate::error::{Damage, StorageError};
+use crate::error::{CorruptionKind, StorageError};
 use crate::format::epochs::EpochCache;
-use crate::format::{AbortedEntry, FileKind, MAX_RELATIVE};
+use crate::format::{FileKind, MAX_RELATIVE, TransactionIndexEntry};
 use crate::fs::disk;
 use crate::index::SegmentIndexes;
 use crate::log::loss;
 use crate::producers::ProducerState;
-use crate::scan::{ScanError, Scanner};
+use crate::scan::{BatchScanner, ScanError};
 use crate::segment::Segment;
 
 /// What the recovery of a log found.
@@ -41,7 +41,7 @@ pub struct RecoveryReport {
 
 /// A scan of a log's segments that rebuilds the state derived from its batches.
 #[derive(Debug)]
-pub(crate) struct Recovery {
+pub(crate) struct LogRecovery {
     /// Everything below was synced; `None`: not known.
     pub(crate) synced_below: Option<Offset>,
     /// Batches from here on are replayed into the producers.
@@ -66,7 +66,7 @@ pub(crate) struct Recovery {
 
 /// What is known of the last segment after a walk.
 #[derive(Debug)]
-pub(crate) struct Tail {
+pub(crate) struct ActiveSegmentState {
     /// The offset after the last batch.
     pub(crate) end: Offset,
     /// Timestamp of the active segment's first batch, where it has one.
@@ -74,14 +74,14 @@ pub(crate) struct Tail {
 }
 
 /// How a walk over one segment ended.
-enum SegmentEnd {
+enum SegmentScanEnd {
     Whole,
-    Damaged(Damage),
+    Damaged(CorruptionKind),
 }
 
 /// One segment as it was walked.
-struct Walk {
-    end: SegmentEnd,
+struct SegmentScan {
+    end: SegmentScanEnd,
     /// Bytes of valid batches.
     valid: u64,
     /// Bytes of those of them that are known to be synced.
@@ -89,19 +89,19 @@ struct Walk {
     next: Offset,
     indexes: SegmentIndexes,
     /// Transactions that were aborted in what was replayed of it.
-    aborted: Vec<AbortedEntry>,
+    aborted: Vec<TransactionIndexEntry>,
     first_timestamp: Option<i64>,
 }
 
-impl Recovery {
+impl LogRecovery {
     /// Walks the segments from `begin` on and cuts what a crash has torn: `segments` then holds what is
     /// left, the last of them with its indexes in memory, the others with theirs in files.
     pub(crate) fn run(
         &mut self,
         segments: &mut Vec<Arc<Segment>>,
         begin: usize,
-    ) -> Result<Tail, StorageError> {
-        let mut tail = Tail {
+    ) -> Result<ActiveSegmentState, StorageError> {
+        let mut tail = ActiveSegmentState {
             end: segments.first().map_or(Offset::ZERO, |segment| segment.base()),
             first_timestamp: None,
         };
@@ -115,24 +115,24 @@ impl Recovery {
             }
             let mut walk = self.walk(&segment, &mut latest)?;
             if let Some(next) = segments.get(at + 1)
-                && matches!(walk.end, SegmentEnd::Whole)
-                && let Some(damage) = self.misfit(&walk, next)
+                && matches!(walk.end, SegmentScanEnd::Whole)
+                && let Some(damage) = self.apply_error(&walk, next)
             {
-                walk.end = SegmentEnd::Damaged(damage);
+                walk.end = SegmentScanEnd::Damaged(damage);
             }
-            tail = Tail {
+            tail = ActiveSegmentState {
                 end: walk.next,
                 first_timestamp: walk.first_timestamp,
             };
-            let cut = matches!(walk.end, SegmentEnd::Damaged(_));
-            if let SegmentEnd::Damaged(damage) = walk.end {
+            let cut = matches!(walk.end, SegmentScanEnd::Damaged(_));
+            if let SegmentScanEnd::Damaged(damage) = walk.end {
                 self.cut(segments, at, walk.valid, walk.next, damage)?;
             }
             if walk.valid > walk.synced {
                 self.unproven.push((Arc::clone(&segment), walk.synced));
             }
             segment.set_indexes(walk.indexes);
-            self.tell_aborted(segments, at, walk.aborted)?;
+            self.print_aborted(segments, at, walk.aborted)?;
             if !is_last && !cut {
                 segment.write_indexes()?;
                 segment.drop_indexes();
@@ -147,11 +147,11 @@ impl Recovery {
 
     /// Sets the transactions that were aborted in segment `at`, by what was replayed. A sealed segment that begins below
     /// the replay keeps its index.
-    fn tell_aborted(
+    fn print_aborted(
         &self,
         segments: &[Arc<Segment>],
         at: usize,
-        replayed: Vec<AbortedEntry>,
+        replayed: Vec<TransactionIndexEntry>,
     ) -> Result<(), StorageError> {
         let segment = &segments[at];
         let aborted = if segment.base() >= self.replay_from {
@@ -204,25 +204,29 @@ impl Recovery {
     /// A segment that begins earlier was truncated away, and its removal was lost. If one begins later, the batches in
     /// between may have been unsynced. Below the recovery point, such a gap comes from interrupted retention and is not
     /// a loss.
-    fn misfit(&self, walk: &Walk, next: &Segment) -> Option<Damage> {
+    fn apply_error(&self, walk: &SegmentScan, next: &Segment) -> Option<CorruptionKind> {
         if next.base() < walk.next {
-            return Some(Damage::OffsetWentBack {
+            return Some(CorruptionKind::OffsetWentBack {
                 expected: walk.next,
                 found: next.base(),
             });
         }
         let unsynced = self.synced_below.is_some_and(|synced| walk.next >= synced);
-        (next.base() > walk.next && unsynced).then_some(Damage::Missing {
+        (next.base() > walk.next && unsynced).then_some(CorruptionKind::Missing {
             end: walk.next,
             next: next.base(),
         })
     }
 
-    fn walk(&mut self, segment: &Segment, latest: &mut Option<LeaderEpoch>) -> Result<Walk, StorageError> {
+    fn walk(
+        &mut self,
+        segment: &Segment,
+        latest: &mut Option<LeaderEpoch>,
+    ) -> Result<SegmentScan, StorageError> {
         let file = segment.file()?;
-        let mut scanner = Scanner::new(&file, 0, segment.size());
-        let mut walk = Walk {
-            end: SegmentEnd::Whole,
+        let mut scanner = BatchScanner::new(&file, 0, segment.size());
+        let mut walk = SegmentScan {
+            end: SegmentScanEnd::Whole,
             valid: 0,
             synced: 0,
             next: segment.base(),
@@ -241,13 +245,13 @@ impl Recovery {
                 Ok(Some(found)) => found,
                 Ok(None) => break,
                 Err(ScanError::Damage(damage)) => {
-                    walk.end = SegmentEnd::Damaged(damage.into());
+                    walk.end = SegmentScanEnd::Damaged(damage.into());
                     break;
                 }
                 Err(error) => return Err(segment.scan_error(error, scanner.position())),
             };
             if let Err(damage) = follows(segment.base(), walk.next, *latest, &header) {
-                walk.end = SegmentEnd::Damaged(damage);
+                walk.end = SegmentScanEnd::Damaged(damage);
                 break;
             }
             if !synced {
@@ -286,7 +290,7 @@ impl Recovery {
         at: usize,
         valid: u64,
         next: Offset,
-        damage: Damage,
+        damage: CorruptionKind,
     ) -> Result<(), StorageError> {
         let segment = Arc::clone(&segments[at]);
         let first_cut = at + usize::from(valid == segment.size());
@@ -334,12 +338,17 @@ impl Recovery {
 /// Whether the bytes from `valid` onwards are a torn write. That is either a partial batch with no complete batch after
 /// it, or zeroes, which some file systems return if the length became durable before the data. Anything else was once
 /// complete, and may have been durable.
-fn is_torn(segment: &Segment, valid: u64, next: Offset, damage: &Damage) -> Result<bool, StorageError> {
+fn is_torn(
+    segment: &Segment,
+    valid: u64,
+    next: Offset,
+    damage: &CorruptionKind,
+) -> Result<bool, StorageError> {
     let file = segment.file()?;
     let mut tail = vec![0; (segment.size() - valid) as usize];
     std::os::unix::fs::FileExt::read_exact_at(&*file, &mut tail, valid)
         .map_err(StorageError::io("read", &segment.path(FileKind::Log)))?;
-    let is_truncated = matches!(damage, Damage::Batch(BatchError::Truncated { .. }));
+    let is_truncated = matches!(damage, CorruptionKind::Batch(BatchError::Truncated { .. }));
     Ok(tail.iter().all(|&byte| byte == 0) || (is_truncated && !holds_a_batch(&tail, next)))
 }
 
@@ -349,9 +358,9 @@ fn follows(
     next: Offset,
     latest: Option<LeaderEpoch>,
     header: &BatchHeader,
-) -> Result<(), Damage> {
+) -> Result<(), CorruptionKind> {
     if header.base_offset < next {
-        return Err(Damage::OffsetWentBack {
+        return Err(CorruptionKind::OffsetWentBack {
             expected: next,
             found: header.base_offset,
         });
@@ -359,7 +368,7 @@ fn follows(
     if let Some(latest) = latest
         && header.leader_epoch < latest
     {
-        return Err(Damage::EpochWentBack {
+        return Err(CorruptionKind::EpochWentBack {
             latest,
             found: header.leader_epoch,
         });
@@ -369,7 +378,7 @@ fn follows(
         .distance_from(base)
         .is_none_or(|distance| distance > MAX_RELATIVE)
     {
-        return Err(Damage::TooFar { base, offset });
+        return Err(CorruptionKind::TooFar { base, offset });
     }
     Ok(())
 }

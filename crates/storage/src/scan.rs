@@ -16,7 +16,7 @@ const WORTH_SKIPPING: usize = 8 << 10;
 pub(crate) enum ScanError {
     /// The file could not be read.
     Io(io::Error),
-    /// The bytes at [`Scanner::position`] are not a valid batch.
+    /// The bytes at [`BatchScanner::position`] are not a valid batch.
     Damage(BatchError),
 }
 
@@ -31,7 +31,7 @@ pub(crate) struct ScannedBatch<'a> {
 
 /// A cursor over the batches in a byte range of a segment file.
 #[derive(Debug)]
-pub(crate) struct Scanner<'a> {
+pub(crate) struct BatchScanner<'a> {
     file: &'a File,
     position: u64,
     end: u64,
@@ -44,7 +44,7 @@ pub(crate) struct Scanner<'a> {
     is_skipping: bool,
 }
 
-impl<'a> Scanner<'a> {
+impl<'a> BatchScanner<'a> {
     /// Walks `file` from `position`, where a batch begins, to `end`.
     pub(crate) fn new(file: &'a File, position: u64, end: u64) -> Self {
         Self {
@@ -124,7 +124,7 @@ impl<'a> Scanner<'a> {
         }))
     }
 
-    /// Like [`Scanner::next_batch`], but returns only the unverified header of a batch for which `is_unwanted` is true.
+    /// Like [`BatchScanner::next_batch`], but returns only the unverified header of a batch for which `is_unwanted` is true.
     pub(crate) fn next_batch_unless(
         &mut self,
         is_unwanted: impl Fn(&BatchHeader) -> bool,

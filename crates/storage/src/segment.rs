@@ -23,17 +23,17 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::{Mutex, RwLock};
 use protocol::{Offset, batch::BatchHeader};
 
-use self::aborted::AbortedIndex;
+use self::aborted::AbortedTransactionIndex;
 use self::newest::CachedMaxTimestamp;
 pub(crate) use self::replay::close_compacted_transactions;
-use self::shortening::SentBytes;
-use self::summary::Summary;
+use self::shortening::SendfileWatermark;
+use self::summary::SegmentSummary;
 pub(crate) use self::summary::summary_base;
-use crate::error::{Damage, StorageError};
-use crate::format::{AbortedEntry, FileKind};
+use crate::error::{CorruptionKind, StorageError};
+use crate::format::{FileKind, TransactionIndexEntry};
 use crate::fs::disk;
 use crate::index::SegmentIndexes;
-use crate::scan::{ScanError, Scanner};
+use crate::scan::{BatchScanner, ScanError};
 
 /// Sealed segments whose files a log keeps open after a read.
 const SEALED_FILES_OPEN: usize = 2;
@@ -124,7 +124,7 @@ pub(crate) struct Segment {
     size: AtomicU64,
     /// In memory while the segment is active.
     indexes: RwLock<Option<SegmentIndexes>>,
-    aborted: RwLock<AbortedIndex>,
+    aborted: RwLock<AbortedTransactionIndex>,
     /// The last stable offset when the segment began, once its producer snapshot was read.
     stable_at_base: OnceLock<Offset>,
     /// Held while the indexes of a sealed segment are rebuilt.
@@ -136,13 +136,13 @@ pub(crate) struct Segment {
     /// Its largest timestamp, cached on first use.
     newest: Mutex<Option<CachedMaxTimestamp>>,
     /// Set when the segment is replaced: its files lose their names.
-    pinned: ArcSwapOption<Pinned>,
-    sent: SentBytes,
+    pinned: ArcSwapOption<PinnedSegmentResources>,
+    sent: SendfileWatermark,
 }
 
 /// The resources that a replaced segment keeps for its remaining readers.
 #[derive(Debug)]
-struct Pinned {
+struct PinnedSegmentResources {
     file: Arc<File>,
     indexes: SegmentIndexes,
 }
@@ -158,9 +158,9 @@ impl Segment {
             files: Arc::clone(files),
             file: ArcSwapOption::from_pointee(file),
             size: AtomicU64::new(0),
-            sent: SentBytes::new(0),
+            sent: SendfileWatermark::new(0),
             indexes: RwLock::new(Some(SegmentIndexes::new(base, interval))),
-            aborted: RwLock::new(AbortedIndex::InMemory(Vec::new())),
+            aborted: RwLock::new(AbortedTransactionIndex::InMemory(Vec::new())),
             stable_at_base: OnceLock::new(),
             rebuilding: Mutex::new(()),
             gone: AtomicBool::new(false),
@@ -178,9 +178,9 @@ impl Segment {
             files: Arc::clone(files),
             file: ArcSwapOption::empty(),
             size: AtomicU64::new(size),
-            sent: SentBytes::new(size),
+            sent: SendfileWatermark::new(size),
             indexes: RwLock::new(None),
-            aborted: RwLock::new(AbortedIndex::InFile),
+            aborted: RwLock::new(AbortedTransactionIndex::InFile),
             stable_at_base: OnceLock::new(),
             rebuilding: Mutex::new(()),
             gone: AtomicBool::new(false),
@@ -240,7 +240,8 @@ impl Segment {
         let (file, indexes) = (self.file()?, self.load_indexes()?);
         let aborted = self.with_aborted(<[_]>::to_vec)?;
         self.set_aborted(aborted);
-        self.pinned.store(Some(Arc::new(Pinned { file, indexes })));
+        self.pinned
+            .store(Some(Arc::new(PinnedSegmentResources { file, indexes })));
         self.give_up_names();
         self.files.forget_sealed(self.id);
         Ok(())
@@ -314,7 +315,7 @@ impl Segment {
     /// Whether an index file would grow past `limit` bytes.
     pub(crate) fn indexes_full(&self, limit: u32) -> bool {
         let aborted = self.aborted_bytes();
-        if aborted > 0 && aborted + AbortedEntry::LEN > limit as usize {
+        if aborted > 0 && aborted + TransactionIndexEntry::LEN > limit as usize {
             return true;
         }
         self.indexes
@@ -332,7 +333,7 @@ impl Segment {
             let (offsets, times) = (self.path(FileKind::OffsetIndex), self.path(FileKind::TimeIndex));
             indexes.write(&offsets, &times)?;
             if let Some(aborted) = aborted {
-                self.write_summary(Summary::new(self.size(), indexes.newest(), &aborted));
+                self.write_summary(SegmentSummary::new(self.size(), indexes.newest(), &aborted));
             }
         }
         Ok(())
@@ -404,7 +405,7 @@ impl Segment {
         }
         let file = self.file()?;
         let mut indexes = SegmentIndexes::new(self.base, crate::LogConfig::default().index_interval_bytes);
-        let mut scanner = Scanner::new(&file, 0, self.size());
+        let mut scanner = BatchScanner::new(&file, 0, self.size());
         loop {
             match scanner.next_header() {
                 Ok(Some((header, position))) => indexes.add(&header, position),
@@ -433,7 +434,7 @@ impl Segment {
     }
 
     /// Damage at a position of this segment.
-    pub(crate) fn corrupt(&self, position: u64, damage: impl Into<Damage>) -> StorageError {
+    pub(crate) fn corrupt(&self, position: u64, damage: impl Into<CorruptionKind>) -> StorageError {
         StorageError::Corrupt {
             path: self.path(FileKind::Log),
             position,

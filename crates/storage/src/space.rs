@@ -73,7 +73,7 @@ impl fmt::Display for FullDisk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "the disk of log directory {} is full: {} bytes are free, and ottla.disk.reserve.bytes keeps {}",
+            "the disk of log directory {} is full: {} bytes are free, and ottla.disk.reserve.bytes reserves {}",
             self.directory.display(),
             self.usable_bytes,
             self.reserve_bytes
@@ -83,28 +83,28 @@ impl fmt::Display for FullDisk {
 
 /// The free-space state of one log directory.
 #[derive(Debug, Default)]
-pub(crate) struct Space {
-    state: Mutex<State>,
+pub(crate) struct FreeSpaceMonitor {
+    state: Mutex<FreeSpaceState>,
     /// A lock-free fast path, because every append checks the level and there is almost always space.
     is_short: AtomicBool,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct FreeSpaceState {
     /// The disk reserve. `None` derives it from the size of the disk.
     reserve: Option<u64>,
     found: Option<DirectorySpace>,
     room: SpaceLevel,
 }
 
-impl State {
+impl FreeSpaceState {
     fn reserve_bytes(&self, total: u64) -> u64 {
         self.reserve
             .unwrap_or_else(|| DEFAULT_BYTES.min(total / DEFAULT_SHARE))
     }
 
     /// Recomputes the level and returns whether it changed.
-    fn judge(&mut self) -> bool {
+    fn validate(&mut self) -> bool {
         let Some(found) = self.found else {
             return false;
         };
@@ -115,7 +115,7 @@ impl State {
     }
 }
 
-impl Space {
+impl FreeSpaceMonitor {
     /// Sets the disk reserve and returns whether the level changed.
     pub(crate) fn set_reserve(&self, reserve: Option<u64>) -> bool {
         let mut state = self.state.lock();
@@ -125,7 +125,7 @@ impl Space {
         // A new reserve resets the hysteresis.
         let before = std::mem::take(&mut state.room);
         state.reserve = reserve;
-        state.judge();
+        state.validate();
         self.is_short
             .store(state.room > SpaceLevel::Ample, Ordering::Release);
         state.room != before
@@ -135,7 +135,7 @@ impl Space {
     pub(crate) fn found(&self, found: DirectorySpace) -> bool {
         let mut state = self.state.lock();
         state.found = Some(found);
-        let has_changed = state.judge();
+        let has_changed = state.validate();
         self.is_short
             .store(state.room > SpaceLevel::Ample, Ordering::Release);
         has_changed
@@ -192,8 +192,8 @@ mod tests {
     }
 
     #[test]
-    fn clients_are_refused_below_the_reserve_and_taken_again_well_above_it() {
-        let space = Space::default();
+    fn clients_are_rejected_below_the_reserve_and_taken_again_well_above_it() {
+        let space = FreeSpaceMonitor::default();
         assert_eq!((space.room(), space.spare_bytes()), (SpaceLevel::Ample, u64::MAX));
         for (usable, changes, room) in [
             (2 * GIB, false, SpaceLevel::Ample),
@@ -216,7 +216,7 @@ mod tests {
 
     #[test]
     fn a_small_disk_keeps_a_share_and_a_set_reserve_counts_at_once() {
-        let space = Space::default();
+        let space = FreeSpaceMonitor::default();
         let small = DirectorySpace {
             total_bytes: 1000,
             usable_bytes: 50,

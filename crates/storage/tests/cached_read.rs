@@ -18,7 +18,7 @@ use std::{
 use proptest::prelude::*;
 use protocol::Offset;
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
-use storage::{FileRange, Log, LogConfig, ReadRequest, Records, Transfer};
+use storage::{FileRange, Log, LogConfig, ReadRequest, Records, TransferMode};
 use support::*;
 
 const ALL: ReadRequest = ReadRequest {
@@ -29,7 +29,7 @@ const ALL: ReadRequest = ReadRequest {
 };
 
 fn cached(log: &Arc<Log>, request: ReadRequest) -> Option<(Records, Offset)> {
-    log.cached_read(request)?.records(Transfer::ZeroCopy)
+    log.cached_read(request)?.records(TransferMode::ZeroCopy)
 }
 
 fn in_file(log: &Arc<Log>) -> FileRange {
@@ -118,8 +118,8 @@ fn what_was_truncated_meanwhile_is_neither_found_nor_sent() {
     let (prepared, mut range) = (log.cached_read(ALL).expect("prepared"), in_file(&log));
     log.truncate_to(Offset(2)).expect("truncated");
     lead(&log, batch(1, 100_000), 1);
-    assert!(prepared.records(Transfer::Copy).is_none());
-    assert!(prepared.records(Transfer::ZeroCopy).is_none());
+    assert!(prepared.records(TransferMode::Copy).is_none());
+    assert!(prepared.records(TransferMode::ZeroCopy).is_none());
     assert!(
         range
             .send(tempfile::tempfile().expect("a file").as_fd(), 100)

@@ -11,7 +11,7 @@ use std::{
     thread,
 };
 
-use protocol::{Offset, batch::Batches};
+use protocol::{Offset, batch::BatchIterator};
 use storage::{LogConfig, ReadRequest, StorageError};
 use support::*;
 
@@ -40,7 +40,7 @@ fn readers_see_whole_batches_of_one_history() {
                     match log.read(request) {
                         Ok(outcome) => {
                             let mut expected = outcome.first.unwrap_or(at);
-                            for batch in Batches::new(outcome.bytes) {
+                            for batch in BatchIterator::new(outcome.bytes) {
                                 let (header, _) = batch.expect("whole");
                                 assert!(header.base_offset >= expected);
                                 expected = header.next_offset();

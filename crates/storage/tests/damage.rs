@@ -5,8 +5,8 @@ mod support;
 use std::{fs, path::PathBuf};
 
 use proptest::prelude::*;
-use protocol::{Offset, batch::Batches};
-use storage::{Damage, Log, RecoveryReport, StorageError, format::FileKind};
+use protocol::{Offset, batch::BatchIterator};
+use storage::{CorruptionKind, Log, RecoveryReport, StorageError, format::FileKind};
 use support::*;
 
 /// Segment files in order, with their bytes.
@@ -29,7 +29,7 @@ fn segment_files(log: &TestLog) -> Vec<(PathBuf, Vec<u8>)> {
 /// (base offset, next offset, position) of each batch of a file.
 fn layout(bytes: &[u8]) -> Vec<(i64, i64, usize)> {
     let mut at = 0;
-    Batches::new(bytes.to_vec().into())
+    BatchIterator::new(bytes.to_vec().into())
         .map(|batch| {
             let (header, _) = batch.expect("whole");
             let position = at;
@@ -169,7 +169,7 @@ fn damage_below_the_recovery_point_is_an_error_not_a_cut() {
         panic!("{error}")
     };
     assert_eq!(position, second.2 as u64);
-    assert!(matches!(damage, Damage::Batch(_)));
+    assert!(matches!(damage, CorruptionKind::Batch(_)));
     assert!(fs::read(&path).expect("read") == bytes, "nothing is cut");
 }
 

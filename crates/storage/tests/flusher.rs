@@ -92,7 +92,7 @@ fn a_listener_may_ask_again_and_own_the_flusher() {
 }
 
 #[test]
-fn a_shutdown_answers_what_waits_and_refuses_what_comes() {
+fn a_shutdown_answers_what_waits_and_rejects_what_comes() {
     let (_dir, log) = shared_log();
     let flusher = Flusher::new(1).expect("thread");
     let (told, receiver) = listener();

@@ -4,9 +4,11 @@ mod support;
 
 use protocol::{
     LeaderEpoch, Offset, ProducerId,
-    batch::{BatchBuilder, Batches, TimestampType, put_record, verify_crc},
+    batch::{BatchBuilder, BatchIterator, TimestampType, put_record, verify_crc},
 };
-use storage::{AppendError, AppendOutcome, LeaderAppend, LogConfig, Origin, Permit, StorageError};
+use storage::{
+    AppendError, AppendOrigin, AppendOutcome, LeaderAppend, LogConfig, StorageError, TransactionPermit,
+};
 use support::*;
 
 #[test]
@@ -25,7 +27,7 @@ fn a_leader_places_batches_and_readers_see_them_whole() {
     let all = read(&log, 0);
     assert_eq!(headers(&all.bytes), [(0, 2, 5), (3, 3, 6), (4, 5, 6)]);
     assert_eq!((all.first, all.next_offset), (Some(Offset(0)), Offset(6)));
-    for batch in Batches::new(all.bytes) {
+    for batch in BatchIterator::new(all.bytes) {
         verify_crc(&batch.expect("whole").1).expect("unchanged");
     }
     // Inside a batch: the whole batch. Below an upper bound: only what ends before it.
@@ -219,7 +221,7 @@ fn epochs_end_where_the_next_begins() {
 }
 
 #[test]
-fn a_repeated_batch_is_answered_with_its_offsets() {
+fn a_repeated_batch_is_responded_with_its_offsets() {
     let log = TestLog::new(LogConfig::default());
     for sequence in 0..3 {
         lead(&log, sequenced(9, 0, sequence), 1);
@@ -273,13 +275,13 @@ fn the_leaders_clock_renews_the_checksum() {
         leader_epoch: LeaderEpoch(0),
         now_ms: 1234,
         log_append_time: Some(1234),
-        origin: Origin::Client(Permit::Inside),
+        origin: AppendOrigin::Client(TransactionPermit::Inside),
     };
     let AppendOutcome::Appended(info) = log.append_as_leader(append).expect("append") else {
         panic!("new batch");
     };
     assert_eq!(info.log_append_time, Some(1234));
-    let (header, _) = Batches::new(read(&log, 0).bytes)
+    let (header, _) = BatchIterator::new(read(&log, 0).bytes)
         .next()
         .expect("one")
         .expect("whole");

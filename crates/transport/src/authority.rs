@@ -16,14 +16,14 @@ use crate::certificate::NODE_URI;
 const CLOCK_SKEW: Duration = Duration::from_secs(3600);
 
 /// A certificate authority. Anyone with its private key can issue a certificate for a cluster member.
-pub struct Authority {
+pub struct CertificateAuthority {
     issuer: Issuer<'static, KeyPair>,
     certificate: String,
 }
 
 /// The identity to put in a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Holder {
+pub struct CertificateSubject {
     /// The common name. May be empty if there are alternative names.
     pub name: String,
     /// The DNS names and IP addresses at which the holder is reached.
@@ -34,7 +34,7 @@ pub struct Holder {
 
 /// A certificate with its private key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Issued {
+pub struct IssuedCertificate {
     /// The certificate, as PEM.
     pub certificate: String,
     /// Its key, as PEM.
@@ -48,7 +48,7 @@ pub enum AuthorityError {
     #[error("the CA cannot be used: {0}")]
     Authority(#[source] rcgen::Error),
     /// A name is not valid in a certificate.
-    #[error("{name:?} cannot stand in a certificate: {source}")]
+    #[error("{name:?} is not a valid name for a certificate: {source}")]
     Name {
         /// The name.
         name: String,
@@ -57,17 +57,17 @@ pub enum AuthorityError {
         source: rcgen::Error,
     },
     /// It could not be signed.
-    #[error("the certificate could not be made: {0}")]
+    #[error("failed to create the certificate: {0}")]
     Issue(#[from] rcgen::Error),
 }
 
-impl fmt::Debug for Authority {
+impl fmt::Debug for CertificateAuthority {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Authority").finish_non_exhaustive()
     }
 }
 
-impl Authority {
+impl CertificateAuthority {
     /// Creates a new CA.
     pub fn create(name: &str, valid: Duration) -> Result<Self, AuthorityError> {
         let mut params = params(name, valid);
@@ -102,7 +102,11 @@ impl Authority {
     }
 
     /// Issues a certificate for both server and client authentication.
-    pub fn issue(&self, holder: &Holder, valid: Duration) -> Result<Issued, AuthorityError> {
+    pub fn issue(
+        &self,
+        holder: &CertificateSubject,
+        valid: Duration,
+    ) -> Result<IssuedCertificate, AuthorityError> {
         let mut params = params(&holder.name, valid);
         for host in &holder.hosts {
             params.subject_alt_names.push(host_name(host)?);
@@ -119,14 +123,14 @@ impl Authority {
             ExtendedKeyUsagePurpose::ClientAuth,
         ];
         let key = KeyPair::generate()?;
-        Ok(Issued {
+        Ok(IssuedCertificate {
             certificate: params.signed_by(&key, &self.issuer)?.pem(),
             key: Secret::new(key.serialize_pem()),
         })
     }
 }
 
-impl Issued {
+impl IssuedCertificate {
     /// Key and certificate in one text, as `ssl.keystore.location` takes it.
     pub fn key_store(&self) -> Secret {
         Secret::new(format!("{}{}", self.key.expose(), self.certificate))

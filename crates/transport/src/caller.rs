@@ -9,7 +9,7 @@ use crate::Certificate;
 
 /// The cluster membership that a peer has proved. Meaningful only on internal ports, which trust the cluster's own CA.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Membership {
+pub enum VerifiedMembership {
     /// Unauthenticated: the connection has no TLS.
     Plain,
     /// Unauthenticated: the connection has TLS, but the peer presented no certificate.
@@ -22,20 +22,20 @@ pub enum Membership {
 
 /// The caller claims a node id that differs from the one in its certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the caller says that it is node {said}, and its certificate is node {shown}'s")]
+#[error("the caller claims to be node {output}, but its certificate belongs to node {shown}")]
 pub struct NodeIdMismatch {
     /// The node id that the caller claims.
-    pub said: BrokerId,
+    pub output: BrokerId,
     /// The node id in its certificate.
     pub shown: BrokerId,
 }
 
 tokio::task_local! {
     /// The peer whose request is being handled.
-    static CALLER: Membership;
+    static CALLER: VerifiedMembership;
 }
 
-impl Membership {
+impl VerifiedMembership {
     /// The membership that a TLS peer's certificate proves.
     pub fn of(certificate: Option<&Certificate>) -> Self {
         match certificate {
@@ -50,24 +50,24 @@ impl Membership {
     }
 
     /// Runs a request handler with this peer as the caller. Tasks that the handler spawns do not inherit the caller.
-    pub async fn answer<F: Future>(self, answering: F) -> F::Output {
-        CALLER.scope(self, answering).await
+    pub async fn response<F: Future>(self, responding: F) -> F::Output {
+        CALLER.scope(self, responding).await
     }
 }
 
 /// Validates the current caller's claim to be `node`. A caller without a node certificate passes if the port admitted
 /// it.
 pub fn check_caller(node: BrokerId) -> Result<(), NodeIdMismatch> {
-    match Membership::of_caller() {
-        Membership::Node(shown) if shown != node => Err(NodeIdMismatch { said: node, shown }),
+    match VerifiedMembership::of_caller() {
+        VerifiedMembership::Node(shown) if shown != node => Err(NodeIdMismatch { output: node, shown }),
         _ => Ok(()),
     }
 }
 
 /// Avoids FAILED_PRECONDITION, because a controller that receives that status considers the target node dead.
 impl From<NodeIdMismatch> for Status {
-    fn from(impostor: NodeIdMismatch) -> Self {
-        Self::unauthenticated(impostor.to_string())
+    fn from(mismatch: NodeIdMismatch) -> Self {
+        Self::unauthenticated(mismatch.to_string())
     }
 }
 
@@ -79,15 +79,19 @@ mod tests {
 
     #[test]
     fn a_node_is_who_its_certificate_says() {
-        let says = |caller: Membership, node: i32| {
-            let checked = caller.answer(async move { check_caller(BrokerId(node)) });
+        let says = |caller: VerifiedMembership, node: i32| {
+            let checked = caller.response(async move { check_caller(BrokerId(node)) });
             checked.now_or_never().expect("nothing to wait for")
         };
-        let two = Membership::Node(BrokerId(2));
+        let two = VerifiedMembership::Node(BrokerId(2));
         assert_eq!(says(two, 2), Ok(()));
-        let (said, shown) = (BrokerId(1), BrokerId(2));
-        assert_eq!(says(two, 1), Err(NodeIdMismatch { said, shown }));
-        assert_eq!(says(Membership::Plain, 1), Ok(()), "while the port lets it in");
+        let (output, shown) = (BrokerId(1), BrokerId(2));
+        assert_eq!(says(two, 1), Err(NodeIdMismatch { output, shown }));
+        assert_eq!(
+            says(VerifiedMembership::Plain, 1),
+            Ok(()),
+            "while the port lets it in"
+        );
         assert_eq!(check_caller(BrokerId(1)), Ok(()), "within one process");
     }
 }

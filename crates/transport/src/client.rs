@@ -17,16 +17,16 @@ use tokio_rustls::client::TlsStream;
 use crate::ServerTls;
 use crate::keys::KeyEntry;
 use crate::material::{TlsError, provider, versions};
-use crate::renewable::{Renewable, Renewed};
-use crate::source::{Source, Texts};
+use crate::renewable::{ReloadOutcome, Reloadable};
+use crate::source::{TlsFileContents, TlsMaterialSource};
 use crate::trust::{AnyServer, HostCheck, ServerVerifier, TrustAnchors};
-use crate::validation::{Usage, parse};
+use crate::validation::{CertificateUsage, parse};
 
 /// A TLS client's current trust store and key store.
-pub struct ClientTls(Origin);
+pub struct ClientTls(ClientTlsSource);
 
-enum Origin {
-    Files(Box<Renewable<Arc<ClientConfig>>>, HostCheck),
+enum ClientTlsSource {
+    Files(Box<Reloadable<Arc<ClientConfig>>>, HostCheck),
     /// A node presents the same certificate at both ends, so one validation decides for both.
     Node(Arc<ServerTls>),
 }
@@ -54,32 +54,32 @@ impl ClientTls {
             enabled: settings.verify_host_name,
             expects_node: false,
         };
-        let files = Renewable::new(settings.into(), |source, texts| read(source, texts, host_check))?;
-        Ok(Self(Origin::Files(Box::new(files), host_check)))
+        let files = Reloadable::new(settings.into(), |source, texts| read(source, texts, host_check))?;
+        Ok(Self(ClientTlsSource::Files(Box::new(files), host_check)))
     }
 
     /// Uses the stores of a node's internal port.
     pub(crate) fn of_node(server: Arc<ServerTls>) -> Self {
-        Self(Origin::Node(server))
+        Self(ClientTlsSource::Node(server))
     }
 
     /// Performs the TLS handshake. The server's certificate must be valid for `host`.
     pub async fn connect(&self, host: &str, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
         let name = server_name(host)?;
         let config = match &self.0 {
-            Origin::Files(files, _) => Arc::clone(&*files.current()),
-            Origin::Node(server) => server.client_config().expect("a node has both configurations"),
+            ClientTlsSource::Files(files, _) => Arc::clone(&*files.current()),
+            ClientTlsSource::Node(server) => server.client_config().expect("a node has both configurations"),
         };
         TlsConnector::from(config).connect(name, stream).await
     }
 
     /// Reloads the files, and uses them if they have changed and are valid.
-    pub fn renew(&self) -> Renewed {
+    pub fn renew(&self) -> ReloadOutcome {
         match &self.0 {
-            Origin::Files(files, host_check) => {
+            ClientTlsSource::Files(files, host_check) => {
                 files.renew(|source, texts, _| read(source, texts, *host_check))
             }
-            Origin::Node(server) => server.renew(),
+            ClientTlsSource::Node(server) => server.renew(),
         }
     }
 }
@@ -94,12 +94,12 @@ pub struct HealthCheckTls(Arc<ClientConfig>);
 impl HealthCheckTls {
     /// Presents a certificate from `keys` on request.
     pub fn new(keys: Option<KeyStore>, passwords: StorePasswords) -> Result<Self, TlsError> {
-        let source = Source {
+        let source = TlsMaterialSource {
             keys,
             trust: None,
             passwords,
         };
-        let entries = KeyEntry::read(&source, &source.read()?, Usage::Client)?;
+        let entries = KeyEntry::read(&source, &source.read()?, CertificateUsage::Client)?;
         let verifier = AnyServer(provider(&[])?.signature_verification_algorithms);
         Ok(Self(Arc::new(config(Arc::new(verifier), &entries)?)))
     }
@@ -123,10 +123,18 @@ fn server_name(host: &str) -> io::Result<ServerName<'static>> {
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, format!("{host}: {error}")))
 }
 
-fn read(source: &Source, texts: &Texts, host_check: HostCheck) -> Result<Arc<ClientConfig>, TlsError> {
+fn read(
+    source: &TlsMaterialSource,
+    texts: &TlsFileContents,
+    host_check: HostCheck,
+) -> Result<Arc<ClientConfig>, TlsError> {
     let trust =
         TrustAnchors::read(source, texts)?.ok_or_else(|| TlsError::NoCertificate(source.trust_place()))?;
-    grpc_config(trust, host_check, &KeyEntry::read(source, texts, Usage::Client)?)
+    grpc_config(
+        trust,
+        host_check,
+        &KeyEntry::read(source, texts, CertificateUsage::Client)?,
+    )
 }
 
 pub(crate) fn grpc_config(
@@ -146,15 +154,15 @@ fn config(verifier: Arc<dyn ServerCertVerifier>, entries: &[KeyEntry]) -> Result
         .expect("ring has cipher suites for every version")
         .dangerous()
         .with_custom_certificate_verifier(verifier)
-        .with_client_cert_resolver(Arc::new(ByIssuer(entries))))
+        .with_client_cert_resolver(Arc::new(IssuerCertificateResolver(entries))))
 }
 
 /// Presents the first entry that comes from a CA that the server names, as Java does. If none does, it presents the first
 /// entry, so that the server can log why it is rejected.
 #[derive(Debug)]
-struct ByIssuer(Vec<Arc<CertifiedKey>>);
+struct IssuerCertificateResolver(Vec<Arc<CertifiedKey>>);
 
-impl ResolvesClientCert for ByIssuer {
+impl ResolvesClientCert for IssuerCertificateResolver {
     fn resolve(&self, issuers: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         let is_named = |entry: &&Arc<CertifiedKey>| {
             let mut chain = entry.cert.iter().filter_map(|der| parse(der));

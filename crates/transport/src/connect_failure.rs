@@ -14,7 +14,7 @@ pub enum ConnectFailure {
     #[error("the connection is refused")]
     Refused,
     /// Packets are dropped, or the process hangs.
-    #[error("there is no answer")]
+    #[error("the node does not respond")]
     TimedOut,
     /// The peer closes the connection, both with and without TLS.
     #[error("the connection is closed at once")]
@@ -26,7 +26,7 @@ pub enum ConnectFailure {
     #[error("the port has no TLS")]
     LacksTls,
     /// The answer is not HTTP/2, which every port of a node speaks.
-    #[error("what answers there is not Ottla")]
+    #[error("the server at that address is not Ottla")]
     OtherService,
     /// Both sides speak TLS, and the handshake failed.
     #[error(transparent)]

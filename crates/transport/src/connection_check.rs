@@ -133,13 +133,13 @@ mod tests {
 
     use super::*;
 
-    /// Checks a port that says `answer` to everybody, and nothing more.
-    async fn check_port_that_says(answer: &'static [u8]) -> Result<Option<Certificate>, ConnectFailure> {
+    /// Checks a port that says `response` to everybody, and nothing more.
+    async fn check_port_that_says(response: &'static [u8]) -> Result<Option<Certificate>, ConnectFailure> {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         tokio::spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
-                let _ = stream.write_all(answer).await;
+                let _ = stream.write_all(response).await;
                 let _ = stream.shutdown().await;
                 let _ = stream.read_to_end(&mut Vec::new()).await;
             }

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint, Error};
 use tower::service_fn;
 
-use crate::last_read::{LastRead, Monitored};
+use crate::last_read::{LastReadTime, ReadTrackingStream};
 use crate::{ClientTls, node_login};
 
 /// How long a login may take, including the delay after a failure.
@@ -121,7 +121,7 @@ impl Dialer {
     }
 
     /// As [`Dialer::connect_lazy`], and records in `last_read` when bytes arrive.
-    pub fn connect_lazy_monitored(&self, endpoint: &Endpoint, last_read: LastRead) -> Channel {
+    pub fn connect_lazy_monitored(&self, endpoint: &Endpoint, last_read: LastReadTime) -> Channel {
         let route = self.route.clone();
         endpoint.connect_with_connector_lazy(service_fn(move |to| route.open(to, Some(last_read.clone()))))
     }
@@ -154,7 +154,7 @@ impl Route {
     fn open(
         &self,
         to: Uri,
-        last_read: Option<LastRead>,
+        last_read: Option<LastReadTime>,
     ) -> BoxFuture<'static, io::Result<TokioIo<Box<dyn Stream>>>> {
         let route = self.clone();
         Box::pin(async move {
@@ -172,9 +172,9 @@ impl Route {
     }
 }
 
-fn boxed(stream: impl Stream + 'static, last_read: Option<LastRead>) -> Box<dyn Stream> {
+fn boxed(stream: impl Stream + 'static, last_read: Option<LastReadTime>) -> Box<dyn Stream> {
     match last_read {
-        Some(last_read) => Box::new(Monitored { stream, last_read }),
+        Some(last_read) => Box::new(ReadTrackingStream { stream, last_read }),
         None => Box::new(stream),
     }
 }

@@ -12,22 +12,22 @@ use tokio::time::Instant;
 
 /// The time of the last read on any connection of a channel. A clone shares it.
 #[derive(Clone, Debug, Default)]
-pub struct LastRead(Arc<Mutex<Option<Instant>>>);
+pub struct LastReadTime(Arc<Mutex<Option<Instant>>>);
 
-impl LastRead {
+impl LastReadTime {
     /// `None` until the first byte has arrived.
     pub fn get(&self) -> Option<Instant> {
         *self.0.lock()
     }
 }
 
-/// A connection that updates a [`LastRead`].
-pub(crate) struct Monitored<S> {
+/// A connection that updates a [`LastReadTime`].
+pub(crate) struct ReadTrackingStream<S> {
     pub(crate) stream: S,
-    pub(crate) last_read: LastRead,
+    pub(crate) last_read: LastReadTime,
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Monitored<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for ReadTrackingStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -42,7 +42,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Monitored<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Monitored<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for ReadTrackingStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, buf)
     }

@@ -2,7 +2,7 @@
 //!
 //! **Owns** TLS: certificates and keys from JKS, PKCS12 and PEM stores, their renewal while a node runs ([`ServerTls`],
 //! [`ClientTls`]), the identity in a certificate ([`Certificate`]), connections between nodes ([`NodeSecurity`], [`Dialer`],
-//! [`Membership`]), and the diagnosis of failed connections ([`ConnectFailure`]).
+//! [`VerifiedMembership`]), and the diagnosis of failed connections ([`ConnectFailure`]).
 //!
 //! **Never** authorizes a peer; it only authenticates it. Connections use only rustls with ring; RustCrypto decrypts stores.
 
@@ -32,20 +32,20 @@ mod store;
 mod trust;
 mod validation;
 
-pub use authority::{Authority, AuthorityError, Holder, Issued};
-pub use caller::{Membership, NodeIdMismatch, check_caller};
+pub use authority::{AuthorityError, CertificateAuthority, CertificateSubject, IssuedCertificate};
+pub use caller::{NodeIdMismatch, VerifiedMembership, check_caller};
 pub use certificate::{Certificate, NODE_URI, UnreadableCertificate};
 pub use client::{ClientTls, HealthCheckTls};
 pub use connect_failure::{ConnectFailure, TlsFailure};
 pub use dialer::Dialer;
 pub use host_port::HostPort;
-pub use last_read::LastRead;
+pub use last_read::LastReadTime;
 pub use material::{TlsError, cipher_suite_names};
 pub use node::NodeTls;
 pub use node_security::{NodeAuthentication, NodeListener, NodeSecurity, NodeSecurityError};
 pub use own_process::own_process;
 pub use pem_export::{key_store_as_pem, trust_store_as_pem};
 pub use problem::CertificateProblem;
-pub use renewable::Renewed;
+pub use renewable::ReloadOutcome;
 pub use server::ServerTls;
 pub use store::{StoreContents, StoreError};

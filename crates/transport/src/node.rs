@@ -3,18 +3,18 @@
 use std::sync::Arc;
 
 use protocol::BrokerId;
-use security::tls::{ClientAuth, NodeTlsSettings, TlsStep};
+use security::tls::{ClientAuth, NodeTlsSettings, TlsMigrationStage};
 
 use crate::validation::ExpectedNode;
 use crate::{ClientTls, Dialer, ServerTls, TlsError};
 
 /// A node's TLS configuration for incoming and outgoing internal connections.
 #[derive(Clone, Debug, Default)]
-pub struct NodeTls(Option<Both>);
+pub struct NodeTls(Option<NodeTlsConfigs>);
 
 #[derive(Clone, Debug)]
-struct Both {
-    step: TlsStep,
+struct NodeTlsConfigs {
+    step: TlsMigrationStage,
     server: Arc<ServerTls>,
     client: Arc<ClientTls>,
 }
@@ -39,10 +39,10 @@ impl NodeTls {
             hosts: settings.hosts.clone(),
         };
         let server = Arc::new(ServerTls::for_node(tls, Some(node))?);
-        if settings.step == TlsStep::Require {
+        if settings.step == TlsMigrationStage::Require {
             server.check_node()?;
         }
-        Ok(Self(Some(Both {
+        Ok(Self(Some(NodeTlsConfigs {
             step: settings.step,
             client: Arc::new(ClientTls::of_node(Arc::clone(&server))),
             server,
@@ -57,14 +57,16 @@ impl NodeTls {
     /// For connections to other nodes.
     pub fn dialer(&self) -> Dialer {
         match &self.0 {
-            Some(both) if both.step != TlsStep::Accept => Dialer::tls(Arc::clone(&both.client)),
+            Some(both) if both.step != TlsMigrationStage::Accept => Dialer::tls(Arc::clone(&both.client)),
             _ => Dialer::plain(),
         }
     }
 
     /// Whether only nodes with a certificate are served.
     pub fn is_required(&self) -> bool {
-        self.0.as_ref().is_some_and(|both| both.step == TlsStep::Require)
+        self.0
+            .as_ref()
+            .is_some_and(|both| both.step == TlsMigrationStage::Require)
     }
 
     /// The stores of both directions, for renewal; `None` without TLS.

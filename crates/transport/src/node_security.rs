@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use security::node::{NodeListenerSettings, NodeSecuritySettings, NodeUsers};
-use security::tls::{ClientAuth, NodeTlsSettings, TlsSettings, TlsStep, TrustStore};
+use security::tls::{ClientAuth, NodeTlsSettings, TlsMigrationStage, TlsSettings, TrustStore};
 
 use crate::dialer::{Login, Route};
 use crate::{Certificate, ClientTls, Dialer, NODE_URI, NodeTls, ServerTls, TlsError};
@@ -223,7 +223,7 @@ fn load_tls(node: &NodeSecuritySettings, tls: &TlsSettings, has_sasl: bool) -> R
     }
     let certified = NodeTls::new(&NodeTlsSettings {
         tls: tls.clone(),
-        step: node.step.unwrap_or(TlsStep::Require),
+        step: node.step.unwrap_or(TlsMigrationStage::Require),
         node_id: node.node_id,
         hosts: node.hosts.clone(),
     })?;

@@ -6,19 +6,19 @@ use security::tls::{KeyStore, StorePasswords, TrustStore};
 
 use crate::TlsError;
 use crate::keys::KeyEntry;
-use crate::source::Source;
+use crate::source::TlsMaterialSource;
 use crate::store::encode_pem;
 use crate::trust::TrustAnchors;
-use crate::validation::Usage;
+use crate::validation::CertificateUsage;
 
 /// The private key and the certificate chain of the entry that suits a client best.
 pub fn key_store_as_pem(store: &KeyStore, passwords: &StorePasswords) -> Result<(Secret, String), TlsError> {
-    let source = Source {
+    let source = TlsMaterialSource {
         keys: Some(store.clone()),
         trust: None,
         passwords: passwords.clone(),
     };
-    let entries = KeyEntry::read(&source, &source.read()?, Usage::Client)?;
+    let entries = KeyEntry::read(&source, &source.read()?, CertificateUsage::Client)?;
     let entry = entries
         .first()
         .ok_or_else(|| TlsError::NoKey(source.keys_place()))?;
@@ -33,7 +33,7 @@ pub fn key_store_as_pem(store: &KeyStore, passwords: &StorePasswords) -> Result<
 
 /// The trusted certificates.
 pub fn trust_store_as_pem(store: &TrustStore, passwords: &StorePasswords) -> Result<String, TlsError> {
-    let source = Source {
+    let source = TlsMaterialSource {
         keys: None,
         trust: Some(store.clone()),
         passwords: passwords.clone(),

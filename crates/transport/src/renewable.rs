@@ -6,11 +6,11 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 
 use crate::material::TlsError;
-use crate::source::{Source, Texts};
+use crate::source::{TlsFileContents, TlsMaterialSource};
 
 /// The outcome of reloading the files.
 #[derive(Debug)]
-pub enum Renewed {
+pub enum ReloadOutcome {
     /// Nothing has changed.
     No,
     /// New handshakes use the new files.
@@ -20,29 +20,29 @@ pub enum Renewed {
 }
 
 /// The most recent `T` that was built successfully.
-pub(crate) struct Renewable<T> {
-    source: Source,
+pub(crate) struct Reloadable<T> {
+    source: TlsMaterialSource,
     current: ArcSwap<T>,
-    seen: Mutex<Seen>,
+    seen: Mutex<ReloadHistory>,
 }
 
-struct Seen {
+struct ReloadHistory {
     /// What `current` was made from.
-    accepted: Texts,
+    accepted: TlsFileContents,
     /// What was read last and why it was rejected, so that it is reported once.
-    rejected: Option<(Option<Texts>, String)>,
+    rejected: Option<(Option<TlsFileContents>, String)>,
 }
 
-impl<T> Renewable<T> {
+impl<T> Reloadable<T> {
     pub(crate) fn new(
-        source: Source,
-        make: impl FnOnce(&Source, &Texts) -> Result<T, TlsError>,
+        source: TlsMaterialSource,
+        make: impl FnOnce(&TlsMaterialSource, &TlsFileContents) -> Result<T, TlsError>,
     ) -> Result<Self, TlsError> {
         let texts = source.read()?;
         Ok(Self {
             current: ArcSwap::from_pointee(make(&source, &texts)?),
             source,
-            seen: Mutex::new(Seen {
+            seen: Mutex::new(ReloadHistory {
                 accepted: texts,
                 rejected: None,
             }),
@@ -53,26 +53,32 @@ impl<T> Renewable<T> {
         self.current.load_full()
     }
 
-    pub(crate) fn source(&self) -> &Source {
+    pub(crate) fn source(&self) -> &TlsMaterialSource {
         &self.source
     }
 
     /// Reads the files again. `make` may reject them. Rejected files are tried again by every call, because a certificate
     /// may have become valid.
-    pub(crate) fn renew(&self, make: impl FnOnce(&Source, &Texts, &T) -> Result<T, TlsError>) -> Renewed {
+    pub(crate) fn renew(
+        &self,
+        make: impl FnOnce(&TlsMaterialSource, &TlsFileContents, &T) -> Result<T, TlsError>,
+    ) -> ReloadOutcome {
         let mut seen = self.seen.lock();
         let (texts, error) = match self.source.read() {
             Ok(texts) if texts == seen.accepted => {
-                return seen.rejected.take().map_or(Renewed::No, |_| Renewed::Yes);
+                return seen
+                    .rejected
+                    .take()
+                    .map_or(ReloadOutcome::No, |_| ReloadOutcome::Yes);
             }
             Ok(texts) => match make(&self.source, &texts, &self.current()) {
                 Ok(made) => {
                     self.current.store(Arc::new(made));
-                    *seen = Seen {
+                    *seen = ReloadHistory {
                         accepted: texts,
                         rejected: None,
                     };
-                    return Renewed::Yes;
+                    return ReloadOutcome::Yes;
                 }
                 Err(error) => (Some(texts), error),
             },
@@ -80,9 +86,9 @@ impl<T> Renewable<T> {
         };
         let rejected = Some((texts, error.to_string()));
         if seen.rejected == rejected {
-            return Renewed::No;
+            return ReloadOutcome::No;
         }
         seen.rejected = rejected;
-        Renewed::Refused(error)
+        ReloadOutcome::Refused(error)
     }
 }

@@ -17,10 +17,10 @@ use crate::client;
 use crate::keys::KeyEntry;
 use crate::material::{TlsError, provider, versions};
 use crate::rejected_client::explained;
-use crate::renewable::{Renewable, Renewed};
-use crate::source::{Source, Texts};
+use crate::renewable::{ReloadOutcome, Reloadable};
+use crate::source::{TlsFileContents, TlsMaterialSource};
 use crate::trust::{ClientVerifier, HostCheck, TrustAnchors};
-use crate::validation::{ExpectedNode, Stores, Usage, unix_seconds};
+use crate::validation::{CertificateUsage, ExpectedNode, StoreCertificates, unix_seconds};
 
 /// The ALPN protocols offered to HTTP clients. Kafka clients do not use ALPN.
 const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
@@ -31,14 +31,14 @@ pub struct ServerTls {
     mapping: PrincipalMapping,
     /// Set for the internal port.
     node: Option<ExpectedNode>,
-    material: Renewable<Current>,
+    material: Reloadable<CurrentServerTls>,
 }
 
-struct Current {
+struct CurrentServerTls {
     config: Arc<ServerConfig>,
     /// For a node's outgoing connections.
     client: Option<Arc<ClientConfig>>,
-    stores: Stores,
+    stores: StoreCertificates,
 }
 
 impl fmt::Debug for ServerTls {
@@ -65,13 +65,13 @@ impl ServerTls {
     }
 
     fn build(settings: TlsSettings, node: Option<ExpectedNode>, has_client: bool) -> Result<Self, TlsError> {
-        let source = Source {
+        let source = TlsMaterialSource {
             keys: Some(settings.keys.clone()),
             trust: settings.trust.clone(),
             passwords: settings.passwords.clone(),
         };
-        let material = Renewable::new(source, |source, texts| {
-            Current::new(&settings, has_client, source, texts)
+        let material = Reloadable::new(source, |source, texts| {
+            CurrentServerTls::new(&settings, has_client, source, texts)
         })?;
         Ok(Self {
             mapping: PrincipalMapping::parse(&settings.principal_rules)?,
@@ -126,15 +126,15 @@ impl ServerTls {
     }
 
     /// Reads the files again, and uses them if they have changed and are valid.
-    pub fn renew(&self) -> Renewed {
+    pub fn renew(&self) -> ReloadOutcome {
         self.renew_at(SystemTime::now())
     }
 
     /// As [`Self::renew`], with the dates checked against `now`.
-    pub fn renew_at(&self, now: SystemTime) -> Renewed {
+    pub fn renew_at(&self, now: SystemTime) -> ReloadOutcome {
         let (node, allowed) = (self.node.as_ref(), self.settings.renewal);
         self.material.renew(|source, texts, old| {
-            let new = Current::new(&self.settings, old.client.is_some(), source, texts)?;
+            let new = CurrentServerTls::new(&self.settings, old.client.is_some(), source, texts)?;
             new.stores
                 .validate_renewal(&old.stores, source, node, allowed, unix_seconds(now))?;
             Ok(new)
@@ -142,14 +142,14 @@ impl ServerTls {
     }
 }
 
-impl Current {
+impl CurrentServerTls {
     fn new(
         settings: &TlsSettings,
         has_client: bool,
-        source: &Source,
-        texts: &Texts,
+        source: &TlsMaterialSource,
+        texts: &TlsFileContents,
     ) -> Result<Self, TlsError> {
-        let entries = KeyEntry::read(source, texts, Usage::Server)?;
+        let entries = KeyEntry::read(source, texts, CertificateUsage::Server)?;
         let keys = entries
             .first()
             .ok_or_else(|| TlsError::NoKey(source.keys_place()))?;
@@ -167,10 +167,10 @@ impl Current {
         };
         let config = match settings.client_auth {
             ClientAuth::None => config.with_no_client_auth(),
-            asked => {
+            requested => {
                 let verifier = ClientVerifier::new(
                     required_trust()?,
-                    asked == ClientAuth::Required,
+                    requested == ClientAuth::Required,
                     source.trust_place(),
                 );
                 config.with_client_cert_verifier(Arc::new(verifier))
@@ -187,7 +187,7 @@ impl Current {
         Ok(Self {
             config: Arc::new(config),
             client: client.transpose()?,
-            stores: Stores {
+            stores: StoreCertificates {
                 chain: keys.certified.cert.clone(),
                 certificate: keys.certificate.clone(),
                 trust,

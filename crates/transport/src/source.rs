@@ -9,13 +9,13 @@ use crate::TlsError;
 
 /// Where a node's key, its certificates and those of its CAs come from.
 #[derive(Clone, Debug)]
-pub(crate) struct Source {
+pub(crate) struct TlsMaterialSource {
     pub(crate) keys: Option<KeyStore>,
     pub(crate) trust: Option<TrustStore>,
     pub(crate) passwords: StorePasswords,
 }
 
-impl From<&ClientTlsSettings> for Source {
+impl From<&ClientTlsSettings> for TlsMaterialSource {
     fn from(settings: &ClientTlsSettings) -> Self {
         Self {
             keys: settings.keys.clone(),
@@ -27,22 +27,22 @@ impl From<&ClientTlsSettings> for Source {
 
 /// The contents as last read. Unchanged contents need not be validated again.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Texts {
+pub(crate) struct TlsFileContents {
     /// Private key and certificates.
     pub(crate) keys: Option<Vec<u8>>,
     /// Certificates of CAs.
     pub(crate) trust: Option<Vec<u8>>,
 }
 
-impl fmt::Debug for Texts {
+impl fmt::Debug for TlsFileContents {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Texts").finish_non_exhaustive()
     }
 }
 
-impl Source {
+impl TlsMaterialSource {
     /// Reads the key store and the trust store again.
-    pub(crate) fn read(&self) -> Result<Texts, TlsError> {
+    pub(crate) fn read(&self) -> Result<TlsFileContents, TlsError> {
         let keys = match &self.keys {
             None => None,
             Some(KeyStore::File(path)) => Some(file(path)?),
@@ -57,7 +57,7 @@ impl Source {
             Some(TrustStore::File(path)) => Some(file(path)?),
             Some(TrustStore::Inline(text)) => Some(in_lines(text.expose()).into_bytes()),
         };
-        Ok(Texts { keys, trust })
+        Ok(TlsFileContents { keys, trust })
     }
 
     /// The key store's name in error messages.

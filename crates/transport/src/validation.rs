@@ -5,11 +5,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use protocol::BrokerId;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use security::tls::Renewal;
+use security::tls::CertificateRenewalPolicy;
 use x509_parser::prelude::{FromDer, X509Certificate, X509Error};
 
 use crate::material::TlsError;
-use crate::source::Source;
+use crate::source::TlsMaterialSource;
 use crate::trust::{TrustAnchors, host_name};
 use crate::{Certificate, CertificateProblem, NODE_URI, distinguished_name};
 
@@ -21,7 +21,7 @@ pub(crate) struct ExpectedNode {
 }
 
 /// The certificates of a key store and a trust store.
-pub(crate) struct Stores {
+pub(crate) struct StoreCertificates {
     /// Begins with the certificate of the private key.
     pub(crate) chain: Vec<CertificateDer<'static>>,
     /// What the first one says.
@@ -29,12 +29,12 @@ pub(crate) struct Stores {
     pub(crate) trust: Option<Arc<TrustAnchors>>,
 }
 
-impl Stores {
+impl StoreCertificates {
     /// Whether peers would accept the key store at `now`, in seconds since 1970. A client listener's trust store is for the
     /// clients' CAs, so only a node's chain is verified against it.
     pub(crate) fn validate(
         &self,
-        source: &Source,
+        source: &TlsMaterialSource,
         node: Option<&ExpectedNode>,
         now: i64,
     ) -> Result<(), TlsError> {
@@ -45,19 +45,19 @@ impl Stores {
         let leaf = &self.chain[0];
         let in_leaf = |problem| invalid(&place, leaf, problem);
         check_dates(leaf, now).map_err(in_leaf)?;
-        check_usage(leaf, Usage::Server).map_err(in_leaf)?;
+        check_usage(leaf, CertificateUsage::Server).map_err(in_leaf)?;
         // Only the direct issuer: further up, clients may know another path than an expired cross-signature.
         let issuers = self.chain[1..].iter().filter(|other| is_issuer(other, leaf));
         check_any_current(&place, issuers, now)?;
         if node.is_some() {
-            check_usage(leaf, Usage::Client).map_err(in_leaf)?;
+            check_usage(leaf, CertificateUsage::Client).map_err(in_leaf)?;
             self.verify_chain(source, now).map_err(in_leaf)?;
         }
         Ok(())
     }
 
     /// Whether the certificate identifies this node.
-    pub(crate) fn check_node(&self, source: &Source, expected: BrokerId) -> Result<(), TlsError> {
+    pub(crate) fn check_node(&self, source: &TlsMaterialSource, expected: BrokerId) -> Result<(), TlsError> {
         if self.certificate.node() == Some(expected) {
             return Ok(());
         }
@@ -79,9 +79,9 @@ impl Stores {
     pub(crate) fn validate_renewal(
         &self,
         old: &Self,
-        source: &Source,
+        source: &TlsMaterialSource,
         node: Option<&ExpectedNode>,
-        allowed: Renewal,
+        allowed: CertificateRenewalPolicy,
         now: i64,
     ) -> Result<(), TlsError> {
         if self.trusted() != old.trusted() {
@@ -105,7 +105,7 @@ impl Stores {
         &self,
         old: &Self,
         node: Option<&ExpectedNode>,
-        allowed: Renewal,
+        allowed: CertificateRenewalPolicy,
     ) -> Result<(), CertificateProblem> {
         let (before, after) = (&old.certificate, &self.certificate);
         if !allowed.may_change_name && before.subject != after.subject {
@@ -129,7 +129,7 @@ impl Stores {
     fn check_client_listener_chain(
         &self,
         old: &Self,
-        source: &Source,
+        source: &TlsMaterialSource,
         now: i64,
     ) -> Result<(), CertificateProblem> {
         let leaf = &self.chain[0];
@@ -157,14 +157,14 @@ impl Stores {
         Ok(())
     }
 
-    fn verify_chain(&self, source: &Source, now: i64) -> Result<(), CertificateProblem> {
+    fn verify_chain(&self, source: &TlsMaterialSource, now: i64) -> Result<(), CertificateProblem> {
         let Some(trust) = &self.trust else {
             return Ok(());
         };
         let (leaf, intermediates) = (&self.chain[0], &self.chain[1..]);
         let now = UnixTime::since_unix_epoch(Duration::from_secs(now.max(0) as u64));
         trust
-            .verify(leaf, intermediates, Usage::Server, now)
+            .verify(leaf, intermediates, CertificateUsage::Server, now)
             .map_err(|error| CertificateProblem::of_chain(&error, &issuer(leaf), source.trust_place()))
     }
 
@@ -179,7 +179,7 @@ impl Stores {
 
 /// The end of a connection that presents a certificate.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Usage {
+pub(crate) enum CertificateUsage {
     Server,
     Client,
 }
@@ -242,14 +242,18 @@ pub(crate) fn check_dates(der: &[u8], now: i64) -> Result<(), CertificateProblem
 }
 
 /// A certificate without the extension may be used for everything.
-pub(crate) fn check_usage(der: &[u8], usage: Usage) -> Result<(), CertificateProblem> {
+pub(crate) fn check_usage(der: &[u8], usage: CertificateUsage) -> Result<(), CertificateProblem> {
     let parsed = parse(der);
     let extension = parsed
         .as_ref()
         .and_then(|parsed| parsed.extended_key_usage().ok().flatten());
     match (extension.map(|extension| extension.value), usage) {
-        (Some(has), Usage::Server) if !has.server_auth => Err(CertificateProblem::MissingUsage("serverAuth")),
-        (Some(has), Usage::Client) if !has.client_auth => Err(CertificateProblem::MissingUsage("clientAuth")),
+        (Some(has), CertificateUsage::Server) if !has.server_auth => {
+            Err(CertificateProblem::MissingUsage("serverAuth"))
+        }
+        (Some(has), CertificateUsage::Client) if !has.client_auth => {
+            Err(CertificateProblem::MissingUsage("clientAuth"))
+        }
         _ => Ok(()),
     }
 }

@@ -7,13 +7,14 @@ use std::time::{Duration, SystemTime};
 
 use protocol::BrokerId;
 use security::tls::{
-    ClientAuth, KeyStore, NodeTlsSettings, Renewal, TlsSettings, TlsStep, TlsVersion, TrustStore,
+    CertificateRenewalPolicy, ClientAuth, KeyStore, NodeTlsSettings, StorePasswords, TlsMigrationStage,
+    TlsSettings, TlsVersion, TrustStore,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use transport::{
-    Authority, Certificate, CertificateProblem as Problem, ClientTls, Dialer, Holder, NodeTls, Renewed,
-    ServerTls, TlsError,
+    Certificate, CertificateAuthority, CertificateProblem as Problem, CertificateSubject, ClientTls, Dialer,
+    NodeTls, ReloadOutcome, ServerTls, TlsError,
 };
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -21,14 +22,14 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 /// Files of one authority.
 struct Files {
     dir: tempfile::TempDir,
-    authority: Authority,
+    authority: CertificateAuthority,
 }
 
 impl Files {
     fn new() -> Self {
         let files = Self {
             dir: tempfile::tempdir().expect("a folder"),
-            authority: Authority::create("test CA", DAY).expect("a CA"),
+            authority: CertificateAuthority::create("test CA", DAY).expect("a CA"),
         };
         fs::write(files.path("ca"), files.authority.certificate()).expect("written");
         files
@@ -40,7 +41,7 @@ impl Files {
 
     /// Writes key and certificate of a holder into the file of this name.
     fn issue(&self, file: &str, name: &str, node: Option<i32>) -> PathBuf {
-        let holder = Holder {
+        let holder = CertificateSubject {
             name: name.to_owned(),
             hosts: vec!["localhost".to_owned(), "127.0.0.1".to_owned()],
             node: node.map(BrokerId),
@@ -56,9 +57,9 @@ impl Files {
     }
 
     /// Node 2, whose renewed certificate may have other names.
-    fn node(&self, keys: &Path, step: TlsStep) -> Result<NodeTls, TlsError> {
+    fn node(&self, keys: &Path, step: TlsMigrationStage) -> Result<NodeTls, TlsError> {
         let mut tls = self.settings(keys, ClientAuth::Required);
-        tls.renewal = Renewal {
+        tls.renewal = CertificateRenewalPolicy {
             may_change_name: true,
             may_drop_names: true,
         };
@@ -75,11 +76,13 @@ impl Files {
         TlsSettings {
             keys: KeyStore::File(keys.to_owned()),
             trust: Some(TrustStore::File(self.path("ca"))),
+            passwords: StorePasswords::default(),
+            verify_host_name: true,
             client_auth,
             versions: TlsVersion::ALL.to_vec(),
             cipher_suites: Vec::new(),
             principal_rules: "DEFAULT".to_owned(),
-            renewal: Renewal::default(),
+            renewal: CertificateRenewalPolicy::default(),
         }
     }
 
@@ -158,9 +161,9 @@ async fn renewed_files_hold_for_new_connections() {
     let files = Files::new();
     let server = files.server(&files.issue("server", "server", Some(1)), ClientAuth::Requested);
     let client = files.client(Some(files.issue("client", "old", None)));
-    assert!(matches!(server.renew(), Renewed::No));
+    assert!(matches!(server.renew(), ReloadOutcome::No));
     files.issue("client", "new", None);
-    assert!(matches!(client.renew(), Renewed::Yes));
+    assert!(matches!(client.renew(), ReloadOutcome::Yes));
     let seen = shake(&server, &client)
         .await
         .expect("connected")
@@ -169,7 +172,7 @@ async fn renewed_files_hold_for_new_connections() {
 
     let before = server.certificate();
     files.issue("server", "server", Some(1));
-    assert!(matches!(server.renew(), Renewed::Yes));
+    assert!(matches!(server.renew(), ReloadOutcome::Yes));
     assert_eq!(server.certificate().subject, before.subject);
     for (name, node) in [("another", Some(1)), ("server", None)] {
         files.issue("server", name, node);
@@ -177,18 +180,21 @@ async fn renewed_files_hold_for_new_connections() {
         assert!(
             matches!(
                 refused,
-                Renewed::Refused(TlsError::Invalid {
+                ReloadOutcome::Refused(TlsError::Invalid {
                     problem: Problem::OtherSubject(_) | Problem::MissingNames(_),
                     ..
                 })
             ),
             "{refused:?}"
         );
-        assert!(matches!(server.renew(), Renewed::No), "it is said once");
+        assert!(matches!(server.renew(), ReloadOutcome::No), "it is said once");
     }
     fs::remove_file(files.path("server")).expect("removed");
-    assert!(matches!(server.renew(), Renewed::Refused(TlsError::File { .. })));
-    assert!(matches!(server.renew(), Renewed::No), "it is said once");
+    assert!(matches!(
+        server.renew(),
+        ReloadOutcome::Refused(TlsError::File { .. })
+    ));
+    assert!(matches!(server.renew(), ReloadOutcome::No), "it is said once");
     shake(&server, &client)
         .await
         .expect("the last good one still serves");
@@ -210,16 +216,16 @@ fn what_cannot_be_used_is_named() {
     let key = &good[..good.len() - certificate.len()];
     assert!(refused(certificate).contains("no private key"));
     assert!(refused(key).contains("no certificate"));
-    assert!(refused(&good.replace("PRIVATE KEY", "ENCRYPTED PRIVATE KEY")).contains("openssl pkcs8"));
+    assert!(refused(&good.replace("PRIVATE KEY", "ENCRYPTED PRIVATE KEY")).contains("is damaged"));
     let others = fs::read_to_string(files.issue("other", "other", None)).expect("there");
     let others_key = &others[..others.find("-----BEGIN CERTIFICATE").expect("there")];
     assert!(refused(&format!("{others_key}{certificate}")).contains("bad.pem"));
 }
 
 /// The message of a rejected renewal.
-fn rejection(renewed: Renewed) -> String {
+fn rejection(renewed: ReloadOutcome) -> String {
     match renewed {
-        Renewed::Refused(error) => error.to_string(),
+        ReloadOutcome::Refused(error) => error.to_string(),
         other => panic!("not rejected: {other:?}"),
     }
 }
@@ -241,11 +247,11 @@ async fn presented(server: &ServerTls, dialer: &Dialer) -> Certificate {
 async fn a_rejected_node_certificate_is_used_in_neither_direction() {
     let (files, others) = (Files::new(), Files::new());
     let keys = files.issue("node", "good", Some(2));
-    let node = files.node(&keys, TlsStep::Require).expect("valid");
+    let node = files.node(&keys, TlsMigrationStage::Require).expect("valid");
     let own = node.server().expect("TLS");
     let peer = files.server(&files.issue("peer", "peer", Some(1)), ClientAuth::Required);
     let read = |path: PathBuf| fs::read_to_string(path).expect("readable");
-    let holder = Holder {
+    let holder = CertificateSubject {
         name: "bad".to_owned(),
         hosts: vec!["elsewhere".to_owned()],
         node: Some(BrokerId(2)),
@@ -276,7 +282,7 @@ async fn a_rejected_node_certificate_is_used_in_neither_direction() {
         assert_eq!(presented(&peer, &node.dialer()).await.subject, "CN=good");
     }
     files.issue("node", "renewed", Some(2));
-    assert!(matches!(own.renew(), Renewed::Yes));
+    assert!(matches!(own.renew(), ReloadOutcome::Yes));
     assert_eq!(presented(&peer, &node.dialer()).await.subject, "CN=renewed");
 
     fs::copy(others.path("ca"), files.path("ca")).expect("copied");
@@ -293,7 +299,7 @@ fn a_node_checks_its_identity_at_start() {
     for id in [None, Some(1)] {
         let keys = files.issue("node", "node", id);
         let message = files
-            .node(&keys, TlsStep::Require)
+            .node(&keys, TlsMigrationStage::Require)
             .expect_err("not node 2")
             .to_string();
         assert!(
@@ -301,7 +307,7 @@ fn a_node_checks_its_identity_at_start() {
             "{message}"
         );
         let migrating = files
-            .node(&keys, TlsStep::Accept)
+            .node(&keys, TlsMigrationStage::Accept)
             .expect("nobody requires it yet");
         assert!(migrating.server().expect("TLS").validate().is_err());
     }
@@ -316,9 +322,12 @@ fn a_listener_renews_only_to_a_certificate_that_is_valid_now() {
     files.issue("server", "server", None);
     assert!(rejection(server.renew_at(now + 2 * DAY)).contains("expired on"));
     assert!(rejection(server.renew_at(now - DAY)).contains("is not valid before"));
-    assert!(matches!(server.renew_at(now - DAY), Renewed::No), "reported once");
     assert!(
-        matches!(server.renew_at(now), Renewed::Yes),
+        matches!(server.renew_at(now - DAY), ReloadOutcome::No),
+        "reported once"
+    );
+    assert!(
+        matches!(server.renew_at(now), ReloadOutcome::Yes),
         "it has become valid"
     );
 
@@ -333,7 +342,7 @@ fn a_listener_renews_only_to_a_certificate_that_is_valid_now() {
         "{expired}"
     );
     assert!(
-        matches!(server.renew(), Renewed::Yes),
+        matches!(server.renew(), ReloadOutcome::Yes),
         "clients may have another CA"
     );
 }
@@ -403,7 +412,7 @@ fn a_renewal_keeps_its_intermediate_certificate_and_its_usage() {
     write(ExtendedKeyUsagePurpose::ClientAuth, &intermediate);
     assert!(rejection(server.renew()).contains("serverAuth"));
     write(ExtendedKeyUsagePurpose::ServerAuth, &intermediate);
-    assert!(matches!(server.renew(), Renewed::Yes));
+    assert!(matches!(server.renew(), ReloadOutcome::Yes));
 }
 
 #[test]
@@ -453,7 +462,7 @@ fn a_renewal_needs_the_certificate_whose_key_signed_it() {
         (&root, String::new()),
     ] {
         write(issuer, &chain);
-        assert!(matches!(server.renew(), Renewed::Yes));
+        assert!(matches!(server.renew(), ReloadOutcome::Yes));
     }
 
     fs::write(files.path("ca"), root_pem).expect("written");
@@ -461,7 +470,7 @@ fn a_renewal_needs_the_certificate_whose_key_signed_it() {
     let server = files.server(&keys, ClientAuth::Required);
     write(&root, "");
     assert!(
-        matches!(server.renew(), Renewed::Yes),
+        matches!(server.renew(), ReloadOutcome::Yes),
         "its root is in the trust store"
     );
 }

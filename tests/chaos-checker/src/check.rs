@@ -212,7 +212,7 @@ fn gather(history: &[Entry]) -> BTreeMap<Partition, PartitionLog> {
                 partition,
                 value,
                 outcome,
-            } => logs.entry(*partition).or_default().answered(*value, outcome),
+            } => logs.entry(*partition).or_default().responded(*value, outcome),
             Event::Polled { partition, records } => logs.entry(*partition).or_default().read(records),
             Event::FinalRead { partition, records } => {
                 logs.entry(*partition).or_default().final_read(records);

@@ -53,16 +53,16 @@ pub(crate) fn check(history: &[Entry], renewed: &BTreeSet<Process>) -> Findings 
     let logs = gather(history);
     let mut findings = Findings::default();
     for (&partition, log) in &logs {
-        let judge = Judge {
+        let validate = Judge {
             partition,
             log,
             renewed,
         };
-        judge.reads(&mut findings.found);
-        judge.order(&mut findings);
-        judge.ends(&mut findings.found);
-        judge.agreement(&mut findings.found);
-        judge.cleaning(&mut findings.found);
+        validate.reads(&mut findings.found);
+        validate.order(&mut findings);
+        validate.ends(&mut findings.found);
+        validate.agreement(&mut findings.found);
+        validate.cleaning(&mut findings.found);
     }
     polls(history, &logs, &mut findings.found);
     findings.counts = count(history, &logs);
@@ -90,7 +90,7 @@ fn gather(history: &[Entry]) -> BTreeMap<Partition, KeyLog> {
             } => logs
                 .entry(*partition)
                 .or_default()
-                .answered(*key, *version, outcome),
+                .responded(*key, *version, outcome),
             Event::KeysPolled { partition, records } => logs.entry(*partition).or_default().polled(records),
             Event::KeysAtTheEnd {
                 partition,
@@ -125,7 +125,7 @@ impl Judge<'_> {
     /// Only what was sent is read, and an offset has one record.
     fn reads(&self, found: &mut Vec<Anomaly>) {
         for &(key, version, tombstone, offset) in &self.log.read {
-            let sent = |send: &KeySend| send.tombstone == tombstone && !send.is_refused();
+            let sent = |send: &KeySend| send.tombstone == tombstone && !send.is_rejected();
             if !self.log.send(key, version).is_some_and(sent) {
                 found.push(Anomaly::KeyPhantom {
                     partition: self.partition,
@@ -281,7 +281,7 @@ impl Judge<'_> {
         let writer = sends.get(&known).map(|send| send.process);
         sends
             .iter()
-            .filter(|(_, send)| send.tombstone && !send.is_refused())
+            .filter(|(_, send)| send.tombstone && !send.is_rejected())
             .any(|(&version, send)| {
                 let late = send.is_open() && Some(send.process) != writer;
                 let later = version > known && !self.is_placed(key, version);
@@ -297,15 +297,18 @@ impl Judge<'_> {
 
     /// Holders clean at different times, and have the same value for each key, or none.
     fn agreement(&self, found: &mut Vec<Anomaly>) {
-        let lasts: Vec<_> = self
+        let is_permanent: Vec<_> = self
             .log
             .at_the_end
             .iter()
             .map(|(&holder, records)| (holder, last_of_each_key(records)))
             .collect();
-        let keys: BTreeSet<Key> = lasts.iter().flat_map(|(_, last)| last.keys().copied()).collect();
+        let keys: BTreeSet<Key> = is_permanent
+            .iter()
+            .flat_map(|(_, last)| last.keys().copied())
+            .collect();
         for key in keys {
-            let versions: Vec<_> = lasts
+            let versions: Vec<_> = is_permanent
                 .iter()
                 .map(|(holder, last)| {
                     let live = last.get(&key).filter(|last| !last.tombstone);

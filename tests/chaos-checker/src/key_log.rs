@@ -19,7 +19,7 @@ impl KeySend {
         matches!(self.outcome, Some(Outcome::Unknown { .. }) | None)
     }
 
-    pub(crate) const fn is_refused(&self) -> bool {
+    pub(crate) const fn is_rejected(&self) -> bool {
         matches!(self.outcome, Some(Outcome::Refused { .. }))
     }
 }
@@ -51,7 +51,7 @@ impl KeyLog {
         self.sends.entry(key).or_default().insert(version, send);
     }
 
-    pub(crate) fn answered(&mut self, key: Key, version: Version, outcome: &Outcome) {
+    pub(crate) fn responded(&mut self, key: Key, version: Version, outcome: &Outcome) {
         if let Some(send) = self.sends.get_mut(&key).and_then(|sends| sends.get_mut(&version)) {
             send.outcome = Some(outcome.clone());
         }

@@ -27,7 +27,7 @@ impl PartitionLog {
         self.sent_by.entry(process).or_default().push(value);
     }
 
-    pub(crate) fn answered(&mut self, value: Value, outcome: &Outcome) {
+    pub(crate) fn responded(&mut self, value: Value, outcome: &Outcome) {
         if let Outcome::Acknowledged { offset: Some(offset) } = outcome {
             self.place(value, *offset);
         }

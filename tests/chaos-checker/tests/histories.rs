@@ -19,7 +19,7 @@ enum Step {
     Poll {
         reader: u32,
         partition: i32,
-        most: usize,
+        limit: usize,
     },
     /// A reader goes back to some earlier offset.
     Assign { reader: u32, partition: i32, to: Index },
@@ -30,10 +30,10 @@ fn step() -> impl Strategy<Value = Step> {
         5 => (0..3_u32, 0..2_i32, prop::bool::weighted(0.9), prop::bool::weighted(0.8)).prop_map(
             |(producer, partition, taken, told)| Step::Send { producer, partition, taken, told }
         ),
-        3 => (10..12_u32, 0..2_i32, 1..5_usize).prop_map(|(reader, partition, most)| Step::Poll {
+        3 => (10..12_u32, 0..2_i32, 1..5_usize).prop_map(|(reader, partition, limit)| Step::Poll {
             reader,
             partition,
-            most
+            limit
         }),
         1 => (10..12_u32, 0..2_i32, any::<Index>()).prop_map(|(reader, partition, to)| Step::Assign {
             reader,
@@ -48,7 +48,7 @@ fn play(steps: &[Step]) -> (Vec<Entry>, [Vec<u64>; 2]) {
     let mut logs: [Vec<u64>; 2] = Default::default();
     let mut positions = std::collections::HashMap::new();
     let mut history = Vec::new();
-    let mut say = |process, event| {
+    let mut log_message = |process, event| {
         let at_ms = history.len() as u64;
         history.push(Entry {
             at_ms,
@@ -65,7 +65,7 @@ fn play(steps: &[Step]) -> (Vec<Entry>, [Vec<u64>; 2]) {
                 told,
             } => {
                 let log = &mut logs[partition as usize];
-                say(producer, Event::Invoked { partition, value });
+                log_message(producer, Event::Invoked { partition, value });
                 let offset = log.len() as i64;
                 if taken {
                     log.push(value);
@@ -79,7 +79,7 @@ fn play(steps: &[Step]) -> (Vec<Entry>, [Vec<u64>; 2]) {
                         error: "silence".to_owned(),
                     },
                 };
-                say(
+                log_message(
                     producer,
                     Event::Answered {
                         partition,
@@ -91,14 +91,14 @@ fn play(steps: &[Step]) -> (Vec<Entry>, [Vec<u64>; 2]) {
             &Step::Poll {
                 reader,
                 partition,
-                most,
+                limit,
             } => {
                 let log = &logs[partition as usize];
                 let from = *positions.entry((reader, partition)).or_insert(0);
-                let to = (from + most).min(log.len());
+                let to = (from + limit).min(log.len());
                 positions.insert((reader, partition), to);
                 let records = (from..to).map(|n| (n as i64, log[n])).collect();
-                say(reader, Event::Polled { partition, records });
+                log_message(reader, Event::Polled { partition, records });
             }
             Step::Assign {
                 reader,
@@ -107,13 +107,13 @@ fn play(steps: &[Step]) -> (Vec<Entry>, [Vec<u64>; 2]) {
             } => {
                 let (reader, partition) = (*reader, *partition);
                 positions.insert((reader, partition), to.index(logs[partition as usize].len() + 1));
-                say(reader, Event::Assigned { partition });
+                log_message(reader, Event::Assigned { partition });
             }
         }
     }
     for (partition, log) in (0_i32..).zip(&logs) {
         let records = (0_i64..).zip(log.iter().copied()).collect();
-        say(LAST_READER, Event::FinalRead { partition, records });
+        log_message(LAST_READER, Event::FinalRead { partition, records });
     }
     (history, logs)
 }

@@ -12,7 +12,11 @@ const HOLDERS: [Holder; 3] = [Holder::Clients, Holder::Replica(1), Holder::Repli
 #[derive(Clone, Debug)]
 enum Step {
     /// The producer writes a key.
-    Write { key: u32, tombstone: bool, fate: Fate },
+    Write {
+        key: u32,
+        tombstone: bool,
+        disposition: Fate,
+    },
     /// The producer ends, and another takes its keys over.
     Die,
     /// What ended producers had on their way arrives.
@@ -32,13 +36,13 @@ enum Fate {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let fate = prop_oneof![
+    let disposition = prop_oneof![
         8 => prop::bool::weighted(0.9).prop_map(|told| Fate::Taken { told }),
         1 => Just(Fate::OnItsWay),
     ];
     prop_oneof![
-        12 => (0..8_u32, prop::bool::weighted(0.2), fate)
-            .prop_map(|(key, tombstone, fate)| Step::Write { key, tombstone, fate }),
+        12 => (0..8_u32, prop::bool::weighted(0.2), disposition)
+            .prop_map(|(key, tombstone, disposition)| Step::Write { key, tombstone, disposition }),
         1 => Just(Step::Die),
         1 => Just(Step::Arrive),
         3 => (0..HOLDERS.len(), any::<bool>())
@@ -61,7 +65,7 @@ struct World {
 }
 
 impl World {
-    fn say(&mut self, process: u32, event: Event) {
+    fn log_message(&mut self, process: u32, event: Event) {
         let at_ms = self.history.len() as u64;
         self.history.push(Entry {
             at_ms,
@@ -79,7 +83,7 @@ impl World {
         offset
     }
 
-    fn write(&mut self, key: u32, tombstone: bool, fate: Fate) {
+    fn write(&mut self, key: u32, tombstone: bool, disposition: Fate) {
         let version = self.versions.entry(key).or_default();
         *version += 1;
         let record = KeyRecord {
@@ -96,10 +100,10 @@ impl World {
             version,
             tombstone,
         };
-        self.say(self.process, invoked);
+        self.log_message(self.process, invoked);
         // Behind what is on its way in order; a producer sends nothing past it.
         let blocked = !self.on_their_way.0.is_empty();
-        let outcome = match fate {
+        let outcome = match disposition {
             Fate::Taken { told } if !blocked => {
                 let offset = self.append(record);
                 told.then_some(Outcome::Acknowledged { offset: Some(offset) })
@@ -112,13 +116,13 @@ impl World {
         let outcome = outcome.unwrap_or_else(|| Outcome::Unknown {
             error: "silence".to_owned(),
         });
-        let answered = Event::KeyAnswered {
+        let responded = Event::KeyAnswered {
             partition,
             key,
             version,
             outcome,
         };
-        self.say(self.process, answered);
+        self.log_message(self.process, responded);
     }
 
     fn clean(&mut self, holder: usize, tombstones: bool) {
@@ -133,7 +137,7 @@ impl World {
             .filter(|record| record.offset >= self.position);
         let records: Vec<_> = behind.copied().collect();
         self.position = self.next_offset;
-        self.say(
+        self.log_message(
             LAST_READER - 1,
             Event::KeysPolled {
                 partition: 0,
@@ -150,7 +154,11 @@ impl World {
         }
         for step in steps {
             match *step {
-                Step::Write { key, tombstone, fate } => world.write(key, tombstone, fate),
+                Step::Write {
+                    key,
+                    tombstone,
+                    disposition,
+                } => world.write(key, tombstone, disposition),
                 Step::Die => {
                     world.process += 1;
                     let mut left = std::mem::take(&mut world.on_their_way.0);
@@ -174,7 +182,7 @@ impl World {
     /// The history with what every holder has at the end.
     fn end(mut self) -> Vec<Entry> {
         for (holder, records) in HOLDERS.into_iter().zip(std::mem::take(&mut self.logs)) {
-            self.say(
+            self.log_message(
                 LAST_READER,
                 Event::KeysAtTheEnd {
                     partition: 0,

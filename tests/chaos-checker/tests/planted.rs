@@ -18,7 +18,7 @@ fn invoked(value: u64) -> Entry {
     entry(PRODUCER, Event::Invoked { partition: 0, value })
 }
 
-fn answered(value: u64, outcome: Outcome) -> Entry {
+fn responded(value: u64, outcome: Outcome) -> Entry {
     entry(
         PRODUCER,
         Event::Answered {
@@ -31,17 +31,17 @@ fn answered(value: u64, outcome: Outcome) -> Entry {
 
 fn acknowledged(value: u64, offset: i64) -> [Entry; 2] {
     let outcome = Outcome::Acknowledged { offset: Some(offset) };
-    [invoked(value), answered(value, outcome)]
+    [invoked(value), responded(value, outcome)]
 }
 
 fn unknown(value: u64) -> [Entry; 2] {
     let error = "timed out".to_owned();
-    [invoked(value), answered(value, Outcome::Unknown { error })]
+    [invoked(value), responded(value, Outcome::Unknown { error })]
 }
 
 fn refused(value: u64) -> [Entry; 2] {
     let error = "INVALID_TIMESTAMP".to_owned();
-    [invoked(value), answered(value, Outcome::Refused { error })]
+    [invoked(value), responded(value, Outcome::Refused { error })]
 }
 
 fn polled(records: &[(i64, u64)]) -> Entry {
@@ -77,13 +77,13 @@ fn three() -> Vec<Entry> {
 
 const THREE: [(i64, u64); 3] = [(0, 100), (1, 101), (2, 102)];
 
-fn judge(history: &[Entry]) -> Report {
+fn validate(history: &[Entry]) -> Report {
     check(history, Rules::IDEMPOTENT)
 }
 
 #[track_caller]
 fn finds(history: &[Entry], expected: &[&str]) {
-    let found = judge(history).anomalies;
+    let found = validate(history).anomalies;
     let kinds: Vec<_> = found.iter().map(Anomaly::kind).collect();
     assert_eq!(kinds, expected, "{found:?}");
 }
@@ -97,7 +97,7 @@ fn a_sound_history_has_no_anomaly() {
     history.extend(refused(105));
     history.extend([polled(&THREE[..2]), polled(&[(2, 102), (3, 103)])]);
     history.push(at_the_end(&[(0, 100), (1, 101), (2, 102), (3, 103)]));
-    let report = judge(&history);
+    let report = validate(&history);
     assert_eq!(report.anomalies, []);
     assert_eq!(
         (
@@ -139,7 +139,7 @@ fn an_acknowledgement_without_an_offset_must_be_kept_too() {
     let mut history = three();
     history.extend([
         invoked(103),
-        answered(103, Outcome::Acknowledged { offset: None }),
+        responded(103, Outcome::Acknowledged { offset: None }),
     ]);
     history.push(at_the_end(&THREE));
     finds(&history, &["unseen"]);
@@ -194,7 +194,7 @@ fn a_duplicate_of_a_producer_that_gave_something_up_is_counted() {
 }
 
 #[test]
-fn a_refused_value_that_is_read_is_an_aborted_read() {
+fn a_rejected_value_that_is_read_is_an_aborted_read() {
     let mut history = three();
     history.extend(refused(103));
     history.push(at_the_end(&[THREE[0], THREE[1], THREE[2], (3, 103)]));
@@ -264,7 +264,7 @@ fn together(outcome: &Outcome) -> Vec<Entry> {
     let mut history: Vec<_> = values.map(invoked).into();
     let of_one = values.map(|value| (0, value)).to_vec();
     history.push(entry(PRODUCER, Event::Together { values: of_one }));
-    history.extend(values.map(|value| answered(value, outcome.clone())));
+    history.extend(values.map(|value| responded(value, outcome.clone())));
     history
 }
 

@@ -26,13 +26,13 @@ fn sent(process: u32, key: u32, version: u64, tombstone: bool, outcome: Outcome)
         version,
         tombstone,
     };
-    let answered = Event::KeyAnswered {
+    let responded = Event::KeyAnswered {
         partition: 0,
         key,
         version,
         outcome,
     };
-    [entry(process, invoked), entry(process, answered)]
+    [entry(process, invoked), entry(process, responded)]
 }
 
 fn at(offset: i64) -> Outcome {
@@ -150,13 +150,13 @@ fn end_where_replica_2_has(records: &[KeyRecord]) -> Vec<Entry> {
     history
 }
 
-fn judge(history: &[Entry]) -> Report {
+fn validate(history: &[Entry]) -> Report {
     check(history, Rules::IDEMPOTENT)
 }
 
 #[track_caller]
 fn finds(history: &[Entry], expected: &[&str]) {
-    let found = judge(history).anomalies;
+    let found = validate(history).anomalies;
     let kinds: Vec<_> = found.iter().map(Anomaly::kind).collect();
     assert_eq!(kinds, expected, "{found:?}");
 }
@@ -170,7 +170,7 @@ fn a_sound_history_has_no_anomaly() {
     history.extend(sent(PRODUCER, 5, 1, false, refused()));
     history.push(polled(&[value(0, 1, 1), KEY_2, KEY_1, LAST, value(6, 4, 1)]));
     end(&mut history, &[value(6, 4, 1)]);
-    let report = judge(&history);
+    let report = validate(&history);
     assert_eq!((report.anomalies, report.counted), (vec![], vec![]));
     let keys = report.keys;
     assert_eq!((keys.keys, keys.sent, keys.tombstones), (6, 9, 1));
@@ -187,7 +187,7 @@ fn a_sound_history_has_no_anomaly() {
 #[test]
 fn a_deleted_key_may_be_gone_with_its_tombstone() {
     let history = end_with(&[KEY_2, KEY_1, LAST]);
-    let report = judge(&history);
+    let report = validate(&history);
     assert_eq!((report.anomalies, report.keys.tombstones_gone), (vec![], 1));
 }
 
@@ -195,7 +195,7 @@ fn a_deleted_key_may_be_gone_with_its_tombstone() {
 fn a_key_that_is_gone_is_lost() {
     let lost = ["key-lost", "key-lost", "key-lost"];
     finds(&end_with(&[KEY_1, LAST]), &lost);
-    assert!(judge(&end_with(&[KEY_1, LAST])).has_loss());
+    assert!(validate(&end_with(&[KEY_1, LAST])).has_loss());
     // One replica's loss is a loss, whoever leads.
     finds(
         &end_where_replica_2_has(&[KEY_1, LAST]),
@@ -217,7 +217,7 @@ fn a_key_without_its_last_write_is_stale() {
     let stale = ["key-stale", "key-stale", "key-stale"];
     let before = [value(0, 1, 1), KEY_2, LAST];
     finds(&end_with(&before), &stale);
-    assert!(judge(&end_with(&before)).has_loss());
+    assert!(validate(&end_with(&before)).has_loss());
     finds(&end_where_replica_2_has(&before), &["key-stale", "key-diverged"]);
 }
 
@@ -317,7 +317,7 @@ fn a_producer_that_gave_something_up_may_send_a_key_again() {
     let mut history = six();
     history.extend(sent(PRODUCER, 4, 1, false, timed_out()));
     end(&mut history, &[value(6, 1, 1)]);
-    let report = judge(&history);
+    let report = validate(&history);
     assert_eq!((report.anomalies.len(), report.counted.len()), (0, 1));
 }
 
@@ -329,7 +329,7 @@ fn what_a_process_that_has_ended_had_on_its_way_may_come_late_unless_it_was_told
         end(&mut history, &[value(6, 1, 0)]);
         history
     };
-    let report = judge(&late(unknown()));
+    let report = validate(&late(unknown()));
     assert_eq!((report.anomalies.len(), report.counted.len()), (0, 1));
     finds(&late(at(6)), &["key-went-back"]);
 }

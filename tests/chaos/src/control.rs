@@ -52,7 +52,7 @@ pub(crate) fn run(binary: &Path, dir: &Path, acks: &str, recorder: &Arc<Recorder
 
     let leader = view.leader(0).context("partition 0 has no leader")?;
     let followers: Vec<u32> = (1..=BROKERS).filter(|&broker| broker != leader).collect();
-    recorder.say(&format!(
+    recorder.log_message(&format!(
         "pause followers {followers:?}, write with acks={acks}, kill -9 leader {leader}, continue the followers"
     ));
     for &follower in &followers {
@@ -68,7 +68,7 @@ pub(crate) fn run(binary: &Path, dir: &Path, acks: &str, recorder: &Arc<Recorder
     };
     let written = producer::burst(&of_leader, &habits, recorder, RECORDS, RECORD_BYTES);
     let acknowledged = recorder.acknowledged() - before;
-    recorder.say(&format!(
+    recorder.log_message(&format!(
         "{acknowledged} of {RECORDS} records were acknowledged meanwhile"
     ));
     cluster.broker(leader).kill()?;

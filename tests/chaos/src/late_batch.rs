@@ -41,7 +41,7 @@ const ADD_PARTITIONS: i16 = 3;
 const PRODUCE: i16 = 11;
 const END_TXN: i16 = 4;
 const TRANSACTIONAL: i16 = 0x10;
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Whether leaders verify the first batch of a transaction with the coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,20 +78,20 @@ pub(crate) fn run(binary: &Path, dir: &Path, guard: Guard, recorder: &Arc<Record
     let taken = match writer.write(late, 1) {
         Ok(()) => true,
         Err(refused) => {
-            recorder.say(&format!("the late batch: {refused:#}"));
+            recorder.log_message(&format!("the late batch: {refused:#}"));
             false
         }
     };
-    recorder.say(&format!("a batch of an aborted transaction was taken: {taken}"));
+    recorder.log_message(&format!("a batch of an aborted transaction was taken: {taken}"));
 
     let next = account.invoked(0, 2);
     account.together(&[next]);
     writer.add()?;
     writer.write(next, if taken { 2 } else { 1 })?;
     writer.end(true)?;
-    account.answered(&[next], &Outcome::Acknowledged { offset: None });
+    account.responded(&[next], &Outcome::Acknowledged { offset: None });
     transactions::stock::mark_ends(&target, recorder)?;
-    reader::read_everything::<OfTransactions>(&target, recorder, PATIENCE)?;
+    reader::read_everything::<OfTransactions>(&target, recorder, TIMEOUT)?;
     Ok(())
 }
 
@@ -116,8 +116,8 @@ impl<'a> Writer<'a> {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(writer.id.clone()))
             .with_transaction_timeout_ms(60_000);
-        let answer = writer.ask_coordinator(INIT_PRODUCER_ID, &request, |answer| answer.error_code)?;
-        (writer.producer_id, writer.epoch) = (answer.producer_id, answer.producer_epoch);
+        let response = writer.ask_coordinator(INIT_PRODUCER_ID, &request, |response| response.error_code)?;
+        (writer.producer_id, writer.epoch) = (response.producer_id, response.producer_epoch);
         Ok(writer)
     }
 
@@ -131,8 +131,8 @@ impl<'a> Writer<'a> {
             .with_v3_and_below_producer_id(self.producer_id)
             .with_v3_and_below_producer_epoch(self.epoch)
             .with_v3_and_below_topics(vec![topic]);
-        self.ask_coordinator(ADD_PARTITIONS, &request, |answer| {
-            answer.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
+        self.ask_coordinator(ADD_PARTITIONS, &request, |response| {
+            response.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
         })?;
         Ok(())
     }
@@ -157,10 +157,10 @@ impl<'a> Writer<'a> {
             .with_topic_data(vec![topic]);
         let find = |writer: &mut Self| {
             let leaders = writer.brokers.leaders(&writer.target.topic)?;
-            leaders.get(&0).copied().context("nobody leads the partition")
+            leaders.get(&0).copied().context("the partition has no leader")
         };
-        self.ask(find, PRODUCE, &request, |answer| {
-            answer.responses[0].partition_responses[0].error_code
+        self.ask(find, PRODUCE, &request, |response| {
+            response.responses[0].partition_responses[0].error_code
         })?;
         Ok(())
     }
@@ -172,8 +172,8 @@ impl<'a> Writer<'a> {
             .with_producer_epoch(self.epoch)
             .with_committed(committed);
         // The markers are written after the first response. The repeated request succeeds once they are complete.
-        self.ask_coordinator(END_TXN, &request, |answer| answer.error_code)?;
-        self.ask_coordinator(END_TXN, &request, |answer| answer.error_code)?;
+        self.ask_coordinator(END_TXN, &request, |response| response.error_code)?;
+        self.ask_coordinator(END_TXN, &request, |response| response.error_code)?;
         Ok(())
     }
 
@@ -199,16 +199,16 @@ impl<'a> Writer<'a> {
         request: &R,
         code: impl Fn(&R::Response) -> i16,
     ) -> anyhow::Result<R::Response> {
-        let give_up = Instant::now() + PATIENCE;
+        let give_up = Instant::now() + TIMEOUT;
         loop {
-            let answer = find(self).and_then(|broker| self.brokers.call(broker, version, request));
-            match answer.map(|answer| (error(code(&answer)), answer)) {
-                Ok((None, answer)) => return Ok(answer),
+            let response = find(self).and_then(|broker| self.brokers.call(broker, version, request));
+            match response.map(|response| (error(code(&response)), response)) {
+                Ok((None, response)) => return Ok(response),
                 Ok((Some(refused), _)) if !refused.is_retriable() => bail!("refused: {refused}"),
                 Ok(_) | Err(_) if Instant::now() < give_up => {
                     std::thread::sleep(Duration::from_millis(20));
                 }
-                Ok((Some(refused), _)) => bail!("refused for {} s: {refused}", PATIENCE.as_secs()),
+                Ok((Some(refused), _)) => bail!("refused for {} s: {refused}", TIMEOUT.as_secs()),
                 Err(error) => return Err(error),
             }
         }

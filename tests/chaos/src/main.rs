@@ -195,7 +195,7 @@ fn chaos(ottla: &Path, dir: &Path, game: Game) -> anyhow::Result<bool> {
     }
     println!("seed {}", game.seed);
     tell_what_happened(&happened, game.deck);
-    tell(&report);
+    notify(&report);
     for failure in &happened.failures {
         println!("FAILURE: {failure}");
     }
@@ -222,7 +222,7 @@ fn tell_what_happened(happened: &Happened, deck: Deck) {
         ),
         Deck::Operator => println!(
             "nodes refused to start {} times; the oldest disk that came back was {:.1} s behind",
-            happened.done.refused_starts,
+            happened.done.rejected_starts,
             happened.done.oldest_disk.as_secs_f64()
         ),
     }
@@ -240,7 +240,7 @@ fn control_run(ottla: &Path, dir: &Path, acks: &str) -> anyhow::Result<bool> {
     let history = recorder.finish()?;
     made?;
     let report = check(&history, Rules::AT_LEAST_ONCE);
-    tell(&report);
+    notify(&report);
     let noticed = report.has_loss();
     println!(
         "control: the checker {}",
@@ -259,7 +259,7 @@ fn transactions_control(ottla: &Path, dir: &Path, guard: Guard) -> anyhow::Resul
     let history = recorder.finish()?;
     made?;
     let report = check(&history, Rules::IDEMPOTENT);
-    tell(&report);
+    notify(&report);
     let noticed = report.by_kind().contains_key("aborted-read");
     println!(
         "control: the checker noticed {} aborted record that was read",
@@ -275,11 +275,11 @@ fn judge_file(path: &Path) -> anyhow::Result<bool> {
     let file = File::open(path).with_context(|| format!("cannot open {}", path.display()))?;
     let history = read_history(BufReader::new(file))?;
     let report = check(&history, Rules::IDEMPOTENT);
-    tell(&report);
+    notify(&report);
     Ok(report.anomalies.is_empty())
 }
 
-fn tell(report: &Report) {
+fn notify(report: &Report) {
     let counts = report.counts;
     println!(
         "sent {}, acknowledged {}, refused {}, unknown {}; read {} while faults went on, {} at the end",

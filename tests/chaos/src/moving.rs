@@ -44,13 +44,18 @@ impl<'a> Mover<'a> {
             let target = self.targets[random.below(self.targets.len() as u64) as usize];
             let partition = random.below(target.partitions as u64).to_string();
             let to = replicas(&mut random, self.brokers);
-            let wish = if random.one_in(6) {
+            let requested_change = if random.one_in(6) {
                 vec!["partitions", "cancel", &target.topic, "--partition", &partition]
             } else {
                 let topic = ["partitions", "reassign", "--topic", &target.topic];
                 [&topic[..], &["--partition", &partition, "--to", &to]].concat()
             };
-            taken += usize::from(tool::run(self.binary, &target.bootstrap, &wish, &self.stop)?);
+            taken += usize::from(tool::run(
+                self.binary,
+                &target.bootstrap,
+                &requested_change,
+                &self.stop,
+            )?);
             std::thread::sleep(Duration::from_millis(random.between(PAUSE.0, PAUSE.1)));
         }
         Ok(taken)
@@ -67,8 +72,8 @@ impl<'a> Mover<'a> {
         let (brokers, never) = (self.brokers.to_string(), AtomicBool::new(false));
         let deadline = Instant::now() + TAKEN;
         for target in self.targets {
-            let wish = ["topics", "set-replication-factor", &target.topic, &brokers];
-            while !tool::run(self.binary, &target.bootstrap, &wish, &never)? {
+            let requested_change = ["topics", "set-replication-factor", &target.topic, &brokers];
+            while !tool::run(self.binary, &target.bootstrap, &requested_change, &never)? {
                 if Instant::now() > deadline {
                     bail!("{} does not get a replica on every broker", target.topic);
                 }
@@ -94,12 +99,12 @@ mod tests {
 
     #[test]
     fn a_seed_wants_every_set_of_replicas_that_is_large_enough() {
-        let wishes = |seed| -> Vec<_> {
+        let requested_changes = |seed| -> Vec<_> {
             let mut random = Random::new(seed);
             (0..400).map(|_| replicas(&mut random, 4)).collect()
         };
-        assert_eq!(wishes(1), wishes(1));
-        let seen: BTreeSet<_> = wishes(1).into_iter().collect();
+        assert_eq!(requested_changes(1), requested_changes(1));
+        let seen: BTreeSet<_> = requested_changes(1).into_iter().collect();
         // Four brokers in any order, and any three of them.
         assert_eq!(seen.len(), 24 + 24);
     }

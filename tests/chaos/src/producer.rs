@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// The timeout for a healthy cluster to respond to a send.
-const ANSWERED: Duration = Duration::from_secs(180);
+const RESPONDED: Duration = Duration::from_secs(180);
 
 /// How a producer behaves.
 #[derive(Clone, Debug)]
@@ -104,20 +104,20 @@ impl ProducerContext for Answers {
             Ok(message) => Outcome::Acknowledged {
                 offset: Some(message.offset()).filter(|&offset| offset >= 0),
             },
-            Err((error, _)) if is_refusal(error) => Outcome::Refused {
+            Err((error, _)) if is_rejection(error) => Outcome::Refused {
                 error: error.to_string(),
             },
             Err((error, _)) => Outcome::Unknown {
                 error: error.to_string(),
             },
         };
-        self.recorder.record(self.process, sent.answered(outcome));
+        self.recorder.record(self.process, sent.responded(outcome));
     }
 }
 
 /// Whether the record was definitely rejected. The broker checks for these errors before it appends, and a retry cannot
 /// change the result.
-fn is_refusal(error: &KafkaError) -> bool {
+fn is_rejection(error: &KafkaError) -> bool {
     matches!(
         error.rdkafka_error_code(),
         Some(RDKafkaErrorCode::InvalidTimestamp | RDKafkaErrorCode::MessageSizeTooLarge)
@@ -167,7 +167,7 @@ fn live(
             return Ok(());
         }
         if let Some((code, reason)) = producer.client().fatal_error() {
-            recorder.say(&format!("producer {process} cannot go on: {code}: {reason}"));
+            recorder.log_message(&format!("producer {process} cannot go on: {code}: {reason}"));
             return Ok(());
         }
         let write = work.next(process, random);
@@ -201,7 +201,7 @@ fn client(
             process,
             recorder: Arc::clone(recorder),
         })
-        .context("cannot make a producer")
+        .context("cannot create a producer")
 }
 
 /// Passes a record to librdkafka, waiting for space in its queue.
@@ -256,7 +256,7 @@ pub(crate) fn burst(
 /// Appends a unique key, starting at `first`, to each partition. Compaction cannot remove it, so a consumer always gets
 /// a record at the last offset.
 pub(crate) fn mark_ends(target: &Target, recorder: &Arc<Recorder>, first: Key) -> anyhow::Result<()> {
-    let habits = Habits::idempotent(ANSWERED);
+    let habits = Habits::idempotent(RESPONDED);
     all_at_once(target, &habits, recorder, |_| {
         (first..first + target.partitions.unsigned_abs())
             .map(|key| Write::of_key(partition_of(key, target.partitions), key, 1, Some(0)))
@@ -277,5 +277,5 @@ fn all_at_once(
         recorder.record(process, write.sent.invoked());
         send(&producer, target, habits, write, &never);
     }
-    producer.flush(ANSWERED).context("the burst was not answered")
+    producer.flush(RESPONDED).context("the burst was not answered")
 }

@@ -24,7 +24,7 @@ use crate::{payload, producer::Target, random::Random, recorder::Recorder};
 /// The poll timeout. A reader that gets nothing for this long records what it has received.
 const POLL: Duration = Duration::from_millis(200);
 /// The maximum number of records per history event.
-const MOST: usize = 500;
+const LIMIT: usize = 500;
 /// The limit on how many records a restarted reader reads again.
 const AGAIN: u64 = 200;
 /// The value recorded for a record that cannot be decoded. No producer sends it.
@@ -119,7 +119,9 @@ pub(crate) fn key_record<'a>(
 }
 
 fn client(target: &Target, process: Process) -> anyhow::Result<BaseConsumer> {
-    config(target, process).create().context("cannot make a consumer")
+    config(target, process)
+        .create()
+        .context("cannot create a consumer")
 }
 
 fn config(target: &Target, process: Process) -> ClientConfig {
@@ -143,15 +145,15 @@ fn ends(
     target: &Target,
     process: Process,
     isolation: &str,
-    patience: Duration,
+    timeout: Duration,
 ) -> anyhow::Result<BTreeMap<Partition, i64>> {
     let consumer: BaseConsumer = config(target, process)
         .set("isolation.level", isolation)
         .create()
-        .context("cannot make a consumer")?;
+        .context("cannot create a consumer")?;
     let ends = (0..target.partitions).map(|partition| {
         let (_, end) = consumer
-            .fetch_watermarks(&target.topic, partition, patience)
+            .fetch_watermarks(&target.topic, partition, timeout)
             .with_context(|| format!("partition {partition} does not tell its end"))?;
         Ok((partition, end))
     });
@@ -209,7 +211,7 @@ fn live<C: Content>(
             Some(Ok(message)) => {
                 next.insert(message.partition(), message.offset() + 1);
                 given.take(&message);
-                if given.count < MOST {
+                if given.count < LIMIT {
                     continue;
                 }
             }
@@ -222,9 +224,9 @@ fn live<C: Content>(
             }
             None => {}
         }
-        given.tell(|partition, records| recorder.record(process, C::polled(partition, records)));
+        given.notify(|partition, records| recorder.record(process, C::polled(partition, records)));
     }
-    given.tell(|partition, records| recorder.record(process, C::polled(partition, records)));
+    given.notify(|partition, records| recorder.record(process, C::polled(partition, records)));
     Ok(())
 }
 
@@ -251,7 +253,7 @@ impl<C: Content> Given<C> {
         self.count += 1;
     }
 
-    fn tell(&mut self, mut to: impl FnMut(Partition, Vec<C::Record>)) {
+    fn notify(&mut self, mut to: impl FnMut(Partition, Vec<C::Record>)) {
         self.count = 0;
         for (partition, records) in std::mem::take(&mut self.records) {
             to(partition, records);
@@ -264,13 +266,13 @@ impl<C: Content> Given<C> {
 pub(crate) fn read_everything<C: Content>(
     target: &Target,
     recorder: &Recorder,
-    patience: Duration,
+    timeout: Duration,
 ) -> anyhow::Result<BTreeMap<Partition, i64>> {
     let process = recorder.new_process();
-    let high_watermarks = ends(target, process, "read_uncommitted", patience)?;
-    let deadline = Instant::now() + patience;
+    let high_watermarks = ends(target, process, "read_uncommitted", timeout)?;
+    let deadline = Instant::now() + timeout;
     loop {
-        let committed = ends(target, process, "read_committed", patience)?;
+        let committed = ends(target, process, "read_committed", timeout)?;
         if high_watermarks
             .iter()
             .all(|(partition, end)| committed[partition] >= *end)
@@ -286,7 +288,7 @@ pub(crate) fn read_everything<C: Content>(
     let consumer: BaseConsumer = config(target, process)
         .set("enable.partition.eof", "true")
         .create()
-        .context("cannot make a consumer")?;
+        .context("cannot create a consumer")?;
     assign(&consumer, target, &BTreeMap::new())?;
     let mut given = Given::<C>::default();
     let mut missing: BTreeSet<Partition> = high_watermarks.keys().copied().collect();
@@ -303,7 +305,7 @@ pub(crate) fn read_everything<C: Content>(
                 missing.remove(&partition);
             }
             Some(Err(error)) => recorder.note(process, &format!("the final read: {error}")),
-            None if last_progress.elapsed() > patience => {
+            None if last_progress.elapsed() > timeout => {
                 bail!("partitions {missing:?} cannot be read to their high watermarks {high_watermarks:?}");
             }
             None => {}
@@ -312,6 +314,6 @@ pub(crate) fn read_everything<C: Content>(
     for partition in 0..target.partitions {
         given.records.entry(partition).or_default();
     }
-    given.tell(|partition, records| recorder.record(process, C::at_the_end(partition, records)));
+    given.notify(|partition, records| recorder.record(process, C::at_the_end(partition, records)));
     Ok(high_watermarks)
 }

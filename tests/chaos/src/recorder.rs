@@ -90,7 +90,7 @@ impl Recorder {
     }
 
     /// Prints a note and adds it to the history.
-    pub(crate) fn say(&self, text: &str) {
+    pub(crate) fn log_message(&self, text: &str) {
         println!("[{:7.1} s] {text}", self.began.elapsed().as_secs_f64());
         self.note(HARNESS, text);
     }

@@ -13,7 +13,7 @@ use anyhow::{Context, bail};
 use chaos_checker::{KeyRecord, Partition};
 use protocol::{
     batch::{BatchHeader, HEADER_LEN, verify_crc},
-    records::{Deltas, OpenBounds, RecordWalk, open},
+    records::{DecompressionLimits, OffsetDeltaOrder, RecordIterator, open},
 };
 use storage::format::{FileKind, SWAP_SUFFIX};
 
@@ -163,8 +163,12 @@ impl Listing {
 fn read_keys_below(directory: &Path, end: i64) -> anyhow::Result<Vec<KeyRecord>> {
     let mut records = Vec::new();
     each_batch_below(directory, end, |header, batch| {
-        let opened = open(header.compression()?, &batch[HEADER_LEN..], OpenBounds::STORED)?;
-        let mut walk = RecordWalk::keeping(opened, header, Deltas::Ascending);
+        let opened = open(
+            header.compression()?,
+            &batch[HEADER_LEN..],
+            DecompressionLimits::STORED,
+        )?;
+        let mut walk = RecordIterator::keeping(opened, header, OffsetDeltaOrder::Ascending);
         while let Some(view) = walk.next_record()? {
             let record = walk.record();
             records.push(key_record(

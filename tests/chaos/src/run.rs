@@ -91,7 +91,7 @@ pub(crate) fn run(
     };
     let compacted = compacted::create(&cluster, &further)?;
     let transactional = transactions::create(&cluster, &further)?;
-    recorder.say(&format!(
+    recorder.log_message(&format!(
         "topics {}, {} and {} at {}, data in {}",
         target.topic,
         compacted.topic,
@@ -176,7 +176,7 @@ pub(crate) fn run(
         happened.watched = watcher.join().map_err(|_| anyhow!("the watcher panicked"))?;
         played.and(wrote).and(read)
     })?;
-    recorder.say("everybody has stopped writing");
+    recorder.log_message("everybody has stopped writing");
     producer::mark_ends(&compacted, recorder, compacted::FIRST_FREE_KEY)?;
     transactions::stock::mark_ends(&transactional, recorder)?;
     if let Err(error) = view.wait_in_sync(shape.brokers, IN_SYNC_AGAIN) {
@@ -286,25 +286,25 @@ fn play(
         if Instant::now() >= end {
             break;
         }
-        recorder.say(&format!(
+        recorder.log_message(&format!(
             "{} ({} acknowledged so far)",
             episode.fault,
             recorder.acknowledged()
         ));
         *happened.faults.entry(episode.fault.kind()).or_default() += 1;
         if let Err(error) = injector.inject(cluster, &episode.fault) {
-            recorder.say(&format!("FAILURE: {error:#}"));
+            recorder.log_message(&format!("FAILURE: {error:#}"));
             happened.failures.push(format!("{}: {error:#}", episode.fault));
         }
         for fallen in cluster.fallen()? {
-            recorder.say(&format!("FAILURE: {fallen}"));
+            recorder.log_message(&format!("FAILURE: {fallen}"));
             happened.failures.push(fallen);
         }
         cluster.start_all()?;
     }
     happened.done = injector.done();
     happened.late_calls = cluster.late_calls();
-    recorder.say("healing");
+    recorder.log_message("healing");
     cluster.start_all()?;
     let healed = Instant::now();
     if let Err(error) = cluster.wait_ready() {

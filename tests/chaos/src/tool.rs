@@ -11,7 +11,7 @@ use anyhow::{Context, ensure};
 
 const LOOK: Duration = Duration::from_millis(20);
 /// The timeout for a retried command to succeed, even if nodes are killed and restarted meanwhile.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 const AGAIN: Duration = Duration::from_millis(200);
 
 /// The admin CLI for one cluster.
@@ -29,7 +29,7 @@ impl Tool {
 
     /// Tries the commands in turn until one succeeds.
     pub(crate) fn insist_on_any(&self, commands: &[&[&str]]) -> anyhow::Result<()> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let is_late = || Instant::now() > deadline;
         for command in commands.iter().cycle() {
             if run_until(&self.binary, &self.bootstrap, command, is_late)? {

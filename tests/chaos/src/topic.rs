@@ -16,7 +16,7 @@ use crate::producer::Target;
 
 const LOOK: Duration = Duration::from_millis(200);
 /// The timeout of one metadata request. The client skips brokers that do not respond.
-const ANSWER: Duration = Duration::from_secs(5);
+const RESPONSE: Duration = Duration::from_secs(5);
 
 /// A client that only fetches metadata.
 pub(crate) struct TopicView {
@@ -62,7 +62,7 @@ impl TopicView {
     }
 
     fn partitions_of(&self, topic: &str) -> anyhow::Result<Vec<PartitionState>> {
-        let metadata = self.consumer.fetch_metadata(Some(topic), ANSWER)?;
+        let metadata = self.consumer.fetch_metadata(Some(topic), RESPONSE)?;
         let described = metadata
             .topics()
             .first()
@@ -89,25 +89,21 @@ impl TopicView {
     }
 
     /// Waits until every partition has a leader and at least `replicas` in-sync replicas.
-    pub(crate) fn wait_in_sync(&self, replicas: u32, patience: Duration) -> anyhow::Result<()> {
+    pub(crate) fn wait_in_sync(&self, replicas: u32, timeout: Duration) -> anyhow::Result<()> {
         let is_whole =
             |state: &PartitionState| state.leader.is_some() && state.in_sync.len() >= replicas as usize;
-        self.wait_for_all(is_whole, patience)
+        self.wait_for_all(is_whole, timeout)
             .context("not every replica is in sync")
     }
 
     /// Waits until no partition has a replica on this broker.
-    pub(crate) fn wait_emptied(&self, broker: u32, patience: Duration) -> anyhow::Result<()> {
-        self.wait_for_all(|state| !state.replicas.contains(&(broker as i32)), patience)
+    pub(crate) fn wait_emptied(&self, broker: u32, timeout: Duration) -> anyhow::Result<()> {
+        self.wait_for_all(|state| !state.replicas.contains(&(broker as i32)), timeout)
             .with_context(|| format!("broker {broker} still has replicas"))
     }
 
-    fn wait_for_all(
-        &self,
-        holds: impl Fn(&PartitionState) -> bool,
-        patience: Duration,
-    ) -> anyhow::Result<()> {
-        let deadline = Instant::now() + patience;
+    fn wait_for_all(&self, holds: impl Fn(&PartitionState) -> bool, timeout: Duration) -> anyhow::Result<()> {
+        let deadline = Instant::now() + timeout;
         // A broker that has just returned may report stale metadata, so the condition must hold twice in a row.
         let mut twice = false;
         loop {
@@ -120,7 +116,7 @@ impl TopicView {
             }
             twice = healed;
             if Instant::now() > deadline {
-                bail!("after {} s: {states:?}", patience.as_secs());
+                bail!("after {} s: {states:?}", timeout.as_secs());
             }
             std::thread::sleep(LOOK);
         }

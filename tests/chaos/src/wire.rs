@@ -19,8 +19,8 @@ use kafka_protocol::{
 use protocol::ErrorCode;
 
 /// The timeout for connecting and for a response. A broker may still execute a request that has timed out.
-const PATIENCE: Duration = Duration::from_secs(5);
-const LARGEST_ANSWER: usize = 64 << 20;
+const TIMEOUT: Duration = Duration::from_secs(5);
+const LARGEST_RESPONSE: usize = 64 << 20;
 const TRANSACTIONS: i8 = 1;
 
 /// Converts a string to the codec crate's type.
@@ -69,9 +69,9 @@ impl Brokers {
             Some(connection) => connection,
             None => Connection::open(address)?,
         };
-        let answer = connection.call(version, request)?;
+        let response = connection.call(version, request)?;
         self.connections.insert(address, connection);
-        Ok(answer)
+        Ok(response)
     }
 
     /// Tries the bootstrap servers in order until one responds.
@@ -79,7 +79,7 @@ impl Brokers {
         let mut last = None;
         for address in self.bootstrap.clone() {
             match self.call_at(address, version, request) {
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(error) => last = Some(error),
             }
         }
@@ -88,14 +88,14 @@ impl Brokers {
 
     /// The leader of each partition that has one.
     pub(crate) fn leaders(&mut self, topic: &str) -> anyhow::Result<BTreeMap<i32, BrokerId>> {
-        let asked = MetadataRequestTopic::default().with_name(Some(TopicName(text(topic))));
-        let request = MetadataRequest::default().with_topics(Some(vec![asked]));
-        let answer = self.call_any(12, &request)?;
-        for broker in answer.brokers {
+        let requested = MetadataRequestTopic::default().with_name(Some(TopicName(text(topic))));
+        let request = MetadataRequest::default().with_topics(Some(vec![requested]));
+        let response = self.call_any(12, &request)?;
+        for broker in response.brokers {
             let address = format!("{}:{}", broker.host, broker.port);
             self.addresses.insert(broker.node_id, address.parse()?);
         }
-        let partitions = answer.topics.into_iter().flat_map(|topic| topic.partitions);
+        let partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
         Ok(partitions
             .filter(|partition| partition.leader_id.0 >= 0)
             .map(|partition| (partition.partition_index, partition.leader_id))
@@ -107,8 +107,8 @@ impl Brokers {
         let request = FindCoordinatorRequest::default()
             .with_key_type(TRANSACTIONS)
             .with_coordinator_keys(vec![text(transactional_id)]);
-        let answer = self.call_any(4, &request)?;
-        let found = answer.coordinators.first().context("an answer about nobody")?;
+        let response = self.call_any(4, &request)?;
+        let found = response.coordinators.first().context("an answer about nobody")?;
         if let Some(error) = error(found.error_code) {
             bail!("there is no coordinator: {error}");
         }
@@ -132,10 +132,10 @@ struct Connection {
 
 impl Connection {
     fn open(address: SocketAddr) -> anyhow::Result<Self> {
-        let stream = TcpStream::connect_timeout(&address, PATIENCE)
+        let stream = TcpStream::connect_timeout(&address, TIMEOUT)
             .with_context(|| format!("cannot connect to {address}"))?;
-        stream.set_read_timeout(Some(PATIENCE))?;
-        stream.set_write_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        stream.set_write_timeout(Some(TIMEOUT))?;
         stream.set_nodelay(true)?;
         Ok(Self { stream, sent: 0 })
     }
@@ -146,13 +146,13 @@ impl Connection {
         let mut length = [0; 4];
         self.stream.read_exact(&mut length)?;
         let length = u32::from_be_bytes(length) as usize;
-        ensure!(length <= LARGEST_ANSWER, "an answer of {length} bytes");
-        let mut answer = vec![0; length];
-        self.stream.read_exact(&mut answer)?;
-        let mut answer = Bytes::from(answer);
-        let header = ResponseHeader::decode(&mut answer, R::Response::header_version(version))?;
+        ensure!(length <= LARGEST_RESPONSE, "an answer of {length} bytes");
+        let mut response = vec![0; length];
+        self.stream.read_exact(&mut response)?;
+        let mut response = Bytes::from(response);
+        let header = ResponseHeader::decode(&mut response, R::Response::header_version(version))?;
         ensure!(header.correlation_id == self.sent, "an answer to another request");
-        R::Response::decode(&mut answer, version)
+        R::Response::decode(&mut response, version)
     }
 }
 

@@ -48,7 +48,7 @@ impl Sent {
     }
 
     /// The event for the outcome of the send.
-    pub(crate) const fn answered(self, outcome: Outcome) -> Event {
+    pub(crate) const fn responded(self, outcome: Outcome) -> Event {
         match self {
             Self::Value { partition, value } => Event::Answered {
                 partition,

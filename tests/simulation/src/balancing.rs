@@ -1,7 +1,7 @@
 //! Runs the controller's balancer alongside the other faults, while a broker joins, brokers are drained, and one is
 //! lost permanently.
 
-use controller::decisions::{self, Obstacle, Outcome, View};
+use controller::decisions::{self, ControllerResult, DecisionContext, MoveObstacle};
 use metadata::{ConfigResource, records};
 use protocol::BrokerId;
 use protocol::features::REASSIGNMENT;
@@ -17,7 +17,7 @@ const ROUND: u64 = 500;
 /// Shorter than many faults, so that brokers return during or just after the rebuild of their replicas.
 const RECOVERY_DELAY: (&str, &str) = ("ottla.replica.recovery.delay.ms", "1500");
 
-const UNCHANGED: Outcome<()> = Outcome {
+const UNCHANGED: ControllerResult<()> = ControllerResult {
     records: Vec::new(),
     reply: (),
 };
@@ -31,7 +31,7 @@ impl World {
                 active.decide(&mut self.context, prepare, |()| Waiting::Nobody);
                 active.balance(&mut self.context);
                 if let Some(lost) = self.lost.filter(|_| self.healing) {
-                    let decision = |view: View<'_>| cancel_reassignments_to(view, BrokerId(lost));
+                    let decision = |view: DecisionContext<'_>| cancel_reassignments_to(view, BrokerId(lost));
                     active.decide(&mut self.context, decision, |()| Waiting::Nobody);
                 }
             }
@@ -51,7 +51,7 @@ impl World {
             return;
         };
         for id in 1..=brokers {
-            let decision = |view: View<'_>| {
+            let decision = |view: DecisionContext<'_>| {
                 if drained == Some(id) {
                     decisions::drain(view, BrokerId(id)).unwrap_or(UNCHANGED)
                 } else {
@@ -80,10 +80,10 @@ impl World {
 }
 
 /// The balancer leaves an operator's reassignment to a lost broker alone and reports it. The operator cancels it.
-fn cancel_reassignments_to(view: View<'_>, lost: BrokerId) -> Outcome<()> {
+fn cancel_reassignments_to(view: DecisionContext<'_>, lost: BrokerId) -> ControllerResult<()> {
     let stalled = decisions::stalled_reassignments(view).into_iter();
     let cancellations = stalled
-        .filter(|stuck| stuck.why == Obstacle::DestinationGone(lost))
+        .filter(|stuck| stuck.why == MoveObstacle::DestinationGone(lost))
         .map(|stuck| AlterReassignment {
             partition: Some(PartitionRef {
                 topic_id: stuck.partition.topic_id.to_vec().into(),
@@ -96,14 +96,14 @@ fn cancel_reassignments_to(view: View<'_>, lost: BrokerId) -> Outcome<()> {
         partitions: cancellations.collect(),
         allow_replication_factor_change: true,
     };
-    Outcome {
+    ControllerResult {
         records: decisions::alter_reassignments(view, &request, 0).records,
         reply: (),
     }
 }
 
 /// Enables the balancer, one step per call: finalizes `metadata.version`, then sets the recovery delay.
-fn prepare(view: View<'_>) -> Outcome<()> {
+fn prepare(view: DecisionContext<'_>) -> ControllerResult<()> {
     let (everybody, (key, delay)) = (ConfigResource::ClusterDefault, RECOVERY_DELAY);
     let settings = view.image.configs.get(&everybody);
     if view.image.metadata_version() < REASSIGNMENT {
@@ -111,7 +111,7 @@ fn prepare(view: View<'_>) -> Outcome<()> {
     } else if settings.is_some_and(|settings| settings.contains_key(key)) {
         UNCHANGED
     } else {
-        Outcome {
+        ControllerResult {
             records: vec![records::config_record(&everybody, key, Some(delay))],
             reply: (),
         }

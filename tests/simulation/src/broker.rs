@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::configs::min_insync_replicas;
 use metadata::{ClusterImage, PartitionRegistration};
-use protocol::features::{SUPPORTED, Supported};
+use protocol::features::{SUPPORTED, SupportedFeatureRange};
 use protocol::grpc::v1::{
     AlterPartition, AlterPartitionsRequest, AlteredPartition as WireAltered, InternalHello, IsrMember,
     Register,
@@ -16,8 +16,8 @@ use protocol::{
 };
 use replication::streams::stream_state::FollowerStream;
 use replication::{
-    AlterIsr, AlteredPartition, Assignment, Effects, EpochLookup, EventContext, IsrError, Now,
-    PartitionState, Role, Transition,
+    AlterIsr, AlteredPartition, EpochLookup, EventContext, IsrError, MonotonicTime, PartitionAssignment,
+    PartitionEffects, PartitionState, Role, RoleTransition,
 };
 
 use crate::context::Context;
@@ -65,7 +65,7 @@ pub(crate) struct Session {
     conn: Conn,
     controller: Node,
     open: bool,
-    heard: u64,
+    received: u64,
 }
 
 /// A replication stream to a leader.
@@ -112,7 +112,7 @@ pub(crate) struct Process {
     pub(crate) following: BTreeMap<Node, Following>,
     pub(crate) followed: BTreeMap<TopicPartition, (Node, LeaderEpoch)>,
     pub(crate) serving: BTreeMap<Conn, Serving>,
-    asked: BTreeMap<Conn, (TopicPartition, AlterIsr)>,
+    requested: BTreeMap<Conn, (TopicPartition, AlterIsr)>,
     pub(crate) moved: BTreeSet<TopicPartition>,
     /// Directories that have failed since the start.
     offline: Vec<DirectoryId>,
@@ -150,7 +150,7 @@ impl Broker {
             following: BTreeMap::new(),
             followed: BTreeMap::new(),
             serving: BTreeMap::new(),
-            asked: BTreeMap::new(),
+            requested: BTreeMap::new(),
             moved: BTreeSet::new(),
             offline: Vec::new(),
             unopened: BTreeSet::new(),
@@ -163,7 +163,7 @@ impl Broker {
         &mut self,
         tp: TopicPartition,
         context: &mut Context,
-        event: impl FnOnce(&mut PartitionState, &dyn EpochLookup, &EventContext<'_>) -> Effects,
+        event: impl FnOnce(&mut PartitionState, &dyn EpochLookup, &EventContext<'_>) -> PartitionEffects,
     ) {
         let (Some(process), Some(log)) = (&mut self.process, self.disk.logs.get(&tp)) else {
             return;
@@ -174,7 +174,7 @@ impl Broker {
         let facts = EventContext {
             log: log.view(context.is(Mutation::AcksUnsynced)),
             brokers: &process.image,
-            now: Now(context.now),
+            now: MonotonicTime(context.now),
         };
         let epochs = Epochs {
             log,
@@ -260,7 +260,7 @@ impl Broker {
         if process
             .session
             .as_ref()
-            .is_some_and(|session| now >= session.heard + CONTROLLER_SILENCE)
+            .is_some_and(|session| now >= session.received + CONTROLLER_SILENCE)
         {
             process.end_session(self.id, context);
         }
@@ -283,22 +283,22 @@ impl Broker {
 
     /// Handles a session message, or a response to an ISR change or directory assignment. Returns false for any other
     /// message.
-    pub(crate) fn hear(&mut self, conn: Conn, message: &Message, context: &mut Context) -> bool {
+    pub(crate) fn on_message(&mut self, conn: Conn, message: &Message, context: &mut Context) -> bool {
         let now = context.now;
         let Some(process) = &mut self.process else {
             return true;
         };
-        if let Some((tp, change)) = process.asked.get(&conn).cloned() {
+        if let Some((tp, change)) = process.requested.get(&conn).cloned() {
             let outcome = match message {
-                Message::Altered(Ok(altered)) => altered.first().map_or(Err(IsrError::Unknown), answer),
+                Message::Altered(Ok(altered)) => altered.first().map_or(Err(IsrError::Unknown), response),
                 Message::Altered(Err(code)) => Err(IsrError::Refused(*code)),
                 _ => Err(IsrError::Unknown),
             };
-            process.asked.remove(&conn);
+            process.requested.remove(&conn);
             let adopted = outcome
                 .clone()
                 .ok()
-                .filter(|_| context.is(Mutation::AdoptsAnswers));
+                .filter(|_| context.is(Mutation::AdoptsResponses));
             self.event(tp, context, |state, _, facts| {
                 state.on_alter_isr_result(&change, outcome, facts)
             });
@@ -317,7 +317,7 @@ impl Broker {
         let Some(session) = process.session.as_mut().filter(|session| session.conn == conn) else {
             return false;
         };
-        session.heard = now;
+        session.received = now;
         match message {
             Message::Registered(epoch, term) => {
                 if *term < process.highest {
@@ -421,14 +421,14 @@ impl Broker {
             });
             let resigned = matches!(replica.state.role(), Role::Resigned(_));
             let min_isr = min_insync_replicas(&image, &topic.name, record);
-            let news = Some((record.partition_epoch, min_isr));
-            if !anew && !resigned && replica.applied == news {
+            let update = Some((record.partition_epoch, min_isr));
+            if !anew && !resigned && replica.applied == update {
                 continue;
             }
-            replica.applied = news;
-            let mut became = Transition::Stale;
+            replica.applied = update;
+            let mut became = RoleTransition::Stale;
             self.event(tp, context, |state, _, facts| {
-                let assignment = Assignment {
+                let assignment = PartitionAssignment {
                     registration: record,
                     my_epoch,
                     may_lead,
@@ -442,7 +442,7 @@ impl Broker {
         }
     }
 
-    /// [`Mutation::AdoptsAnswers`]: applies the ISR of a response immediately, with the settings that the broker
+    /// [`Mutation::AdoptsResponses`]: applies the ISR of a response immediately, with the settings that the broker
     /// already has.
     fn adopt(&mut self, tp: TopicPartition, altered: &AlteredPartition, context: &mut Context) {
         let Some(process) = &self.process else { return };
@@ -466,7 +466,7 @@ impl Broker {
         record.isr.clone_from(&altered.isr);
         record.elr.clear();
         self.event(tp, context, |state, _, facts| {
-            let assignment = Assignment {
+            let assignment = PartitionAssignment {
                 registration: &record,
                 my_epoch,
                 may_lead: true,
@@ -476,17 +476,17 @@ impl Broker {
         });
     }
 
-    fn became(&mut self, tp: TopicPartition, became: Transition, context: &mut Context) {
+    fn became(&mut self, tp: TopicPartition, became: RoleTransition, context: &mut Context) {
         let (Some(process), Some(log)) = (&mut self.process, self.disk.logs.get_mut(&tp)) else {
             return;
         };
         match became {
-            Transition::BecameLeader { epoch, start } => {
+            RoleTransition::BecameLeader { epoch, start } => {
                 context.checker.leads(tp, epoch, self.id, process.run);
                 log.epochs.assign(epoch, start);
                 process.moved.insert(tp);
             }
-            Transition::BecameFollower { .. } => {
+            RoleTransition::BecameFollower { .. } => {
                 if let Some(replica) = process.replicas.get_mut(&tp) {
                     replica.reject(self.id, |_| true, context);
                     replica.lacks_room = false;
@@ -495,14 +495,14 @@ impl Broker {
                 log.epochs.truncate_from_end(end);
                 process.moved.insert(tp);
             }
-            Transition::Updated | Transition::Stale | Transition::Failed => {}
+            RoleTransition::Updated | RoleTransition::Stale | RoleTransition::Failed => {}
         }
         self.flush(tp, context);
     }
 }
 
 /// Converts the controller's response into the result for the leader.
-fn answer(altered: &WireAltered) -> Result<AlteredPartition, IsrError> {
+fn response(altered: &WireAltered) -> Result<AlteredPartition, IsrError> {
     let code = altered.error.as_ref().map_or(-1, |error| error.code);
     if code != 0 {
         let code = i16::try_from(code).ok().and_then(ErrorCode::from_code);
@@ -573,7 +573,7 @@ impl Process {
             conn,
             controller,
             open: false,
-            heard: context.now,
+            received: context.now,
         });
         let (failed, usable): (Vec<&Directory>, Vec<&Directory>) =
             disk.directories.iter().partition(|directory| directory.failed);
@@ -581,7 +581,7 @@ impl Process {
             hello: Some(InternalHello {
                 node_id: me,
                 incarnation_id: self.incarnation.to_vec().into(),
-                features: SUPPORTED.iter().map(Supported::to_wire).collect(),
+                features: SUPPORTED.iter().map(SupportedFeatureRange::to_wire).collect(),
                 ..InternalHello::default()
             }),
             internal_address: format!("broker-{me}:19092"),
@@ -648,7 +648,7 @@ impl Process {
                     .collect(),
             }],
         };
-        self.asked.insert(conn, (tp, change));
+        self.requested.insert(conn, (tp, change));
         if let Some(session) = &self.session {
             context.send(me, conn, session.controller, Message::Alter(request));
         }

@@ -1,6 +1,6 @@
 //! Simulated clients that produce, consume, and create, configure and delete topics.
 
-use controller::decisions::{self, Outcome, View};
+use controller::decisions::{self, ControllerResult, DecisionContext};
 use metadata::configs::min_insync_replicas;
 use protocol::grpc::v1::{
     AlterConfig, AlterConfigsRequest, AlterConfigsResource, ConfigOp, ConfigResourceType,
@@ -17,7 +17,7 @@ use crate::world::{Event, World};
 
 impl World {
     pub(crate) fn partitions(&self) -> Vec<TopicPartition> {
-        let topics = self.truth.topics.iter();
+        let topics = self.actual.topics.iter();
         topics
             .flat_map(|(&id, topic)| {
                 topic
@@ -64,13 +64,13 @@ impl World {
 
     /// Creates missing topics, once the brokers are live and no proposal is in flight.
     pub(crate) fn create_missing(&mut self) {
-        let live = self.truth.live_brokers().count() as i32 >= self.context.plan.founders();
+        let live = self.actual.live_brokers().count() as i32 >= self.context.plan.founders();
         let term = self.term;
         let Some(active) = self.actives.iter_mut().find(|active| active.term == term) else {
             return;
         };
         for number in 0..self.context.plan.topics {
-            let there = self.truth.topic(&format!("topic{number}")).is_some();
+            let there = self.actual.topic(&format!("topic{number}")).is_some();
             if live && !there && active.in_flight.is_empty() {
                 create(active, number, &mut self.context);
             }
@@ -114,10 +114,10 @@ impl World {
         };
         let context = &mut self.context;
         context.checker.counts.settings += 1;
-        let decision = |view: View<'_>| {
+        let decision = |view: DecisionContext<'_>| {
             let partition = view.image.partition(tp);
             let (Some(topic), Some(partition)) = (view.image.topics.get(&tp.topic_id), partition) else {
-                return Outcome {
+                return ControllerResult {
                     records: Vec::new(),
                     reply: (),
                 };
@@ -126,7 +126,7 @@ impl World {
             let is_low = min_insync_replicas(view.image, &topic.name, partition) < 3;
             let value = if is_low && whole { "3" } else { "2" };
             let request = set_min_isr(topic.name.as_str(), value);
-            Outcome {
+            ControllerResult {
                 records: decisions::alter_configs(view, &request).records,
                 reply: (),
             }

@@ -11,12 +11,12 @@
 
 use std::sync::Arc;
 
-use controller::decisions::{ClusterClock, Now};
+use controller::decisions::{ClusterClock, MonotonicTime};
 use metadata::{BrokerRegistration, ClusterImage};
 use protocol::{BrokerEpoch, BrokerId, IncarnationId};
 
 use crate::random::Random;
-use agreement::Agreement;
+use agreement::ClusterTimeEstimate;
 
 // Includes only the broker's state machine, because building the rest of its crate would take minutes.
 #[allow(dead_code, reason = "the broker also stamps what it writes")]
@@ -53,14 +53,14 @@ enum Trouble {
 struct Broker {
     id: BrokerId,
     machine: usize,
-    clock: Agreement,
+    clock: ClusterTimeEstimate,
     started: u64,
 }
 
 struct World {
     random: Random,
     fault: Option<ClockFault>,
-    trouble: Trouble,
+    problem: Trouble,
     now: u64,
     /// How far each machine's clock is ahead (ms).
     ahead: Vec<i64>,
@@ -89,7 +89,7 @@ impl World {
     fn new(seed: u64, fault: Option<ClockFault>) -> Self {
         let mut random = Random::new(seed);
         let machines = random.between(1, 5) as usize;
-        let trouble = if random.chance(75) {
+        let problem = if random.chance(75) {
             Trouble::One
         } else {
             Trouble::All
@@ -104,7 +104,7 @@ impl World {
             now: 0,
             random,
             fault,
-            trouble,
+            problem,
         };
         for machine in 0..machines {
             for _ in 0..world.random.between(1, 2) {
@@ -116,12 +116,12 @@ impl World {
                 world.brokers.push(Broker {
                     id,
                     machine,
-                    clock: Agreement::new(BEGAN),
+                    clock: ClusterTimeEstimate::new(BEGAN),
                     started: 0,
                 });
             }
         }
-        if trouble == Trouble::One {
+        if problem == Trouble::One {
             world.set_first_clock();
         }
         for at in 0..world.brokers.len() {
@@ -146,12 +146,12 @@ impl World {
         };
         let at = self.random.between(0, self.brokers.len() as u64 - 1) as usize;
         match self.random.between(0, 19) {
-            0 if self.trouble == Trouble::One => self.set_first_clock(),
+            0 if self.problem == Trouble::One => self.set_first_clock(),
             0 if self.ahead[0] == 0 && self.all_have_heard() => {
                 let leap = self.random.between(1, 400) as i64 * DAY;
                 self.ahead.fill(leap);
             }
-            1 if self.trouble == Trouble::One || self.ahead[0] == 0 => self.restart(at),
+            1 if self.problem == Trouble::One || self.ahead[0] == 0 => self.restart(at),
             2 => self.elect(),
             3..7 => self.delete_old(at),
             _ => self.heartbeat(self.brokers[at].machine),
@@ -159,8 +159,8 @@ impl World {
     }
 
     fn all_have_heard(&self) -> bool {
-        let heard = |broker: &Broker| broker.clock.cluster_ms(self.now - broker.started).is_some();
-        self.brokers.iter().all(heard)
+        let received = |broker: &Broker| broker.clock.cluster_ms(self.now - broker.started).is_some();
+        self.brokers.iter().all(received)
     }
 
     /// Sets the first machine's clock up to three months ahead or behind, or back to 1970.
@@ -173,7 +173,7 @@ impl World {
     fn restart(&mut self, at: usize) {
         let started_ms = self.wall_ms(self.brokers[at].machine);
         let broker = &mut self.brokers[at];
-        (broker.clock, broker.started) = (Agreement::new(started_ms), self.now);
+        (broker.clock, broker.started) = (ClusterTimeEstimate::new(started_ms), self.now);
     }
 
     /// Elects a new active controller, which has no clock reports yet.
@@ -191,18 +191,20 @@ impl World {
     /// disagree.
     fn heartbeat(&mut self, machine: usize) {
         let (on_the_way, back) = (self.random.between(0, LATE), self.random.between(0, LATE));
-        let told_ms = self.wall_ms(machine);
+        let reported_ms = self.wall_ms(machine);
         self.now += on_the_way;
         let controller_ms = self.wall_ms(self.active.0);
         let clocks = &mut self.active.1;
         let here = |broker: &&mut Broker| broker.machine == machine;
         for broker in self.brokers.iter_mut().filter(here) {
-            clocks.told(broker.id, told_ms, Now(self.now));
+            clocks.told(broker.id, reported_ms, MonotonicTime(self.now));
         }
-        let agreed = clocks.agreed_ms(&self.image, controller_ms, Now(self.now));
+        let agreed = clocks.agreed_ms(&self.image, controller_ms, MonotonicTime(self.now));
         self.now += back;
         for broker in self.brokers.iter_mut().filter(here) {
-            broker.clock.hear(agreed.unwrap_or(0), self.now - broker.started);
+            broker
+                .clock
+                .on_message(agreed.unwrap_or(0), self.now - broker.started);
         }
     }
 

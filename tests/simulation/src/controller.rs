@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use controller::decisions::{
-    self, Balancer, DiskUsage, Now, Outcome, ProbeResult, ReplicaLimits, SessionAction, SessionId,
-    SessionTracker, View,
+    self, Balancer, ControllerResult, DecisionContext, DiskUsage, MonotonicTime, ProbeResult, ReplicaLimits,
+    SessionAction, SessionId, SessionTracker,
 };
 use metadata::{BrokerRegistration, ClusterImage, MetadataPosition, configs::NodeDefaults, records};
 use protocol::grpc::v1::{
@@ -54,13 +54,13 @@ pub(crate) struct Appended {
 }
 
 /// The periods in which Raft rejects proposals without a change of term, because a majority is briefly unresponsive.
-struct Refusals {
+struct Rejections {
     random: Random,
     from: u64,
     until: u64,
 }
 
-impl Refusals {
+impl Rejections {
     fn new(seed: u64) -> Self {
         let mut random = Random::new(seed);
         // Half of the leaders never reject a proposal.
@@ -72,7 +72,7 @@ impl Refusals {
         }
     }
 
-    fn refuses(&mut self, now: u64) -> bool {
+    fn rejects(&mut self, now: u64) -> bool {
         if now > self.until {
             self.from = now + self.random.between(500, 6_000);
             self.until = self.from + self.random.between(20, 600);
@@ -107,7 +107,7 @@ pub(crate) struct Active {
     pub(crate) appended: Vec<Appended>,
     /// The sequence number of the claim's last entry.
     sequence: u64,
-    refusals: Refusals,
+    rejections: Rejections,
     defaults: NodeDefaults,
     /// Where a recovered log starts. Entries up to there cannot be streamed.
     pub(crate) snapshot: Option<ClusterImage>,
@@ -131,13 +131,13 @@ impl Active {
             committed: image.clone(),
             compared: None,
             speculative: image.clone(),
-            tracker: SessionTracker::new(SESSION_TIMEOUT, image, Now(now)),
+            tracker: SessionTracker::new(SESSION_TIMEOUT, image, MonotonicTime(now)),
             balancer: Balancer::default(),
             links: BTreeMap::new(),
             in_flight: VecDeque::new(),
             appended: Vec::new(),
             sequence: 0,
-            refusals: Refusals::new(chance),
+            rejections: Rejections::new(chance),
             defaults: NodeDefaults::default(),
             snapshot: None,
         }
@@ -147,10 +147,10 @@ impl Active {
     pub(crate) fn decide<R>(
         &mut self,
         context: &mut Context,
-        decision: impl FnOnce(View<'_>) -> Outcome<R>,
+        decision: impl FnOnce(DecisionContext<'_>) -> ControllerResult<R>,
         waiting: impl FnOnce(R) -> Waiting,
     ) {
-        let Outcome { records, reply } = decision(View {
+        let ControllerResult { records, reply } = decision(DecisionContext {
             image: &self.speculative,
             defaults: &self.defaults,
             replica_limits: ReplicaLimits::none(),
@@ -167,7 +167,7 @@ impl Active {
             .speculative
             .speculate(&made)
             .expect("decisions fit their image");
-        let refused = !made.is_empty() && self.refusals.refuses(context.now);
+        let refused = !made.is_empty() && self.rejections.rejects(context.now);
         let entry = (!made.is_empty()).then(|| {
             self.sequence += 1;
             MetadataEntry {
@@ -208,7 +208,7 @@ impl Active {
                     self.end(broker, Ended::Fenced, context);
                 }
                 SessionAction::Unfence(broker, epoch) => {
-                    let view = View {
+                    let view = DecisionContext {
                         image: &self.speculative,
                         defaults: &self.defaults,
                         replica_limits: ReplicaLimits::none(),
@@ -251,7 +251,7 @@ impl Active {
         let absent = |broker: &&Arc<BrokerRegistration>| !self.links.contains_key(&broker.id);
         let absent: Vec<_> = image.live_brokers().filter(absent).cloned().collect();
         for broker in absent {
-            let (now, address) = (Now(context.now), broker.internal_address.clone());
+            let (now, address) = (MonotonicTime(context.now), broker.internal_address.clone());
             let session = self.tracker.connected(
                 broker.id,
                 broker.epoch,
@@ -278,7 +278,7 @@ impl Active {
     }
 
     pub(crate) fn tick(&mut self, context: &mut Context) {
-        let actions = self.tracker.tick(Now(context.now));
+        let actions = self.tracker.tick(MonotonicTime(context.now));
         self.act(actions, context);
         if context.random.chance(1) {
             self.decide(
@@ -294,7 +294,7 @@ impl Active {
         let (now, mut begun) = (context.now, 0);
         self.decide(
             context,
-            |view| balancer.tick(view, Now(now), now),
+            |view| balancer.tick(view, MonotonicTime(now), now),
             |moves| {
                 begun = moves.len() as u64;
                 Waiting::Nobody
@@ -326,11 +326,11 @@ impl Active {
     ) {
         let action = self
             .tracker
-            .probe_result(BrokerId(broker), session, found, Now(context.now));
+            .probe_result(BrokerId(broker), session, found, MonotonicTime(context.now));
         self.act(action.into_iter().collect(), context);
     }
 
-    pub(crate) fn hear(&mut self, from: Node, conn: Conn, message: Message, context: &mut Context) {
+    pub(crate) fn on_message(&mut self, from: Node, conn: Conn, message: Message, context: &mut Context) {
         let broker = BrokerId(from);
         match message {
             Message::Register(request) => self.register(broker, conn, request, context),
@@ -350,7 +350,7 @@ impl Active {
                     .is_none_or(|known| known.fenced);
                 match self
                     .tracker
-                    .heartbeat(broker, session, applied, fenced, Now(context.now))
+                    .heartbeat(broker, session, applied, fenced, MonotonicTime(context.now))
                 {
                     Ok(actions) => self.act(actions, context),
                     Err(_) => return self.end(broker, Ended::Fenced, context),
@@ -371,7 +371,9 @@ impl Active {
                 };
                 let session = link.session;
                 self.links.remove(&broker);
-                let actions = self.tracker.disconnected(broker, session, Now(context.now));
+                let actions = self
+                    .tracker
+                    .disconnected(broker, session, MonotonicTime(context.now));
                 self.act(actions, context);
             }
             _ => {}
@@ -395,20 +397,20 @@ impl Active {
             );
         }
         let incarnation = incarnation_of(&request);
-        let rival = self
+        let duplicate = self
             .tracker
             .connected_incarnation(broker)
-            .is_some_and(|rival| Some(rival) != incarnation);
+            .is_some_and(|duplicate| Some(duplicate) != incarnation);
         let next = self.committed.offset.map_or(0, |at| at.0 + 1);
-        let view = View {
+        let view = DecisionContext {
             image: &self.speculative,
             defaults: &self.defaults,
             replica_limits: ReplicaLimits::none(),
             disks: DiskUsage::unknown(),
         };
-        let decided = decisions::register(view, &request, BrokerEpoch(next), rival);
+        let decided = decisions::register(view, &request, BrokerEpoch(next), duplicate);
         match decided {
-            Ok(Outcome { records, reply }) if !refused => {
+            Ok(ControllerResult { records, reply }) if !refused => {
                 self.take(
                     records,
                     Waiting::Session(conn, broker, reply.epoch, request),
@@ -441,8 +443,8 @@ impl Active {
         }
     }
 
-    fn view(&self) -> View<'_> {
-        View {
+    fn view(&self) -> DecisionContext<'_> {
+        DecisionContext {
             image: &self.speculative,
             defaults: &self.defaults,
             replica_limits: ReplicaLimits::none(),
@@ -452,7 +454,7 @@ impl Active {
 
     fn assign(&mut self, from: Node, conn: Conn, request: &AssignDirectoriesRequest, context: &mut Context) {
         match decisions::assign_directories(self.view(), request) {
-            Ok(Outcome { records, reply }) => {
+            Ok(ControllerResult { records, reply }) => {
                 let code = reply.first().map_or(-1, |error| error.code);
                 self.take(records, Waiting::Assigned(conn, from, code), context);
             }
@@ -461,14 +463,14 @@ impl Active {
     }
 
     fn alter(&mut self, from: Node, conn: Conn, request: &AlterPartitionsRequest, context: &mut Context) {
-        let view = View {
+        let view = DecisionContext {
             image: &self.speculative,
             defaults: &self.defaults,
             replica_limits: ReplicaLimits::none(),
             disks: DiskUsage::unknown(),
         };
         match decisions::alter_partitions(view, request) {
-            Ok(Outcome { records, reply }) => {
+            Ok(ControllerResult { records, reply }) => {
                 self.take(records, Waiting::Altered(conn, from, reply), context);
             }
             Err(_) => {
@@ -504,7 +506,7 @@ impl Active {
                     incarnation_of(&request).unwrap_or_default(),
                     request.internal_address.clone(),
                     Offset(log.len() as i64 - 1),
-                    Now(context.now),
+                    MonotonicTime(context.now),
                 );
                 let next = (request.metadata_offset + 1) as usize;
                 let link = Link {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use metadata::ClusterImage;
-use protocol::batch::{BatchBuilder, BatchHeader, Batches};
+use protocol::batch::{BatchBuilder, BatchHeader, BatchIterator};
 use protocol::{DirectoryId, LeaderEpoch, Offset, TopicPartition};
 use replication::{EpochLookup, LogPosition, LogView};
 use storage::format::epochs::EpochCache;
@@ -45,7 +45,7 @@ impl Record {
 
     /// The header of its batch at this offset.
     pub(crate) fn header(&self, at: Offset) -> BatchHeader {
-        let batch = Batches::new(self.batch(at)).next();
+        let batch = BatchIterator::new(self.batch(at)).next();
         batch
             .and_then(Result::ok)
             .expect("the simulation builds whole batches")
@@ -244,7 +244,7 @@ impl Log {
 
 /// Decodes the batches that [`Log::read`] returned.
 pub(crate) fn decode(batches: Bytes) -> Vec<Record> {
-    Batches::new(batches)
+    BatchIterator::new(batches)
         .map(|batch| {
             let (header, _) = batch.expect("the simulation builds whole batches");
             Record::of(&header)

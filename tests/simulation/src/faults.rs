@@ -100,7 +100,7 @@ impl World {
                     .context
                     .random
                     .pick(&partitions)
-                    .and_then(|tp| self.truth.partition(tp)?.leader);
+                    .and_then(|tp| self.actual.partition(tp)?.leader);
                 let power = self.context.random.chance(50);
                 self.crash(leader.map_or(broker, BrokerId::get), power, span);
                 self.elect();
@@ -178,7 +178,7 @@ impl World {
 
     /// Restarts the broker with the failed directory repaired. The directory keeps its flushed records, or is replaced
     /// by an empty one.
-    pub(crate) fn mend(&mut self, node: Node, at: usize, blank: bool) {
+    pub(crate) fn repair(&mut self, node: Node, at: usize, blank: bool) {
         let back_after = self.context.random.between(50, 2_000);
         self.crash(node, false, back_after);
         let fresh = self.context.fresh();
@@ -218,12 +218,12 @@ impl World {
             broker.hurt && !broker.wiped && broker.disk.directories.iter().all(|at| !at.failed)
         }) {
             let id = BrokerId(broker.id);
-            let registered = self.truth.brokers.get(&id).map(|known| known.incarnation);
+            let registered = self.actual.brokers.get(&id).map(|known| known.incarnation);
             if registered.is_none() || registered != broker.process.as_ref().map(|run| run.incarnation) {
                 continue;
             }
             broker.hurt = partitions.iter().any(|&tp| {
-                let known = self.truth.partition(tp);
+                let known = self.actual.partition(tp);
                 known.is_some_and(|p| {
                     let lacks = p.replicas.contains(&id) && !p.isr.contains(&id);
                     // Other brokers may have replaced it and still be catching up.
@@ -264,7 +264,7 @@ impl World {
         }
         let next = self.context.random.between(500, 8_000);
         self.after(next, Event::Unregister);
-        let fenced = self.truth.brokers.values().filter(|broker| broker.fenced);
+        let fenced = self.actual.brokers.values().filter(|broker| broker.fenced);
         let fenced: Vec<_> = fenced.map(|broker| broker.id).collect();
         let term = self.term;
         let active = self.actives.iter_mut().find(|active| active.term == term);
@@ -290,7 +290,7 @@ impl World {
     /// Ends all faults and restarts every broker that is not permanently lost. Returns `None` if the cluster recovers
     /// fully in time, and otherwise the violated invariant with a description.
     pub(crate) fn heal(&mut self) -> Option<(&'static str, String)> {
-        const PATIENCE: u64 = 120_000;
+        const TIMEOUT: u64 = 120_000;
         self.healing = true;
         self.blocked.clear();
         self.down_until.clear();
@@ -305,13 +305,14 @@ impl World {
             self.after(0, Event::Start(node));
         }
         self.after(10, Event::Elect);
-        let deadline = self.context.now + PATIENCE;
+        let deadline = self.context.now + TIMEOUT;
         let mut missing = None;
         while self.context.now < deadline && self.context.checker.broken.is_none() {
             let before = self.context.checker.counts.acknowledgements;
             self.after(0, Event::Write);
             self.run_until(self.context.now + 2_000);
-            let whole = invariants::missing(&self.brokers, &self.truth).map(|what| ("EventuallyWhole", what));
+            let whole =
+                invariants::missing(&self.brokers, &self.actual).map(|what| ("EventuallyWhole", what));
             let whole = whole.or_else(|| {
                 let is_lost = self.quorum.is_lost;
                 is_lost.then(|| ("EventuallyWhole", "the quorum is not recovered".to_owned()))

@@ -53,7 +53,7 @@ impl World {
             .context
             .random
             .pick(&partitions)
-            .and_then(|tp| Some((tp, self.truth.partition(tp)?.leader?)))
+            .and_then(|tp| Some((tp, self.actual.partition(tp)?.leader?)))
         else {
             return;
         };
@@ -95,7 +95,8 @@ impl World {
                 let term = self.term;
                 let active = self.actives.iter_mut().find(|active| active.term == term);
                 if let Some(active) = active {
-                    let fence = |view: decisions::View<'_>| decisions::fence(view, BrokerId(leader));
+                    let fence =
+                        |view: decisions::DecisionContext<'_>| decisions::fence(view, BrokerId(leader));
                     active.decide(&mut self.context, fence, |()| Waiting::Nobody);
                 }
             }
@@ -110,7 +111,7 @@ impl World {
 
     /// The in-sync followers that are not paused, in election order.
     fn followers(&self, tp: TopicPartition, leader: BrokerId) -> Vec<Node> {
-        let known = self.truth.partition(tp).into_iter();
+        let known = self.actual.partition(tp).into_iter();
         let in_sync = known.flat_map(|partition| {
             let replicas = partition.replicas.iter();
             replicas.filter(|id| **id != leader && partition.isr.contains(id))

@@ -92,13 +92,13 @@ pub struct Report {
 /// Runs one seed: a period of faults, followed by healing.
 pub fn run(settings: Settings) -> Report {
     let mut world = World::new(settings);
-    world.run_until(world.context.plan.trouble);
+    world.run_until(world.context.plan.problem);
     if world.context.checker.broken.is_none() {
         if let Some((invariant, what)) = world.heal() {
             world.context.checker.fail(invariant, what);
         }
-        invariants::lost(&world.brokers, &world.truth, &mut world.context.checker);
-        invariants::tails(&world.brokers, &world.truth, &mut world.context.checker);
+        invariants::lost(&world.brokers, &world.actual, &mut world.context.checker);
+        invariants::tails(&world.brokers, &world.actual, &mut world.context.checker);
     }
     let checker = &world.context.checker;
     Report {

@@ -10,7 +10,7 @@ use protocol::{BrokerEpoch, DirectoryId, ErrorCode, LeaderEpoch, Offset, TopicPa
 use replication::streams::stream_state::{FollowerReadRequest, StreamMessage};
 use replication::streams::wire::PartitionUpdate;
 
-use crate::serving::Judged;
+use crate::serving::Validated;
 
 /// A `node.id`: brokers from 1, controllers from 101.
 pub(crate) type Node = i32;
@@ -93,7 +93,7 @@ pub(crate) enum Out {
     /// Starts a flush, with the log's generation and end offset.
     Flush(TopicPartition, u64, usize),
     /// Starts a disk read for a follower's stream.
-    Read(Conn, FollowerReadRequest, Judged),
+    Read(Conn, FollowerReadRequest, Validated),
     /// Starts applying an image to the replicas.
     Apply,
     /// Starts the timeout of a request.

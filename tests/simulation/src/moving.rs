@@ -175,11 +175,11 @@ impl Broker {
         let Some(process) = &mut self.process else {
             return false;
         };
-        let asked = process
+        let requested = process
             .asking
             .iter_mut()
             .find(|(_, asking)| asking.conn == Some(conn));
-        let Some((&tp, asking)) = asked else {
+        let Some((&tp, asking)) = requested else {
             return false;
         };
         asking.conn = None;

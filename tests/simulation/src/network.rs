@@ -15,11 +15,11 @@ impl World {
         }
         if CONTROLLERS.contains(&to) {
             match self.actives.iter_mut().rev().find(|active| active.node == to) {
-                Some(active) => active.hear(from, conn, message, &mut self.context),
-                None => self.refuse(conn, to, from, &message),
+                Some(active) => active.on_message(from, conn, message, &mut self.context),
+                None => self.reject(conn, to, from, &message),
             }
         } else if to >= producers::FIRST {
-            self.answered(to, conn, &message);
+            self.responded(to, conn, &message);
         } else if let Message::Produce(tp, producer, sequence, value) = message {
             let running = self.run_of(to);
             if running != 0 && (run == 0 || run == running) {
@@ -29,7 +29,7 @@ impl World {
             }
         } else if run == 0 || self.run_of(to) == run {
             self.with_broker(to, |broker, context| {
-                if !broker.hear(conn, &message, context) {
+                if !broker.on_message(conn, &message, context) {
                     broker.hear_stream(from, conn, message, context);
                 }
             });
@@ -37,14 +37,14 @@ impl World {
     }
 
     /// Sends the error response of a controller that is not active.
-    pub(crate) fn refuse(&mut self, conn: Conn, me: Node, to: Node, message: &Message) {
-        let answer = match message {
+    pub(crate) fn reject(&mut self, conn: Conn, me: Node, to: Node, message: &Message) {
+        let response = match message {
             Message::Register(_) => Message::Ended(crate::message::Ended::NotActive),
             Message::Alter(_) => Message::Altered(Err(protocol::ErrorCode::NotController)),
             Message::Assign(_) => Message::Assigned(None),
             _ => return,
         };
-        self.context.send(me, conn, to, answer);
+        self.context.send(me, conn, to, response);
     }
 
     pub(crate) fn probe(&mut self, from: Node, session: SessionId, broker: Node, incarnation: IncarnationId) {

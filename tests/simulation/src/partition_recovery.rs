@@ -1,7 +1,7 @@
 //! A partition's in-sync replicas are down, and an operator runs `ottla partitions recover`. They come back later, with
 //! records that the new leader lacks, or with a log that retention has emptied at an offset beyond the leader's end.
 
-use controller::decisions::{self, View};
+use controller::decisions::{self, DecisionContext};
 use protocol::TopicPartition;
 use protocol::grpc::v1::{PartitionRecovery, RecoverPartitionsRequest};
 
@@ -38,7 +38,7 @@ impl World {
             PartitionLoss::Expire(tp) => self.expire_records(tp, 0),
             PartitionLoss::Lose(tp, stale) => {
                 let replicas = self
-                    .truth
+                    .actual
                     .partition(tp)
                     .map(|partition| partition.replicas.clone());
                 for id in replicas.into_iter().flatten().filter(|id| id.get() != stale) {
@@ -64,7 +64,7 @@ impl World {
             return;
         };
         let replicas = self
-            .truth
+            .actual
             .partition(tp)
             .map(|partition| partition.replicas.clone());
         let Some(stale) = self.context.random.pick(&replicas.unwrap_or_default()) else {
@@ -83,18 +83,18 @@ impl World {
     /// ranks by the latest epoch, then by the longest log.
     fn recover_partition(&mut self, tp: TopicPartition) {
         let partition = self
-            .truth
+            .actual
             .partition(tp)
             .filter(|partition| partition.leader.is_none());
-        let (Some(topic), Some(partition)) = (self.truth.topics.get(&tp.topic_id), partition) else {
+        let (Some(topic), Some(partition)) = (self.actual.topics.get(&tp.topic_id), partition) else {
             return;
         };
-        let answering = self.brokers.iter().filter(|broker| {
+        let responding = self.brokers.iter().filter(|broker| {
             let is_replica = partition.replicas.iter().any(|id| id.get() == broker.id);
             is_replica && broker.process.is_some() && !self.paused.contains_key(&broker.id)
         });
-        let best =
-            answering.max_by_key(|broker| broker.disk.logs.get(&tp).map(|log| (log.last_epoch(), log.end())));
+        let best = responding
+            .max_by_key(|broker| broker.disk.logs.get(&tp).map(|log| (log.last_epoch(), log.end())));
         let term = self.term;
         let (Some(best), Some(active)) = (best, self.actives.iter_mut().find(|active| active.term == term))
         else {
@@ -108,7 +108,7 @@ impl World {
                 leader: best.id,
             }],
         };
-        let decision = |view: View<'_>| decisions::recover_partitions(view, &request);
+        let decision = |view: DecisionContext<'_>| decisions::recover_partitions(view, &request);
         active.decide(&mut self.context, decision, |_| Waiting::Nobody);
     }
 }

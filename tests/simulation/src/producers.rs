@@ -21,7 +21,7 @@ pub(crate) const FIRST: Node = 201;
 /// The number of recent batches for which a leader detects duplicates.
 const IN_FLIGHT: i32 = 5;
 /// The request timeout (ms), after which all batches are resent on a new connection.
-const PATIENCE: u64 = 1_500;
+const TIMEOUT: u64 = 1_500;
 
 /// A producer and its unacknowledged batches.
 pub(crate) struct Producer {
@@ -35,7 +35,7 @@ pub(crate) struct Producer {
     conn: Option<(Conn, Node)>,
     /// How many of the unacknowledged batches were sent on this connection.
     sent: usize,
-    heard: u64,
+    received: u64,
 }
 
 impl World {
@@ -61,11 +61,14 @@ impl World {
                 unanswered: VecDeque::new(),
                 conn: None,
                 sent: 0,
-                heard: 0,
+                received: 0,
             });
             self.producers.len() - 1
         });
-        let known_leader = self.truth.partition(self.producers[at].tp).and_then(|p| p.leader);
+        let known_leader = self
+            .actual
+            .partition(self.producers[at].tp)
+            .and_then(|p| p.leader);
         let guess = self.context.random.between(1, self.context.plan.brokers as u64) as Node;
         let target = known_leader
             .filter(|_| self.healing || self.context.random.chance(85))
@@ -83,7 +86,10 @@ impl World {
                 .push_back((producer.next, context.fresh() as i64));
             producer.next += 1;
         }
-        if let Some((conn, _)) = producer.conn.filter(|_| context.now >= producer.heard + PATIENCE) {
+        if let Some((conn, _)) = producer
+            .conn
+            .filter(|_| context.now >= producer.received + TIMEOUT)
+        {
             context.out.push((node, Out::Close(conn)));
             producer.conn = None;
         }
@@ -92,7 +98,7 @@ impl World {
         }
         let (conn, to) = *producer.conn.get_or_insert_with(|| {
             producer.sent = 0;
-            producer.heard = context.now;
+            producer.received = context.now;
             (Conn(context.fresh()), target)
         });
         for &(sequence, value) in producer.unanswered.iter().skip(producer.sent) {
@@ -103,13 +109,13 @@ impl World {
     }
 
     /// Handles a leader's response to a producer, or the loss of its connection.
-    pub(crate) fn answered(&mut self, node: Node, conn: Conn, message: &Message) {
+    pub(crate) fn responded(&mut self, node: Node, conn: Conn, message: &Message) {
         let (producers, context) = (&mut self.producers, &mut self.context);
         let current = |p: &&mut Producer| p.node == node && p.conn.is_some_and(|(open, _)| open == conn);
         let Some(producer) = producers.iter_mut().find(current) else {
             return;
         };
-        producer.heard = context.now;
+        producer.received = context.now;
         match message {
             Message::Produced(sequence, Some(_)) => {
                 producer.acknowledged = true;

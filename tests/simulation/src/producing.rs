@@ -26,7 +26,7 @@ pub(crate) struct Waiting {
     at: Offset,
     pub(crate) acks: Acks,
     /// Where to send the response, if the client expects one.
-    answer: Option<(Conn, Node)>,
+    response: Option<(Conn, Node)>,
 }
 
 impl Replica {
@@ -55,7 +55,7 @@ impl Replica {
         let (rejected, waiting): (Vec<_>, _) = all.into_iter().partition(these);
         self.waiting = waiting;
         for waiting in rejected {
-            waiting.answer(me, None, context);
+            waiting.response(me, None, context);
         }
     }
 }
@@ -66,11 +66,11 @@ impl Waiting {
             Acks::All => context.checker.acknowledged(tp, self.record, self.at),
             Acks::Leader => context.checker.acknowledged_by_leader(tp, self.record, self.at),
         }
-        self.answer(me, Some(self.at), context);
+        self.response(me, Some(self.at), context);
     }
 
-    fn answer(&self, me: Node, at: Option<Offset>, context: &mut Context) {
-        if let (Some((conn, client)), Some((_, sequence))) = (self.answer, self.record.sequence) {
+    fn response(&self, me: Node, at: Option<Offset>, context: &mut Context) {
+        if let (Some((conn, client)), Some((_, sequence))) = (self.response, self.record.sequence) {
             context.send(me, conn, client, Message::Produced(sequence, at));
         }
     }
@@ -105,9 +105,9 @@ impl Broker {
         value: i64,
         context: &mut Context,
     ) {
-        let refusal = Message::Produced(sequence, None);
+        let rejection = Message::Produced(sequence, None);
         let (Some(epoch), Some(log)) = (self.takes(tp, Acks::All), self.disk.logs.get(&tp)) else {
-            return context.send(self.id, conn, from, refusal);
+            return context.send(self.id, conn, from, rejection);
         };
         let record = Record {
             epoch,
@@ -129,7 +129,7 @@ impl Broker {
                     record,
                     at: first_offset,
                     acks: Acks::All,
-                    answer: Some((conn, from)),
+                    response: Some((conn, from)),
                 };
                 let me = self.id;
                 let process = self.process.as_mut();
@@ -139,7 +139,7 @@ impl Broker {
                     replica.release(me, tp, Acks::All, committed, context);
                 }
             }
-            Err(_) => context.send(self.id, conn, from, refusal),
+            Err(_) => context.send(self.id, conn, from, rejection),
         }
     }
 
@@ -148,7 +148,7 @@ impl Broker {
         tp: TopicPartition,
         record: Record,
         acks: Acks,
-        answer: Option<(Conn, Node)>,
+        response: Option<(Conn, Node)>,
         context: &mut Context,
     ) {
         let Some(process) = &mut self.process else { return };
@@ -160,7 +160,7 @@ impl Broker {
             record,
             at: log.end(),
             acks,
-            answer,
+            response,
         });
         log.push(record);
         process.moved.insert(tp);

@@ -13,14 +13,14 @@ use crate::world::{Event, World};
 impl World {
     fn append(&mut self, term: LeaderEpoch, entry: MetadataEntry) -> Vec<String> {
         let offset = Offset(self.log.len() as i64);
-        let folded = self.truth.fold(offset, term, Some(&entry));
+        let folded = self.actual.fold(offset, term, Some(&entry));
         let AppliedEntry {
             image,
             contradictions,
         } = folded.expect("every entry can be read");
-        let before = std::mem::replace(&mut self.truth, image);
+        let before = std::mem::replace(&mut self.actual, image);
         self.note_losses(&before, &entry);
-        self.images.push(self.truth.clone());
+        self.images.push(self.actual.clone());
         self.log.push(Entry {
             offset,
             term,
@@ -35,7 +35,7 @@ impl World {
         let deleted = before
             .topics
             .keys()
-            .filter(|id| !self.truth.topics.contains_key(*id));
+            .filter(|id| !self.actual.topics.contains_key(*id));
         checker.deleted_topics.extend(deleted);
         for record in &entry.records {
             if let Some(Record::PartitionChange(change)) = &record.record
@@ -43,7 +43,7 @@ impl World {
                 && self.context.plan.operations.partition_loss
                 && let Some(topic) = TopicId::from_slice(&change.topic_id)
                 && let tp = TopicPartition::new(topic, PartitionIndex(change.partition))
-                && let Some(partition) = self.truth.partition(tp)
+                && let Some(partition) = self.actual.partition(tp)
                 && before.partition(tp) != Some(partition)
             {
                 checker.counts.partition_recoveries += 1;
@@ -84,7 +84,7 @@ impl World {
         }
         let claim = self.fresh_claim();
         self.append(self.actives[at].term, records::claim_entry(claim));
-        self.actives[at].resume(claim, &self.truth, &self.log, &mut self.context);
+        self.actives[at].resume(claim, &self.actual, &self.log, &mut self.context);
     }
 
     pub(crate) fn commit(&mut self, node: Node, term: LeaderEpoch) {
@@ -107,7 +107,7 @@ impl World {
         self.append_proposal(at, &proposal);
         self.replicate_from(node);
         let active = &mut self.actives[at];
-        active.committed = self.truth.clone();
+        active.committed = self.actual.clone();
         active.settle(proposal.waiting, &self.log, &mut self.context);
     }
 
@@ -144,7 +144,7 @@ impl World {
         self.replicate_from(node);
         // Not drawn from the trace, which changes with every field that the product adds to a message.
         let chance = self.context.plan.seed.rotate_left(20) ^ self.term.get() as u64;
-        let mut active = Active::new(node, self.term, claim, &self.truth, self.context.now, chance);
+        let mut active = Active::new(node, self.term, claim, &self.actual, self.context.now, chance);
         active.snapshot.clone_from(&self.quorum.snapshot);
         self.actives.push(active);
         let run = self.term.get() as u64;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use controller::quorum_recovery::activation::{ActivationBlocked, NodeState, PendingRecovery};
 use controller::quorum_recovery::selection::{ControllerMetadata, SelectionError, select_base};
-use metadata::{ClusterImage, MetadataPosition, Recovery, recovered_image};
+use metadata::{ClusterImage, MetadataPosition, QuorumRecoveryMark, recovered_image};
 use protocol::grpc::v1::MetadataEntry;
 use protocol::{BrokerId, Offset, TopicPartition};
 
@@ -161,7 +161,7 @@ impl World {
             );
             self.context.checker.fail("RecoveryKeepsMetadata", what);
         }
-        let recovery = Recovery {
+        let recovery = QuorumRecoveryMark {
             base: base.offset.unwrap_or_default(),
             base_epoch: base.epoch,
             start: Offset(self.context.random.between(1 << 32, 1 << 33) as i64),
@@ -173,7 +173,7 @@ impl World {
         let start = Offset(self.log.len() as i64 + 1);
         image.offset = Some(start);
         image.recoveries.pop();
-        image.recoveries.push(Recovery { start, ..recovery });
+        image.recoveries.push(QuorumRecoveryMark { start, ..recovery });
         if self.lowers_leader_epochs(&image) {
             return self.after(RETRY, Event::QuorumLoss(QuorumLoss::Recover { survivor }));
         }
@@ -250,7 +250,7 @@ impl World {
         self.quorum.severed = severed;
         self.quorum.snapshot = Some(image.clone());
         self.context.voters = vec![voter.0];
-        self.truth = image;
+        self.actual = image;
         self.elect();
         self.after(RETRY, Event::QuorumLoss(QuorumLoss::Override));
         if self.context.random.chance(30) {

@@ -1,6 +1,6 @@
 //! Reassigns partitions alongside the other faults, and sometimes cancels a reassignment.
 
-use controller::decisions::{self, Outcome, View};
+use controller::decisions::{self, ControllerResult, DecisionContext};
 use metadata::records;
 use protocol::features::{METADATA_VERSION, REASSIGNMENT};
 use protocol::grpc::v1::{
@@ -49,11 +49,11 @@ impl World {
             }],
             allow_replication_factor_change: true,
         };
-        let decision = |view: View<'_>| {
+        let decision = |view: DecisionContext<'_>| {
             if view.image.metadata_version() < REASSIGNMENT {
                 return finalize();
             }
-            Outcome {
+            ControllerResult {
                 records: decisions::alter_reassignments(view, &request, 0).records,
                 reply: (),
             }
@@ -66,8 +66,8 @@ impl World {
         let random = &mut self.context.random;
         let mut left: Vec<i32> = (1..=self.context.plan.brokers).collect();
         // If a broker may be lost permanently, a spare one must remain to replace it.
-        let most = self.context.plan.founders() as u64;
-        let count = random.between(FEWEST.min(most), most);
+        let limit = self.context.plan.founders() as u64;
+        let count = random.between(FEWEST.min(limit), limit);
         let mut ids = Vec::new();
         for _ in 0..count {
             let id = random.pick(&left).unwrap_or(1);
@@ -79,12 +79,12 @@ impl World {
 }
 
 /// Finalizes the `metadata.version` that allows reassignments.
-pub(crate) fn finalize() -> Outcome<()> {
+pub(crate) fn finalize() -> ControllerResult<()> {
     let feature = FeatureRecord {
         name: METADATA_VERSION.to_owned(),
         level: REASSIGNMENT.into(),
     };
-    Outcome {
+    ControllerResult {
         records: vec![records::record(Record::Feature(feature))],
         reply: (),
     }

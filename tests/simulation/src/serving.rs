@@ -3,13 +3,13 @@
 
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use replication::streams::stream_state::{
-    AppendWork, FollowerReadRequest, FollowerStream, FollowerView, Lane, LeaderAction, LeaderStream,
-    LeaderView, LogOperation, LogRepair, RepairWork,
+    FollowerAppendJob, FollowerReadRequest, FollowerStream, FollowerView, LeaderAction, LeaderStream,
+    LeaderView, LogOperation, LogRepair, LogRepairJob, ReplicationLane,
 };
 use replication::streams::{HEARTBEAT, IDLE_TIMEOUT};
 use replication::{
-    Effects, FetchVerdict, FollowerFetch, FollowerFetchError, FollowerSnapshot, FollowerStatus,
-    LeaderOffsets, Now, ReplicaRead, RoleError,
+    FollowerFetch, FollowerFetchDecision, FollowerFetchError, FollowerSnapshot, FollowerStatus,
+    LeaderOffsets, MonotonicTime, PartitionEffects, ReplicaRead, RoleError,
 };
 
 use crate::broker::{Broker, Following};
@@ -26,12 +26,12 @@ pub(crate) struct Serving {
     epoch: BrokerEpoch,
     stream: LeaderStream,
     sent: u64,
-    heard: u64,
+    received: u64,
 }
 
 /// The state of the log when a read for a follower was validated.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Judged {
+pub(crate) struct Validated {
     generation: u64,
     upper: Offset,
     high_watermark: Offset,
@@ -46,19 +46,19 @@ struct Leader<'a> {
 }
 
 impl LeaderView for Leader<'_> {
-    fn fetch(&self, tp: TopicPartition, fetch: &FollowerFetch) -> Result<FetchVerdict, ErrorCode> {
+    fn fetch(&self, tp: TopicPartition, fetch: &FollowerFetch) -> Result<FollowerFetchDecision, ErrorCode> {
         let mut both = self.broker.borrow_mut();
         let (broker, context) = &mut *both;
         let mut verdict = Err(ErrorCode::UnknownTopicOrPartition);
         broker.event(tp, context, |state, epochs, facts| {
             match state.on_follower_fetch(self.follower, self.epoch, fetch, epochs, facts) {
-                Ok((answer, effects)) => {
-                    verdict = Ok(answer);
+                Ok((response, effects)) => {
+                    verdict = Ok(response);
                     effects
                 }
                 Err(refused) => {
                     verdict = Err(FollowerFetchError::code(refused));
-                    Effects::default()
+                    PartitionEffects::default()
                 }
             }
         });
@@ -128,7 +128,7 @@ impl Broker {
     }
 
     /// Validates a read for a follower. The disk read happens later.
-    fn judge(&self, order: &FollowerReadRequest) -> Result<Judged, ErrorCode> {
+    fn validate(&self, order: &FollowerReadRequest) -> Result<Validated, ErrorCode> {
         let leading = self.leading(order.partition)?;
         if leading.leader_epoch != order.leader_epoch {
             return Err(ErrorCode::FencedLeaderEpoch);
@@ -136,7 +136,7 @@ impl Broker {
         if order.from > leading.log_end || order.from < leading.log_start {
             return Err(ErrorCode::OffsetOutOfRange);
         }
-        Ok(Judged {
+        Ok(Validated {
             generation: self.disk.logs[&order.partition].generation,
             upper: leading.log_end,
             high_watermark: leading.high_watermark,
@@ -150,27 +150,27 @@ impl Broker {
         &mut self,
         conn: Conn,
         order: &FollowerReadRequest,
-        judged: Judged,
+        validated: Validated,
         context: &mut Context,
     ) {
         let mut read = ReplicaRead {
             batches: bytes::Bytes::new(),
             base: order.from,
             next: order.from,
-            high_watermark: judged.high_watermark,
-            log_start: judged.log_start,
+            high_watermark: validated.high_watermark,
+            log_start: validated.log_start,
         };
         if let Some(log) = self.disk.logs.get(&order.partition) {
-            let crossed = log.generation != judged.generation;
+            let crossed = log.generation != validated.generation;
             context.checker.counts.crossed_reads += u64::from(crossed);
             if !crossed || context.is(Mutation::ReadsAnotherHistory) {
-                let (from, upper) = (order.from.0 as usize, judged.upper.0 as usize);
+                let (from, upper) = (order.from.0 as usize, validated.upper.0 as usize);
                 (read.batches, read.next) = log.read(from, upper, order.max_bytes);
             }
         }
         self.with_serving(conn, context, |serving, view| {
-            let news = serving.stream.on_read(order, Ok(read), view);
-            news.into_iter().collect()
+            let update = serving.stream.on_read(order, Ok(read), view);
+            update.into_iter().collect()
         });
         self.pump(context);
     }
@@ -192,7 +192,7 @@ impl Broker {
                         epoch,
                         stream: LeaderStream::new(),
                         sent: now,
-                        heard: now,
+                        received: now,
                     };
                     process.serving.insert(conn, serving);
                 } else {
@@ -201,26 +201,26 @@ impl Broker {
             }
             Message::Follower(message) => {
                 self.with_serving(conn, context, |serving, view| {
-                    serving.heard = now;
+                    serving.received = now;
                     for &tp in &message.stop {
                         serving.stream.on_stop(tp);
                     }
                     serving.stream.on_credit(message.credit);
-                    let mut news = Vec::new();
+                    let mut update = Vec::new();
                     for fetch in &message.fetches {
-                        news.extend(serving.stream.on_fetch(fetch, view));
+                        update.extend(serving.stream.on_fetch(fetch, view));
                     }
                     if message.heartbeat {
-                        news.extend(serving.stream.on_heartbeat(view));
+                        update.extend(serving.stream.on_heartbeat(view));
                     }
-                    news
+                    update
                 });
             }
-            Message::Leader(news) => {
+            Message::Leader(update) => {
                 if let Some(following) = process.following.get_mut(&from).filter(|f| f.conn == Some(conn)) {
-                    following.stream.on_leader_activity(Now(now));
-                    for news in news {
-                        following.stream.on_update(news, Now(now));
+                    following.stream.on_leader_activity(MonotonicTime(now));
+                    for update in update {
+                        following.stream.on_update(update, MonotonicTime(now));
                     }
                 }
             }
@@ -252,37 +252,37 @@ impl Broker {
         };
         let me = self.id;
         let mut reads = Vec::new();
-        let (mut news, now) = {
+        let (mut update, now) = {
             let now = context.now;
             let view = Leader {
                 follower: BrokerId(serving.follower),
                 epoch: serving.epoch,
                 broker: std::cell::RefCell::new((self, context)),
             };
-            let mut news = act(&mut serving, &view);
+            let mut update = act(&mut serving, &view);
             while let Some(order) = serving.stream.next(&view) {
                 match order {
-                    LeaderAction::SendUpdate(say) => news.push(say),
+                    LeaderAction::SendUpdate(log_message) => update.push(log_message),
                     LeaderAction::Read(order) => {
-                        let judged = view.broker.borrow().0.judge(&order);
-                        match judged {
-                            Ok(judged) => reads.push((me, Out::Read(conn, order, judged))),
-                            Err(code) => news.extend(serving.stream.on_read(&order, Err(code), &view)),
+                        let validated = view.broker.borrow().0.validate(&order);
+                        match validated {
+                            Ok(validated) => reads.push((me, Out::Read(conn, order, validated))),
+                            Err(code) => update.extend(serving.stream.on_read(&order, Err(code), &view)),
                         }
                     }
                 }
             }
-            (news, now)
+            (update, now)
         };
         context.out.extend(reads);
         let due = now >= serving.sent + HEARTBEAT.as_millis() as u64;
-        if !news.is_empty() || due {
+        if !update.is_empty() || due {
             serving.sent = now;
             context.send(
                 me,
                 conn,
                 serving.follower,
-                Message::Leader(std::mem::take(&mut news)),
+                Message::Leader(std::mem::take(&mut update)),
             );
         }
         if let Some(process) = &mut self.process {
@@ -291,7 +291,7 @@ impl Broker {
                 .brokers
                 .get(&BrokerId(serving.follower))
                 .map(|known| known.epoch);
-            let silent = now >= serving.heard + 2 * IDLE_TIMEOUT.as_millis() as u64;
+            let silent = now >= serving.received + 2 * IDLE_TIMEOUT.as_millis() as u64;
             if silent || due && known != Some(serving.epoch) {
                 context.out.push((me, Out::Close(conn)));
             } else {
@@ -353,7 +353,12 @@ impl Broker {
         for (&tp, &(leader, epoch)) in &wanted {
             if process.followed.get(&tp) != Some(&(leader, epoch)) {
                 let following = process.following.entry(leader).or_insert_with(|| Following {
-                    stream: FollowerStream::new(BrokerId(leader), Lane::InSync, WINDOW, Now(now)),
+                    stream: FollowerStream::new(
+                        BrokerId(leader),
+                        ReplicationLane::InSync,
+                        WINDOW,
+                        MonotonicTime(now),
+                    ),
                     conn: None,
                     opened_as: None,
                     retry_at: now,
@@ -374,7 +379,7 @@ impl Broker {
         for leader in leaders {
             while let Some(work) = self.stream(leader).and_then(FollowerStream::take_work) {
                 worked = true;
-                let now = Now(context.now);
+                let now = MonotonicTime(context.now);
                 match work {
                     LogOperation::Append(append) => {
                         let (tp, generation, bytes) =
@@ -385,9 +390,9 @@ impl Broker {
                         }
                     }
                     LogOperation::Repair(work) => {
-                        let mended = self.mend(&work, context);
+                        let repaired = self.repair(&work, context);
                         if let Some(stream) = self.stream(leader) {
-                            stream.on_repaired(work.partition, mended, now);
+                            stream.on_repaired(work.partition, repaired, now);
                         }
                     }
                 }
@@ -408,8 +413,8 @@ impl Broker {
         replica.is_some_and(|replica| replica.state.check_follows(epoch).is_ok())
     }
 
-    fn append(&mut self, work: AppendWork, context: &mut Context) -> bool {
-        let AppendWork {
+    fn append(&mut self, work: FollowerAppendJob, context: &mut Context) -> bool {
+        let FollowerAppendJob {
             partition: tp,
             leader_epoch: epoch,
             previous,
@@ -461,7 +466,7 @@ impl Broker {
     }
 
     /// Truncates or restarts a log by the rules of `Partition::truncate_for` and `Partition::restart_at`.
-    fn mend(&mut self, work: &RepairWork, context: &mut Context) -> bool {
+    fn repair(&mut self, work: &LogRepairJob, context: &mut Context) -> bool {
         let tp = work.partition;
         // Truncation needs a little disk space.
         let is_full = context.now < self.full_until;
@@ -472,7 +477,7 @@ impl Broker {
             return false;
         };
         let now = log.position(self.pretends);
-        let target = match work.mend {
+        let target = match work.repair {
             LogRepair::Truncate { .. }
                 if (now.last_epoch, now.log_end) != (work.validated.last_epoch, work.validated.log_end) =>
             {
@@ -517,8 +522,8 @@ impl Broker {
         };
         let my_epoch = self.process.as_ref().and_then(|process| process.my_epoch);
         for (&leader, following) in &mut all {
-            following.stream.on_tick(Now(now));
-            let outdated = following.opened_as != my_epoch || following.stream.is_silent(Now(now));
+            following.stream.on_tick(MonotonicTime(now));
+            let outdated = following.opened_as != my_epoch || following.stream.is_silent(MonotonicTime(now));
             if let Some(conn) = following.conn.filter(|_| outdated) {
                 context.out.push((me, Out::Close(conn)));
                 following.conn = None;
@@ -533,11 +538,11 @@ impl Broker {
                 let conn = Conn(context.fresh());
                 following.conn = Some(conn);
                 following.opened_as = my_epoch;
-                following.stream.connected(Now(now));
+                following.stream.connected(MonotonicTime(now));
                 context.send(me, conn, leader, Message::Hello(epoch));
             }
             if let Some(conn) = following.conn {
-                while let Some(message) = following.stream.message(Now(now), self) {
+                while let Some(message) = following.stream.message(MonotonicTime(now), self) {
                     context.send(me, conn, leader, Message::Follower(message));
                 }
             }

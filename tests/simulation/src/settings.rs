@@ -25,7 +25,7 @@ pub enum Mutation {
     ReadsAnotherHistory,
     /// A leader applies the ISR from the controller's response before the metadata has delivered the settings behind
     /// that decision.
-    AdoptsAnswers,
+    AdoptsResponses,
     /// An image that was being applied when the broker resigned can still make it a leader.
     LeadsByOldImages,
     /// Metadata entries have no sequence numbers, so an entry that depends on a rejected one takes effect.
@@ -49,7 +49,7 @@ impl Mutation {
         Self::ForgetsSequences,
         Self::AppendsWhileAsking,
         Self::ReadsAnotherHistory,
-        Self::AdoptsAnswers,
+        Self::AdoptsResponses,
         Self::LeadsByOldImages,
         Self::Unnumbered,
         Self::RemovesUnassignedCopies,
@@ -67,7 +67,7 @@ impl Mutation {
             Self::ForgetsSequences => "forgets-sequences",
             Self::AppendsWhileAsking => "appends-while-asking",
             Self::ReadsAnotherHistory => "reads-another-history",
-            Self::AdoptsAnswers => "adopts-answers",
+            Self::AdoptsResponses => "adopts-answers",
             Self::LeadsByOldImages => "leads-by-old-images",
             Self::Unnumbered => "unnumbered",
             Self::RemovesUnassignedCopies => "removes-unassigned-copies",
@@ -103,7 +103,7 @@ pub(crate) struct Plan {
     pub(crate) topics: u64,
     pub(crate) lag_max: Duration,
     /// The duration of the fault phase (ms).
-    pub(crate) trouble: u64,
+    pub(crate) problem: u64,
     /// The maximum normal network delay and flush time (ms).
     pub(crate) delay: u64,
     pub(crate) flush: u64,
@@ -182,7 +182,7 @@ impl Plan {
             brokers,
             topics: random.between(1, 2),
             lag_max: Duration::from_millis(lag),
-            trouble: random.between(8_000, 25_000),
+            problem: random.between(8_000, 25_000),
             delay: random.pick(&[2, 10, 60]).unwrap_or(2),
             flush: random.pick(&[1, 10, 80]).unwrap_or(1),
             read: disks.pick(&[0, 5, 100]).unwrap_or(0),
@@ -201,7 +201,7 @@ impl Plan {
             operations,
         };
         if operations.has_disasters() {
-            plan.trouble += DISASTER_MS;
+            plan.problem += DISASTER_MS;
             plan.directories = 1;
             // Records have to be committed between the steps of a disaster.
             plan.fault_every *= 4;

@@ -2,7 +2,7 @@
 
 use metadata::ClusterImage;
 use protocol::BrokerId;
-use replication::replica_removal::{CopyDecision, LocalCopy, decide_copy};
+use replication::replica_removal::{LocalReplicaCopy, ReplicaRemovalDecision, decide_copy};
 
 use crate::broker::Broker;
 use crate::context::Context;
@@ -17,13 +17,13 @@ impl Broker {
             .map(|copy| (copy, true))
             .chain(strays.map(|copy| (copy, false)));
         for ((tp, mut log), was_in_use) in copies {
-            let copy = LocalCopy {
+            let copy = LocalReplicaCopy {
                 partition: tp,
                 was_assigned: log.was_assigned,
                 last_epoch: log.epochs.latest(),
             };
             let decision = decide_copy(image, BrokerId(self.id), copy);
-            if decision == CopyDecision::Assigned {
+            if decision == ReplicaRemovalDecision::Assigned {
                 if !was_in_use {
                     log.recover();
                 }

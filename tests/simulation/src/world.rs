@@ -19,7 +19,7 @@ use crate::partition_recovery::PartitionLoss;
 use crate::producers::{self, Producer};
 use crate::quorum_recovery::{QuorumLoss, Recovered};
 use crate::random::Random;
-use crate::serving::Judged;
+use crate::serving::Validated;
 use crate::settings::{Mutation, Plan, Settings};
 use crate::voters::Quorum;
 
@@ -30,7 +30,7 @@ pub(crate) enum Event {
     Tick(Node, u64),
     Flushed(Node, u64, TopicPartition, u64, usize),
     /// A disk read for a follower completes.
-    Read(Node, u64, Conn, FollowerReadRequest, Judged),
+    Read(Node, u64, Conn, FollowerReadRequest, Validated),
     /// A broker finishes applying an image to its replicas.
     Applied(Node, u64),
     GiveUp(Node, u64, Conn),
@@ -104,7 +104,7 @@ pub(crate) struct World {
     pub(crate) producers: Vec<Producer>,
     pub(crate) log: Vec<Entry>,
     /// The image at the end of the committed log.
-    pub(crate) truth: ClusterImage,
+    pub(crate) actual: ClusterImage,
     /// The image after each entry.
     pub(crate) images: Vec<ClusterImage>,
     pub(crate) term: LeaderEpoch,
@@ -143,7 +143,7 @@ impl World {
             actives: Vec::new(),
             producers: Vec::new(),
             log: Vec::new(),
-            truth: ClusterImage::default(),
+            actual: ClusterImage::default(),
             images: Vec::new(),
             term: LeaderEpoch(0),
             quorum: Quorum::of(&founders, 0),
@@ -224,14 +224,14 @@ impl World {
             let delay = self
                 .context
                 .random
-                .between(2_500, 2_500 + self.context.plan.trouble / 3);
+                .between(2_500, 2_500 + self.context.plan.problem / 3);
             self.after(delay, event);
         }
     }
 
     /// A random time during the fault phase.
     fn some_time(&mut self) -> u64 {
-        self.context.random.between(2_500, self.context.plan.trouble)
+        self.context.random.between(2_500, self.context.plan.problem)
     }
 
     pub(crate) fn after(&mut self, delay: u64, event: Event) {
@@ -313,10 +313,10 @@ impl World {
                     });
                 }
             }
-            Event::Read(node, run, conn, order, judged) => {
+            Event::Read(node, run, conn, order, validated) => {
                 if self.run_of(node) == run {
                     self.with_broker(node, |broker, context| {
-                        broker.read_done(conn, &order, judged, context);
+                        broker.read_done(conn, &order, validated, context);
                     });
                 }
             }
@@ -328,7 +328,7 @@ impl World {
             Event::GiveUp(node, run, conn) => {
                 if self.run_of(node) == run {
                     self.with_broker(node, |broker, context| {
-                        broker.hear(conn, &Message::Reset, context);
+                        broker.on_message(conn, &Message::Reset, context);
                     });
                 }
             }
@@ -364,7 +364,7 @@ impl World {
                     self.step(event);
                 }
             }
-            Event::Mend(node, at, blank) => self.mend(node, at, blank),
+            Event::Mend(node, at, blank) => self.repair(node, at, blank),
             Event::Move => self.begin_move(),
             Event::Unblock(a, b) => {
                 self.blocked.remove(&(a, b));
@@ -452,12 +452,12 @@ impl World {
                         let run = self.run_of(from);
                         self.after(delay, Event::Flushed(from, run, tp, generation, end));
                     }
-                    Out::Read(conn, order, judged) => {
+                    Out::Read(conn, order, validated) => {
                         let follower = self.ends.get(&conn).map_or(from, |(a, b)| a + b - from);
                         let hangs = self.hangs.read(from, follower, self.context.now);
                         let delay = self.disk_delay(self.context.plan.read).max(hangs);
                         let run = self.run_of(from);
-                        self.after(delay, Event::Read(from, run, conn, order, judged));
+                        self.after(delay, Event::Read(from, run, conn, order, validated));
                     }
                     Out::Apply => {
                         let hangs = self.hangs.image(from, self.context.now);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use controller::decisions::{self, ReplicaLimits, View};
+use controller::decisions::{self, DecisionContext, ReplicaLimits};
 use metadata::configs::{NodeDefaults, min_insync_replicas};
 use metadata::{BrokerRegistration, ClusterImage, PartitionRegistration, Topic};
 use protocol::grpc::v1::{
@@ -17,8 +17,8 @@ use protocol::{
     TopicId, TopicName, TopicPartition,
 };
 use replication::{
-    AlterIsr, AlteredPartition, Assignment, EpochLookup, EventContext, FollowerFetch, LogPosition, LogView,
-    Now, PartitionState,
+    AlterIsr, AlteredPartition, EpochLookup, EventContext, FollowerFetch, LogPosition, LogView,
+    MonotonicTime, PartitionAssignment, PartitionState,
 };
 
 const LEADER: BrokerId = BrokerId(1);
@@ -83,7 +83,7 @@ struct Leader {
     state: PartitionState,
     known: ClusterImage,
     end: i64,
-    now: Now,
+    now: MonotonicTime,
 }
 
 impl Leader {
@@ -105,7 +105,7 @@ impl Leader {
         self.known = image.clone();
         let registration = image.partition(tp).expect("the partition is there");
         let topic = &image.topics[&tp.topic_id].name;
-        let assignment = Assignment {
+        let assignment = PartitionAssignment {
             registration,
             my_epoch: BrokerEpoch(1),
             may_lead: true,
@@ -118,7 +118,7 @@ impl Leader {
     fn wait_for_proposal(&mut self) -> AlterIsr {
         loop {
             self.now = self.now.after(Duration::from_millis(500));
-            assert!(self.now < Now(60_000), "the follower lags");
+            assert!(self.now < MonotonicTime(60_000), "the follower lags");
             if let Some(change) = self.event(PartitionState::on_tick).propose_isr {
                 return change;
             }
@@ -172,7 +172,7 @@ fn what_an_eligible_replica_lacks_is_not_acknowledged_by_the_old_minimum() {
         state: PartitionState::new(LEADER, LAG_MAX, log, None),
         known: before.clone(),
         end: 0,
-        now: Now(0),
+        now: MonotonicTime(0),
     };
     leader.learn(tp, &before);
     leader.end = 7;
@@ -194,7 +194,7 @@ fn what_an_eligible_replica_lacks_is_not_acknowledged_by_the_old_minimum() {
     // The follower stands still, and the minimum is raised. Only the controller knows.
     leader.end = 12;
     let defaults = NodeDefaults::of_broker(BrokerId(101), BTreeMap::new());
-    let decide = |image| View {
+    let decide = |image| DecisionContext {
         image,
         defaults: &defaults,
         replica_limits: ReplicaLimits::none(),

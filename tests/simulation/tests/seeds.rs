@@ -174,7 +174,7 @@ fn sending_what_another_leader_wrote_is_found() {
 #[test]
 fn a_smaller_isr_with_the_old_minimum_is_found() {
     is_found(
-        Mutation::AdoptsAnswers,
+        Mutation::AdoptsResponses,
         &["LeaderCandidateCompleteness", "ReplicationQuorumSuperset"],
     );
 }
@@ -185,7 +185,7 @@ fn leading_by_an_image_from_before_the_resignation_is_found() {
 }
 
 #[test]
-fn deciding_on_what_was_refused_is_found() {
+fn deciding_on_what_was_rejected_is_found() {
     is_found(Mutation::Unnumbered, &["NothingRefusedHasEffect"]);
 }
 

@@ -21,7 +21,7 @@ fn seeds_hold() {
 
 /// Seeds that have found something.
 #[test]
-fn what_was_mended_holds() {
+fn what_was_repaired_holds() {
     // A commit of offsets asked about its transaction, was held up, and entered the next one, which had the same epoch.
     assert_eq!(run(726, None).violation, None);
     // The same, while the partition was led by another broker in between.

@@ -23,7 +23,7 @@ pub(crate) struct Caller {
     /// The unauthenticated client id, or empty if the client sent none.
     pub(crate) client_id: StrBytes,
     /// How its mutations are handled while it exceeds its quota.
-    pub(crate) hasty: QuotaViolationPolicy,
+    pub(crate) quota_policy: QuotaViolationPolicy,
 }
 
 /// How to handle mutations from a client that exceeds its controller mutation quota (KIP-599).
@@ -43,12 +43,12 @@ pub(crate) struct ClientConnection {
     /// The client's address.
     pub(crate) address: SocketAddr,
     /// The authenticated identity.
-    pub(crate) identity: Identity,
+    pub(crate) identity: CallerIdentity,
 }
 
 /// The authenticated identity of a caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Identity {
+pub(crate) enum CallerIdentity {
     /// A client with this principal. An unauthenticated client is `User:ANONYMOUS`.
     Client(Principal),
     /// Another broker of this cluster, which forwards a client's request.
@@ -66,11 +66,13 @@ impl Caller {
             connection: Arc::new(ClientConnection {
                 listener: Arc::clone(listener),
                 address: peer_address(request),
-                identity: admin::peer_of(request)
-                    .map_or_else(|| Identity::Client(principal(request)), Identity::Broker),
+                identity: admin::peer_of(request).map_or_else(
+                    || CallerIdentity::Client(principal(request)),
+                    CallerIdentity::Broker,
+                ),
             }),
             client_id: StrBytes::from_string(program.to_owned()),
-            hasty: QuotaViolationPolicy::Refused,
+            quota_policy: QuotaViolationPolicy::Refused,
         }
     }
 
@@ -80,10 +82,10 @@ impl Caller {
             connection: Arc::new(ClientConnection {
                 listener: Arc::from(INTERNAL_PORT),
                 address: peer_address(request),
-                identity: Identity::Broker(id),
+                identity: CallerIdentity::Broker(id),
             }),
             client_id: StrBytes::default(),
-            hasty: QuotaViolationPolicy::Refused,
+            quota_policy: QuotaViolationPolicy::Refused,
         }
     }
 }
@@ -99,7 +101,7 @@ fn peer_address<T>(request: &Request<T>) -> SocketAddr {
     let ConnectInfo(address) = *request
         .extensions()
         .get::<ConnectInfo<SocketAddr>>()
-        .expect("a listener notes the peer of each connection");
+        .expect("the listener records the peer address of each connection");
     address
 }
 
@@ -110,7 +112,7 @@ impl fmt::Display for Caller {
             address,
             identity,
         } = &*self.connection;
-        write!(f, "{identity} at {address} by {listener}")?;
+        write!(f, "{identity} at {address} on listener {listener}")?;
         if self.client_id.is_empty() {
             return Ok(());
         }
@@ -119,7 +121,7 @@ impl fmt::Display for Caller {
 }
 
 /// Uses Kafka's principal format.
-impl fmt::Display for Identity {
+impl fmt::Display for CallerIdentity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Client(principal) => principal.fmt(f),
@@ -137,12 +139,12 @@ mod tests {
         let connection = ClientConnection {
             listener: "PLAINTEXT".into(),
             address: "10.0.0.7:4321".parse().expect("an address"),
-            identity: Identity::Client(Principal::anonymous()),
+            identity: CallerIdentity::Client(Principal::anonymous()),
         };
         let caller = |client_id: &'static str| Caller {
             connection: Arc::new(connection.clone()),
             client_id: StrBytes::from_static_str(client_id),
-            hasty: QuotaViolationPolicy::Refused,
+            quota_policy: QuotaViolationPolicy::Refused,
         };
         assert_eq!(
             caller("").to_string(),

@@ -5,25 +5,25 @@ use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::ApiKey;
 use parking_lot::Mutex;
-use security::quota::{self, Given, Limit, QuotaKey, Usage};
+use security::quota::{self, EffectiveQuota, QuotaKey, QuotaUsage, ThrottleMode};
 
-use crate::clients::caller::{Caller, Identity, QuotaViolationPolicy};
+use crate::clients::caller::{Caller, CallerIdentity, QuotaViolationPolicy};
 use crate::control_plane::session::ImageStore;
 
 /// The cluster's quotas, and their usage on this broker.
 #[derive(Debug)]
 pub struct ClientQuotas {
     images: ImageStore,
-    usage: Mutex<Usage>,
+    usage: Mutex<QuotaUsage>,
 }
 
 /// What one request has used.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Used {
+pub(crate) struct RequestQuotaUsage {
     pub(crate) api: ApiKey,
     pub(crate) request_bytes: usize,
     /// The response size, or `None` if there is no response (acks=0).
-    pub(crate) answer_bytes: Option<usize>,
+    pub(crate) response_bytes: Option<usize>,
     /// For how long it kept threads busy.
     pub(crate) busy: Duration,
     /// The result of [`ClientQuotas::change_debt`] when the request arrived.
@@ -43,8 +43,8 @@ impl ClientQuotas {
         !self.images.current().client_quotas.is_empty()
     }
 
-    fn limit(&self, key: QuotaKey, caller: &Caller) -> Option<Limit> {
-        let Identity::Client(principal) = &caller.connection.identity else {
+    fn limit(&self, key: QuotaKey, caller: &Caller) -> Option<EffectiveQuota> {
+        let CallerIdentity::Client(principal) = &caller.connection.identity else {
             return None;
         };
         let image = self.images.current();
@@ -52,11 +52,11 @@ impl ClientQuotas {
     }
 
     /// Records a request's usage. Returns whether the response may be sent now, and the throttle time.
-    pub(crate) fn settle(&self, caller: &Caller, used: Used) -> Given {
+    pub(crate) fn settle(&self, caller: &Caller, used: RequestQuotaUsage) -> ThrottleMode {
         let now = Instant::now();
         let mut waits = vec![self.charge_time(caller, used, now)];
-        let mut given = Given::Now(Duration::ZERO);
-        match (used.api, used.answer_bytes) {
+        let mut given = ThrottleMode::Now(Duration::ZERO);
+        match (used.api, used.response_bytes) {
             (ApiKey::Produce, _) => {
                 waits.push(self.charge_bytes(QuotaKey::ProducerByteRate, caller, used.request_bytes));
             }
@@ -68,12 +68,12 @@ impl ClientQuotas {
             }
             // A client whose excess mutations are rejected is throttled on rejection, not on the request that incurs
             // the debt.
-            _ if caller.hasty == QuotaViolationPolicy::Delayed || !used.change_debt.is_zero() => {
+            _ if caller.quota_policy == QuotaViolationPolicy::Delayed || !used.change_debt.is_zero() => {
                 waits.push(self.change_debt(caller, used.api));
             }
             _ => {}
         }
-        waits.into_iter().fold(given, Given::at_least)
+        waits.into_iter().fold(given, ThrottleMode::at_least)
     }
 
     /// Charges bytes to a rate quota and returns the throttle time.
@@ -85,8 +85,8 @@ impl ClientQuotas {
     }
 
     /// Charges request time. As in Kafka, a request without a response is charged only for its bytes.
-    fn charge_time(&self, caller: &Caller, used: Used, now: Instant) -> Duration {
-        let exempt = used.answer_bytes.is_none() || used.api == ApiKey::WriteTxnMarkers;
+    fn charge_time(&self, caller: &Caller, used: RequestQuotaUsage, now: Instant) -> Duration {
+        let exempt = used.response_bytes.is_none() || used.api == ApiKey::WriteTxnMarkers;
         match self.limit(QuotaKey::RequestPercentage, caller) {
             Some(limit) if !exempt => {
                 let percent = 100.0 * used.busy.as_secs_f64();
@@ -98,7 +98,7 @@ impl ClientQuotas {
     }
 
     /// The largest fetch response that the caller's remaining quota allows.
-    pub(crate) fn most_fetched(&self, caller: &Caller) -> usize {
+    pub(crate) fn max_fetched(&self, caller: &Caller) -> usize {
         let key = QuotaKey::ConsumerByteRate;
         self.limit(key, caller).map_or(usize::MAX, |limit| {
             let mut usage = self.usage.lock();

@@ -19,14 +19,14 @@ pub(crate) fn log_defaults(config: &BrokerConfig) {
         if falls_back_to_localhost(endpoint, &config.listeners_without_host) {
             warn!(
                 listener,
-                "clients are told to connect to localhost, because this machine has no other host name that resolves to \
-                 it: clients elsewhere fail after their first connection. Set advertised.listeners={listener}://HOST:{port}"
+                "the advertised host is localhost, because this machine has no other resolvable host name. Remote \
+                 clients will fail after bootstrapping. Set advertised.listeners={listener}://HOST:{port}"
             );
         } else if config.listeners_without_host.contains(listener) {
             info!(
                 listener,
                 host,
-                "clients are told to connect to this machine's host name; if they cannot resolve it, set \
+                "the advertised host is this machine's host name; if clients cannot resolve it, set \
                  advertised.listeners={listener}://HOST:{port}"
             );
         }

@@ -208,16 +208,16 @@ pub struct TransactionSettings {
     /// `transaction.remove.expired.transaction.cleanup.interval.ms`.
     pub expiration_check: Duration,
     /// The backoff for partition leaders' retries to the coordinator.
-    pub join_backoff: JoinBackoff,
+    pub join_backoff: AddPartitionsBackoff,
 }
 
 /// The backoff with which a partition leader retries a temporarily unavailable transaction coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct JoinBackoff {
+pub struct AddPartitionsBackoff {
     /// `add.partitions.to.txn.retry.backoff.ms`: the delay between attempts.
     pub pause: Duration,
     /// `add.partitions.to.txn.retry.backoff.max.ms`: the total time for all attempts.
-    pub most: Duration,
+    pub limit: Duration,
 }
 
 impl Default for TransactionSettings {
@@ -232,9 +232,9 @@ impl Default for TransactionSettings {
             id_expiration: Duration::from_secs(7 * 24 * 3600),
             timeout_check: Duration::from_secs(10),
             expiration_check: Duration::from_secs(3600),
-            join_backoff: JoinBackoff {
+            join_backoff: AddPartitionsBackoff {
                 pause: Duration::from_millis(20),
-                most: Duration::from_millis(100),
+                limit: Duration::from_millis(100),
             },
         }
     }

@@ -31,7 +31,8 @@ impl AppliedMetadataService {
     }
 
     fn check(&self, hello: Option<&InternalHello>) -> Result<(), Status> {
-        let hello = hello.ok_or_else(|| Status::invalid_argument("the request has no greeting"))?;
+        let hello =
+            hello.ok_or_else(|| Status::invalid_argument("the request has no node handshake (hello)"))?;
         Ok(self.identity.check(hello)?)
     }
 }
@@ -46,7 +47,7 @@ impl AppliedMetadata for AppliedMetadataService {
     ) -> Result<Response<Self::ReadStream>, Status> {
         self.check(request.get_ref().hello.as_ref())?;
         let image = self.store.image();
-        let image = image.ok_or_else(|| Status::not_found("it has no metadata yet"))?;
+        let image = image.ok_or_else(|| Status::not_found("this broker has no metadata yet"))?;
         Ok(Response::new(iter(snapshot_chunks(&image)).map(Ok).boxed()))
     }
 
@@ -62,7 +63,9 @@ impl AppliedMetadata for AppliedMetadataService {
             tokio::task::spawn_blocking(move || store.accept_recovery(Offset(request.recovery), replaces))
                 .await
                 .unwrap_or_else(|error| Err(error.into()))
-                .map_err(|error| Status::unavailable(format!("the recovery cannot be stored: {error}")))?;
+                .map_err(|error| {
+                    Status::unavailable(format!("failed to store the quorum recovery: {error}"))
+                })?;
         Ok(Response::new(AcceptRecoveryResponse { accepted }))
     }
 }

@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_have_happened_is_asked_again_and_what_was_refused_is_not() {
+    fn what_may_have_happened_is_asked_again_and_what_was_rejected_is_not() {
         assert_eq!(verdict(Ok(reply(&[0]))), Ok(()));
         assert_eq!(verdict(Ok(reply(&[]))), Err(AssignError::Unknown));
         let refused = Err(AssignError::Refused(ErrorCode::UnknownTopicOrPartition));

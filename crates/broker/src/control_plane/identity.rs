@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 
 use protocol::grpc::v1::InternalHello;
-use protocol::hello::{HelloMismatch, LocalNode};
+use protocol::hello::{HandshakeMismatch, LocalNode};
 use protocol::{BrokerId, ClusterId, DirectoryId, IncarnationId};
 use tonic::Status;
 use transport::{Dialer, NodeIdMismatch, check_caller};
@@ -23,7 +23,7 @@ pub struct NodeIdentity {
 pub enum HandshakeError {
     /// The handshake is incompatible with this node.
     #[error(transparent)]
-    Mismatch(#[from] HelloMismatch),
+    Mismatch(#[from] HandshakeMismatch),
     /// The handshake's node id differs from that in the peer's certificate.
     #[error(transparent)]
     NodeIdMismatch(#[from] NodeIdMismatch),
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_is_joined_once_and_strangers_are_refused_from_then_on() {
+    fn a_cluster_is_joined_once_and_strangers_are_rejected_from_then_on() {
         let (me, stranger) = (node(1), node(2));
         assert!(stranger.join_cluster(ClusterId::new("b").unwrap()));
         assert_eq!(me.check(&stranger.hello(None)), Ok(()));
@@ -127,7 +127,7 @@ mod tests {
         assert_eq!(me.hello(None).cluster_id, "a");
         assert!(matches!(
             me.check(&stranger.hello(None)),
-            Err(HandshakeError::Mismatch(HelloMismatch::Cluster { .. }))
+            Err(HandshakeError::Mismatch(HandshakeMismatch::Cluster { .. }))
         ));
     }
 }

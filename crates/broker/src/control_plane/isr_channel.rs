@@ -26,19 +26,19 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Partitions in one request, which keeps it well below a message's size.
 const PARTITIONS_MAX: usize = 4096;
 
-type Outcome = Result<AlteredPartition, IsrError>;
+type IsrChangeResult = Result<AlteredPartition, IsrError>;
 
-struct Proposal {
+struct IsrProposal {
     partition: TopicPartition,
     change: AlterIsr,
-    answer: oneshot::Sender<Outcome>,
+    response: oneshot::Sender<IsrChangeResult>,
 }
 
 /// The channel over `AlterPartitions` of the active controller.
 #[derive(Debug)]
 pub struct ControllerIsrChannel {
     // The queue is bounded by the number of partitions, because each has at most one proposal in flight.
-    proposals: mpsc::UnboundedSender<Proposal>,
+    proposals: mpsc::UnboundedSender<IsrProposal>,
 }
 
 impl ControllerIsrChannel {
@@ -49,7 +49,7 @@ impl ControllerIsrChannel {
         controller: ControllerClient,
     ) -> Self {
         let (proposals, receiver) = mpsc::unbounded_channel();
-        let sender = Sender {
+        let sender = IsrProposalSender {
             broker_id,
             broker_epoch,
             controller,
@@ -60,13 +60,13 @@ impl ControllerIsrChannel {
 }
 
 impl IsrChannel for ControllerIsrChannel {
-    fn propose(&self, partition: TopicPartition, change: AlterIsr) -> BoxFuture<'static, Outcome> {
-        let (answer, outcome) = oneshot::channel();
+    fn propose(&self, partition: TopicPartition, change: AlterIsr) -> BoxFuture<'static, IsrChangeResult> {
+        let (response, outcome) = oneshot::channel();
         // If the task has ended, the dropped sender reports an unknown outcome.
-        let _ = self.proposals.send(Proposal {
+        let _ = self.proposals.send(IsrProposal {
             partition,
             change,
-            answer,
+            response,
         });
         outcome
             .map(|outcome| outcome.unwrap_or(Err(IsrError::Unknown)))
@@ -74,25 +74,25 @@ impl IsrChannel for ControllerIsrChannel {
     }
 }
 
-struct Sender {
+struct IsrProposalSender {
     broker_id: BrokerId,
     broker_epoch: watch::Receiver<Option<BrokerEpoch>>,
     controller: ControllerClient,
 }
 
-impl Sender {
-    async fn run(self, mut proposals: mpsc::UnboundedReceiver<Proposal>) {
+impl IsrProposalSender {
+    async fn run(self, mut proposals: mpsc::UnboundedReceiver<IsrProposal>) {
         let mut batch = Vec::new();
         while proposals.recv_many(&mut batch, PARTITIONS_MAX).await > 0 {
             self.send(std::mem::take(&mut batch)).await;
         }
     }
 
-    async fn send(&self, proposals: Vec<Proposal>) {
+    async fn send(&self, proposals: Vec<IsrProposal>) {
         let epoch = *self.broker_epoch.borrow();
         let outcomes = match epoch {
             // Not registered: nothing was sent, so nothing has changed.
-            None => Outcomes::All(IsrError::Refused(ErrorCode::StaleBrokerEpoch)),
+            None => IsrChangeResults::All(IsrError::Refused(ErrorCode::StaleBrokerEpoch)),
             Some(epoch) => {
                 let request = AlterPartitionsRequest {
                     broker_id: self.broker_id.get(),
@@ -104,27 +104,27 @@ impl Sender {
                     .alter_partitions(request, Instant::now() + TIMEOUT)
                     .await;
                 if let Err(error) = &reply {
-                    debug!(%error, partitions = proposals.len(), "ISR changes brought no answer");
+                    debug!(%error, partitions = proposals.len(), "the ISR change request got no response");
                 }
-                Outcomes::of(reply)
+                IsrChangeResults::of(reply)
             }
         };
         let mut outcomes = outcomes;
         for proposal in proposals {
             let outcome = outcomes.take(proposal.partition);
             // The receiver is gone if the partition was removed meanwhile.
-            let _ = proposal.answer.send(outcome);
+            let _ = proposal.response.send(outcome);
         }
     }
 }
 
 /// The outcomes of one request's proposals.
-enum Outcomes {
+enum IsrChangeResults {
     All(IsrError),
-    Each(HashMap<TopicPartition, Outcome>),
+    Each(HashMap<TopicPartition, IsrChangeResult>),
 }
 
-impl Outcomes {
+impl IsrChangeResults {
     fn of(reply: Result<AlterPartitionsReply, ControllerError>) -> Self {
         match reply {
             Ok(reply) => Self::Each(reply.partitions.into_iter().filter_map(from_wire).collect()),
@@ -138,7 +138,7 @@ impl Outcomes {
         }
     }
 
-    fn take(&mut self, partition: TopicPartition) -> Outcome {
+    fn take(&mut self, partition: TopicPartition) -> IsrChangeResult {
         match self {
             Self::All(error) => Err(*error),
             Self::Each(outcomes) => outcomes.remove(&partition).unwrap_or(Err(IsrError::Unknown)),
@@ -146,7 +146,7 @@ impl Outcomes {
     }
 }
 
-fn to_wire(proposal: &Proposal) -> AlterPartition {
+fn to_wire(proposal: &IsrProposal) -> AlterPartition {
     let member = |&(broker, epoch): &(BrokerId, BrokerEpoch)| IsrMember {
         broker_id: broker.get(),
         broker_epoch: epoch.get(),
@@ -160,7 +160,7 @@ fn to_wire(proposal: &Proposal) -> AlterPartition {
     }
 }
 
-fn from_wire(altered: AlteredWire) -> Option<(TopicPartition, Outcome)> {
+fn from_wire(altered: AlteredWire) -> Option<(TopicPartition, IsrChangeResult)> {
     let topic_id = TopicId::from_slice(&altered.topic_id)?;
     let partition = TopicPartition::new(topic_id, PartitionIndex(altered.partition));
     let code = altered.error.map_or(0, |error| error.code);

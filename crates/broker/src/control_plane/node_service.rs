@@ -63,7 +63,8 @@ impl Node for NodeService {
         request: Request<ProbeRequest>,
     ) -> Result<Response<NodeProcess>, Status> {
         let hello = request.into_inner().hello;
-        let hello = hello.ok_or_else(|| Status::invalid_argument("the request has no greeting"))?;
+        let hello =
+            hello.ok_or_else(|| Status::invalid_argument("the request has no node handshake (hello)"))?;
         self.identity.check(&hello)?;
         Ok(Response::new(transport::own_process().await))
     }

@@ -23,15 +23,15 @@ const PREFETCH_BELOW: i64 = 100;
 /// The maximum number of waiting callers. Further callers get a retriable error.
 const MAX_WAITING: usize = 1024;
 
-type Answer = oneshot::Sender<Result<ProducerId, ErrorCode>>;
+type ProducerIdSender = oneshot::Sender<Result<ProducerId, ErrorCode>>;
 
 /// Allocates producer ids. Clones share the blocks.
 #[derive(Clone, Debug)]
-pub struct ProducerIds {
-    requests: mpsc::Sender<Answer>,
+pub struct ProducerIdAllocator {
+    requests: mpsc::Sender<ProducerIdSender>,
 }
 
-impl ProducerIds {
+impl ProducerIdAllocator {
     /// Starts the task that owns the blocks; it ends with the last handle.
     pub fn start(
         broker_id: BrokerId,
@@ -39,7 +39,7 @@ impl ProducerIds {
         controller: ControllerClient,
     ) -> Self {
         let (requests, receiver) = mpsc::channel(MAX_WAITING);
-        let blocks = Arc::new(Blocks {
+        let blocks = Arc::new(ProducerIdBlockFetcher {
             broker_id,
             broker_epoch,
             controller,
@@ -51,21 +51,21 @@ impl ProducerIds {
     /// Returns a unique producer id. If no block is available, fails with `COORDINATOR_LOAD_IN_PROGRESS`, which every
     /// client retries.
     pub async fn next(&self) -> Result<ProducerId, ErrorCode> {
-        let (answer, id) = oneshot::channel();
+        let (response, id) = oneshot::channel();
         self.requests
-            .try_send(answer)
+            .try_send(response)
             .map_err(|_| ErrorCode::CoordinatorLoadInProgress)?;
         id.await.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable))
     }
 }
 
-struct Blocks {
+struct ProducerIdBlockFetcher {
     broker_id: BrokerId,
     broker_epoch: watch::Receiver<Option<BrokerEpoch>>,
     controller: ControllerClient,
 }
 
-impl Blocks {
+impl ProducerIdBlockFetcher {
     async fn fetch(&self) -> Result<Range<i64>, ErrorCode> {
         let broker_epoch = self
             .broker_epoch
@@ -89,7 +89,7 @@ impl Blocks {
                 warn!(
                     first = reply.first,
                     count = reply.count,
-                    "not a block of producer ids"
+                    "the controller returned an invalid producer id block"
                 );
                 Err(ErrorCode::UnknownServerError)
             }
@@ -97,10 +97,10 @@ impl Blocks {
     }
 }
 
-async fn serve(blocks: Arc<Blocks>, mut requests: mpsc::Receiver<Answer>) {
+async fn serve(blocks: Arc<ProducerIdBlockFetcher>, mut requests: mpsc::Receiver<ProducerIdSender>) {
     let mut current = 0..0;
     let mut following: Option<JoinHandle<Result<Range<i64>, ErrorCode>>> = None;
-    while let Some(answer) = requests.recv().await {
+    while let Some(response) = requests.recv().await {
         if current.is_empty() {
             let prefetched = match following.take() {
                 Some(prefetched) => prefetched.await.ok().and_then(Result::ok),
@@ -113,16 +113,16 @@ async fn serve(blocks: Arc<Blocks>, mut requests: mpsc::Receiver<Answer>) {
             match block {
                 Ok(block) => current = block,
                 Err(code) => {
-                    refuse(answer, &mut requests, code);
+                    reject(response, &mut requests, code);
                     continue;
                 }
             }
         }
         let id = current
             .next()
-            .expect("a block that was just found not to be empty");
+            .expect("the block was just checked to be non-empty");
         // A caller that went away wastes the id: nobody else may get it.
-        let _ = answer.send(Ok(ProducerId(id)));
+        let _ = response.send(Ok(ProducerId(id)));
         if current.end - current.start < PREFETCH_BELOW && following.is_none() {
             let blocks = Arc::clone(&blocks);
             following = Some(tokio::spawn(async move { blocks.fetch().await }));
@@ -131,10 +131,10 @@ async fn serve(blocks: Arc<Blocks>, mut requests: mpsc::Receiver<Answer>) {
 }
 
 /// Fails all waiting callers, so that the failed controller request is not repeated for each of them.
-fn refuse(first: Answer, requests: &mut mpsc::Receiver<Answer>, code: ErrorCode) {
+fn reject(first: ProducerIdSender, requests: &mut mpsc::Receiver<ProducerIdSender>, code: ErrorCode) {
     let mut next = Some(first);
-    while let Some(answer) = next {
-        let _ = answer.send(Err(code));
+    while let Some(response) = next {
+        let _ = response.send(Err(code));
         next = requests.try_recv().ok();
     }
 }

@@ -4,17 +4,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::group::{Caller, GroupConfig, GroupReply, GroupRequest, GroupShard};
+use coordinator::group::{GroupClient, GroupConfig, GroupReply, GroupRequest, GroupShard};
 use coordinator::group_runtime::{GroupCall, GroupContextSource};
-use coordinator::runtime::{self, Shards, placement};
+use coordinator::runtime::{self, ShardRegistry, placement};
 use metadata::ClusterImage;
 use protocol::{BrokerId, CONSUMER_OFFSETS, ErrorCode, PartitionIndex};
 use replication::{EndTransaction, ReplicaManager};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::internal_topic::{InternalTopic, TopicPlan};
-use super::leadership::{LeadershipCheck, ResponseKind};
+use super::internal_topic::{InternalTopic, InternalTopicSpec};
+use super::leadership::{LeadershipCheck, StaleResponseImpact};
 use crate::config::GroupSettings;
 use crate::control_plane::clock::ClusterClock;
 use crate::control_plane::controller_client::ControllerClient;
@@ -22,7 +22,7 @@ use crate::control_plane::session::ImageStore;
 
 /// The dependencies of the group coordinator.
 #[derive(Debug)]
-pub struct GroupCoordinatorParts {
+pub struct GroupCoordinatorDependencies {
     /// The broker's images.
     pub images: ImageStore,
     /// The broker's replicas.
@@ -41,17 +41,17 @@ pub struct GroupCoordinatorParts {
 #[derive(Clone, Debug)]
 pub struct GroupCoordinator {
     images: ImageStore,
-    shards: Shards<GroupShard>,
+    shards: ShardRegistry<GroupShard>,
     topic: InternalTopic,
     leadership: LeadershipCheck,
 }
 
 /// A group's coordinator, or an error code and message for the client.
-pub type Located = Result<BrokerId, (ErrorCode, String)>;
+pub type CoordinatorLookupResult = Result<BrokerId, (ErrorCode, String)>;
 
 impl GroupCoordinator {
     /// Coordinates groups until `stop`.
-    pub fn start(parts: GroupCoordinatorParts, stop: CancellationToken) -> Self {
+    pub fn start(parts: GroupCoordinatorDependencies, stop: CancellationToken) -> Self {
         let on_runtime = runtime::CoordinatorDeps {
             images: parts.images.subscribe(),
             replicas: parts.replicas,
@@ -71,7 +71,7 @@ impl GroupCoordinator {
     }
 
     pub(super) fn over(
-        shards: Shards<GroupShard>,
+        shards: ShardRegistry<GroupShard>,
         images: ImageStore,
         controller: ControllerClient,
         settings: &GroupSettings,
@@ -92,7 +92,7 @@ impl GroupCoordinator {
     }
 
     /// Returns the broker that coordinates `group`. The first call creates the offsets topic.
-    pub async fn locate(&self, group: &str) -> Located {
+    pub async fn locate(&self, group: &str) -> CoordinatorLookupResult {
         located_in(&*self.topic.ensure().await?, group)
     }
 
@@ -108,24 +108,24 @@ impl GroupCoordinator {
     }
 
     /// Routes the request to its group's shard, or rejects it if that shard is not on this broker.
-    pub async fn call(&self, caller: Caller, request: GroupRequest) -> GroupReply {
+    pub async fn call(&self, caller: GroupClient, request: GroupRequest) -> GroupReply {
         let api_version = caller.api_version;
-        let refusal = request.clone();
-        let answered = match request.group_id().map(str::to_owned) {
+        let rejection = request.clone();
+        let responded = match request.group_id().map(str::to_owned) {
             Some(group) => self.ask(&group, GroupCall { caller, request }).await,
             None => Err(ErrorCode::InvalidRequest),
         };
-        answered.unwrap_or_else(|error| refusal.refused(api_version, error))
+        responded.unwrap_or_else(|error| rejection.refused(api_version, error))
     }
 
     async fn ask(&self, group: &str, call: GroupCall) -> Result<GroupReply, ErrorCode> {
         let image = self.images.current();
         let reply = self.shards.ask(&image, group, call).await?;
         let kind = match &reply {
-            reply if reply.has_final_error() => ResponseKind::FinalError,
+            reply if reply.has_final_error() => StaleResponseImpact::FinalError,
             // The in-sync replicas have acknowledged the commit in this leader epoch.
             GroupReply::CommitOffsets(_) | GroupReply::CommitInTransaction(_) => return Ok(reply),
-            _ => ResponseKind::Ordinary,
+            _ => StaleResponseImpact::Ordinary,
         };
         self.leadership.confirm(&image, group, kind).await?;
         Ok(reply)
@@ -133,7 +133,7 @@ impl GroupCoordinator {
 
     /// Sends a request about all groups to every shard on this broker. A shard that is loading or has not started
     /// contributes an error reply.
-    pub async fn call_all(&self, caller: &Caller, request: &GroupRequest) -> Vec<GroupReply> {
+    pub async fn call_all(&self, caller: &GroupClient, request: &GroupRequest) -> Vec<GroupReply> {
         let call = GroupCall {
             caller: caller.clone(),
             request: request.clone(),
@@ -141,7 +141,7 @@ impl GroupCoordinator {
         let answers = self.shards.ask_all(&self.images.current(), &call).await;
         let replies = answers
             .into_iter()
-            .map(|answer| answer.unwrap_or_else(|error| request.refused(caller.api_version, error)));
+            .map(|response| response.unwrap_or_else(|error| request.refused(caller.api_version, error)));
         replies.collect()
     }
 
@@ -175,15 +175,15 @@ pub(crate) fn coordinator_of(image: &ClusterImage, group: &str) -> Option<Broker
 }
 
 /// Where a group is coordinated, as the image has it.
-pub(crate) fn located_in(image: &ClusterImage, group: &str) -> Located {
+pub(crate) fn located_in(image: &ClusterImage, group: &str) -> CoordinatorLookupResult {
     coordinator_of(image, group).ok_or_else(|| {
-        let why = format!("the partition of group {group} has no leader at the moment");
+        let why = format!("the __consumer_offsets partition of group {group} has no leader");
         (ErrorCode::CoordinatorNotAvailable, why)
     })
 }
 
-fn offsets_topic(settings: &GroupSettings) -> TopicPlan {
-    TopicPlan {
+fn offsets_topic(settings: &GroupSettings) -> InternalTopicSpec {
+    InternalTopicSpec {
         name: CONSUMER_OFFSETS,
         partitions: settings.topic_partitions,
         replication_factor: settings.topic_replication_factor,

@@ -21,7 +21,7 @@ const CREATE_WAIT: Duration = Duration::from_secs(5);
 
 /// The settings that the topic is created with.
 #[derive(Debug)]
-pub(super) struct TopicPlan {
+pub(super) struct InternalTopicSpec {
     pub(super) name: &'static str,
     pub(super) partitions: i32,
     /// The configured replication factor. It is capped at the number of registered brokers.
@@ -36,7 +36,7 @@ pub(super) struct TopicPlan {
 pub(super) struct InternalTopic {
     images: ImageStore,
     controller: ControllerClient,
-    plan: Arc<TopicPlan>,
+    plan: Arc<InternalTopicSpec>,
     started: Instant,
     /// One creation at a time.
     creating: Arc<tokio::sync::Mutex<()>>,
@@ -52,7 +52,7 @@ impl InternalTopic {
     pub(super) fn new(
         images: ImageStore,
         controller: ControllerClient,
-        plan: TopicPlan,
+        plan: InternalTopicSpec,
         started: Instant,
     ) -> Self {
         Self {
@@ -92,13 +92,13 @@ impl InternalTopic {
             tracing::warn!(
                 wanted,
                 registered,
-                "{name} is created with as many replicas as there are brokers; {} asks for more",
+                "creating {name} with one replica per broker, because there are fewer brokers than {} requires",
                 self.plan.replication_factor_key
             );
         }
         let request = self.request(wanted.min(registered));
         match self.controller.create_topics(request, deadline).await {
-            Ok(reply) => match refusal(reply) {
+            Ok(reply) => match rejection(reply) {
                 None => {
                     let image = self.images.current();
                     tracing::info!(partitions = self.plan.partitions, "{name} was created");
@@ -131,7 +131,7 @@ impl InternalTopic {
 }
 
 /// The controller's error message, if any. It is not an error if another broker created the topic first.
-fn refusal(reply: CreateTopicsReply) -> Option<String> {
+fn rejection(reply: CreateTopicsReply) -> Option<String> {
     let error = reply.topics.into_iter().next()?.error?;
     let exists = i32::from(ErrorCode::TopicAlreadyExists.code());
     (error.code != 0 && error.code != exists).then_some(error.message)

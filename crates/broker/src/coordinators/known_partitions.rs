@@ -6,14 +6,14 @@
 
 use std::collections::BTreeSet;
 
-use coordinator::transaction::Partitions;
+use coordinator::transaction::TransactionPartitions;
 use metadata::ClusterImage;
 use protocol::TopicId;
 
 /// Whether `image` has all of `partitions`, and the topics that their leader knows as `topic_ids`.
 pub(crate) fn knows_partitions(
     image: &ClusterImage,
-    partitions: &Partitions,
+    partitions: &TransactionPartitions,
     topic_ids: &BTreeSet<TopicId>,
 ) -> bool {
     topic_ids.iter().all(|id| image.topics.contains_key(id))

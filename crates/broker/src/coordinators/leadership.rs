@@ -13,7 +13,7 @@ use crate::control_plane::session::ImageStore;
 
 /// What a stale response would cost its client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ResponseKind {
+pub(super) enum StaleResponseImpact {
     /// The client gives up, aborts or leaves its group.
     FinalError,
     /// The client goes on.
@@ -35,9 +35,9 @@ impl LeadershipCheck {
         &self,
         asked_in: &ClusterImage,
         key: &str,
-        response: ResponseKind,
+        response: StaleResponseImpact,
     ) -> Result<(), ErrorCode> {
-        let newest = if response == ResponseKind::Ordinary && self.images.is_in_contact() {
+        let newest = if response == StaleResponseImpact::Ordinary && self.images.is_in_contact() {
             self.images.received()
         } else {
             let current = self.controller.current_received_image().await;

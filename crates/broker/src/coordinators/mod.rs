@@ -12,9 +12,9 @@ mod transaction_support;
 mod transaction_views;
 pub(crate) mod transactions;
 
-pub use groups::{GroupCoordinator, GroupCoordinatorParts, Located};
+pub use groups::{CoordinatorLookupResult, GroupCoordinator, GroupCoordinatorDependencies};
 pub(crate) use groups::{coordinator_of, located_in};
 pub(crate) use transaction_metrics::measure_transactions;
 pub(crate) use transaction_support::transactions_served;
 pub(crate) use transactions::located_in as transaction_located_in;
-pub use transactions::{TransactionCoordinator, TransactionCoordinatorParts};
+pub use transactions::{TransactionCoordinator, TransactionCoordinatorDependencies};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::runtime::Shards;
+use coordinator::runtime::ShardRegistry;
 use kafka_protocol::messages::{HeartbeatRequest, ListGroupsRequest, SyncGroupRequest};
 use kafka_protocol::protocol::StrBytes;
 use metadata::{BrokerRegistration, ClusterImage, PartitionRegistration, records};
@@ -16,12 +16,12 @@ use uuid::Uuid;
 
 use super::GroupCoordinator;
 use super::known_partitions::knows_partitions;
-use super::leadership::{LeadershipCheck, ResponseKind};
+use super::leadership::{LeadershipCheck, StaleResponseImpact};
 use crate::config::GroupSettings;
 use crate::control_plane::controller_client::{ControllerClient, ControllerLocator};
 use crate::control_plane::identity::NodeIdentity;
 use crate::control_plane::session::{ImageStore, SessionTimings};
-use coordinator::group::{Caller, GroupReply, GroupRequest, VisibleTopics};
+use coordinator::group::{GroupClient, GroupReply, GroupRequest, VisibleTopics};
 
 const ME: BrokerId = BrokerId(1);
 const OTHER: BrokerId = BrokerId(2);
@@ -77,11 +77,17 @@ pub(crate) fn without_controllers(leaders: &[BrokerId]) -> GroupCoordinator {
         ..GroupSettings::default()
     };
     let controller = ControllerClient::new(locator, images.clone());
-    GroupCoordinator::over(Shards::none(ME), images, controller, &settings, Instant::now())
+    GroupCoordinator::over(
+        ShardRegistry::none(ME),
+        images,
+        controller,
+        &settings,
+        Instant::now(),
+    )
 }
 
-fn caller() -> Caller {
-    Caller {
+fn caller() -> GroupClient {
+    GroupClient {
         client_id: StrBytes::new(),
         client_host: StrBytes::new(),
         api_version: 4,
@@ -90,13 +96,13 @@ fn caller() -> Caller {
 }
 
 async fn list(groups: &GroupCoordinator) -> Vec<ErrorCode> {
-    let asked = GroupRequest::List(ListGroupsRequest::default());
-    let replies = groups.call_all(&caller(), &asked).await;
-    let refusal = |reply| match reply {
+    let requested = GroupRequest::List(ListGroupsRequest::default());
+    let replies = groups.call_all(&caller(), &requested).await;
+    let rejection = |reply| match reply {
         GroupReply::List(Err(error)) => error,
         other => panic!("{other:?}"),
     };
-    replies.into_iter().map(refusal).collect()
+    replies.into_iter().map(rejection).collect()
 }
 
 #[tokio::test]
@@ -126,7 +132,7 @@ async fn told(groups: &GroupCoordinator) -> [i16; 3] {
 }
 
 #[tokio::test]
-async fn while_groups_are_loaded_requests_are_refused_in_the_terms_of_each() {
+async fn while_groups_are_loaded_requests_are_rejected_in_the_terms_of_each() {
     let codes = |codes: [ErrorCode; 3]| codes.map(ErrorCode::code);
     let loading = codes([
         ErrorCode::CoordinatorLoadInProgress,
@@ -172,15 +178,15 @@ async fn a_coordinator_that_may_have_been_deposed_gives_retriable_errors() {
     let unconfirmed = Err(ErrorCode::CoordinatorNotAvailable);
 
     images.note_contact(timings);
-    assert_eq!(confirm(ResponseKind::Ordinary).await, Ok(()));
+    assert_eq!(confirm(StaleResponseImpact::Ordinary).await, Ok(()));
     assert_eq!(
-        confirm(ResponseKind::FinalError).await,
+        confirm(StaleResponseImpact::FinalError).await,
         unconfirmed,
         "no controller confirms it"
     );
 
     images.receive(&image(&[OTHER]));
-    let deposed = confirm(ResponseKind::Ordinary).await;
+    let deposed = confirm(StaleResponseImpact::Ordinary).await;
     assert_eq!(
         deposed,
         Err(ErrorCode::NotCoordinator),
@@ -190,7 +196,7 @@ async fn a_coordinator_that_may_have_been_deposed_gives_retriable_errors() {
     images.receive(&asked_in);
     tokio::time::advance(timings.timeout).await;
     assert_eq!(
-        confirm(ResponseKind::Ordinary).await,
+        confirm(StaleResponseImpact::Ordinary).await,
         unconfirmed,
         "after a pause"
     );

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coordinator::transaction::{Status, TransactionStats};
+use coordinator::transaction::{TransactionStats, TransactionStatus};
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
@@ -24,18 +24,18 @@ pub(crate) async fn measure_transactions(
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
-            _ = ticks.tick() => report(&transactions.census().await, clock.stamp_ms()),
+            _ = ticks.tick() => report(&transactions.counts().await, clock.stamp_ms()),
         }
     }
 }
 
 fn report(shards: &[TransactionStats], now_ms: i64) {
     // Set every state, so that one without ids drops to zero.
-    for status in Status::ALL {
-        let count: usize = shards.iter().filter_map(|census| census.ids.get(&status)).sum();
+    for status in TransactionStatus::ALL {
+        let count: usize = shards.iter().filter_map(|counts| counts.ids.get(&status)).sum();
         metrics::gauge!(metric_names::TRANSACTIONAL_IDS, "state" => status.name()).set(count as f64);
     }
-    let oldest = shards.iter().filter_map(|census| census.oldest_open_ms).min();
+    let oldest = shards.iter().filter_map(|counts| counts.oldest_open_ms).min();
     let age_ms = oldest.map_or(0, |begun_ms| now_ms.saturating_sub(begun_ms).max(0));
     metrics::gauge!(metric_names::OLDEST_COORDINATED_TRANSACTION).set(age_ms as f64 / 1000.0);
 }
@@ -50,11 +50,11 @@ mod tests {
     fn the_oldest_transaction_of_all_shards_counts() {
         let recorder = PrometheusBuilder::new().build_recorder();
         let page = recorder.handle();
-        let census = |count, oldest_open_ms| TransactionStats {
-            ids: [(Status::Ongoing, count)].into(),
+        let counts = |count, oldest_open_ms| TransactionStats {
+            ids: [(TransactionStatus::Ongoing, count)].into(),
             oldest_open_ms,
         };
-        let shards = [census(2, Some(7_000)), census(1, Some(5_500)), census(0, None)];
+        let shards = [counts(2, Some(7_000)), counts(1, Some(5_500)), counts(0, None)];
         metrics::with_local_recorder(&recorder, || report(&shards, 10_000));
         let shown = page.render();
         assert!(

@@ -19,8 +19,8 @@ pub(crate) fn transactions_served(image: &ClusterImage) -> Result<(), ErrorCode>
     }
     SAID.call_once(|| {
         tracing::warn!(
-            "a client asked for transactions, which this cluster cannot have while {METADATA_VERSION} is {level}: \
-             once every node runs this version, run `ottla features upgrade`"
+            "a client requested transactions, which are not available at {METADATA_VERSION} {level}. Once every \
+             node runs this version, run `ottla features upgrade`"
         );
     });
     Err(ErrorCode::TransactionalIdAuthorizationFailed)

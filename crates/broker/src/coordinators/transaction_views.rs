@@ -26,8 +26,8 @@ impl TransactionCoordinator {
     /// Lists this broker's transactional ids that match the filter. Fails if a shard cannot respond yet.
     pub(crate) async fn list(&self, filter: ListFilter) -> Result<Vec<ListedTransaction>, ErrorCode> {
         let mut listed = Vec::new();
-        for answer in self.ask_all(&TransactionRequest::List(filter)).await {
-            match answer {
+        for response in self.ask_all(&TransactionRequest::List(filter)).await {
+            match response {
                 Ok(TransactionReply::Listed(some)) => listed.extend(some),
                 Ok(other) => return Err(unexpected(&other)),
                 // The shard has moved to another broker.
@@ -39,7 +39,10 @@ impl TransactionCoordinator {
     }
 }
 
-fn unexpected(answer: &TransactionReply) -> ErrorCode {
-    tracing::error!(?answer, "the transaction coordinator answered another request");
+fn unexpected(response: &TransactionReply) -> ErrorCode {
+    tracing::error!(
+        ?response,
+        "the transaction coordinator returned an unexpected response type"
+    );
     ErrorCode::UnknownServerError
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::runtime::{self, Shards, placement};
+use coordinator::runtime::{self, ShardRegistry, placement};
 use coordinator::transaction::{
     MarkerCommand, TransactionConfig, TransactionReply, TransactionRequest, TransactionShard,
     TransactionStats,
@@ -17,9 +17,9 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::groups::Located;
-use super::internal_topic::{InternalTopic, TopicPlan};
-use super::leadership::{LeadershipCheck, ResponseKind};
+use super::groups::CoordinatorLookupResult;
+use super::internal_topic::{InternalTopic, InternalTopicSpec};
+use super::leadership::{LeadershipCheck, StaleResponseImpact};
 use crate::config::TransactionSettings;
 use crate::control_plane::clock::ClusterClock;
 use crate::control_plane::controller_client::ControllerClient;
@@ -30,7 +30,7 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The dependencies of the transaction coordinator.
 #[derive(Debug)]
-pub struct TransactionCoordinatorParts {
+pub struct TransactionCoordinatorDependencies {
     /// The broker's images.
     pub images: ImageStore,
     /// The broker's replicas.
@@ -46,13 +46,13 @@ pub struct TransactionCoordinatorParts {
 }
 
 /// The marker commands of this broker's shards, in the order in which they were issued.
-pub(crate) type MarkerOrders = mpsc::UnboundedReceiver<MarkerCommand>;
+pub(crate) type MarkerCommandQueue = mpsc::UnboundedReceiver<MarkerCommand>;
 
 /// Serves the transactional ids that this broker coordinates and locates the others. Clones share the state.
 #[derive(Clone, Debug)]
 pub struct TransactionCoordinator {
     images: ImageStore,
-    shards: Shards<TransactionShard>,
+    shards: ShardRegistry<TransactionShard>,
     topic: InternalTopic,
     leadership: LeadershipCheck,
 }
@@ -60,7 +60,10 @@ pub struct TransactionCoordinator {
 impl TransactionCoordinator {
     /// Coordinates transactions until `stop`. The caller must execute the returned marker commands, or transactions
     /// never complete.
-    pub(crate) fn start(parts: TransactionCoordinatorParts, stop: CancellationToken) -> (Self, MarkerOrders) {
+    pub(crate) fn start(
+        parts: TransactionCoordinatorDependencies,
+        stop: CancellationToken,
+    ) -> (Self, MarkerCommandQueue) {
         // The queue is bounded by the transactions being ended: each id has at most one valid command.
         let (ordered, orders) = mpsc::unbounded_channel();
         let on_runtime = runtime::CoordinatorDeps {
@@ -111,9 +114,9 @@ impl TransactionCoordinator {
             // The marker writer is on this broker, and partitions fence the markers of a deposed coordinator.
             _ if is_report => return reply,
             Err(error) if error.is_retriable() => return reply,
-            Err(_) => ResponseKind::FinalError,
-            Ok(TransactionReply::Missing(missing)) if !missing.is_empty() => ResponseKind::FinalError,
-            Ok(_) => ResponseKind::Ordinary,
+            Err(_) => StaleResponseImpact::FinalError,
+            Ok(TransactionReply::Missing(missing)) if !missing.is_empty() => StaleResponseImpact::FinalError,
+            Ok(_) => StaleResponseImpact::Ordinary,
         };
         self.leadership.confirm(&image, transactional_id, kind).await?;
         reply
@@ -126,12 +129,12 @@ impl TransactionCoordinator {
         request: &TransactionRequest,
     ) -> Vec<Result<TransactionReply, ErrorCode>> {
         let answers = self.shards.ask_all(&self.images.current(), request).await;
-        answers.into_iter().map(|answer| answer?).collect()
+        answers.into_iter().map(|response| response?).collect()
     }
 
     /// The statistics of this broker's shards, for metrics.
-    pub(super) async fn census(&self) -> Vec<TransactionStats> {
-        self.shards.look_at_all(TransactionShard::census).await
+    pub(super) async fn counts(&self) -> Vec<TransactionStats> {
+        self.shards.look_at_all(TransactionShard::counts).await
     }
 }
 
@@ -141,15 +144,16 @@ pub(crate) fn coordinator_of(image: &ClusterImage, transactional_id: &str) -> Op
 }
 
 /// Where a transactional id is coordinated, as the image has it.
-pub(crate) fn located_in(image: &ClusterImage, transactional_id: &str) -> Located {
+pub(crate) fn located_in(image: &ClusterImage, transactional_id: &str) -> CoordinatorLookupResult {
     coordinator_of(image, transactional_id).ok_or_else(|| {
-        let why = format!("the partition of transactional id {transactional_id} has no leader at the moment");
+        let why =
+            format!("the __transaction_state partition of transactional id {transactional_id} has no leader");
         (ErrorCode::CoordinatorNotAvailable, why)
     })
 }
 
-fn state_topic(settings: &TransactionSettings) -> TopicPlan {
-    TopicPlan {
+fn state_topic(settings: &TransactionSettings) -> InternalTopicSpec {
+    InternalTopicSpec {
         name: TRANSACTION_STATE,
         partitions: settings.topic_partitions,
         replication_factor: settings.topic_replication_factor,

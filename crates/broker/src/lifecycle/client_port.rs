@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-use crate::api::auth::Verifier;
+use crate::api::auth::CredentialVerifier;
 use crate::api::kafka::connection;
 use crate::api::kafka::connection::ConnectionInfo;
 use crate::context::BrokerContext;
@@ -20,9 +20,9 @@ pub(super) struct KafkaPort {
     pub(super) listener: Arc<str>,
     pub(super) context: Arc<BrokerContext>,
     /// Set if clients must authenticate.
-    pub(super) verifier: Option<Arc<Verifier>>,
+    pub(super) verifier: Option<Arc<CredentialVerifier>>,
     /// Limits log lines about connections that the broker closes.
-    pub(super) complaints: LogRateLimiter,
+    pub(super) log_limiter: LogRateLimiter,
     /// False until the broker first becomes ready. Until then connections are closed immediately, so that clients try
     /// another broker.
     pub(super) open: watch::Receiver<bool>,
@@ -31,7 +31,7 @@ pub(super) struct KafkaPort {
 impl KafkaService for KafkaPort {
     fn serve(&self, stream: SniffedStream, peer: Peer, stop: CancellationToken) -> BoxFuture<'static, ()> {
         if !*self.open.borrow() {
-            debug!(peer = %peer.address, "connection closed: the broker does not serve yet");
+            debug!(peer = %peer.address, "connection closed: the broker is still starting");
             return futures::future::ready(()).boxed();
         }
         let info = ConnectionInfo {
@@ -39,7 +39,7 @@ impl KafkaService for KafkaPort {
             peer: peer.address,
             principal: peer.principal,
             verifier: self.verifier.clone(),
-            complaints: self.complaints.clone(),
+            log_limiter: self.log_limiter.clone(),
         };
         connection::serve(stream, Arc::clone(&self.context), info, stop).boxed()
     }

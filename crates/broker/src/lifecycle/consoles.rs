@@ -3,38 +3,40 @@
 use std::sync::Arc;
 
 use axum::Router;
-use security::sasl::Mechanism;
+use security::sasl::SaslMechanism;
 use tonic::Status;
 use tonic::service::Routes;
 
-use crate::api::console::{About, AuthorizationMode, Console, ConsoleRights, JsonCalls, Login};
+use crate::api::console::{
+    AuthorizationMode, Console, ConsoleBrokerInfo, ConsoleLoginMethod, ConsoleRights, JsonApiState,
+};
 use crate::config::{BrokerConfig, ListenerConfig, SecurityProtocol};
 use crate::control_plane::identity::NodeIdentity;
 use server::http::origin::KnownHosts;
 
 /// The state shared by the consoles of all listeners.
 #[derive(Debug)]
-pub(super) struct Consoles {
+pub(super) struct SharedConsoleState {
     rights: ConsoleRights,
     names: KnownHosts,
     identity: Arc<NodeIdentity>,
-    calls: JsonCalls,
+    calls: JsonApiState,
 }
 
-impl Consoles {
+impl SharedConsoleState {
     pub(super) fn new(config: &BrokerConfig, identity: Arc<NodeIdentity>) -> Self {
         Self {
             rights: ConsoleRights {
                 access: config.console.access,
-                judged: if config.authorizer.is_some() {
-                    AuthorizationMode::ByAcls
+                validated: if config.authorizer.is_some() {
+                    AuthorizationMode::Acls
                 } else {
-                    AuthorizationMode::ByNobody
+                    AuthorizationMode::Disabled
                 },
             },
             names: host_names(config),
             identity,
-            calls: JsonCalls::new(),
+            calls: JsonApiState::new(),
         }
     }
 
@@ -44,7 +46,7 @@ impl Consoles {
             grpc,
             rights: self.rights,
             names: self.names.clone(),
-            about: About {
+            about: ConsoleBrokerInfo {
                 identity: Arc::clone(&self.identity),
                 login: login(listener),
             },
@@ -74,12 +76,12 @@ pub(super) fn not_yet() -> Routes {
     Router::new().fallback(opening).into()
 }
 
-fn login(listener: &ListenerConfig) -> Login {
-    let passwords = |mechanism: &Mechanism| *mechanism != Mechanism::OAuthBearer;
+fn login(listener: &ListenerConfig) -> ConsoleLoginMethod {
+    let passwords = |mechanism: &SaslMechanism| *mechanism != SaslMechanism::OAuthBearer;
     match &listener.sasl {
-        Some(sasl) if sasl.mechanisms.iter().any(passwords) => Login::Password,
-        Some(_) => Login::Token,
-        None if listener.security_protocol == SecurityProtocol::Ssl => Login::Certificate,
-        None => Login::None,
+        Some(sasl) if sasl.mechanisms.iter().any(passwords) => ConsoleLoginMethod::Password,
+        Some(_) => ConsoleLoginMethod::Token,
+        None if listener.security_protocol == SecurityProtocol::Ssl => ConsoleLoginMethod::Certificate,
+        None => ConsoleLoginMethod::None,
     }
 }

@@ -16,7 +16,7 @@ use tracing::warn;
 const FILE: &str = "registering";
 /// The maximum number of ids kept for starts that did not store an epoch. The last registration is among them, unless
 /// this many later starts reached no controller.
-const MOST: usize = 100;
+const LIMIT: usize = 100;
 
 /// Durably adds the id to each directory, and returns the ids stored there. Blocking.
 pub(super) fn leave(directories: &[PathBuf], incarnation: IncarnationId) -> io::Result<Vec<DirectoryRuns>> {
@@ -24,7 +24,7 @@ pub(super) fn leave(directories: &[PathBuf], incarnation: IncarnationId) -> io::
         let mut runs = read(directory)?;
         let earlier = runs.clone();
         runs.push(incarnation);
-        let surplus = runs.len().saturating_sub(MOST);
+        let surplus = runs.len().saturating_sub(LIMIT);
         let mut lines = Vec::new();
         for id in &runs[surplus..] {
             writeln!(lines, "{id}")?;
@@ -46,7 +46,7 @@ pub(super) fn settle(directories: &[PathBuf], epoch: BrokerEpoch) {
             Err(error) => Err(error),
         };
         if let Err(error) = settled {
-            warn!(dir = %directory.display(), %error, "the file {FILE} stays until the next start");
+            warn!(dir = %directory.display(), %error, "failed to remove {FILE}; retrying at the next start");
         }
     }
 }
@@ -80,9 +80,9 @@ mod tests {
         settle(&dirs, BrokerEpoch(7));
         assert_eq!(read(dir.path()).unwrap(), []);
 
-        for _ in 0..MOST + 5 {
+        for _ in 0..LIMIT + 5 {
             leave(&dirs, IncarnationId::random()).unwrap();
         }
-        assert_eq!(read(dir.path()).unwrap().len(), MOST);
+        assert_eq!(read(dir.path()).unwrap().len(), LIMIT);
     }
 }

@@ -9,7 +9,7 @@ use metadata::ClusterImage;
 use parking_lot::Mutex;
 use protocol::grpc::v1::DirectoryRuns;
 use protocol::{BrokerEpoch, BrokerId, DirectoryId, IncarnationId, TopicPartition};
-use storage::{LogManager, NamedDirectory};
+use storage::{LogDirLookup, LogManager};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 
@@ -22,24 +22,24 @@ const CHECKPOINT_EVERY: Duration = Duration::from_secs(1);
 
 /// The stored state of all usable log directories.
 #[derive(Debug)]
-pub(super) struct DirectoryMemory {
+pub(super) struct StoredDirectoryStates {
     logs: Arc<LogManager>,
     paths: Vec<PathBuf>,
-    directories: Vec<Remembered>,
+    directories: Vec<StoredDirectoryState>,
     metadata: Arc<MetadataStore>,
     voters: Arc<VoterCache>,
     epoch: Mutex<Option<BrokerEpoch>>,
 }
 
 #[derive(Debug)]
-struct Remembered {
+struct StoredDirectoryState {
     id: DirectoryId,
     epoch: Option<BrokerEpoch>,
     /// The earlier incarnations. `None` if this process could not record its own id.
     runs: Option<DirectoryRuns>,
 }
 
-impl DirectoryMemory {
+impl StoredDirectoryStates {
     /// Reads the stored state and records this process's incarnation id. `epochs` are in the order of
     /// [`LogManager::directories`]. Blocking.
     pub(super) fn read(
@@ -49,7 +49,7 @@ impl DirectoryMemory {
         incarnation: IncarnationId,
     ) -> Self {
         let online = |path: &PathBuf| match logs.directory_at(path) {
-            NamedDirectory::Online(id) => Some((path.clone(), id)),
+            LogDirLookup::Online(id) => Some((path.clone(), id)),
             _ => None,
         };
         let online: Vec<_> = log_dirs.iter().filter_map(online).collect();
@@ -69,7 +69,7 @@ impl DirectoryMemory {
                 .find(|(known, _)| *known == id)
                 .and_then(|(_, epoch)| **epoch)
         };
-        let remembered = ids.into_iter().zip(runs).map(|(id, runs)| Remembered {
+        let remembered = ids.into_iter().zip(runs).map(|(id, runs)| StoredDirectoryState {
             id,
             epoch: epoch_of(id),
             runs,
@@ -103,7 +103,7 @@ impl DirectoryMemory {
         told.unwrap_or_default()
     }
 
-    fn of(&self, ids: &[DirectoryId]) -> Option<Vec<&Remembered>> {
+    fn of(&self, ids: &[DirectoryId]) -> Option<Vec<&StoredDirectoryState>> {
         let find = |id: &DirectoryId| {
             let mut known = self.directories.iter();
             known.find(|directory| directory.id == *id && directory.runs.is_some())
@@ -136,9 +136,9 @@ impl DirectoryMemory {
         if waiting > 0 {
             warn!(
                 partitions = waiting,
-                "partitions stay without a leader: their last copy is in a log directory that is not here, or only as it \
-                 was in the past; check log.dirs, mounts and restored folders, or, if it is gone for good, give it up \
-                 with `ottla partitions recover`"
+                "partitions stay without a leader, because their last replica is in a log directory that is \
+                 missing or was restored from an old copy. Check log.dirs, mounts and restored directories. If \
+                 the data is permanently lost, run `ottla partitions recover`"
             );
         }
         let memory = Arc::clone(self);
@@ -160,7 +160,7 @@ impl DirectoryMemory {
     }
 
     /// Checkpoints the applied metadata periodically, until `stop`.
-    pub(super) async fn keep_up(self: Arc<Self>, stop: CancellationToken) {
+    pub(super) async fn run_maintenance(self: Arc<Self>, stop: CancellationToken) {
         let follow = async {
             loop {
                 tokio::time::sleep(CHECKPOINT_EVERY).await;

@@ -5,25 +5,25 @@ use std::sync::Arc;
 use protocol::{BrokerEpoch, ClusterId, DirectoryId, IncarnationId};
 use storage::format::meta_properties;
 use storage::format::meta_properties::MetaPropertiesError;
-use storage::{LogManager, ManagerConfig, StartupReport, boot_id};
+use storage::{LogManager, LogManagerConfig, StartupReport, boot_id};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::StartError;
-use super::directory_state::DirectoryMemory;
+use super::directory_state::StoredDirectoryStates;
 use crate::config::BrokerConfig;
 use crate::control_plane::clock::ClusterClock;
 
 /// The opened log directories.
-pub(super) struct Disks {
+pub(super) struct OpenedLogDirs {
     pub(super) logs: Arc<LogManager>,
     pub(super) report: StartupReport,
     /// The controller-related state stored in them.
-    pub(super) memory: Arc<DirectoryMemory>,
+    pub(super) memory: Arc<StoredDirectoryStates>,
 }
 
-impl Disks {
+impl OpenedLogDirs {
     /// Opens the log directories on a blocking thread.
     pub(super) async fn open(
         config: &Arc<BrokerConfig>,
@@ -31,19 +31,20 @@ impl Disks {
         clock: ClusterClock,
         incarnation: IncarnationId,
     ) -> Result<Self, StartError> {
-        let manager = ManagerConfig {
+        let manager = LogManagerConfig {
             cluster_id,
             recovery_threads_per_dir: config.recovery_threads_per_dir,
             flush_threads: config.flush_threads,
             retention_interval: config.retention_check,
             deletion_clock: Arc::new(clock),
-            ..ManagerConfig::new(config.log_dirs.clone(), config.node_id)
+            ..LogManagerConfig::new(config.log_dirs.clone(), config.node_id)
         };
         let config = Arc::clone(config);
         let opened = tokio::task::spawn_blocking(move || {
             let (logs, report) = LogManager::open(manager, &boot_id())?;
             let epochs = &report.log_dir_epochs;
-            let memory = DirectoryMemory::read(&config.log_dirs, Arc::clone(&logs), epochs, incarnation);
+            let memory =
+                StoredDirectoryStates::read(&config.log_dirs, Arc::clone(&logs), epochs, incarnation);
             Ok(Self {
                 logs,
                 report,

@@ -25,7 +25,7 @@ pub(super) async fn wait(broker: &BrokerContext, mut status: watch::Receiver<Ses
         return;
     };
     let at_most_ms = bound.as_millis() as u64;
-    info!(%partitions, at_most_ms, "the shutdown waits: partitions would be below min.insync.replicas");
+    info!(%partitions, at_most_ms, "delaying shutdown, because partitions would fall below min.insync.replicas");
     let mut deadline = std::pin::pin!(tokio::time::sleep(bound));
     loop {
         tokio::select! {
@@ -40,7 +40,7 @@ pub(super) async fn wait(broker: &BrokerContext, mut status: watch::Receiver<Ses
             None => return,
         }
     }
-    warn!(%partitions, "the shutdown waits no longer: these partitions will reject acks=all");
+    warn!(%partitions, "shutting down without further delay: these partitions will reject acks=all");
 }
 
 /// The partitions that would have too few in-sync replicas without `broker`, and could gain enough. Waiting does not

@@ -43,16 +43,16 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{error, info, warn};
 
 use crate::context::BrokerContext;
-use crate::control_plane::session::{SessionHandle, SessionRefused, SessionStatus};
+use crate::control_plane::session::{RegistrationRejected, SessionHandle, SessionStatus};
 
 pub use start::StartError;
 
 /// Why a broker stopped on its own.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Ended {
+pub enum BrokerStopReason {
     /// The cluster rejected the broker's session.
     #[error(transparent)]
-    Refused(#[from] SessionRefused),
+    Refused(#[from] RegistrationRejected),
     /// Every log directory has failed.
     #[error("every log directory has failed: repair or replace the disks, or change log.dirs")]
     NoDirectory,
@@ -66,7 +66,7 @@ pub struct Broker {
     logs: Arc<LogManager>,
     replicas: Arc<ReplicaManager>,
     fetchers: Arc<FetcherManager>,
-    ports: Ports,
+    ports: RunningListeners,
     /// Cancelled when an administrator requests this broker's shutdown.
     shutdown_requested: CancellationToken,
     /// Stops the tasks that run until after the logs are closed.
@@ -75,7 +75,7 @@ pub struct Broker {
 
 /// The servers of a broker and where they listen.
 #[derive(Debug)]
-struct Ports {
+struct RunningListeners {
     clients: Vec<(String, SocketAddr)>,
     internal: SocketAddr,
     stop_clients: CancellationToken,
@@ -108,7 +108,7 @@ impl Broker {
     /// shutdown, bounded by `shutdown_min_isr_wait` and then `controlled_shutdown_timeout`.
     ///
     /// If the cluster rejects the broker or every log directory fails, it closes cleanly and returns the reason.
-    pub async fn run(mut self, shutdown: CancellationToken) -> Result<(), Ended> {
+    pub async fn run(mut self, shutdown: CancellationToken) -> Result<(), BrokerStopReason> {
         let status = self.status();
         let may_leave = async {
             tokio::select! {
@@ -119,19 +119,19 @@ impl Broker {
         };
         let result = tokio::select! {
             () = may_leave => Ok(()),
-            ended = self.session.ended() => ended.map_err(Ended::from),
-            () = no_directory_left(&self.replicas) => Err(Ended::NoDirectory),
+            ended = self.session.ended() => ended.map_err(BrokerStopReason::from),
+            () = no_directory_left(&self.replicas) => Err(BrokerStopReason::NoDirectory),
         };
         if let Err(why) = &result {
-            error!(reason = %why, "this broker stops");
+            error!(reason = %why, "stopping this broker");
         } else {
-            info!("shutting down: leaderships move away first");
+            info!("starting controlled shutdown: moving partition leaderships to other brokers");
             if !self
                 .session
                 .leave(self.context.config.controlled_shutdown_timeout)
                 .await
             {
-                warn!("leaderships were not all moved away in time");
+                warn!("controlled shutdown timed out before all leaderships had moved");
             }
         }
         self.close().await;
@@ -156,7 +156,7 @@ impl Broker {
         replicas.shutdown().await;
         let epoch: Option<BrokerEpoch> = *context.broker_epoch.borrow();
         let closed = tokio::task::spawn_blocking(move || logs.close(epoch));
-        finished("closing of logs", closed).await;
+        finished("log shutdown", closed).await;
         // The session and the internal port stop last, so the controller sees a live broker until now.
         drop(stop);
         finished("internal port", ports.internal_server).await;
@@ -176,6 +176,6 @@ async fn no_directory_left(replicas: &ReplicaManager) {
 
 async fn finished(what: &str, task: JoinHandle<()>) {
     if let Err(error) = task.await {
-        error!(%error, "the {what} did not end in order");
+        error!(%error, "the {what} did not finish cleanly");
     }
 }

@@ -7,7 +7,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::context::BrokerContext;
 use crate::monitoring::group_lag::{self, LagSources};
-use crate::service::{ForwardingPolicy, Leaders};
+use crate::service::{ForwardingPolicy, LeaderOffsetLookup};
 
 /// Measures the lag of this broker's groups until `stop`.
 pub(super) async fn measure_lag(
@@ -19,7 +19,7 @@ pub(super) async fn measure_lag(
         groups: &broker.groups,
         clock: &broker.clock,
         history: &broker.lag_history,
-        find_offsets: |queries| Leaders(&broker).find_offsets(queries, ForwardingPolicy::Cluster),
+        find_offsets: |queries| LeaderOffsetLookup(&broker).find_offsets(queries, ForwardingPolicy::Cluster),
     };
     group_lag::measure(sources, series, stop).await;
 }

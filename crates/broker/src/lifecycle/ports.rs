@@ -12,18 +12,18 @@ use tracing::info;
 use transport::ServerTls;
 
 use super::StartError;
-use super::consoles::{self, Consoles};
-use super::startup_ports::EarlyPorts;
+use super::consoles::{self, SharedConsoleState};
+use super::startup_ports::StartupHealthServer;
 use crate::config::advertised_host;
 use crate::config::{BrokerConfig, HostPort, ListenerConfig};
 use server::listener;
-use server::listener::{PeerPolicy, Tls, warn_of_exposure};
+use server::listener::{PeerPolicy, TlsMode, warn_of_exposure};
 
 /// A port that is bound and not served yet.
 pub(super) struct BoundPort {
     pub(super) socket: TcpListener,
     pub(super) address: SocketAddr,
-    pub(super) tls: Tls,
+    pub(super) tls: TlsMode,
 }
 
 /// All ports of a broker.
@@ -37,7 +37,7 @@ pub(super) struct BoundPorts {
 }
 
 impl BoundPort {
-    pub(super) async fn bind(address: &HostPort, tls: Tls) -> Result<Self, StartError> {
+    pub(super) async fn bind(address: &HostPort, tls: TlsMode) -> Result<Self, StartError> {
         let socket = listener::bind(address).await?;
         let address = socket.local_addr()?;
         Ok(Self { socket, address, tls })
@@ -47,7 +47,7 @@ impl BoundPort {
 impl BoundPorts {
     pub(super) async fn bind(config: &BrokerConfig) -> Result<Self, StartError> {
         let nodes = &config.node_security.brokers;
-        let internal = BoundPort::bind(&config.internal_listen, Tls::of_nodes(nodes)).await?;
+        let internal = BoundPort::bind(&config.internal_listen, TlsMode::of_nodes(nodes)).await?;
         let internal_address = internal.address;
         warn_of_exposure(nodes, internal_address);
         let separate = config.listeners.len() - usize::from(config.shared_listener.is_some());
@@ -76,8 +76,12 @@ impl BoundPorts {
     }
 
     /// Serves the ports through `early` until it is dropped.
-    pub(super) fn serve_early(&self, early: &EarlyPorts, config: &BrokerConfig) -> Result<(), StartError> {
-        let consoles = Consoles::new(config, early.identity());
+    pub(super) fn serve_early(
+        &self,
+        early: &StartupHealthServer,
+        config: &BrokerConfig,
+    ) -> Result<(), StartError> {
+        let consoles = SharedConsoleState::new(config, early.identity());
         let mut nodes = Some(early.node_services(node_policy(config)));
         if let Some(port) = &self.internal {
             early.serve(port, None, nodes.take())?;
@@ -114,8 +118,8 @@ impl BoundPorts {
     /// The client listeners that have TLS, by name. A shared listener's certificate counts as the node's.
     pub(super) fn client_tls(&self) -> HashMap<String, Arc<ServerTls>> {
         let with_tls = self.clients.iter().filter_map(|(name, port)| match &port.tls {
-            Tls::Always(tls) => Some((name.clone(), Arc::clone(tls))),
-            Tls::Never | Tls::Either(_) => None,
+            TlsMode::Always(tls) => Some((name.clone(), Arc::clone(tls))),
+            TlsMode::Never | TlsMode::Either(_) => None,
         });
         with_tls.collect()
     }
@@ -127,15 +131,15 @@ impl BoundPorts {
 }
 
 /// Loads a client listener's TLS keys and certificates.
-fn tls(listener: &ListenerConfig) -> Result<Tls, StartError> {
+fn tls(listener: &ListenerConfig) -> Result<TlsMode, StartError> {
     let Some(settings) = &listener.tls else {
-        return Ok(Tls::Never);
+        return Ok(TlsMode::Never);
     };
     let tls = ServerTls::new(settings.clone()).map_err(|source| StartError::Tls {
         listener: listener.name.clone(),
         source,
     })?;
-    Ok(Tls::Always(Arc::new(tls)))
+    Ok(TlsMode::Always(Arc::new(tls)))
 }
 
 fn with_port(address: &HostPort, bound: u16) -> HostPort {

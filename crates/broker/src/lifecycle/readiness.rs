@@ -17,7 +17,7 @@ use server::http::Readiness;
 
 /// Tracks whether the broker's replicas have caught up since startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum InitialSync {
+pub(super) enum StartupCatchUp {
     /// The client ports do not serve yet.
     NotBegun,
     /// This many replicas are catching up. They are not named, because `/readyz` is unauthenticated.
@@ -27,7 +27,7 @@ pub(super) enum InitialSync {
 }
 
 /// Whether the broker is ready, or the first thing that it waits for.
-pub(super) fn readiness(status: SessionStatus, sync: InitialSync) -> Readiness {
+pub(super) fn readiness(status: SessionStatus, sync: StartupCatchUp) -> Readiness {
     let detail = if status.rejects_quorum {
         "the controllers do not have the metadata that this broker has applied; see the broker's log"
             .to_owned()
@@ -39,22 +39,22 @@ pub(super) fn readiness(status: SessionStatus, sync: InitialSync) -> Readiness {
         "fenced by the controller".to_owned()
     } else {
         match sync {
-            InitialSync::NotBegun => "opening the client ports".to_owned(),
-            InitialSync::Behind(count) => format!("replicas that are not in sync yet: {count}"),
-            InitialSync::Done => "ready".to_owned(),
+            StartupCatchUp::NotBegun => "opening the client ports".to_owned(),
+            StartupCatchUp::Behind(count) => format!("replicas that are not in sync yet: {count}"),
+            StartupCatchUp::Done => "ready".to_owned(),
         }
     };
     Readiness {
-        ready: status.is_ready() && sync == InitialSync::Done,
+        ready: status.is_ready() && sync == StartupCatchUp::Done,
         detail,
     }
 }
 
-/// Keeps `sync` up to date from when the client ports are `open` until it is [`InitialSync::Done`].
+/// Keeps `sync` up to date from when the client ports are `open` until it is [`StartupCatchUp::Done`].
 pub(super) async fn follow_initial_sync(
     broker: Arc<BrokerContext>,
     mut open: watch::Receiver<bool>,
-    sync: watch::Sender<InitialSync>,
+    sync: watch::Sender<StartupCatchUp>,
 ) -> Result<(), watch::error::RecvError> {
     // From here on, the image has this process's registration, which removed the previous process from every ISR.
     open.wait_for(|open| *open).await?;
@@ -70,10 +70,10 @@ pub(super) async fn follow_initial_sync(
         if behind == 0 {
             let after_ms = broker.started.elapsed().as_millis() as u64;
             tracing::info!(after_ms, "every replica that can catch up is in sync");
-            sync.send_replace(InitialSync::Done);
+            sync.send_replace(StartupCatchUp::Done);
             return Ok(());
         }
-        sync.send_replace(InitialSync::Behind(behind));
+        sync.send_replace(StartupCatchUp::Behind(behind));
         tokio::select! {
             changed = images.changed() => changed?,
             changed = failures.changed() => changed?,
@@ -165,15 +165,15 @@ mod tests {
             assert!(!ready, "{detail}");
             detail
         };
-        assert!(waits_for(status, InitialSync::Done).contains("not registered"));
+        assert!(waits_for(status, StartupCatchUp::Done).contains("not registered"));
         status.registered = true;
-        assert!(waits_for(status, InitialSync::Done).contains("catching up"));
+        assert!(waits_for(status, StartupCatchUp::Done).contains("catching up"));
         status.caught_up = true;
-        assert!(waits_for(status, InitialSync::Done).contains("fenced"));
+        assert!(waits_for(status, StartupCatchUp::Done).contains("fenced"));
         status.unfenced = true;
-        assert!(waits_for(status, InitialSync::NotBegun).contains("client ports"));
-        assert!(waits_for(status, InitialSync::Behind(7)).ends_with("not in sync yet: 7"));
-        assert!(readiness(status, InitialSync::Done).ready);
+        assert!(waits_for(status, StartupCatchUp::NotBegun).contains("client ports"));
+        assert!(waits_for(status, StartupCatchUp::Behind(7)).ends_with("not in sync yet: 7"));
+        assert!(readiness(status, StartupCatchUp::Done).ready);
     }
 
     #[test]

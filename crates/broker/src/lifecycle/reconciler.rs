@@ -17,7 +17,7 @@ use tonic::Status;
 use tracing::error;
 use transport::Dialer;
 
-use super::directory_state::DirectoryMemory;
+use super::directory_state::StoredDirectoryStates;
 use super::recovered::FailedReplicas;
 use crate::control_plane::clock;
 use crate::control_plane::clock::ClusterClock;
@@ -29,7 +29,7 @@ use crate::control_plane::session::ImageConsumer;
 const REPORTED_STRAYS: usize = 100;
 
 /// Applies images to the replicas.
-pub(super) struct Reconciler {
+pub(super) struct ReplicaReconciler {
     pub(super) identity: Arc<NodeIdentity>,
     pub(super) logs: Arc<LogManager>,
     pub(super) replicas: Arc<ReplicaManager>,
@@ -38,10 +38,10 @@ pub(super) struct Reconciler {
     /// Whether the log directories carry the cluster's id.
     pub(super) directories_named: AtomicBool,
     /// The controller-related state stored in the log directories.
-    pub(super) memory: Arc<DirectoryMemory>,
+    pub(super) memory: Arc<StoredDirectoryStates>,
 }
 
-impl Reconciler {
+impl ReplicaReconciler {
     /// Writes the cluster id to directories that this broker formatted before it first reached the quorum.
     async fn name_directories(&self) {
         let Some(cluster_id) = self.identity.cluster_id().cloned() else {
@@ -59,7 +59,7 @@ impl Reconciler {
     }
 }
 
-impl ImageConsumer for Reconciler {
+impl ImageConsumer for ReplicaReconciler {
     fn apply_image<'a>(
         &'a self,
         older: &'a ClusterImage,
@@ -142,18 +142,18 @@ impl ImageConsumer for Reconciler {
         clock::wall_ms()
     }
 
-    fn hear_cluster_clock(&self, cluster_ms: i64) {
-        self.clock.hear(cluster_ms);
+    fn on_cluster_clock(&self, cluster_ms: i64) {
+        self.clock.on_message(cluster_ms);
     }
 }
 
 /// This node's side of the handshake with leaders and followers.
-pub(super) struct Local {
+pub(super) struct LocalBrokerIdentity {
     pub(super) identity: Arc<NodeIdentity>,
     pub(super) broker_epoch: watch::Receiver<Option<BrokerEpoch>>,
 }
 
-impl LocalBroker for Local {
+impl LocalBroker for LocalBrokerIdentity {
     fn hello(&self, expected: BrokerId) -> InternalHello {
         self.identity.hello(Some(expected))
     }

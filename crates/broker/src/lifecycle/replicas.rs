@@ -5,11 +5,11 @@ use std::sync::Arc;
 use replication::streams::{FetcherManager, LeaderService, LocalBroker};
 use replication::{ReplicaFetcher, ReplicaManager, ReplicaManagerConfig};
 use storage::LogManager;
-use storage::hints::HintStore;
+use storage::hints::HighWatermarkHintStore;
 use tracing::warn;
 
-use super::reconciler::Local;
-use super::start::Base;
+use super::reconciler::LocalBrokerIdentity;
+use super::start::CoreBrokerComponents;
 use super::{StartError, recovered};
 use crate::control_plane::directory_channel::ControllerDirectoryChannel;
 use crate::control_plane::isr_channel::ControllerIsrChannel;
@@ -18,14 +18,17 @@ use crate::control_plane::isr_channel::ControllerIsrChannel;
 const HINTS: &str = "hints";
 
 /// A broker's replication components. Replicas start to lead or follow when an image assigns their roles.
-pub(super) struct Replicas {
+pub(super) struct ReplicationComponents {
     pub(super) manager: Arc<ReplicaManager>,
     pub(super) fetchers: Arc<FetcherManager>,
     pub(super) leaders: LeaderService,
 }
 
-impl Replicas {
-    pub(super) async fn open(base: &Base, logs: &Arc<LogManager>) -> Result<Self, StartError> {
+impl ReplicationComponents {
+    pub(super) async fn open(
+        base: &CoreBrokerComponents,
+        logs: &Arc<LogManager>,
+    ) -> Result<Self, StartError> {
         let manager = open_manager(base, logs).await?;
         recovered::bring_back(logs, &manager);
         manager.set_directory_channel(Arc::new(ControllerDirectoryChannel::new(
@@ -33,7 +36,7 @@ impl Replicas {
             base.broker_epoch.clone(),
             base.controller.clone(),
         )));
-        let local: Arc<dyn LocalBroker> = Arc::new(Local {
+        let local: Arc<dyn LocalBroker> = Arc::new(LocalBrokerIdentity {
             identity: Arc::clone(&base.identity),
             broker_epoch: base.broker_epoch.clone(),
         });
@@ -49,14 +52,18 @@ impl Replicas {
     }
 }
 
-async fn open_manager(base: &Base, logs: &Arc<LogManager>) -> Result<Arc<ReplicaManager>, StartError> {
+async fn open_manager(
+    base: &CoreBrokerComponents,
+    logs: &Arc<LogManager>,
+) -> Result<Arc<ReplicaManager>, StartError> {
     let config = &base.config;
     let path = logs.first_dir().join(HINTS);
-    let hints = tokio::task::spawn_blocking(move || HintStore::open(&path)).await?;
+    let hints = tokio::task::spawn_blocking(move || HighWatermarkHintStore::open(&path)).await?;
     let hints = hints
-        .inspect_err(
-            |error| warn!(%error, "no high-watermark hints: consumers wait a little longer after restarts"),
-        )
+        .inspect_err(|error| {
+            warn!(%error, "high watermark checkpoints are unavailable; consumers will wait slightly \
+             longer after a restart")
+        })
         .ok();
     let isr_channel =
         ControllerIsrChannel::start(config.node_id, base.broker_epoch.clone(), base.controller.clone());

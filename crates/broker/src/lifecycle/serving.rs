@@ -12,14 +12,14 @@ use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
 
 use super::client_port::KafkaPort;
-use super::consoles::{Consoles, host_names};
+use super::consoles::{SharedConsoleState, host_names};
 use super::ports::{BoundPort, BoundPorts, node_policy, requires_certificate};
-use super::readiness::{InitialSync, readiness};
-use super::start::Base;
-use super::{Ports, StartError, public_services};
+use super::readiness::{StartupCatchUp, readiness};
+use super::start::CoreBrokerComponents;
+use super::{RunningListeners, StartError, public_services};
 use crate::api::admin::AdminService;
 use crate::api::auth;
-use crate::api::auth::{StaleGuard, Verifier};
+use crate::api::auth::{CredentialVerifier, StaleMetadataGuard};
 use crate::api::records::RecordsService;
 use crate::clients::caller::{Caller, INTERNAL_PORT};
 use crate::context::BrokerContext;
@@ -29,31 +29,33 @@ use crate::control_plane::node_service::NodeService;
 use crate::control_plane::session::SessionStatus;
 use crate::peers;
 use crate::relay::RelayService;
-use crate::service::Service;
+use crate::service::ClientService;
 use server::http;
 use server::http::{MetricNamesPolicy, MetricsPage};
 use server::listener;
-use server::listener::{ClientServices, ConnectionGate, NodeServices, Services, Tls, keep_certificate};
+use server::listener::{
+    ClientServices, ConnectionLimiter, ListenerServices, NodeServices, TlsMode, keep_certificate,
+};
 use server::log_limiter::LogRateLimiter;
 
 /// The state that all ports share.
-pub(super) struct Serving {
+pub(super) struct ListenerContext {
     pub(super) context: Arc<BrokerContext>,
     pub(super) metrics: MetricsPage,
     pub(super) status: watch::Receiver<SessionStatus>,
     /// False until the broker first becomes ready.
     pub(super) open: watch::Receiver<bool>,
-    pub(super) initial_sync: watch::Receiver<InitialSync>,
+    pub(super) initial_sync: watch::Receiver<StartupCatchUp>,
 }
 
-impl Serving {
+impl ListenerContext {
     /// Serves all ports. The client ports stop before the internal one.
     pub(super) fn start(
         &self,
         ports: BoundPorts,
-        base: &Base,
+        base: &CoreBrokerComponents,
         leaders: LeaderService,
-    ) -> Result<Ports, StartError> {
+    ) -> Result<RunningListeners, StartError> {
         let stop_clients = base.stop.child_token();
         let clients = ports
             .clients
@@ -79,7 +81,7 @@ impl Serving {
             let tls = port.tls;
             tokio::spawn(listener::serve(
                 port.socket,
-                Services { tls, clients, nodes },
+                ListenerServices { tls, clients, nodes },
                 stop,
             ))
         };
@@ -88,7 +90,7 @@ impl Serving {
         for (port, services) in served {
             client_servers.push(serve(port, Some(services), None, stop_clients.clone()));
         }
-        Ok(Ports {
+        Ok(RunningListeners {
             clients,
             internal: ports.internal_address,
             stop_clients,
@@ -109,16 +111,16 @@ impl Serving {
     fn metric_names_policy(&self, listener: &str) -> MetricNamesPolicy {
         let (context, listener) = (Arc::clone(&self.context), Arc::from(listener));
         MetricNamesPolicy(Arc::new(move |request| {
-            let service = Service::new(Arc::clone(&context), Caller::over_grpc(request, &listener));
+            let service = ClientService::new(Arc::clone(&context), Caller::over_grpc(request, &listener));
             let principal = request.extensions().get::<Principal>().cloned();
-            let current =
-                StaleGuard::new(&context, None).check(&principal.unwrap_or_else(Principal::anonymous));
+            let current = StaleMetadataGuard::new(&context, None)
+                .check(&principal.unwrap_or_else(Principal::anonymous));
             context.config.metric_names_public
                 || (current.is_ok() && service.view().may_with_cluster(Operation::Describe))
         }))
     }
 
-    fn node_services(&self, base: &Base, leaders: LeaderService) -> NodeServices {
+    fn node_services(&self, base: &CoreBrokerComponents, leaders: LeaderService) -> NodeServices {
         let identity = || Arc::clone(&base.identity);
         let metadata = || Arc::clone(&base.metadata);
         let admin = AdminService::new(Arc::clone(&self.context), INTERNAL_PORT);
@@ -138,12 +140,12 @@ impl Serving {
     }
 
     /// The credential verifier for a listener, if it uses SASL.
-    fn verifier(&self, listener: &str) -> Result<Option<Arc<Verifier>>, StartError> {
+    fn verifier(&self, listener: &str) -> Result<Option<Arc<CredentialVerifier>>, StartError> {
         let mut listeners = self.context.config.listeners.iter();
         let sasl = listeners
             .find(|config| config.name == listener)
             .and_then(|config| config.sasl.clone());
-        let verifier = sasl.map(|sasl| Verifier::new(sasl, self.context.images.clone()));
+        let verifier = sasl.map(|sasl| CredentialVerifier::new(sasl, self.context.images.clone()));
         let verifier = verifier.transpose().map_err(|missing| StartError::Login {
             listener: listener.to_owned(),
             why: missing.to_string(),
@@ -158,9 +160,9 @@ impl Serving {
         stop: &CancellationToken,
     ) -> Result<Vec<(BoundPort, ClientServices)>, StartError> {
         let context = &self.context;
-        let consoles = Consoles::new(&context.config, Arc::clone(identity));
+        let consoles = SharedConsoleState::new(&context.config, Arc::clone(identity));
         let records = RecordsService::new(Arc::clone(context), self.open.clone(), stop.clone());
-        let gate = ConnectionGate::new(context.config.connections.clone())
+        let gate = ConnectionLimiter::new(context.config.connections.clone())
             .following(context.images.clone(), context.config.node_defaults.clone());
         let gate = match storage::fs::descriptors::raise_limit() {
             Some(limit) => gate.sparing_logs(context.config.node_id, limit),
@@ -181,15 +183,15 @@ impl Serving {
             let verifier = self.verifier(&name)?;
             let console = consoles.router(listener, public.clone());
             let web = self.web(&name, public).merge(console);
-            let web = StaleGuard::new(context, verifier.as_deref()).protect(web);
+            let web = StaleMetadataGuard::new(context, verifier.as_deref()).protect(web);
             let kafka = KafkaPort {
                 listener: Arc::from(name.as_str()),
                 context: Arc::clone(context),
                 verifier: verifier.clone(),
-                complaints: LogRateLimiter::new(),
+                log_limiter: LogRateLimiter::new(),
                 open: self.open.clone(),
             };
-            if let Tls::Always(tls) = &port.tls {
+            if let TlsMode::Always(tls) = &port.tls {
                 let name = Arc::from(name.as_str());
                 tokio::spawn(keep_certificate(name, Arc::clone(tls), stop.clone()));
             }

@@ -14,40 +14,41 @@ use tokio_util::sync::CancellationToken;
 use transport::TlsError;
 
 use super::Broker;
-use super::disks::{Disks, known_cluster, note_registration};
+use super::disks::{OpenedLogDirs, known_cluster, note_registration};
 use super::monitors::{measure_lag, sample_disks};
 use super::ports::BoundPorts;
-use super::readiness::{InitialSync, follow_initial_sync};
-use super::reconciler::Reconciler;
+use super::readiness::{StartupCatchUp, follow_initial_sync};
+use super::reconciler::ReplicaReconciler;
 use super::recovered::FailedReplicas;
-use super::replicas::Replicas;
-use super::serving::Serving;
-use super::startup_ports::EarlyPorts;
+use super::replicas::ReplicationComponents;
+use super::serving::ListenerContext;
+use super::startup_ports::StartupHealthServer;
 use crate::clients::memory;
-use crate::clients::memory::ClientMemory;
+use crate::clients::memory::ClientMemoryPool;
 use crate::clients::quotas::ClientQuotas;
 use crate::config::BrokerConfig;
 use crate::context::BrokerContext;
 use crate::control_plane::clock::ClusterClock;
 use crate::control_plane::controller_client::{ControllerClient, ControllerLocator};
 use crate::control_plane::identity::NodeIdentity;
-use crate::control_plane::producer_ids::ProducerIds;
+use crate::control_plane::producer_ids::ProducerIdAllocator;
 use crate::control_plane::session;
 use crate::control_plane::session::{
-    ImageStore, Introduction, MetadataStore, SessionHandle, SessionParts, SessionStatus, SessionTimings,
+    BrokerRegistrationInfo, ImageStore, MetadataStore, SessionDependencies, SessionHandle, SessionStatus,
+    SessionTimings,
 };
 use crate::coordinators::{
-    GroupCoordinator, GroupCoordinatorParts, TransactionCoordinator, TransactionCoordinatorParts,
-    measure_transactions,
+    GroupCoordinator, GroupCoordinatorDependencies, TransactionCoordinator,
+    TransactionCoordinatorDependencies, measure_transactions,
 };
 use crate::metric_names;
-use crate::monitoring::diagnosis::Diagnostics;
+use crate::monitoring::diagnosis::BrokerDiagnostics;
 use crate::monitoring::group_lag::LagHistory;
-use crate::monitoring::stats::Figures;
+use crate::monitoring::stats::BrokerStatsCache;
 use crate::monitoring::stray_logs;
 use crate::monitoring::topic_traffic::TopicTraffic;
-use crate::partitions::append::Appender;
-use crate::peers::Peers;
+use crate::partitions::append::ProduceAppender;
+use crate::peers::PeerConnections;
 use crate::peers::shutdown::NodeShutdown;
 use crate::relay::write_markers;
 use crate::service::hanging_monitor;
@@ -96,7 +97,7 @@ pub enum StartError {
 }
 
 /// The components that the rest of the broker depends on.
-pub(super) struct Base {
+pub(super) struct CoreBrokerComponents {
     pub(super) config: Arc<BrokerConfig>,
     pub(super) identity: Arc<NodeIdentity>,
     pub(super) locator: ControllerLocator,
@@ -128,15 +129,15 @@ impl Broker {
             NodeIdentity::new(config.node_id, directory, incarnation, cluster_id.clone())
                 .dialing(config.node_security.dialer())
         };
-        let early = EarlyPorts::new(metrics.clone(), identity_with(DirectoryId::ZERO));
+        let early = StartupHealthServer::new(metrics.clone(), identity_with(DirectoryId::ZERO));
         ports.serve_early(&early, &config)?;
 
         let clock = ClusterClock::new();
-        let disks = Disks::open(&config, cluster_id.clone(), clock.clone(), incarnation).await?;
+        let disks = OpenedLogDirs::open(&config, cluster_id.clone(), clock.clone(), incarnation).await?;
         let identity = Arc::new(identity_with(disks.first_directory()));
         let (epoch, broker_epoch) = watch::channel(None);
-        let base = Base::new(config, identity, (broker_epoch, &disks), clock, started);
-        let replicas = Replicas::open(&base, &disks.logs).await?;
+        let base = CoreBrokerComponents::new(config, identity, (broker_epoch, &disks), clock, started);
+        let replicas = ReplicationComponents::open(&base, &disks.logs).await?;
         let session = base.join_cluster(&disks, &replicas, &ports, epoch);
         let shutdown_requested = CancellationToken::new();
         let context = base.coordinate(&disks, &replicas, &ports, &shutdown_requested);
@@ -144,14 +145,14 @@ impl Broker {
         // The real servers take over the ports from here.
         drop(early);
         let open = watch::Sender::new(false);
-        let serving = Serving {
+        let serving = ListenerContext {
             metrics: base.measure(&context, metrics),
             status: session.status(),
             open: open.subscribe(),
             initial_sync: base.watch_initial_sync(&context, open.subscribe()),
             context: Arc::clone(&context),
         };
-        base.keep_up(&disks);
+        base.run_maintenance(&disks);
         tokio::spawn(follow_status(
             open,
             session.status(),
@@ -177,11 +178,11 @@ impl Broker {
     }
 }
 
-impl Base {
+impl CoreBrokerComponents {
     fn new(
         config: Arc<BrokerConfig>,
         identity: Arc<NodeIdentity>,
-        (broker_epoch, disks): (watch::Receiver<Option<BrokerEpoch>>, &Disks),
+        (broker_epoch, disks): (watch::Receiver<Option<BrokerEpoch>>, &OpenedLogDirs),
         clock: ClusterClock,
         started: Instant,
     ) -> Self {
@@ -206,12 +207,12 @@ impl Base {
     /// Starts the session with the active controller. `epoch` receives the broker epoch of each registration.
     fn join_cluster(
         &self,
-        disks: &Disks,
-        replicas: &Replicas,
+        disks: &OpenedLogDirs,
+        replicas: &ReplicationComponents,
         ports: &BoundPorts,
         epoch: watch::Sender<Option<BrokerEpoch>>,
     ) -> SessionHandle {
-        let reconciler = Reconciler {
+        let reconciler = ReplicaReconciler {
             identity: Arc::clone(&self.identity),
             logs: Arc::clone(&disks.logs),
             replicas: Arc::clone(&replicas.manager),
@@ -220,7 +221,7 @@ impl Base {
             directories_named: AtomicBool::new(false),
             memory: Arc::clone(&disks.memory),
         };
-        let parts = SessionParts {
+        let parts = SessionDependencies {
             identity: Arc::clone(&self.identity),
             introduction: self.introduction(disks, ports),
             timings: SessionTimings {
@@ -237,10 +238,10 @@ impl Base {
     }
 
     /// The details that the broker sends when it registers.
-    fn introduction(&self, disks: &Disks, ports: &BoundPorts) -> Introduction {
+    fn introduction(&self, disks: &OpenedLogDirs, ports: &BoundPorts) -> BrokerRegistrationInfo {
         let (config, report) = (&self.config, &disks.report);
         let log_dirs = disks.logs.online_directories();
-        Introduction {
+        BrokerRegistrationInfo {
             listeners: ports.advertised(&config.advertised),
             internal_address: ports.internal_address(&config.internal_advertised),
             rack: config.rack.clone(),
@@ -262,12 +263,12 @@ impl Base {
     /// Starts the coordinators and assembles the context that request handlers use.
     fn coordinate(
         &self,
-        disks: &Disks,
-        replicas: &Replicas,
+        disks: &OpenedLogDirs,
+        replicas: &ReplicationComponents,
         ports: &BoundPorts,
         shutdown_requested: &CancellationToken,
     ) -> Arc<BrokerContext> {
-        let groups = GroupCoordinatorParts {
+        let groups = GroupCoordinatorDependencies {
             images: self.images.clone(),
             replicas: Arc::clone(&replicas.manager),
             controller: self.controller.clone(),
@@ -275,7 +276,7 @@ impl Base {
             clock: self.clock.clone(),
             started: self.started,
         };
-        let transactions = TransactionCoordinatorParts {
+        let transactions = TransactionCoordinatorDependencies {
             images: self.images.clone(),
             replicas: Arc::clone(&replicas.manager),
             controller: self.controller.clone(),
@@ -287,19 +288,19 @@ impl Base {
             TransactionCoordinator::start(transactions, self.stop.child_token());
         let (me, peers) = (
             self.config.node_id,
-            Peers::new(Arc::clone(&self.identity), self.images.clone()),
+            PeerConnections::new(Arc::clone(&self.identity), self.images.clone()),
         );
         let context = Arc::new(BrokerContext {
             shutdown: NodeShutdown::new(me, peers.clone(), shutdown_requested.clone()),
             groups: GroupCoordinator::start(groups, self.stop.child_token()),
             transactions,
             peers,
-            producer_ids: ProducerIds::start(me, self.broker_epoch.clone(), self.controller.clone()),
+            producer_ids: ProducerIdAllocator::start(me, self.broker_epoch.clone(), self.controller.clone()),
             config: Arc::clone(&self.config),
             quotas: ClientQuotas::new(self.images.clone()),
-            memory: ClientMemory::new(self.config.client_memory_bytes.unwrap_or_else(memory::usual)),
-            figures: Figures::default(),
-            diagnostics: Diagnostics::new(
+            memory: ClientMemoryPool::new(self.config.client_memory_bytes.unwrap_or_else(memory::usual)),
+            figures: BrokerStatsCache::default(),
+            diagnostics: BrokerDiagnostics::new(
                 Arc::clone(&self.config),
                 self.images.clone(),
                 Arc::clone(&replicas.manager),
@@ -312,7 +313,7 @@ impl Base {
             logs: Arc::clone(&disks.logs),
             replicas: Arc::clone(&replicas.manager),
             lost_leaders: replicas.fetchers.lost_leaders(),
-            appender: Appender::new(
+            appender: ProduceAppender::new(
                 Arc::clone(&self.config),
                 Arc::clone(&replicas.manager),
                 self.clock.clone(),
@@ -329,9 +330,9 @@ impl Base {
 
     /// Starts the collection of sampled metrics, and returns the page that shows all metrics.
     fn measure(&self, context: &Arc<BrokerContext>, metrics: PrometheusHandle) -> MetricsPage {
-        let (lags, lying_aside) = (TransientSeries::default(), TransientSeries::default());
+        let (lags, stray_series) = (TransientSeries::default(), TransientSeries::default());
         let (broker, stop) = (|| Arc::clone(context), || self.stop.child_token());
-        tokio::spawn(http::keep_up(metrics.clone(), stop()));
+        tokio::spawn(http::run_maintenance(metrics.clone(), stop()));
         tokio::spawn(context.memory.clone().measure(stop()));
         let (transactions, clock) = (context.transactions.clone(), context.clock.clone());
         tokio::spawn(measure_transactions(transactions, clock, stop()));
@@ -339,11 +340,11 @@ impl Base {
         tokio::spawn(measure_lag(broker(), lags.clone(), stop()));
         tokio::spawn(sample_disks(broker(), stop()));
         let logs = Arc::clone(&context.logs);
-        tokio::spawn(stray_logs::show(logs, lying_aside.clone(), stop()));
+        tokio::spawn(stray_logs::show(logs, stray_series.clone(), stop()));
         let traffic = TopicTraffic::new(Arc::clone(&context.replicas));
         MetricsPage::from(metrics)
             .with(lags)
-            .with(lying_aside)
+            .with(stray_series)
             .with(traffic)
     }
 
@@ -352,20 +353,20 @@ impl Base {
         &self,
         context: &Arc<BrokerContext>,
         open: watch::Receiver<bool>,
-    ) -> watch::Receiver<InitialSync> {
-        let (sync, watched) = watch::channel(InitialSync::NotBegun);
+    ) -> watch::Receiver<StartupCatchUp> {
+        let (sync, watched) = watch::channel(StartupCatchUp::NotBegun);
         let following = follow_initial_sync(Arc::clone(context), open, sync);
         tokio::spawn(self.stop.child_token().run_until_cancelled_owned(following));
         watched
     }
 
     /// Starts the tasks that update the cluster state stored in the log directories.
-    fn keep_up(&self, disks: &Disks) {
+    fn run_maintenance(&self, disks: &OpenedLogDirs) {
         let registered = self.broker_epoch.clone();
         let noted = note_registration(Arc::clone(&disks.logs), registered, self.stop.child_token());
         tokio::spawn(noted);
         let memory = Arc::clone(&disks.memory);
-        tokio::spawn(memory.keep_up(self.stop.child_token()));
+        tokio::spawn(memory.run_maintenance(self.stop.child_token()));
     }
 }
 

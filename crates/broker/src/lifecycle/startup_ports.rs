@@ -24,19 +24,20 @@ use server::http;
 use server::http::Readiness;
 use server::listener;
 use server::listener::{
-    ClientServices, ConnectionGate, KafkaService, NodeServices, Peer, PeerPolicy, Services, SniffedStream,
+    ClientServices, ConnectionLimiter, KafkaService, ListenerServices, NodeServices, Peer, PeerPolicy,
+    SniffedStream,
 };
 
 /// Serves the ports until it is dropped. They stay bound for the real servers.
 #[derive(Debug)]
-pub(super) struct EarlyPorts {
+pub(super) struct StartupHealthServer {
     metrics: PrometheusHandle,
     identity: Arc<NodeIdentity>,
     stop: CancellationToken,
     _ends: DropGuard,
 }
 
-impl EarlyPorts {
+impl StartupHealthServer {
     /// Creates the servers for the process that `identity` names. Its directory id may not be known yet.
     pub(super) fn new(metrics: PrometheusHandle, identity: NodeIdentity) -> Self {
         let stop = CancellationToken::new();
@@ -63,7 +64,7 @@ impl EarlyPorts {
                 web
             },
             kafka: Arc::new(ClosedKafkaPort),
-            gate: ConnectionGate::new(ConnectionLimits::default()),
+            gate: ConnectionLimiter::new(ConnectionLimits::default()),
             requires_certificate: requires_certificate(listener),
             stop: self.stop.clone(),
             connections: TaskTracker::new(),
@@ -99,7 +100,7 @@ impl EarlyPorts {
         let tls = port.tls.clone();
         tokio::spawn(listener::serve(
             duplicate,
-            Services { tls, clients, nodes },
+            ListenerServices { tls, clients, nodes },
             self.stop.clone(),
         ));
         Ok(())
@@ -124,7 +125,7 @@ mod tests {
     use protocol::grpc::v1::node_client::NodeClient;
     use protocol::{BrokerId, ClusterId, DirectoryId, IncarnationId};
     use security::node::listener_settings;
-    use server::listener::Tls;
+    use server::listener::TlsMode;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tonic::Code;
     use tonic::transport::Endpoint;
@@ -149,9 +150,9 @@ mod tests {
         let incarnation = IncarnationId::random();
         let cluster = ClusterId::new("test").unwrap();
         let identity = NodeIdentity::new(BrokerId(1), DirectoryId::ZERO, incarnation, Some(cluster));
-        let early = EarlyPorts::new(http::recorder().handle(), identity);
+        let early = StartupHealthServer::new(http::recorder().handle(), identity);
         let any = HostPort::new("127.0.0.1", 0);
-        let port = || BoundPort::bind(&any, Tls::Never);
+        let port = || BoundPort::bind(&any, TlsMode::Never);
         let (internal, client) = (port().await.unwrap(), port().await.unwrap());
         let nodes = early.node_services(PeerPolicy::new(NodeListener::default(), None));
         early.serve(&internal, None, Some(nodes)).unwrap();

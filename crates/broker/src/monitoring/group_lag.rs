@@ -22,12 +22,12 @@ use tokio_util::sync::CancellationToken;
 use crate::control_plane::clock::ClusterClock;
 use crate::coordinators::GroupCoordinator;
 use crate::metric_names;
-use assigned::AssignedAt;
+use assigned::EndOffsetsAtAssignment;
 use coordinator::group::{GROUP_STATES, GroupLag, GroupShard};
+use history::GroupLagMeasurement;
 pub(crate) use history::LagHistory;
-use history::Measured;
 use server::http::{TransientSeries, label_value};
-use unread::FirstUnread;
+use unread::FirstUnreadOffsets;
 
 /// The interval between measurements.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -35,9 +35,9 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// older samples are further apart.
 const SAMPLES: usize = 60;
 /// A topic name and a partition index.
-type Place = (Arc<str>, i32);
+type NamedPartition = (Arc<str>, i32);
 /// A partition and the offset committed for it, if any.
-type Position = (Place, Option<i64>);
+type CommittedPosition = (NamedPartition, Option<i64>);
 
 /// The broker components that a lag measurement uses.
 pub(crate) struct LagSources<'a, F> {
@@ -56,8 +56,8 @@ where
 {
     let mut clock = tokio::time::interval(INTERVAL);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut ends, mut unread) = (Ends::default(), FirstUnread::default());
-    let mut assigned = AssignedAt::default();
+    let (mut ends, mut unread) = (EndOffsetSamples::default(), FirstUnreadOffsets::default());
+    let mut assigned = EndOffsetsAtAssignment::default();
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
@@ -66,7 +66,8 @@ where
         let shards = sources.groups.look_at_all(GroupShard::lag_view).await;
         let found: Vec<GroupLag> = shards.into_iter().flat_map(|view| view.groups).collect();
         report_groups(&found);
-        let places: BTreeSet<Place> = found.iter().flat_map(positions).map(|(place, _)| place).collect();
+        let places: BTreeSet<NamedPartition> =
+            found.iter().flat_map(positions).map(|(place, _)| place).collect();
         let (starts, latest) = tokio::join!(
             offsets_at(&sources.find_offsets, &places, At::Earliest(EarliestOffset {})),
             offsets_at(&sources.find_offsets, &places, At::Latest(LatestOffset {})),
@@ -91,7 +92,7 @@ where
 }
 
 /// The group's position in each partition that it has committed for or is assigned.
-fn positions(group: &GroupLag) -> impl Iterator<Item = Position> + '_ {
+fn positions(group: &GroupLag) -> impl Iterator<Item = CommittedPosition> + '_ {
     let committed = group.offsets.iter();
     let committed =
         committed.map(|(topic, index, offset)| ((Arc::clone(topic), index.get()), Some(offset.get())));
@@ -100,7 +101,7 @@ fn positions(group: &GroupLag) -> impl Iterator<Item = Position> + '_ {
 }
 
 /// The positions from which the groups' records count as unread.
-fn unread_positions(found: &[GroupLag], assigned: &AssignedAt) -> BTreeSet<Position> {
+fn unread_positions(found: &[GroupLag], assigned: &EndOffsetsAtAssignment) -> BTreeSet<CommittedPosition> {
     let of = |group| positions(group).filter_map(move |position| assigned.unread_from(group, &position));
     found.iter().flat_map(of).collect()
 }
@@ -115,7 +116,7 @@ fn report_groups(found: &[GroupLag]) {
     }
 }
 
-fn query((topic, partition): &Place, at: At) -> OffsetQuery {
+fn query((topic, partition): &NamedPartition, at: At) -> OffsetQuery {
     OffsetQuery {
         topic: topic.to_string(),
         partition: *partition,
@@ -127,38 +128,38 @@ fn query((topic, partition): &Place, at: At) -> OffsetQuery {
 /// The offsets of the partitions whose leaders respond.
 async fn offsets_at<R: Future<Output = Vec<OffsetAnswer>>>(
     find_offsets: impl Fn(Vec<OffsetQuery>) -> R,
-    places: &BTreeSet<Place>,
+    places: &BTreeSet<NamedPartition>,
     at: At,
-) -> BTreeMap<Place, i64> {
+) -> BTreeMap<NamedPartition, i64> {
     let queries = places.iter().map(|place| query(place, at)).collect();
     let answers = find_offsets(queries).await;
     places
         .iter()
         .zip(answers)
-        .filter_map(|(place, answer)| Some((place.clone(), answer.offset?)))
+        .filter_map(|(place, response)| Some((place.clone(), response.offset?)))
         .collect()
 }
 
 /// The lag of each group in the partitions whose offsets are known.
 fn measured(
     found: &[GroupLag],
-    ends: &Ends,
-    assigned: &AssignedAt,
-    unread: &FirstUnread,
+    ends: &EndOffsetSamples,
+    assigned: &EndOffsetsAtAssignment,
+    unread: &FirstUnreadOffsets,
     now: Instant,
-) -> Vec<Measured> {
+) -> Vec<GroupLagMeasurement> {
     let groups = found.iter().map(|group| {
         let places = positions(group).filter_map(|position| {
             let (start, first_unread) = unread.offsets(&assigned.unread_from(group, &position)?)?;
             let (place, committed) = position;
             let counted_from = committed.or(start)?;
-            let lag = Lag {
+            let lag = ConsumerLag {
                 records: ends.lag(&place, counted_from, now)?.records,
                 ..ends.lag(&place, first_unread, now)?
             };
             Some((place, committed, lag))
         });
-        Measured {
+        GroupLagMeasurement {
             group: group.group.as_str().to_owned(),
             places: places.collect(),
         }
@@ -167,7 +168,7 @@ fn measured(
 }
 
 /// The lag in Prometheus' text format; empty if nothing was measured.
-fn render(measured: &[Measured]) -> String {
+fn render(measured: &[GroupLagMeasurement]) -> String {
     let mut series = Vec::new();
     for group in measured {
         let name = label_value(&group.group);
@@ -183,7 +184,7 @@ fn render(measured: &[Measured]) -> String {
     if series.is_empty() {
         return text;
     }
-    let mut family = |name: &str, help: &str, value: fn(&Lag) -> f64| {
+    let mut family = |name: &str, help: &str, value: fn(&ConsumerLag) -> f64| {
         // Writing to a string does not fail.
         let _ = write!(text, "# HELP {name} {help}\n# TYPE {name} gauge\n");
         for (labels, lag) in &series {
@@ -201,7 +202,7 @@ fn render(measured: &[Measured]) -> String {
 
 /// The lag of one group on one partition.
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct Lag {
+struct ConsumerLag {
     /// Offsets up to the end, with or without a record.
     records: i64,
     /// Offsets from the first unread record to the end. Zero if the group has caught up.
@@ -211,12 +212,12 @@ struct Lag {
 
 /// Timestamped samples of each partition's end offset.
 #[derive(Debug, Default)]
-struct Ends(BTreeMap<Place, VecDeque<(Instant, i64)>>);
+struct EndOffsetSamples(BTreeMap<NamedPartition, VecDeque<(Instant, i64)>>);
 
-impl Ends {
+impl EndOffsetSamples {
     /// Records the end offsets of `places`, and drops all other partitions because no group uses them any more. A
     /// partition whose leader did not respond keeps its samples, so its lag in seconds keeps growing.
-    fn take(&mut self, now: Instant, places: &BTreeSet<Place>, ends: BTreeMap<Place, i64>) {
+    fn take(&mut self, now: Instant, places: &BTreeSet<NamedPartition>, ends: BTreeMap<NamedPartition, i64>) {
         self.0.retain(|place, _| places.contains(place));
         for (place, end) in ends {
             let samples = self.0.entry(place).or_default();
@@ -233,12 +234,12 @@ impl Ends {
 
     /// The number of records from `committed` to the end, and the estimated age of the first one. The age never exceeds
     /// that of the oldest sample. Returns `None` if the end offset is unknown.
-    fn lag(&self, place: &Place, committed: i64, now: Instant) -> Option<Lag> {
+    fn lag(&self, place: &NamedPartition, committed: i64, now: Instant) -> Option<ConsumerLag> {
         let samples = self.0.get(place)?;
         let &(_, end) = samples.back()?;
         let records = end.saturating_sub(committed).max(0);
         if records == 0 {
-            return Some(Lag {
+            return Some(ConsumerLag {
                 records,
                 unread: records,
                 behind: Duration::ZERO,
@@ -254,7 +255,7 @@ impl Ends {
             }
             None => after,
         };
-        Some(Lag {
+        Some(ConsumerLag {
             records,
             unread: records,
             behind: now.saturating_duration_since(wrote),
@@ -281,9 +282,9 @@ mod tests {
 
     use super::*;
 
-    fn sampled(ends: &[i64]) -> (Ends, Place, Instant) {
-        let place: Place = (Arc::from("orders"), 0);
-        let (mut all, start) = (Ends::default(), Instant::now());
+    fn sampled(ends: &[i64]) -> (EndOffsetSamples, NamedPartition, Instant) {
+        let place: NamedPartition = (Arc::from("orders"), 0);
+        let (mut all, start) = (EndOffsetSamples::default(), Instant::now());
         for (at, &end) in (0..).zip(ends) {
             let places = BTreeSet::from([place.clone()]);
             all.take(
@@ -310,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_that_begins_anew_has_no_past() {
+    fn a_topic_that_begins_again_has_no_past() {
         let (ends, place, now) = sampled(&[500, 3]);
         let lag = ends.lag(&place, 0, now).expect("known");
         assert_eq!((lag.records, lag.behind), (3, Duration::ZERO));
@@ -388,10 +389,18 @@ ottla_group_lag_seconds{group="g",topic="orders",partition="0"} 5
 ottla_group_lag_seconds{group="a\"b\\c\nd",topic="orders",partition="0"} 0
 
 "#;
-        let mut unread = FirstUnread::default();
+        let mut unread = FirstUnreadOffsets::default();
         let all = found.iter().flat_map(positions).collect();
         unread.plan(now, all, &BTreeMap::new(), &BTreeMap::new());
-        let page = |found| render(&measured(found, &ends, &AssignedAt::default(), &unread, now));
+        let page = |found| {
+            render(&measured(
+                found,
+                &ends,
+                &EndOffsetsAtAssignment::default(),
+                &unread,
+                now,
+            ))
+        };
         assert_eq!(page(&found), shown);
         // The group was deleted, or has moved to another coordinator.
         assert!(!page(&found[1..]).contains("group=\"g\""));
@@ -416,8 +425,8 @@ ottla_group_lag_seconds{group="a\"b\\c\nd",topic="orders",partition="0"} 0
                 None => group.uncommitted.push((topic, index)),
             }
             let at = |offset| BTreeMap::from([(place.clone(), offset)]);
-            let mut unread = FirstUnread::default();
-            let (found, mut assigned) = ([group], AssignedAt::default());
+            let mut unread = FirstUnreadOffsets::default();
+            let (found, mut assigned) = ([group], EndOffsetsAtAssignment::default());
             assigned.update(&found, &at(assigned_at));
             assigned.update(&found, &BTreeMap::new());
             assigned.update(&found, &at(300));

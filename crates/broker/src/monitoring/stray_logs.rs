@@ -31,7 +31,7 @@ fn render(aside: &[StrayLog]) -> String {
     if aside.is_empty() {
         return String::new();
     }
-    let (name, help) = (metric_names::ASIDE_BYTES, metric_names::ASIDE_BYTES_HELP);
+    let (name, help) = (metric_names::STRAY_BYTES, metric_names::STRAY_BYTES_HELP);
     let mut text = format!("# HELP {name} {help}\n# TYPE {name} gauge\n");
     for log in aside {
         let path = log.path.display().to_string();

@@ -9,7 +9,7 @@ use protocol::{TopicName, TopicPartition};
 use replication::{ReplicaManager, TrafficCounts};
 
 use crate::metric_names::{BYTES_IN_BY_TOPIC, BYTES_OUT_BY_TOPIC, RECORDS_IN_BY_TOPIC};
-use server::http::Collector;
+use server::http::MetricsCollector;
 
 /// The maximum number of topics with their own series. The first topics to have traffic get them.
 const TOPICS_MAX: usize = 1000;
@@ -20,7 +20,7 @@ const OTHER: &str = "(other)";
 #[derive(Debug)]
 pub(crate) struct TopicTraffic {
     replicas: Arc<ReplicaManager>,
-    totals: Mutex<Totals>,
+    totals: Mutex<TrafficTotals>,
 }
 
 impl TopicTraffic {
@@ -32,7 +32,7 @@ impl TopicTraffic {
     }
 }
 
-impl Collector for TopicTraffic {
+impl MetricsCollector for TopicTraffic {
     fn collect(&self) -> String {
         // Locked first: the readings of two scrapes must be added in the order in which they were taken.
         let mut totals = self.totals.lock();
@@ -48,13 +48,13 @@ impl Collector for TopicTraffic {
 
 /// Sums of increases. A plain sum would fall when a replica moves away, which Prometheus takes for a restart.
 #[derive(Debug, Default)]
-struct Totals {
+struct TrafficTotals {
     last: HashMap<TopicPartition, TrafficCounts>,
     topics: BTreeMap<TopicName, TrafficCounts>,
     other: Option<TrafficCounts>,
 }
 
-impl Totals {
+impl TrafficTotals {
     fn add<'a>(
         &mut self,
         readings: impl IntoIterator<Item = (&'a TopicName, TopicPartition, TrafficCounts)>,
@@ -129,7 +129,7 @@ mod tests {
     #[test]
     fn a_total_does_not_fall_when_a_replica_leaves_or_is_opened_again() {
         let (orders, stays, leaves) = (TopicName::new("orders").unwrap(), replica(), replica());
-        let mut totals = Totals::default();
+        let mut totals = TrafficTotals::default();
         totals.add([(&orders, stays, took(10)), (&orders, leaves, took(100))]);
         totals.add([(&orders, stays, took(15))]);
         assert_eq!(totals.topics[&orders], took(115));
@@ -141,7 +141,7 @@ mod tests {
     fn idle_topics_have_no_series_and_those_beyond_the_limit_share_one() {
         let name = |number| TopicName::new(&format!("t{number}")).unwrap();
         let names: Vec<_> = (0..TOPICS_MAX + 2).map(name).collect();
-        let mut totals = Totals::default();
+        let mut totals = TrafficTotals::default();
         totals.add(names.iter().map(|name| (name, replica(), took(0))));
         assert!(totals.topics.is_empty());
         totals.add(names.iter().map(|name| (name, replica(), took(7))));

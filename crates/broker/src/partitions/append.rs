@@ -9,16 +9,16 @@ use protocol::{
     batch::{BatchHeader, TimestampType},
 };
 use replication::{
-    Acks, AppendTicket, DiskFullError, Origin, Partition, PartitionAppendError, Permit, ProduceAppend,
-    ReplicaManager,
+    Acks, AppendOrigin, AppendTicket, DiskFullError, Partition, PartitionAppendError, ProduceAppend,
+    ReplicaManager, TransactionPermit,
 };
 
 use crate::config::BrokerConfig;
 use crate::control_plane::clock::ClusterClock;
 use crate::metric_names;
-use crate::partitions::settings_cache::SettingsCache;
-use crate::partitions::validation::Validator;
-use crate::partitions::validation::{RecordError, RecordRules};
+use crate::partitions::settings_cache::TopicSettingsCache;
+use crate::partitions::validation::BatchValidator;
+use crate::partitions::validation::{RecordError, RecordValidationRules};
 
 /// The properties of a produce request that determine which batches are accepted.
 #[derive(Clone, Copy, Debug)]
@@ -89,12 +89,13 @@ pub(crate) struct ValidatedBatch {
 
 impl ValidatedBatch {
     /// Queues the batch. Appends are made in the order of these calls.
-    pub(crate) fn append(self, permit: Permit) -> AppendTicket {
+    pub(crate) fn append(self, permit: TransactionPermit) -> AppendTicket {
         metrics::counter!(metric_names::TOPIC_BYTES_IN).increment(self.bytes);
         let records = self.record_count.unsigned_abs().into();
         metrics::counter!(metric_names::RECORDS_IN).increment(records);
         self.replica.traffic().took(records, self.bytes);
-        self.replica.append_from(Origin::Client(permit), self.append)
+        self.replica
+            .append_from(AppendOrigin::Client(permit), self.append)
     }
 
     /// The producer id and epoch, or `None` if the batch is not transactional.
@@ -112,22 +113,22 @@ impl ValidatedBatch {
 
 /// Validates produced batches and queues them on local replicas.
 #[derive(Debug)]
-pub(crate) struct Appender {
+pub(crate) struct ProduceAppender {
     config: Arc<BrokerConfig>,
     replicas: Arc<ReplicaManager>,
     clock: ClusterClock,
-    topic_settings: SettingsCache,
-    pub(crate) validator: Validator,
+    topic_settings: TopicSettingsCache,
+    pub(crate) validator: BatchValidator,
 }
 
-impl Appender {
+impl ProduceAppender {
     pub(crate) fn new(config: Arc<BrokerConfig>, replicas: Arc<ReplicaManager>, clock: ClusterClock) -> Self {
         Self {
             config,
             replicas,
             clock,
-            topic_settings: SettingsCache::default(),
-            validator: Validator::new(),
+            topic_settings: TopicSettingsCache::default(),
+            validator: BatchValidator::new(),
         }
     }
 
@@ -142,7 +143,7 @@ impl Appender {
         producing: AppendOptions,
     ) -> Result<AppendTicket, AppendError> {
         let validated = self.validate(image, topic, partition, batches, producing).await?;
-        Ok(validated.append(Permit::Inside))
+        Ok(validated.append(TransactionPermit::Inside))
     }
 
     /// Validates `batches`, of which there must be one.
@@ -192,9 +193,9 @@ impl Appender {
     }
 
     /// The validation rules for the topic's records.
-    fn rules(&self, producing: AppendOptions, settings: &TopicSettings) -> RecordRules {
+    fn rules(&self, producing: AppendOptions, settings: &TopicSettings) -> RecordValidationRules {
         let millis = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
-        RecordRules {
+        RecordValidationRules {
             max_message_bytes: settings.max_message_bytes as usize,
             compacted: settings.cleanup_policy.compact,
             timestamp_type: settings.timestamp_type,

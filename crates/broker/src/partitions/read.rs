@@ -7,35 +7,37 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicPartition};
-use replication::{FetchRead, FetchedRecords, Isolation, Partition, ProgressListener, Subscription};
-use storage::{Records, Transfer};
+use replication::{
+    ClientReadRequest, FetchIsolation, FetchedRecords, ListenerSubscription, Partition, ProgressListener,
+};
+use storage::{Records, TransferMode};
 use tokio::{sync::Notify, time::Instant};
 
-use crate::clients::memory::{ClientMemory, Held, PAGE, SMALLEST_ANSWER};
+use crate::clients::memory::{ClientMemoryPool, MemoryReservation, PAGE, SMALLEST_RESPONSE};
 use crate::metric_names;
 
 /// The maximum response size, regardless of the consumer's limit. One batch may exceed it.
-pub(crate) const MAX_ANSWER: usize = 64 * 1024 * 1024;
+pub(crate) const MAX_RESPONSE: usize = 64 * 1024 * 1024;
 
 /// How long a waiting fetch may hold its buffers when memory is low.
 const HOLDING: Duration = Duration::from_secs(1);
 
 /// One partition to read.
 #[derive(Debug)]
-pub(crate) struct Wanted {
+pub(crate) struct PartitionFetchParams {
     pub(crate) replica: Result<Arc<Partition>, ErrorCode>,
     pub(crate) from: Offset,
     pub(crate) max_bytes: usize,
     pub(crate) current_leader_epoch: Option<LeaderEpoch>,
     pub(crate) last_fetched_epoch: Option<LeaderEpoch>,
     /// Which replicas may serve the read.
-    pub(crate) replicas: ReadFrom,
-    pub(crate) transfer: Transfer,
+    pub(crate) replicas: ReadableReplicas,
+    pub(crate) transfer: TransferMode,
 }
 
 /// From which replicas a consumer may read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum ReadFrom {
+pub(crate) enum ReadableReplicas {
     /// The leader alone.
     #[default]
     Leader,
@@ -47,8 +49,8 @@ pub(crate) enum ReadFrom {
 
 /// Limits shared by all partitions of a fetch.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Limits {
-    pub(crate) isolation: Isolation,
+pub(crate) struct FetchLimits {
+    pub(crate) isolation: FetchIsolation,
     /// The fetch waits for this many bytes, until `wait_until`.
     pub(crate) min_bytes: usize,
     /// Bytes in all; a first batch is returned however large it is.
@@ -61,19 +63,20 @@ pub(crate) struct Limits {
 /// diverging epoch or a redirect. An empty request returns immediately. Copied records count against `memory` until the
 /// caller drops them.
 pub(crate) async fn read(
-    wanted: &[Wanted],
-    limits: Limits,
-    memory: &ClientMemory,
+    wanted: &[PartitionFetchParams],
+    limits: FetchLimits,
+    memory: &ClientMemoryPool,
 ) -> Vec<Result<FetchedRecords<Records>, ErrorCode>> {
-    let max_bytes = limits.max_bytes.min(MAX_ANSWER);
-    let min_bytes = limits.min_bytes.min(memory.largest_answer(max_bytes));
-    let is_sent_away = |wanted: &Wanted| matches!(wanted.replicas, ReadFrom::Elsewhere(_));
+    let max_bytes = limits.max_bytes.min(MAX_RESPONSE);
+    let min_bytes = limits.min_bytes.min(memory.largest_response(max_bytes));
+    let is_sent_away =
+        |wanted: &PartitionFetchParams| matches!(wanted.replicas, ReadableReplicas::Elsewhere(_));
     let may_wait = min_bytes > 0 && !wanted.is_empty() && !wanted.iter().any(is_sent_away);
     let wait_until = limits.wait_until.filter(|_| may_wait);
     // Subscribe before the first read, so that no progress is missed.
-    let wake = Arc::new(Wake::default());
-    let listening: Vec<Subscription> = if wait_until.is_some() {
-        let listener: Arc<dyn ProgressListener> = Arc::<Wake>::clone(&wake);
+    let wake = Arc::new(FetchWaker::default());
+    let listening: Vec<ListenerSubscription> = if wait_until.is_some() {
+        let listener: Arc<dyn ProgressListener> = Arc::<FetchWaker>::clone(&wake);
         wanted
             .iter()
             .filter_map(|wanted| wanted.replica.as_ref().ok())
@@ -117,12 +120,12 @@ pub(crate) async fn read(
 
 /// Wakes a waiting fetch and records which partitions advanced.
 #[derive(Default)]
-struct Wake {
+struct FetchWaker {
     moved: Mutex<HashSet<TopicPartition>>,
     told: Notify,
 }
 
-impl Wake {
+impl FetchWaker {
     /// The partitions that have moved since this was asked last, once there are any.
     async fn moved(&self) -> HashSet<TopicPartition> {
         loop {
@@ -135,7 +138,7 @@ impl Wake {
     }
 }
 
-impl ProgressListener for Wake {
+impl ProgressListener for FetchWaker {
     fn progressed(&self, partition: TopicPartition) {
         self.moved.lock().insert(partition);
         // Stores a permit where nobody waits yet.
@@ -145,11 +148,11 @@ impl ProgressListener for Wake {
 
 /// The results accumulated by one fetch.
 struct FetchAccumulator<'a> {
-    wanted: &'a [Wanted],
-    parts: Vec<Part>,
+    wanted: &'a [PartitionFetchParams],
+    parts: Vec<PartitionFetchResult>,
     max_bytes: usize,
-    isolation: Isolation,
-    memory: &'a ClientMemory,
+    isolation: FetchIsolation,
+    memory: &'a ClientMemoryPool,
     /// Bytes that were counted, of all partitions.
     total: usize,
     /// Whether a partition's result requires an immediate response.
@@ -159,7 +162,7 @@ struct FetchAccumulator<'a> {
 }
 
 /// What was found of one partition.
-struct Part {
+struct PartitionFetchResult {
     found: Result<FetchedRecords<Records>, ErrorCode>,
     /// Bytes that were counted, those in `found` included.
     bytes: usize,
@@ -170,7 +173,12 @@ struct Part {
 }
 
 impl<'a> FetchAccumulator<'a> {
-    fn new(wanted: &'a [Wanted], max_bytes: usize, isolation: Isolation, memory: &'a ClientMemory) -> Self {
+    fn new(
+        wanted: &'a [PartitionFetchParams],
+        max_bytes: usize,
+        isolation: FetchIsolation,
+        memory: &'a ClientMemoryPool,
+    ) -> Self {
         Self {
             wanted,
             parts: Vec::with_capacity(wanted.len()),
@@ -186,7 +194,7 @@ impl<'a> FetchAccumulator<'a> {
     /// Bytes that are there for the answer. A partition that has more than its limit counts with the limit,
     /// though whole batches stay below it: waiting would not bring more.
     fn ready(&self) -> usize {
-        let count = |(part, wanted): (&Part, &Wanted)| {
+        let count = |(part, wanted): (&PartitionFetchResult, &PartitionFetchParams)| {
             if part.full {
                 wanted.max_bytes.max(part.bytes)
             } else {
@@ -208,7 +216,7 @@ impl<'a> FetchAccumulator<'a> {
 
     /// How many of `wanted` bytes fit in the response. This shrinks as concurrent fetches take memory.
     fn room(&self, wanted: usize) -> usize {
-        let largest = self.memory.largest_answer(self.max_bytes);
+        let largest = self.memory.largest_response(self.max_bytes);
         wanted.min(largest.saturating_sub(self.total))
     }
 
@@ -250,10 +258,15 @@ impl<'a> FetchAccumulator<'a> {
 
     /// Reads at most `max_bytes` of one partition, except that the response's first batch is returned whatever its
     /// size. If no memory is free, it tries a small read, and queues for memory if that is not enough.
-    async fn read_part(&self, wanted: &Wanted, from: Offset, max_bytes: usize) -> Part {
+    async fn read_part(
+        &self,
+        wanted: &PartitionFetchParams,
+        from: Offset,
+        max_bytes: usize,
+    ) -> PartitionFetchResult {
         let first = self.total == 0;
         let read = |max_bytes, min_one_batch, held| {
-            let amount = Amount {
+            let amount = ReadSize {
                 max_bytes,
                 min_one_batch,
             };
@@ -262,11 +275,11 @@ impl<'a> FetchAccumulator<'a> {
         if let Some(held) = self.memory.try_to_read(max_bytes) {
             return read(max_bytes, first, held).await;
         }
-        let little = read(max_bytes.min(PAGE - 1), false, Held::default()).await;
+        let little = read(max_bytes.min(PAGE - 1), false, MemoryReservation::default()).await;
         if !first || little.bytes > 0 || !little.full {
             return little;
         }
-        let some = max_bytes.min(SMALLEST_ANSWER);
+        let some = max_bytes.min(SMALLEST_RESPONSE);
         match self.memory.turn_to_read(some).await {
             Some(held) => read(some, true, held).await,
             None => little,
@@ -281,15 +294,21 @@ fn is_urgent(found: &Result<FetchedRecords<Records>, ErrorCode>) -> bool {
 
 /// How much is read of a partition.
 #[derive(Clone, Copy)]
-struct Amount {
+struct ReadSize {
     max_bytes: usize,
     /// A first batch comes however large it is.
     min_one_batch: bool,
 }
 
 /// Reads `amount` from one partition, using the memory reserved in `held`.
-async fn read_part(wanted: &Wanted, from: Offset, isolation: Isolation, amount: Amount, held: Held) -> Part {
-    let failed = |error| Part {
+async fn read_part(
+    wanted: &PartitionFetchParams,
+    from: Offset,
+    isolation: FetchIsolation,
+    amount: ReadSize,
+    held: MemoryReservation,
+) -> PartitionFetchResult {
+    let failed = |error| PartitionFetchResult {
         found: Err(error),
         bytes: 0,
         next: from,
@@ -299,8 +318,8 @@ async fn read_part(wanted: &Wanted, from: Offset, isolation: Isolation, amount: 
         Ok(replica) => replica,
         Err(error) => return failed(*error),
     };
-    let elsewhere = matches!(wanted.replicas, ReadFrom::Elsewhere(_));
-    let request = FetchRead {
+    let elsewhere = matches!(wanted.replicas, ReadableReplicas::Elsewhere(_));
+    let request = ClientReadRequest {
         from,
         max_bytes: if elsewhere { 0 } else { amount.max_bytes },
         min_one_batch: amount.min_one_batch && !elsewhere,
@@ -308,17 +327,17 @@ async fn read_part(wanted: &Wanted, from: Offset, isolation: Isolation, amount: 
         current_leader_epoch: wanted.current_leader_epoch,
         // It belongs to the offset that the client is at.
         last_fetched_epoch: wanted.last_fetched_epoch.filter(|_| from == wanted.from),
-        from_follower_ok: wanted.replicas == ReadFrom::AnyReplica,
+        from_follower_ok: wanted.replicas == ReadableReplicas::AnyReplica,
     };
     let (read, next) = match replica.fetch(request, wanted.transfer).await {
         Ok(read) => read,
         Err(error) => return failed(error.code()),
     };
     let end = match isolation {
-        Isolation::ReadUncommitted => read.high_watermark,
-        Isolation::ReadCommitted => read.last_stable_offset,
+        FetchIsolation::ReadUncommitted => read.high_watermark,
+        FetchIsolation::ReadCommitted => read.last_stable_offset,
     };
-    Part {
+    PartitionFetchResult {
         bytes: read.records.len(),
         next,
         full: read.diverging_epoch.is_none() && end.is_some_and(|end| next < end),

@@ -12,16 +12,16 @@ use protocol::TopicName;
 
 /// For one node, whose defaults stay as they are.
 #[derive(Debug, Default)]
-pub(crate) struct SettingsCache(RwLock<Resolved>);
+pub(crate) struct TopicSettingsCache(RwLock<ResolvedTopicSettings>);
 
 #[derive(Debug, Default)]
-struct Resolved {
+struct ResolvedTopicSettings {
     /// What they were resolved from. While it is held here, any change to it makes a copy, at another address.
     configs: OrdMap<ConfigResource, OrdMap<String, String>>,
     topics: HashMap<TopicName, TopicSettings>,
 }
 
-impl SettingsCache {
+impl TopicSettingsCache {
     /// What [`TopicSettings::resolve`] says.
     pub(crate) fn get(&self, image: &ClusterImage, topic: &TopicName, node: &NodeDefaults) -> TopicSettings {
         let known = self.0.read();
@@ -49,7 +49,7 @@ mod tests {
 
     #[test]
     fn each_image_gets_its_own_settings() {
-        let (cache, node) = (SettingsCache::default(), NodeDefaults::default());
+        let (cache, node) = (TopicSettingsCache::default(), NodeDefaults::default());
         let topic: TopicName = "orders".parse().expect("a name");
         let mut image = ClusterImage::default();
         for bytes in [1000_u32, 2000, 1000] {

@@ -21,7 +21,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 use transport::Dialer;
 
-use super::Peers;
+use super::PeerConnections;
 use crate::control_plane::identity::NodeIdentity;
 
 /// The metadata key with which first-release brokers mark forwarded requests. They serve the admin API only on client
@@ -35,19 +35,19 @@ const LOOK_AT_PEER: Duration = Duration::from_secs(2);
 /// The timeout for a keepalive response.
 const SILENT_PEER: Duration = Duration::from_secs(3);
 /// The maximum response size, sized for a broker with many groups.
-const LARGEST_ANSWER: usize = 64 << 20;
+const LARGEST_RESPONSE: usize = 64 << 20;
 
 /// An admin client for another broker.
-pub(crate) type PeerAdmin = AdminClient<InterceptedService<Channel, Introduction>>;
+pub(crate) type PeerAdminClient = AdminClient<InterceptedService<Channel, BrokerIdentityInterceptor>>;
 
 /// An interceptor that identifies this broker in each call.
 #[derive(Clone, Debug)]
-pub(crate) enum Introduction {
+pub(crate) enum BrokerIdentityInterceptor {
     Hello(BinaryMetadataValue),
     OfFirstRelease,
 }
 
-impl Interceptor for Introduction {
+impl Interceptor for BrokerIdentityInterceptor {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         match self {
             Self::Hello(hello) => drop(request.metadata_mut().insert_bin(HELLO_HEADER, hello.clone())),
@@ -62,11 +62,14 @@ impl Interceptor for Introduction {
 
 /// A request extension that identifies the calling broker.
 #[derive(Clone, Copy, Debug)]
-struct OfPeer(BrokerId);
+struct CallingBroker(BrokerId);
 
 /// The broker that sent the request, if it identified itself.
 pub(crate) fn peer_of<T>(request: &Request<T>) -> Option<BrokerId> {
-    request.extensions().get::<OfPeer>().map(|&OfPeer(id)| id)
+    request
+        .extensions()
+        .get::<CallingBroker>()
+        .map(|&CallingBroker(id)| id)
 }
 
 /// Whether another broker forwarded the request on behalf of a client. Such a request is never forwarded again.
@@ -95,15 +98,17 @@ pub(crate) fn server<A: Admin>(
         let hello =
             hello.ok_or_else(|| Status::invalid_argument("the node handshake (hello) is malformed"))?;
         identity.check(&hello)?;
-        request.extensions_mut().insert(OfPeer(BrokerId(hello.node_id)));
+        request
+            .extensions_mut()
+            .insert(CallingBroker(BrokerId(hello.node_id)));
         Ok(request)
     })
 }
 
-impl Peers {
-    /// Connects an admin client to broker `id`, with `patience` as its request timeout. An error means that nothing was
+impl PeerConnections {
+    /// Connects an admin client to broker `id`, with `timeout` as its request timeout. An error means that nothing was
     /// sent.
-    pub(crate) async fn admin(&self, id: BrokerId, patience: Duration) -> Result<PeerAdmin, Status> {
+    pub(crate) async fn admin(&self, id: BrokerId, timeout: Duration) -> Result<PeerAdminClient, Status> {
         let image = self.images.current();
         let broker = image
             .brokers
@@ -113,10 +118,13 @@ impl Peers {
         // First-release brokers do not support TLS, so calls to them are plaintext.
         let plain = Dialer::plain();
         let (address, introduction) = if of_first_release {
-            (client_address(broker)?, Introduction::OfFirstRelease)
+            (client_address(broker)?, BrokerIdentityInterceptor::OfFirstRelease)
         } else {
             let hello = BinaryMetadataValue::from_bytes(&self.hello(id).encode_to_vec());
-            (broker.internal_address.clone(), Introduction::Hello(hello))
+            (
+                broker.internal_address.clone(),
+                BrokerIdentityInterceptor::Hello(hello),
+            )
         };
         let unreachable = |error: tonic::transport::Error| {
             Status::unavailable(format!("broker {id} does not respond: {error}"))
@@ -124,7 +132,7 @@ impl Peers {
         let endpoint = Dialer::endpoint(&address)
             .map_err(unreachable)?
             .connect_timeout(CONNECT)
-            .timeout(patience)
+            .timeout(timeout)
             .http2_keep_alive_interval(LOOK_AT_PEER)
             .keep_alive_timeout(SILENT_PEER);
         let dialer = if of_first_release {
@@ -133,7 +141,7 @@ impl Peers {
             self.identity.dialer()
         };
         let channel = dialer.connect(&endpoint).await.map_err(unreachable)?;
-        Ok(AdminClient::with_interceptor(channel, introduction).max_decoding_message_size(LARGEST_ANSWER))
+        Ok(AdminClient::with_interceptor(channel, introduction).max_decoding_message_size(LARGEST_RESPONSE))
     }
 }
 
@@ -165,7 +173,7 @@ mod tests {
         new.features.insert(METADATA_VERSION.to_owned(), NUMBERED_ENTRIES);
         assert!(is_passed_on(&claimed, &old));
         assert!(!is_passed_on(&claimed, &new));
-        claimed.extensions_mut().insert(OfPeer(BrokerId(2)));
+        claimed.extensions_mut().insert(CallingBroker(BrokerId(2)));
         assert!(is_passed_on(&claimed, &new));
     }
 }

@@ -18,21 +18,21 @@ use server::listener::Http2Windows;
 
 /// The maximum response size. A read returns at least one whole batch, and `max.message.bytes` may allow a batch as
 /// large as a 100 MiB produce request.
-const ANSWER_BYTES: usize = 101 << 20;
+const RESPONSE_BYTES: usize = 101 << 20;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The connections to other brokers. Clones share them.
 #[derive(Clone, Debug)]
-pub(crate) struct Peers {
+pub(crate) struct PeerConnections {
     pub(crate) identity: Arc<NodeIdentity>,
     pub(crate) images: ImageStore,
     /// Each broker's channel, with the address that it was opened for.
     channels: Arc<Mutex<HashMap<BrokerId, (String, Channel)>>>,
 }
 
-impl Peers {
+impl PeerConnections {
     pub(crate) fn new(identity: Arc<NodeIdentity>, images: ImageStore) -> Self {
         Self {
             identity,
@@ -52,19 +52,20 @@ impl Peers {
         let broker = image
             .brokers
             .get(&id)
-            .ok_or_else(|| Status::unavailable("it is not registered"))?;
+            .ok_or_else(|| Status::unavailable("the broker is not registered"))?;
         let address = &broker.internal_address;
         let mut channels = self.channels.lock();
         let channel = match channels.get(&id) {
             Some((known, channel)) if known == address => channel.clone(),
             _ => {
-                let channel = open(self.identity.dialer(), address)
-                    .map_err(|error| Status::unavailable(format!("{address:?} is no address: {error}")))?;
+                let channel = open(self.identity.dialer(), address).map_err(|error| {
+                    Status::unavailable(format!("{address:?} is not a valid address: {error}"))
+                })?;
                 channels.insert(id, (address.clone(), channel.clone()));
                 channel
             }
         };
-        Ok(RelayClient::new(channel).max_decoding_message_size(ANSWER_BYTES))
+        Ok(RelayClient::new(channel).max_decoding_message_size(RESPONSE_BYTES))
     }
 }
 

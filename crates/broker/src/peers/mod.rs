@@ -4,4 +4,4 @@ pub(crate) mod admin;
 mod connections;
 pub mod shutdown;
 
-pub(crate) use connections::Peers;
+pub(crate) use connections::PeerConnections;

@@ -7,23 +7,23 @@ use protocol::grpc::v1::ShutdownBrokerRequest;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use crate::peers::Peers;
+use crate::peers::PeerConnections;
 
 /// The timeout for a broker to acknowledge a shutdown request. A node with both roles asks the active controller first.
-const GOODBYE: Duration = Duration::from_secs(10);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Shuts down this broker, or asks another one to shut down.
 #[derive(Clone, Debug)]
 pub struct NodeShutdown {
     me: BrokerId,
-    peers: Peers,
+    peers: PeerConnections,
     /// Cancelled once this broker has been asked to end.
     requested: CancellationToken,
 }
 
 impl NodeShutdown {
     /// For broker `me`, which ends when `requested` is cancelled.
-    pub(crate) fn new(me: BrokerId, peers: Peers, requested: CancellationToken) -> Self {
+    pub(crate) fn new(me: BrokerId, peers: PeerConnections, requested: CancellationToken) -> Self {
         Self { me, peers, requested }
     }
 
@@ -34,7 +34,7 @@ impl NodeShutdown {
             self.requested.cancel();
             return Ok(());
         }
-        let mut admin = self.peers.admin(id, GOODBYE).await?;
+        let mut admin = self.peers.admin(id, SHUTDOWN_TIMEOUT).await?;
         admin
             .shutdown_broker(ShutdownBrokerRequest { broker_id: id.get() })
             .await

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use coordinator::transaction::{
-    AddPartitions, Partitions, Producer, TransactionReply, TransactionRequest, TransactionalId,
-    VerifyPartitions,
+    AddPartitions, ProducerIdAndEpoch, TransactionPartitions, TransactionReply, TransactionRequest,
+    TransactionalId, VerifyPartitions,
 };
 use protocol::batch::TransactionVersion;
 use protocol::{ErrorCode, TopicId};
@@ -17,17 +17,17 @@ use crate::coordinators::known_partitions::knows_partitions;
 use crate::coordinators::transactions::coordinator_of;
 
 /// The timeout for the coordinator's response, slightly longer than its commit timeout.
-const PATIENCE: Duration = Duration::from_secs(6);
+const TIMEOUT: Duration = Duration::from_secs(6);
 /// How long a coordinator waits for its metadata to show the partitions before the producer has to retry.
 const METADATA_WAIT: Duration = Duration::from_millis(500);
 
 /// A request to verify or add the partitions that a producer writes to for the first time in a transaction.
 #[derive(Clone, Debug)]
-pub(crate) struct JoinTransaction {
+pub(crate) struct AddOrVerifyPartitions {
     pub(crate) transactional_id: TransactionalId,
-    pub(crate) producer: Producer,
+    pub(crate) producer: ProducerIdAndEpoch,
     /// A group stands for its partition of `__consumer_offsets`.
-    pub(crate) partitions: Partitions,
+    pub(crate) partitions: TransactionPartitions,
     /// The ids of their topics on the asking broker. Empty if that broker's release does not send them.
     pub(crate) topic_ids: BTreeSet<TopicId>,
     /// The transaction protocol. Under V1 the producer has already added the partitions; under V2 this request adds
@@ -41,46 +41,52 @@ pub(crate) struct JoinTransaction {
 ///
 /// Call this only after taking the guards of all partitions, or a transaction that ends meanwhile goes unnoticed. The
 /// call is idempotent.
-pub(crate) async fn join(broker: &BrokerContext, asked: JoinTransaction) -> Result<Partitions, ErrorCode> {
+pub(crate) async fn join(
+    broker: &BrokerContext,
+    requested: AddOrVerifyPartitions,
+) -> Result<TransactionPartitions, ErrorCode> {
     let backoff = &broker.config.transactions.join_backoff;
-    let give_up = Instant::now() + backoff.most;
+    let give_up = Instant::now() + backoff.limit;
     loop {
-        let answer = match timeout(PATIENCE, ask(broker, &asked)).await {
-            Ok(answer) => answer,
+        let response = match timeout(TIMEOUT, ask(broker, &requested)).await {
+            Ok(response) => response,
             Err(_) => Err(ErrorCode::RequestTimedOut),
         };
-        match answer {
-            Err(error) if passes(error, asked.version) && Instant::now() + backoff.pause <= give_up => {
+        match response {
+            Err(error) if passes(error, requested.version) && Instant::now() + backoff.pause <= give_up => {
                 sleep(backoff.pause).await;
             }
-            answer => return answer.map_err(|error| for_producer(error, asked.version)),
+            response => return response.map_err(|error| for_producer(error, requested.version)),
         }
     }
 }
 
 /// Makes one attempt at the transaction's current coordinator.
-async fn ask(broker: &BrokerContext, asked: &JoinTransaction) -> Result<Partitions, ErrorCode> {
+async fn ask(
+    broker: &BrokerContext,
+    requested: &AddOrVerifyPartitions,
+) -> Result<TransactionPartitions, ErrorCode> {
     let image = broker.images.current();
-    let coordinator =
-        coordinator_of(&image, asked.transactional_id.as_str()).ok_or(ErrorCode::CoordinatorNotAvailable)?;
+    let coordinator = coordinator_of(&image, requested.transactional_id.as_str())
+        .ok_or(ErrorCode::CoordinatorNotAvailable)?;
     if coordinator == broker.config.node_id {
-        return join_here(broker, asked.clone()).await;
+        return add_or_verify_locally(broker, requested.clone()).await;
     }
-    broker.peers.join_transaction(coordinator, asked).await
+    broker.peers.join_transaction(coordinator, requested).await
 }
 
 /// Handles the request as the transaction's coordinator. Errors are not yet mapped for the producer.
-pub(crate) async fn join_here(
+pub(crate) async fn add_or_verify_locally(
     broker: &BrokerContext,
-    asked: JoinTransaction,
-) -> Result<Partitions, ErrorCode> {
-    let JoinTransaction {
+    requested: AddOrVerifyPartitions,
+) -> Result<TransactionPartitions, ErrorCode> {
+    let AddOrVerifyPartitions {
         transactional_id,
         producer,
         partitions,
         topic_ids,
         version,
-    } = asked;
+    } = requested;
     let mut images = broker.images.subscribe();
     let known = images.wait_for(|image| knows_partitions(image, &partitions, &topic_ids));
     if !matches!(timeout(METADATA_WAIT, known).await, Ok(Ok(_))) {
@@ -102,9 +108,12 @@ pub(crate) async fn join_here(
     };
     match broker.transactions.ask(id.as_str(), request).await? {
         TransactionReply::Missing(missing) => Ok(missing),
-        TransactionReply::Done => Ok(Partitions::default()),
+        TransactionReply::Done => Ok(TransactionPartitions::default()),
         other => {
-            tracing::error!(?other, "the transaction coordinator answered another request");
+            tracing::error!(
+                ?other,
+                "the transaction coordinator returned an unexpected response type"
+            );
             Err(ErrorCode::UnknownServerError)
         }
     }
@@ -115,11 +124,11 @@ pub(crate) async fn join_here(
 fn passes(error: ErrorCode, version: TransactionVersion) -> bool {
     match error {
         ErrorCode::ConcurrentTransactions => version == TransactionVersion::V2,
-        error => is_elsewhere(error),
+        error => is_coordinator_error(error),
     }
 }
 
-fn is_elsewhere(error: ErrorCode) -> bool {
+fn is_coordinator_error(error: ErrorCode) -> bool {
     matches!(
         error,
         ErrorCode::NotCoordinator
@@ -136,7 +145,7 @@ fn for_producer(error: ErrorCode, version: TransactionVersion) -> ErrorCode {
         (ErrorCode::ConcurrentTransactions, TransactionVersion::V1) | (ErrorCode::RequestTimedOut, _) => {
             ErrorCode::NotEnoughReplicas
         }
-        (error, _) if is_elsewhere(error) => ErrorCode::NotEnoughReplicas,
+        (error, _) if is_coordinator_error(error) => ErrorCode::NotEnoughReplicas,
         // The metadata of the leader or of the coordinator lags. The producer must not conclude that the topic is gone.
         (ErrorCode::UnknownTopicOrPartition, _) => ErrorCode::NotEnoughReplicas,
         // Producers expect `ProducerFenced` only from coordinators.

@@ -3,15 +3,15 @@
 use bytes::Bytes;
 use protocol::{ErrorCode, TopicPartition};
 use replication::{Acks, FetchedRecords};
-use storage::{Records, Transfer};
+use storage::{Records, TransferMode};
 use tokio::time::Instant;
 
-use super::{Appended, PartitionRead};
+use super::{AppendedBatch, PartitionRead};
 use crate::{
     context::BrokerContext,
     partitions::{
         append::{AppendError, AppendOptions},
-        read::{self, Limits, ReadFrom, Wanted},
+        read::{self, FetchLimits, PartitionFetchParams, ReadableReplicas},
     },
 };
 
@@ -22,12 +22,12 @@ pub(super) async fn append(
     batch: Bytes,
     acks: Acks,
     deadline: Instant,
-) -> Result<Appended, AppendError> {
+) -> Result<AppendedBatch, AppendError> {
     let image = broker.images.current();
     let topic = image.topics.get(&tp.topic_id).ok_or_else(|| {
         AppendError::new(
             ErrorCode::UnknownTopicId,
-            format!("broker {} does not know the topic", broker.config.node_id),
+            format!("the topic is unknown to broker {}", broker.config.node_id),
         )
     })?;
     let producing = AppendOptions {
@@ -44,7 +44,7 @@ pub(super) async fn append(
         Acks::None => ticket.appended().await?,
         Acks::Leader | Acks::All => ticket.committed(deadline).await?,
     };
-    Ok(Appended {
+    Ok(AppendedBatch {
         base_offset: result.base_offset,
         log_append_time: result.log_append_time,
     })
@@ -53,13 +53,13 @@ pub(super) async fn append(
 pub(super) async fn read(
     broker: &BrokerContext,
     reads: &[PartitionRead],
-    limits: Limits,
+    limits: FetchLimits,
 ) -> Vec<Result<FetchedRecords, ErrorCode>> {
-    let wanted: Vec<Wanted> = reads
+    let wanted: Vec<PartitionFetchParams> = reads
         .iter()
-        .map(|read| Wanted {
-            replicas: ReadFrom::Leader,
-            transfer: Transfer::Copy,
+        .map(|read| PartitionFetchParams {
+            replicas: ReadableReplicas::Leader,
+            transfer: TransferMode::Copy,
             replica: broker.replicas.partition(read.tp),
             from: read.from,
             max_bytes: limits.max_bytes,
@@ -69,7 +69,7 @@ pub(super) async fn read(
         .collect();
     let copied = |records| match records {
         Records::Memory(bytes) => bytes,
-        Records::File(_) => unreachable!("copies were asked for"),
+        Records::File(_) => unreachable!("the read requested records in memory"),
     };
     let found = read::read(&wanted, limits, &broker.memory).await;
     found.into_iter().map(|found| Ok(found?.map(copied))).collect()

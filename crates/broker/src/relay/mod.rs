@@ -1,6 +1,6 @@
 //! Runs requests at partition leaders and coordinators, on this broker or on another one.
 //!
-//! [`Relay`] executes a client's request at the partition leader or group coordinator. Among Kafka requests only
+//! [`RequestRelay`] executes a client's request at the partition leader or group coordinator. Among Kafka requests only
 //! OffsetFetch is relayed; for gRPC, all produce, fetch and commit calls are. The request runs locally or on another
 //! broker (`proto/ottla/v1/relay.proto`). That broker serves or rejects it but never forwards it, so calls cannot loop.
 //!
@@ -25,28 +25,28 @@ use tonic::{Code, Status};
 
 use crate::{
     context::BrokerContext,
-    partitions::{append::AppendError, read::Limits},
+    partitions::{append::AppendError, read::FetchLimits},
 };
 
-pub(crate) use add_partitions::{JoinTransaction, join, join_here};
-pub(crate) use markers::{end_all_here, write_markers};
+pub(crate) use add_partitions::{AddOrVerifyPartitions, add_or_verify_locally, join};
+pub(crate) use markers::{write_markers, write_markers_locally};
 pub(crate) use service::RelayService;
 pub(crate) use wire::{acks, code_of, isolation, kafka_error};
 
 /// Added to the other broker's timeout, so that its own timeout error arrives before the local deadline.
 const MARGIN: Duration = Duration::from_millis(500);
 /// The time allowed for a read's response, in addition to its long-poll wait.
-const READ_PATIENCE: Duration = Duration::from_secs(10);
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Routes requests to leaders and coordinators. Clones share the connections.
 #[derive(Clone, Debug)]
-pub(crate) struct Relay {
+pub(crate) struct RequestRelay {
     broker: Arc<BrokerContext>,
 }
 
 /// A batch that was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Appended {
+pub(crate) struct AppendedBatch {
     pub(crate) base_offset: Offset,
     /// The leader's timestamp in milliseconds since the Unix epoch, if the topic uses `LogAppendTime`.
     pub(crate) log_append_time: Option<i64>,
@@ -61,7 +61,7 @@ pub(crate) struct PartitionRead {
     pub(crate) last_epoch: Option<LeaderEpoch>,
 }
 
-impl Relay {
+impl RequestRelay {
     pub(crate) fn new(broker: Arc<BrokerContext>) -> Self {
         Self { broker }
     }
@@ -75,7 +75,7 @@ impl Relay {
         batch: Bytes,
         acks: Acks,
         deadline: Instant,
-    ) -> Result<Appended, AppendError> {
+    ) -> Result<AppendedBatch, AppendError> {
         if leader == self.broker.config.node_id {
             return local::append(&self.broker, tp, batch, acks, deadline).await;
         }
@@ -98,7 +98,7 @@ impl Relay {
             Ok(Err(status)) => Err(unreached(leader, &status)),
             Err(_) => Err(AppendError::new(
                 ErrorCode::RequestTimedOut,
-                format!("broker {leader} did not answer in time"),
+                format!("the request to broker {leader} timed out"),
             )),
         }
     }
@@ -108,7 +108,7 @@ impl Relay {
         &self,
         leader: BrokerId,
         reads: &[PartitionRead],
-        limits: Limits,
+        limits: FetchLimits,
     ) -> Vec<Result<FetchedRecords, ErrorCode>> {
         if leader == self.broker.config.node_id {
             return local::read(&self.broker, reads, limits).await;
@@ -128,10 +128,10 @@ impl Relay {
             max_bytes: limits.max_bytes as u32,
             wait_ms: wait.as_millis() as u32,
         };
-        let reply = match timeout_at(now + wait + READ_PATIENCE, peer.read(request)).await {
+        let reply = match timeout_at(now + wait + READ_TIMEOUT, peer.read(request)).await {
             Ok(Ok(reply)) => reply.into_inner().partitions,
             Ok(Err(status)) => {
-                tracing::debug!(%leader, %status, "read at another broker failed");
+                tracing::debug!(%leader, %status, "a read that was forwarded to another broker failed");
                 return failed(ErrorCode::NetworkException);
             }
             Err(_) => return failed(ErrorCode::RequestTimedOut),
@@ -153,7 +153,7 @@ fn unreached(broker: BrokerId, status: &Status) -> AppendError {
 
 /// Whether a retry would fail in the same way, because the call is unimplemented, invalid, or has an oversized request
 /// or response.
-pub(crate) fn lasts(status: &Status) -> bool {
+pub(crate) fn is_permanent(status: &Status) -> bool {
     matches!(
         status.code(),
         Code::OutOfRange | Code::ResourceExhausted | Code::Unimplemented | Code::InvalidArgument
@@ -172,7 +172,7 @@ mod tests {
             Code::Unimplemented,
             Code::InvalidArgument,
         ] {
-            assert!(lasts(&Status::new(code, "")), "{code}");
+            assert!(is_permanent(&Status::new(code, "")), "{code}");
         }
         for code in [
             Code::Unavailable,
@@ -180,7 +180,7 @@ mod tests {
             Code::Unknown,
             Code::DeadlineExceeded,
         ] {
-            assert!(!lasts(&Status::new(code, "")), "{code}");
+            assert!(!is_permanent(&Status::new(code, "")), "{code}");
         }
     }
 }

@@ -20,8 +20,8 @@ use crate::clients::caller::Caller;
 use crate::context::BrokerContext;
 use crate::control_plane::identity::NodeIdentity;
 use crate::partitions::append::AppendError;
-use crate::partitions::read::Limits;
-use crate::service::Service;
+use crate::partitions::read::FetchLimits;
+use crate::service::ClientService;
 
 /// The maximum request size. It holds one batch from a client request, whose limit is lower.
 const REQUEST_BYTES: usize = 8 << 20;
@@ -41,16 +41,21 @@ impl RelayService {
     }
 
     /// Validates the hello message and returns the calling broker's id.
-    fn greet(&self, hello: Option<&InternalHello>) -> Result<BrokerId, Status> {
-        let hello = hello.ok_or_else(|| Status::invalid_argument("the request has no greeting"))?;
+    fn send_hello(&self, hello: Option<&InternalHello>) -> Result<BrokerId, Status> {
+        let hello =
+            hello.ok_or_else(|| Status::invalid_argument("the request has no node handshake (hello)"))?;
         self.identity.check(hello)?;
         Ok(BrokerId(hello.node_id))
     }
 
-    /// The [`Service`] for a request that another broker forwards on behalf of a client.
-    fn service<T>(&self, request: &Request<T>, hello: Option<&InternalHello>) -> Result<Service, Status> {
-        let caller = Caller::broker(self.greet(hello)?, request);
-        Ok(Service::new(Arc::clone(&self.broker), caller))
+    /// The [`ClientService`] for a request that another broker forwards on behalf of a client.
+    fn service<T>(
+        &self,
+        request: &Request<T>,
+        hello: Option<&InternalHello>,
+    ) -> Result<ClientService, Status> {
+        let caller = Caller::broker(self.send_hello(hello)?, request);
+        Ok(ClientService::new(Arc::clone(&self.broker), caller))
     }
 }
 
@@ -59,7 +64,7 @@ fn after(ms: u32) -> Instant {
 }
 
 pub(super) fn topic_partition(topic_id: &[u8], partition: i32) -> Result<TopicPartition, Status> {
-    let id = TopicId::from_slice(topic_id).ok_or_else(|| Status::invalid_argument("not a topic id"))?;
+    let id = TopicId::from_slice(topic_id).ok_or_else(|| Status::invalid_argument("invalid topic id"))?;
     Ok(TopicPartition::new(id, PartitionIndex(partition)))
 }
 
@@ -70,7 +75,7 @@ impl Relay for RelayService {
         request: Request<RelayAppendRequest>,
     ) -> Result<Response<RelayAppendReply>, Status> {
         let request = request.into_inner();
-        self.greet(request.hello.as_ref())?;
+        self.send_hello(request.hello.as_ref())?;
         let acks = wire::acks(request.acks());
         let tp = topic_partition(&request.topic_id, request.partition)?;
         let deadline = after(request.timeout_ms);
@@ -81,14 +86,14 @@ impl Relay for RelayService {
                 log_append_time_ms: appended.log_append_time,
                 ..RelayAppendReply::default()
             },
-            Err(refusal) => refused(refusal),
+            Err(rejection) => refused(rejection),
         }))
     }
 
     async fn read(&self, request: Request<RelayReadRequest>) -> Result<Response<RelayReadReply>, Status> {
         let request = request.into_inner();
-        self.greet(request.hello.as_ref())?;
-        let limits = Limits {
+        self.send_hello(request.hello.as_ref())?;
+        let limits = FetchLimits {
             isolation: wire::isolation(request.isolation()),
             min_bytes: 1,
             max_bytes: request.max_bytes as usize,
@@ -133,8 +138,8 @@ impl Relay for RelayService {
         request: Request<RelayCommittedRequest>,
     ) -> Result<Response<RelayCommittedReply>, Status> {
         let service = self.service(&request, request.get_ref().hello.as_ref())?;
-        let asked = request.into_inner().request.unwrap_or_default();
-        Ok(Response::new(match service.committed_here(&asked).await {
+        let requested = request.into_inner().request.unwrap_or_default();
+        Ok(Response::new(match service.committed_here(&requested).await {
             Ok(response) => RelayCommittedReply {
                 error: None,
                 response: Some(response),
@@ -160,7 +165,7 @@ impl Relay for RelayService {
         request: Request<RelayJoinTransactionRequest>,
     ) -> Result<Response<RelayJoinTransactionReply>, Status> {
         let request = request.into_inner();
-        self.greet(request.hello.as_ref())?;
+        self.send_hello(request.hello.as_ref())?;
         Ok(Response::new(transactions::join(&self.broker, &request).await?))
     }
 
@@ -171,17 +176,17 @@ impl Relay for RelayService {
         request: Request<RelayWriteMarkersRequest>,
     ) -> Result<Response<Self::WriteMarkersStream>, Status> {
         let request = request.into_inner();
-        self.greet(request.hello.as_ref())?;
+        self.send_hello(request.hello.as_ref())?;
         let deadline = after(request.timeout_ms);
         let markers = transactions::write_markers(&self.broker, &request.markers, deadline)?;
         Ok(Response::new(markers))
     }
 }
 
-fn refused(refusal: AppendError) -> RelayAppendReply {
+fn refused(rejection: AppendError) -> RelayAppendReply {
     RelayAppendReply {
-        error: Some(wire::kafka_error(refusal.error, refusal.message)),
-        faults: refusal.faults.into_iter().map(wire::fault_to_wire).collect(),
+        error: Some(wire::kafka_error(rejection.error, rejection.message)),
+        faults: rejection.faults.into_iter().map(wire::fault_to_wire).collect(),
         ..RelayAppendReply::default()
     }
 }

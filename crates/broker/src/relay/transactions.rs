@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coordinator::transaction::{Partitions, Producer, TransactionalId};
+use coordinator::transaction::{ProducerIdAndEpoch, TransactionPartitions, TransactionalId};
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt, TryFutureExt};
 use protocol::batch::{EndMarker, TransactionEnd, TransactionVersion};
@@ -21,25 +21,25 @@ use tonic::{Code, Status};
 
 use super::service::topic_partition;
 use super::wire::{code_of, kafka_error};
-use super::{MARGIN, lasts};
+use super::{MARGIN, is_permanent};
 use crate::context::BrokerContext;
-use crate::peers::Peers;
-use crate::relay::{JoinTransaction, end_all_here, join_here};
+use crate::peers::PeerConnections;
+use crate::relay::{AddOrVerifyPartitions, add_or_verify_locally, write_markers_locally};
 
 /// The maximum number of marker results in one reply.
-const MOST_RESULTS: usize = 1024;
+const MAX_RESULTS: usize = 1024;
 
-impl Peers {
-    /// Verifies or adds a transaction's partitions by running [`join_here`] on broker `coordinator`.
+impl PeerConnections {
+    /// Verifies or adds a transaction's partitions by running [`add_or_verify_locally`] on broker `coordinator`.
     pub(crate) async fn join_transaction(
         &self,
         coordinator: BrokerId,
-        asked: &JoinTransaction,
-    ) -> Result<Partitions, ErrorCode> {
+        requested: &AddOrVerifyPartitions,
+    ) -> Result<TransactionPartitions, ErrorCode> {
         let unreached = |status: Status| {
-            tracing::debug!(%coordinator, %status, "a transaction's coordinator was not reached");
+            tracing::debug!(%coordinator, %status, "the transaction coordinator is unreachable");
             // `Unimplemented` is temporary here. Every broker with transactions has this call, but not during startup.
-            if lasts(&status) && status.code() != Code::Unimplemented {
+            if is_permanent(&status) && status.code() != Code::Unimplemented {
                 ErrorCode::UnknownServerError
             } else {
                 ErrorCode::NetworkException
@@ -48,12 +48,12 @@ impl Peers {
         let mut peer = self.client(coordinator).map_err(unreached)?;
         let request = RelayJoinTransactionRequest {
             hello: Some(self.hello(coordinator)),
-            transactional_id: asked.transactional_id.as_str().to_owned(),
-            producer_id: asked.producer.id.get(),
-            producer_epoch: asked.producer.epoch.0.into(),
-            partitions: partitions_to_wire(&asked.partitions),
-            protocol: protocol_to_wire(asked.version).into(),
-            topic_ids: asked.topic_ids.iter().map(|id| id.to_vec().into()).collect(),
+            transactional_id: requested.transactional_id.as_str().to_owned(),
+            producer_id: requested.producer.id.get(),
+            producer_epoch: requested.producer.epoch.0.into(),
+            partitions: partitions_to_wire(&requested.partitions),
+            protocol: protocol_to_wire(requested.version).into(),
+            topic_ids: requested.topic_ids.iter().map(|id| id.to_vec().into()).collect(),
         };
         let reply = peer.join_transaction(request).await.map_err(unreached)?;
         let reply = reply.into_inner();
@@ -81,7 +81,7 @@ impl Peers {
         let call = async move { Ok::<_, Status>(peer?.write_markers(request).await?.into_inner()) };
         let answers = call.try_flatten_stream().take_while(move |reply| {
             if let Err(status) = reply {
-                tracing::debug!(%leader, %status, "markers may not have been written");
+                tracing::debug!(%leader, %status, "transaction markers may not have been written");
             }
             std::future::ready(reply.is_ok())
         });
@@ -107,14 +107,14 @@ fn marker_to_wire((tp, end): &(TopicPartition, EndTransaction)) -> RelayMarker {
 
 /// Converts a marker's result to its index and outcome.
 fn marker_result(result: RelayMarkerResult) -> (usize, Result<(), ErrorCode>) {
-    let answer = match result.error {
+    let response = match result.error {
         0 => Ok(()),
         code => Err(code_of(&KafkaError {
             code,
             message: String::new(),
         })),
     };
-    (result.marker as usize, answer)
+    (result.marker as usize, response)
 }
 
 /// Handles another broker's request to this transaction coordinator.
@@ -127,14 +127,14 @@ pub(super) async fn join(
             || Status::invalid_argument(format!("a topic id has {} bytes instead of 16", id.len()));
         TopicId::from_slice(id).ok_or_else(malformed)
     });
-    let asked = JoinTransaction {
+    let requested = AddOrVerifyPartitions {
         topic_ids: topic_ids.collect::<Result<_, _>>()?,
         transactional_id: TransactionalId::from(&*request.transactional_id),
         producer: producer(request.producer_id, request.producer_epoch)?,
         partitions: partitions(&request.partitions)?,
         version: version(request.protocol()),
     };
-    Ok(match join_here(broker, asked).await {
+    Ok(match add_or_verify_locally(broker, requested).await {
         Ok(missing) => RelayJoinTransactionReply {
             error: None,
             missing: partitions_to_wire(&missing),
@@ -158,12 +158,12 @@ pub(super) fn write_markers(
         Ok((tp, end_of(marker, timestamp)?))
     });
     let ends = ends.collect::<Result<Vec<_>, Status>>()?;
-    let replies = end_all_here(broker, ends, deadline)
+    let replies = write_markers_locally(broker, ends, deadline)
         .map(|(index, ended)| RelayMarkerResult {
             marker: index as u32,
             error: ended.map_or_else(|error| error.code().into(), |()| 0),
         })
-        .ready_chunks(MOST_RESULTS)
+        .ready_chunks(MAX_RESULTS)
         .map(|results| Ok(RelayWriteMarkersReply { results }));
     Ok(replies.boxed())
 }
@@ -187,9 +187,10 @@ fn end_of(marker: &RelayMarker, timestamp: i64) -> Result<EndTransaction, Status
     })
 }
 
-fn producer(id: i64, epoch: i32) -> Result<Producer, Status> {
-    let epoch = i16::try_from(epoch).map_err(|_| Status::invalid_argument(format!("{epoch} is no epoch")))?;
-    Ok(Producer {
+fn producer(id: i64, epoch: i32) -> Result<ProducerIdAndEpoch, Status> {
+    let epoch = i16::try_from(epoch)
+        .map_err(|_| Status::invalid_argument(format!("{epoch} is not a valid producer epoch")))?;
+    Ok(ProducerIdAndEpoch {
         id: ProducerId(id),
         epoch: ProducerEpoch(epoch),
     })
@@ -209,8 +210,8 @@ fn protocol_to_wire(version: TransactionVersion) -> TransactionProtocol {
     }
 }
 
-fn partitions(topics: &[AssignedTopic]) -> Result<Partitions, Status> {
-    let mut all = Partitions::default();
+fn partitions(topics: &[AssignedTopic]) -> Result<TransactionPartitions, Status> {
+    let mut all = TransactionPartitions::default();
     for topic in topics {
         let name: TopicName = topic
             .topic
@@ -223,7 +224,7 @@ fn partitions(topics: &[AssignedTopic]) -> Result<Partitions, Status> {
     Ok(all)
 }
 
-fn partitions_to_wire(partitions: &Partitions) -> Vec<AssignedTopic> {
+fn partitions_to_wire(partitions: &TransactionPartitions) -> Vec<AssignedTopic> {
     let topics = partitions.topics().map(|(topic, partitions)| AssignedTopic {
         topic: topic.to_string(),
         partitions: partitions.iter().map(|partition| partition.get()).collect(),

@@ -6,9 +6,9 @@ use protocol::grpc::v1::{
     RelayPartitionRead, RelayPartitionRecords, RelayRecordFault,
 };
 use protocol::{ErrorCode, LeaderEpoch, Offset, ProducerId};
-use replication::{AbortedTransaction, Acks, EpochEnd, FetchedRecords, Isolation};
+use replication::{AbortedTransaction, Acks, EpochEndOffset, FetchIsolation, FetchedRecords};
 
-use super::{Appended, PartitionRead};
+use super::{AppendedBatch, PartitionRead};
 use crate::partitions::append::AppendError;
 
 pub(crate) fn kafka_error(code: ErrorCode, message: impl Into<String>) -> KafkaError {
@@ -42,17 +42,17 @@ pub(super) fn acks_to_wire(acks: Acks) -> WireAcks {
     }
 }
 
-pub(crate) fn isolation(level: IsolationLevel) -> Isolation {
+pub(crate) fn isolation(level: IsolationLevel) -> FetchIsolation {
     match level {
-        IsolationLevel::ReadUncommitted => Isolation::ReadUncommitted,
-        IsolationLevel::ReadCommitted => Isolation::ReadCommitted,
+        IsolationLevel::ReadUncommitted => FetchIsolation::ReadUncommitted,
+        IsolationLevel::ReadCommitted => FetchIsolation::ReadCommitted,
     }
 }
 
-pub(super) fn isolation_to_wire(isolation: Isolation) -> IsolationLevel {
+pub(super) fn isolation_to_wire(isolation: FetchIsolation) -> IsolationLevel {
     match isolation {
-        Isolation::ReadUncommitted => IsolationLevel::ReadUncommitted,
-        Isolation::ReadCommitted => IsolationLevel::ReadCommitted,
+        FetchIsolation::ReadUncommitted => IsolationLevel::ReadUncommitted,
+        FetchIsolation::ReadCommitted => IsolationLevel::ReadCommitted,
     }
 }
 
@@ -60,9 +60,9 @@ pub(super) fn fault_to_wire((index, message): (i32, String)) -> RelayRecordFault
     RelayRecordFault { index, message }
 }
 
-pub(super) fn appended(reply: RelayAppendReply) -> Result<Appended, AppendError> {
+pub(super) fn appended(reply: RelayAppendReply) -> Result<AppendedBatch, AppendError> {
     match reply.error {
-        None => Ok(Appended {
+        None => Ok(AppendedBatch {
             base_offset: Offset(reply.base_offset),
             log_append_time: reply.log_append_time_ms,
         }),
@@ -134,7 +134,7 @@ pub(super) fn records(found: RelayPartitionRecords) -> Result<FetchedRecords, Er
         last_stable_offset: found.last_stable_offset.map(Offset),
         aborted: found.aborted.into_iter().map(aborted).collect(),
         log_start_offset: Offset(found.log_start_offset),
-        diverging_epoch: found.diverges_at.map(|end| EpochEnd {
+        diverging_epoch: found.diverges_at.map(|end| EpochEndOffset {
             epoch: LeaderEpoch(found.diverges_after_epoch),
             end_offset: Offset(end),
         }),

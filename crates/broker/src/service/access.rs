@@ -1,6 +1,6 @@
 //! Authorization: the only path from a client request to the broker's components.
 //!
-//! Access requires a [`Grant`], which only this module creates: after the authorizer allows the operation, or when no
+//! Access requires a [`AuthorizationGrant`], which only this module creates: after the authorizer allows the operation, or when no
 //! authorization is needed. An operation that omits the check does not compile.
 
 use std::ops::Deref;
@@ -9,24 +9,24 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use metadata::{BrokerRegistration, ClusterImage, ConfigResource, PartitionRegistration, Topic};
 use protocol::{BrokerId, ErrorCode};
-use security::acl::{Authorizer, CLUSTER, Client, Operation, Resource, ResourceType};
+use security::acl::{AclResource, AclSubject, Authorizer, CLUSTER, Operation, ResourceType};
 
-use super::MissingRight;
+use super::MissingPermission;
 use super::topics::topic_ref::TopicRef;
-use crate::clients::caller::{Caller, Identity};
+use crate::clients::caller::{Caller, CallerIdentity};
 use crate::context::BrokerContext;
 
 /// The `tracing` target of the audit log, with one line per denial or change. It is separate so that it can have its
 /// own retention.
 const AUDIT: &str = "ottla::audit";
 /// The maximum number of resource names in one audit line.
-const MOST_NAMES: usize = 100;
+const MAX_NAMES: usize = 100;
 
 /// The broker's operations on behalf of one caller. Clones act for the same caller.
 #[derive(Clone, Debug)]
-pub(crate) struct Service {
+pub(crate) struct ClientService {
     broker: Arc<BrokerContext>,
-    judge: CallerAuthorizer,
+    validate: CallerAuthorizer,
 }
 
 /// The authorizer, if configured, and the caller that it checks.
@@ -35,14 +35,14 @@ struct CallerAuthorizer {
     authorizer: Option<Arc<Authorizer>>,
     caller: Caller,
     /// Receives the denied permission, for the error response.
-    told: Option<MissingRight>,
+    told: Option<MissingPermission>,
 }
 
 /// Proof that the caller is authorized for an operation.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Grant(());
+pub(crate) struct AuthorizationGrant(());
 
-impl Grant {
+impl AuthorizationGrant {
     /// A grant for operations open to every client, such as reading this broker's id, and for continuing work that was
     /// already authorized.
     pub(super) const FREE: Self = Self(());
@@ -50,19 +50,19 @@ impl Grant {
 
 /// A topic on which the caller is authorized for the requested operation.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Allowed<'a> {
+pub(crate) struct AuthorizedTopic<'a> {
     topic: &'a Arc<Topic>,
-    pub(crate) grant: Grant,
+    pub(crate) grant: AuthorizationGrant,
 }
 
-impl<'a> Allowed<'a> {
+impl<'a> AuthorizedTopic<'a> {
     /// The topic, borrowed for the lifetime of the view.
     pub(crate) fn topic(self) -> &'a Arc<Topic> {
         self.topic
     }
 }
 
-impl Deref for Allowed<'_> {
+impl Deref for AuthorizedTopic<'_> {
     type Target = Topic;
 
     fn deref(&self) -> &Topic {
@@ -70,61 +70,69 @@ impl Deref for Allowed<'_> {
     }
 }
 
-impl Service {
+impl ClientService {
     pub(crate) fn new(broker: Arc<BrokerContext>, caller: Caller) -> Self {
         let authorizer = broker.config.authorizer.clone();
-        let judge = CallerAuthorizer {
+        let validate = CallerAuthorizer {
             authorizer,
             caller,
             told: None,
         };
-        Self { broker, judge }
+        Self { broker, validate }
     }
 
-    /// Reports denied permissions to the request's [`MissingRight`] extension, if it has one.
-    pub(crate) fn telling<T>(mut self, request: &tonic::Request<T>) -> Self {
-        self.judge.told = request.extensions().get::<MissingRight>().cloned();
+    /// Reports denied permissions to the request's [`MissingPermission`] extension, if it has one.
+    pub(crate) fn notifying<T>(mut self, request: &tonic::Request<T>) -> Self {
+        self.validate.told = request.extensions().get::<MissingPermission>().cloned();
         self
     }
 
     /// The broker's components.
-    pub(super) fn broker(&self, _: Grant) -> &Arc<BrokerContext> {
+    pub(super) fn broker(&self, _: AuthorizationGrant) -> &Arc<BrokerContext> {
         &self.broker
     }
 
     pub(super) fn caller(&self) -> &Caller {
-        &self.judge.caller
+        &self.validate.caller
     }
 
     /// The caller's view of the current metadata image, which may still be empty.
-    pub(crate) fn view(&self) -> View {
+    pub(crate) fn view(&self) -> AuthorizedMetadataView {
         self.view_of(self.broker.images.current())
     }
 
     /// The caller's view of the given image.
-    pub(crate) fn view_of(&self, image: Arc<ClusterImage>) -> View {
-        let judge = self.judge.clone();
-        View { image, judge }
+    pub(crate) fn view_of(&self, image: Arc<ClusterImage>) -> AuthorizedMetadataView {
+        let validate = self.validate.clone();
+        AuthorizedMetadataView { image, validate }
     }
 
     /// Whether there is an authorizer.
     pub(crate) fn has_authorizer(&self) -> bool {
-        self.judge.authorizer.is_some()
+        self.validate.authorizer.is_some()
     }
 
     /// Authorizes an operation. A denial is written to the audit log.
-    pub(crate) fn authorize(&self, operation: Operation, resource: Resource<'_>) -> Result<Grant, ErrorCode> {
+    pub(crate) fn authorize(
+        &self,
+        operation: Operation,
+        resource: AclResource<'_>,
+    ) -> Result<AuthorizationGrant, ErrorCode> {
         let image = self.broker.images.current();
-        self.judge.authorize(&image, operation, resource)
+        self.validate.authorize(&image, operation, resource)
     }
 
     /// Authorizes an operation on the cluster.
-    pub(crate) fn authorize_cluster(&self, operation: Operation) -> Result<Grant, ErrorCode> {
+    pub(crate) fn authorize_cluster(&self, operation: Operation) -> Result<AuthorizationGrant, ErrorCode> {
         self.authorize(operation, THE_CLUSTER)
     }
 
     /// Authorizes an operation on a group.
-    pub(crate) fn authorize_group(&self, operation: Operation, group: &str) -> Result<Grant, ErrorCode> {
+    pub(crate) fn authorize_group(
+        &self,
+        operation: Operation,
+        group: &str,
+    ) -> Result<AuthorizationGrant, ErrorCode> {
         self.authorize(operation, of(ResourceType::Group, group))
     }
 
@@ -133,13 +141,13 @@ impl Service {
         &self,
         operation: Operation,
         id: &str,
-    ) -> Result<Grant, ErrorCode> {
+    ) -> Result<AuthorizationGrant, ErrorCode> {
         self.authorize(operation, of(ResourceType::TransactionalId, id))
     }
 
     /// Whether the operation is allowed on at least one topic.
     pub(crate) fn may_with_some_topic(&self, operation: Operation) -> bool {
-        let Some((authorizer, client)) = self.judge.judged() else {
+        let Some((authorizer, client)) = self.validate.validated() else {
             return true;
         };
         let image = self.broker.images.current();
@@ -152,16 +160,16 @@ impl Service {
             return;
         }
         let mut of = of.into_iter();
-        let named: Vec<&str> = of.by_ref().take(MOST_NAMES).collect();
+        let named: Vec<&str> = of.by_ref().take(MAX_NAMES).collect();
         let more = of.count();
-        tracing::info!(target: AUDIT, caller = %self.judge.caller, operation, of = ?named, more, "change");
+        tracing::info!(target: AUDIT, caller = %self.validate.caller, operation, of = ?named, more, "change");
     }
 
     /// Logs a routine client operation at debug level.
     pub(super) fn note_use<'a>(&self, operation: &'static str, of: impl IntoIterator<Item = &'a str>) {
         if tracing::enabled!(tracing::Level::DEBUG) {
             let of: Vec<&str> = of.into_iter().collect();
-            tracing::debug!(caller = %self.judge.caller, operation, ?of, "a client changes something");
+            tracing::debug!(caller = %self.validate.caller, operation, ?of, "administrative change by a client");
         }
     }
 }
@@ -171,23 +179,23 @@ impl CallerAuthorizer {
         &self,
         image: &ClusterImage,
         operation: Operation,
-        resource: Resource<'_>,
-    ) -> Result<Grant, ErrorCode> {
+        resource: AclResource<'_>,
+    ) -> Result<AuthorizationGrant, ErrorCode> {
         if self.may(image, operation, resource) {
-            return Ok(Grant(()));
+            return Ok(AuthorizationGrant(()));
         }
         let caller = &self.caller;
-        let Resource { resource_type, name } = resource;
+        let AclResource { resource_type, name } = resource;
         tracing::info!(target: AUDIT, %caller, %operation, %resource_type, ?name, "refused");
         if let Some(told) = &self.told {
-            told.tell(operation, resource);
+            told.notify(operation, resource);
         }
-        Err(refusal(resource_type))
+        Err(rejection(resource_type))
     }
 
     /// Checks a permission without writing to the audit log.
-    fn may(&self, image: &ClusterImage, operation: Operation, resource: Resource<'_>) -> bool {
-        let Some((authorizer, client)) = self.judged() else {
+    fn may(&self, image: &ClusterImage, operation: Operation, resource: AclResource<'_>) -> bool {
+        let Some((authorizer, client)) = self.validated() else {
             return true;
         };
         let decision = authorizer.decide(&image.acls, client, operation, resource);
@@ -196,30 +204,30 @@ impl CallerAuthorizer {
 
     /// The authorizer and the client to check. `None` if there is no authorizer, or if another broker forwarded the
     /// request and has already authorized it.
-    fn judged(&self) -> Option<(&Authorizer, Client<'_>)> {
+    fn validated(&self) -> Option<(&Authorizer, AclSubject<'_>)> {
         let authorizer = self.authorizer.as_deref()?;
         let connection = &self.caller.connection;
         match &connection.identity {
-            Identity::Broker(_) => None,
-            Identity::Client(principal) => {
+            CallerIdentity::Broker(_) => None,
+            CallerIdentity::Client(principal) => {
                 let address = connection.address.ip();
-                Some((authorizer, Client { principal, address }))
+                Some((authorizer, AclSubject { principal, address }))
             }
         }
     }
 }
 
-const THE_CLUSTER: Resource<'static> = Resource {
+const THE_CLUSTER: AclResource<'static> = AclResource {
     resource_type: ResourceType::Cluster,
     name: CLUSTER,
 };
 
-fn of(resource_type: ResourceType, name: &str) -> Resource<'_> {
-    Resource { resource_type, name }
+fn of(resource_type: ResourceType, name: &str) -> AclResource<'_> {
+    AclResource { resource_type, name }
 }
 
 /// The authorization error code for a resource type.
-const fn refusal(resource_type: ResourceType) -> ErrorCode {
+const fn rejection(resource_type: ResourceType) -> ErrorCode {
     match resource_type {
         ResourceType::Topic => ErrorCode::TopicAuthorizationFailed,
         ResourceType::Group => ErrorCode::GroupAuthorizationFailed,
@@ -232,39 +240,51 @@ const fn refusal(resource_type: ResourceType) -> ErrorCode {
 
 /// The cluster metadata at one offset, as visible to one caller. All checks on one view use the same ACLs.
 #[derive(Clone, Debug)]
-pub(crate) struct View {
+pub(crate) struct AuthorizedMetadataView {
     image: Arc<ClusterImage>,
-    judge: CallerAuthorizer,
+    validate: CallerAuthorizer,
 }
 
-impl View {
+impl AuthorizedMetadataView {
     /// Looks up a topic on which the caller may perform `operation`.
     ///
     /// A name is authorized before the lookup, so an unauthorized caller cannot tell whether the topic exists. Topic
     /// ids are random, so reporting an unknown id reveals nothing.
-    pub(crate) fn topic(&self, topic: &TopicRef, operation: Operation) -> Result<Allowed<'_>, ErrorCode> {
+    pub(crate) fn topic(
+        &self,
+        topic: &TopicRef,
+        operation: Operation,
+    ) -> Result<AuthorizedTopic<'_>, ErrorCode> {
         match topic {
             TopicRef::Name(name) => {
                 let grant = self.authorize_topic(name, operation)?;
                 let topic = topic.look_up(&self.image)?;
-                Ok(Allowed { topic, grant })
+                Ok(AuthorizedTopic { topic, grant })
             }
             TopicRef::Id(_) => {
                 let topic = topic.look_up(&self.image)?;
                 let grant = self.authorize_topic(topic.name.as_str(), operation)?;
-                Ok(Allowed { topic, grant })
+                Ok(AuthorizedTopic { topic, grant })
             }
         }
     }
 
     /// Authorizes an operation on a topic name, whether or not the topic exists.
-    pub(crate) fn authorize_topic(&self, name: &str, operation: Operation) -> Result<Grant, ErrorCode> {
+    pub(crate) fn authorize_topic(
+        &self,
+        name: &str,
+        operation: Operation,
+    ) -> Result<AuthorizationGrant, ErrorCode> {
         let resource = of(ResourceType::Topic, name);
-        self.judge.authorize(&self.image, operation, resource)
+        self.validate.authorize(&self.image, operation, resource)
     }
 
     /// [`Self::topic`] by name.
-    pub(crate) fn topic_named(&self, name: &str, operation: Operation) -> Result<Allowed<'_>, ErrorCode> {
+    pub(crate) fn topic_named(
+        &self,
+        name: &str,
+        operation: Operation,
+    ) -> Result<AuthorizedTopic<'_>, ErrorCode> {
         self.topic(&TopicRef::Name(name.to_owned()), operation)
     }
 
@@ -287,42 +307,42 @@ impl View {
     /// Whether an operation is allowed on a topic name, whether or not the topic exists. Writes no audit line.
     pub(crate) fn may_with_topic(&self, name: &str, operation: Operation) -> bool {
         let resource = of(ResourceType::Topic, name);
-        self.judge.may(&self.image, operation, resource)
+        self.validate.may(&self.image, operation, resource)
     }
 
     /// Whether an operation is allowed on a group.
     pub(crate) fn may_with_group(&self, group: &str, operation: Operation) -> bool {
         let resource = of(ResourceType::Group, group);
-        self.judge.may(&self.image, operation, resource)
+        self.validate.may(&self.image, operation, resource)
     }
 
     /// Whether an operation is allowed on a transactional id.
     pub(crate) fn may_with_transactional_id(&self, id: &str, operation: Operation) -> bool {
         let resource = of(ResourceType::TransactionalId, id);
-        self.judge.may(&self.image, operation, resource)
+        self.validate.may(&self.image, operation, resource)
     }
 
     /// Whether an operation is allowed on the cluster.
     pub(crate) fn may_with_cluster(&self, operation: Operation) -> bool {
-        self.judge.may(&self.image, operation, THE_CLUSTER)
+        self.validate.may(&self.image, operation, THE_CLUSTER)
     }
 
     /// The broker list, which every client may see.
-    pub(crate) fn nodes(&self) -> Nodes<'_> {
-        Nodes(&self.image)
+    pub(crate) fn nodes(&self) -> ClusterNodesView<'_> {
+        ClusterNodesView(&self.image)
     }
 
     /// The unfiltered image, including all topics and their configurations.
-    pub(crate) fn whole(&self, _: Grant) -> &Arc<ClusterImage> {
+    pub(crate) fn whole(&self, _: AuthorizationGrant) -> &Arc<ClusterImage> {
         &self.image
     }
 }
 
 /// The cluster's brokers, id and feature levels, without any topic data.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Nodes<'a>(&'a ClusterImage);
+pub(crate) struct ClusterNodesView<'a>(&'a ClusterImage);
 
-impl<'a> Nodes<'a> {
+impl<'a> ClusterNodesView<'a> {
     /// The broker of this id, fenced or not.
     pub(crate) fn get(self, id: BrokerId) -> Option<&'a Arc<BrokerRegistration>> {
         self.0.brokers.get(&id)
@@ -360,25 +380,25 @@ impl<'a> Nodes<'a> {
 }
 
 #[cfg(test)]
-impl View {
+impl AuthorizedMetadataView {
     /// A view of a test image without an authorizer.
     pub(crate) fn open(image: ClusterImage) -> Self {
         let connection = crate::clients::caller::ClientConnection {
             listener: Arc::from("PLAINTEXT"),
             address: ([127, 0, 0, 1], 1).into(),
-            identity: Identity::Client(security::Principal::anonymous()),
+            identity: CallerIdentity::Client(security::Principal::anonymous()),
         };
         let caller = Caller {
             connection: Arc::new(connection),
             client_id: kafka_protocol::protocol::StrBytes::default(),
-            hasty: crate::clients::caller::QuotaViolationPolicy::Refused,
+            quota_policy: crate::clients::caller::QuotaViolationPolicy::Refused,
         };
-        let judge = CallerAuthorizer {
+        let validate = CallerAuthorizer {
             authorizer: None,
             caller,
             told: None,
         };
         let image = Arc::new(image);
-        Self { image, judge }
+        Self { image, validate }
     }
 }

@@ -74,14 +74,14 @@ impl Client {
 
     pub(crate) async fn handshake(&mut self, version: i16, mechanism: &'static str) -> SaslHandshakeResponse {
         let request = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(mechanism));
-        let answer = self.ask(ApiKey::SaslHandshake, version, &request).await;
-        answer.expect("a handshake is always answered")
+        let response = self.ask(ApiKey::SaslHandshake, version, &request).await;
+        response.expect("a handshake is always answered")
     }
 
     pub(crate) async fn authenticate(&mut self, token: &[u8]) -> SaslAuthenticateResponse {
         let request = SaslAuthenticateRequest::default().with_auth_bytes(Bytes::copy_from_slice(token));
-        let answer = self.ask(ApiKey::SaslAuthenticate, 2, &request).await;
-        answer.expect("a token is always answered")
+        let response = self.ask(ApiKey::SaslAuthenticate, 2, &request).await;
+        response.expect("a token is always answered")
     }
 
     /// Logs in with PLAIN; gives the answer's error.
@@ -94,7 +94,7 @@ impl Client {
     /// Whether the broker treats the client as one that may ask.
     pub(crate) async fn is_served(&mut self) -> bool {
         let request = MetadataRequest::default().with_topics(Some(Vec::new()));
-        let answer: Option<MetadataResponse> = self.ask(ApiKey::Metadata, 12, &request).await;
-        answer.is_some()
+        let response: Option<MetadataResponse> = self.ask(ApiKey::Metadata, 12, &request).await;
+        response.is_some()
     }
 }

@@ -9,7 +9,7 @@ use broker::lifecycle::Broker;
 use metadata::{Endpoint, access};
 use protocol::IncarnationId;
 use protocol::grpc::v1::MetadataRecord;
-use security::sasl::{Mechanism, SaslSettings};
+use security::sasl::{SaslMechanism, SaslSettings};
 use security::scram::{ScramCredential, ScramMechanism};
 use server::http::recorder;
 use tempfile::TempDir;
@@ -25,9 +25,9 @@ pub(crate) const DELAY: Duration = Duration::from_millis(50);
 pub(crate) fn settings() -> SaslSettings {
     SaslSettings {
         mechanisms: vec![
-            Mechanism::Plain,
-            Mechanism::Scram(ScramMechanism::Sha256),
-            Mechanism::Scram(ScramMechanism::Sha512),
+            SaslMechanism::Plain,
+            SaslMechanism::Scram(ScramMechanism::Sha256),
+            SaslMechanism::Scram(ScramMechanism::Sha512),
         ],
         plain_users: None,
         oauth: None,

@@ -65,7 +65,7 @@ async fn each_mechanism_makes_a_client_somebody() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn refusals_come_late_say_one_thing_and_end_the_connection() {
+async fn rejections_come_late_say_one_thing_and_end_the_connection() {
     let cluster = Cluster::start(settings(), Vec::new()).await;
     let mut texts = Vec::new();
     for message in [
@@ -77,11 +77,11 @@ async fn refusals_come_late_say_one_thing_and_end_the_connection() {
     ] {
         let mut client = cluster.client().await;
         client.handshake(1, "PLAIN").await;
-        let asked = Instant::now();
-        let answer = client.authenticate(message).await;
-        assert!(asked.elapsed() >= DELAY);
-        assert_eq!(answer.error_code, FAILED);
-        texts.push(answer.error_message);
+        let requested = Instant::now();
+        let response = client.authenticate(message).await;
+        assert!(requested.elapsed() >= DELAY);
+        assert_eq!(response.error_code, FAILED);
+        texts.push(response.error_message);
         assert!(client.is_closed().await);
     }
     texts.dedup();
@@ -94,10 +94,10 @@ async fn refusals_come_late_say_one_thing_and_end_the_connection() {
         assert_eq!(client.authenticate(message).await.error_code, FAILED);
     }
     let mut client = cluster.client().await;
-    let answer = client.handshake(1, "GSSAPI").await;
-    let names: Vec<_> = answer.mechanisms.iter().map(StrBytes::as_str).collect();
+    let response = client.handshake(1, "GSSAPI").await;
+    let names: Vec<_> = response.mechanisms.iter().map(StrBytes::as_str).collect();
     assert_eq!(names, ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]);
-    assert_eq!(answer.error_code, ErrorCode::UnsupportedSaslMechanism.code());
+    assert_eq!(response.error_code, ErrorCode::UnsupportedSaslMechanism.code());
     assert!(client.is_closed().await);
 }
 
@@ -129,7 +129,7 @@ async fn nothing_is_done_for_a_client_that_has_not_logged_in() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_login_where_there_is_none_is_refused_and_the_connection_stays() {
+async fn a_login_where_there_is_none_is_rejected_and_the_connection_stays() {
     let cluster = Cluster::start(settings(), Vec::new()).await;
     let mut logged_in = cluster.client().await;
     assert_eq!(logged_in.log_in("alice", "secret of alice").await, 0);
@@ -154,8 +154,8 @@ async fn a_login_is_renewed_or_the_connection_ends() {
     let cluster = Cluster::start(settings, Vec::new()).await;
     let mut renewed = cluster.client().await;
     renewed.handshake(1, "PLAIN").await;
-    let answer = renewed.authenticate(b"\0alice\0secret of alice").await;
-    assert_eq!(answer.session_lifetime_ms, 400);
+    let response = renewed.authenticate(b"\0alice\0secret of alice").await;
+    assert_eq!(response.session_lifetime_ms, 400);
     assert!(renewed.is_served().await);
     assert_eq!(renewed.log_in("alice", "secret of alice").await, 0);
     assert!(renewed.is_served().await);
@@ -194,9 +194,12 @@ async fn get(address: SocketAddr, path: &str, authorization: &str) -> String {
         .write_all(request.as_bytes())
         .await
         .expect("loopback works");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.expect("loopback works");
-    answer
+    let mut response = String::new();
+    stream
+        .read_to_string(&mut response)
+        .await
+        .expect("loopback works");
+    response
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

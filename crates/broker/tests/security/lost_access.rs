@@ -17,8 +17,8 @@ use protocol::grpc::v1::{
     FetchResponse, ListBrokersRequest, MetadataEntry, MetadataRecord, PartitionRecord, TopicRecord,
     fetch_partition::Start,
 };
-use security::acl::{Authorizer, WithoutAcl};
-use security::scram::http::{AUTHENTICATION_INFO, Parameters};
+use security::acl::{Authorizer, NoAclPolicy};
+use security::scram::http::{AUTHENTICATION_INFO, AuthHeaderParameters};
 use security::scram::{ScramClient, ScramMechanism};
 use security::{Principal, Secret};
 use tokio::time::timeout;
@@ -140,7 +140,7 @@ async fn a_broker_without_controllers_serves_only_the_diagnosis_of_super_users()
         config.session_timeout = session_timeout;
         config.authorizer = Some(Arc::new(Authorizer {
             super_users: [Principal::user("bob")].into(),
-            without_acl: WithoutAcl::Allow,
+            without_acl: NoAclPolicy::Allow,
         }));
     })
     .await;
@@ -234,11 +234,11 @@ async fn commit_empty_entry(cluster: &mut Cluster, offset: i64) -> u64 {
 async fn a_scram_exchange_over_grpc_authenticates_one_call() {
     let mechanism = ScramMechanism::Sha512;
     let mut sasl = settings();
-    sasl.mechanisms = vec![security::sasl::Mechanism::Scram(mechanism)];
+    sasl.mechanisms = vec![security::sasl::SaslMechanism::Scram(mechanism)];
     let cluster = Cluster::start(sasl, Vec::new()).await;
     let parameters = |metadata: &tonic::metadata::MetadataMap, name: &str| {
         let text = metadata.get(name)?.to_str().ok()?;
-        Parameters::parse(text.trim_start_matches(mechanism.name()))
+        AuthHeaderParameters::parse(text.trim_start_matches(mechanism.name()))
     };
     let rejected = list_brokers(cluster.secured, "None").await.expect_err("no login");
     let offered: Vec<_> = rejected.metadata().get_all("www-authenticate").iter().collect();
@@ -251,7 +251,7 @@ async fn a_scram_exchange_over_grpc_authenticates_one_call() {
     );
     for (password, is_right) in [("secret of alice", true), ("secret of bob", false)] {
         let client = ScramClient::new(mechanism, "alice", Secret::new(password), "nonce");
-        let first = Parameters {
+        let first = AuthHeaderParameters {
             sid: None,
             data: client.message(),
         };
@@ -266,9 +266,9 @@ async fn a_scram_exchange_over_grpc_authenticates_one_call() {
             challenge.expect_err("no proof yet").metadata(),
             "www-authenticate",
         );
-        let Parameters { sid, data } = challenge.expect("a challenge");
+        let AuthHeaderParameters { sid, data } = challenge.expect("a challenge");
         let proof = client.prove(&data).expect("a valid challenge");
-        let last = Parameters {
+        let last = AuthHeaderParameters {
             sid,
             data: proof.message().to_vec(),
         }

@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 use metadata::access;
-use security::quota::{QuotaEntity, QuotaKey, QuotaName};
+use security::quota::{QuotaEntity, QuotaEntityName, QuotaKey};
 
 use crate::client::Client;
 use crate::cluster::{Cluster, settings};
@@ -17,7 +17,7 @@ use crate::cluster::{Cluster, settings};
 /// A cluster in which alice has a quota.
 async fn cluster(key: QuotaKey, rate: f64) -> Cluster {
     let alice = QuotaEntity {
-        user: Some(QuotaName::Exactly("alice".to_owned())),
+        user: Some(QuotaEntityName::Exactly("alice".to_owned())),
         ..QuotaEntity::default()
     };
     Cluster::start(settings(), vec![access::quota_record(&alice, key, Some(rate))]).await
@@ -33,9 +33,9 @@ async fn produce(client: &mut Client, bytes: usize) -> Duration {
         .with_acks(1)
         .with_timeout_ms(1000)
         .with_topic_data(vec![topic]);
-    let answer: ProduceResponse = client.ask(ApiKey::Produce, 9, &request).await.expect("answered");
-    assert_eq!(answer.responses.len(), 1);
-    Duration::from_millis(answer.throttle_time_ms as u64)
+    let response: ProduceResponse = client.ask(ApiKey::Produce, 9, &request).await.expect("answered");
+    assert_eq!(response.responses.len(), 1);
+    Duration::from_millis(response.throttle_time_ms as u64)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -66,7 +66,7 @@ async fn the_time_of_requests_counts_too() {
     let mut alice = cluster.client().await;
     assert_eq!(alice.log_in("alice", "secret of alice").await, 0);
     let request = MetadataRequest::default().with_topics(Some(Vec::new()));
-    let answer: Option<MetadataResponse> = alice.ask(ApiKey::Metadata, 12, &request).await;
+    let response: Option<MetadataResponse> = alice.ask(ApiKey::Metadata, 12, &request).await;
     // Never longer: the next second is a new one.
-    assert_eq!(answer.expect("answered").throttle_time_ms, 1000);
+    assert_eq!(response.expect("answered").throttle_time_ms, 1000);
 }

@@ -155,12 +155,12 @@ pub(crate) async fn bring_up(session: &mut SessionPeer, known: Vec<MetadataRecor
 /// Waits until `/readyz` says yes. Every port serves from then on.
 pub(crate) async fn until_ready(broker: &Broker) {
     let ready = async {
-        let mut answer = String::new();
-        while !answer.starts_with("HTTP/1.0 200") {
-            answer.clear();
+        let mut response = String::new();
+        while !response.starts_with("HTTP/1.0 200") {
+            response.clear();
             let mut stream = TcpStream::connect(broker.internal_address()).await?;
             stream.write_all(b"GET /readyz HTTP/1.0\r\n\r\n").await?;
-            stream.read_to_string(&mut answer).await?;
+            stream.read_to_string(&mut response).await?;
         }
         std::io::Result::Ok(())
     };

@@ -8,27 +8,27 @@ use protocol::grpc::v1::{
 };
 use security::acl::{CLUSTER, Operation, PatternType, Permission, ResourceType};
 
-use super::{Format, Target, answer, check, failure, output::Rows};
+use super::{ConnectionArgs, OutputFormat, check, failure, output::OutputTable, response_of};
 use crate::printable::{eprint_line, print_line};
 
 /// Arguments of `ottla acls`.
 #[derive(Debug, clap::Args)]
-pub struct Acls {
+pub struct AclsArgs {
     #[command(subcommand)]
-    action: Action,
+    action: AclsCommand,
     #[command(flatten)]
-    target: Target,
+    target: ConnectionArgs,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Action {
+enum AclsCommand {
     /// List ACLs. For a resource, this includes the prefixed and `*` ACLs that match it.
     #[command(after_help = "Example:\n  ottla acls list --topic orders")]
     List {
         #[command(flatten)]
-        resource: Resource,
+        resource: ResourceArgs,
         #[command(flatten)]
-        who: Filter,
+        who: AclFilterArgs,
     },
     /// Add ACLs that allow or deny operations.
     ///
@@ -45,7 +45,7 @@ enum Action {
         #[arg(long = "operation", value_name = "OPERATION", required = true)]
         operations: Vec<String>,
         #[command(flatten)]
-        resources: Resources,
+        resources: ResourceListArgs,
         /// Match only clients at this IP address or in this network, such as 10.0.0.0/8.
         #[arg(long, default_value = "*")]
         host: String,
@@ -57,12 +57,12 @@ enum Action {
     #[command(after_help = "Example:\n  ottla acls remove --principal User:alice --topic orders")]
     Remove {
         #[command(flatten)]
-        resource: Resource,
+        resource: ResourceArgs,
         /// Match ACLs that use the resource name as a prefix.
         #[arg(long)]
         prefixed: bool,
         #[command(flatten)]
-        who: Filter,
+        who: AclFilterArgs,
     },
     /// Show whether a principal may perform an operation, and which ACL decides it.
     #[command(
@@ -76,7 +76,7 @@ enum Action {
         #[arg(long)]
         operation: String,
         #[command(flatten)]
-        resource: Resource,
+        resource: ResourceArgs,
         /// The client's IP address.
         #[arg(long, default_value = "127.0.0.1")]
         host: String,
@@ -86,7 +86,7 @@ enum Action {
 /// One resource.
 #[derive(Debug, clap::Args)]
 #[group(multiple = false)]
-struct Resource {
+struct ResourceArgs {
     /// A topic.
     #[arg(long)]
     topic: Option<String>,
@@ -103,7 +103,7 @@ struct Resource {
 
 /// The resources to add ACLs for.
 #[derive(Debug, clap::Args)]
-struct Resources {
+struct ResourceListArgs {
     /// A topic; '*' is every topic.
     #[arg(long = "topic", value_name = "TOPIC")]
     topics: Vec<String>,
@@ -123,7 +123,7 @@ struct Resources {
 
 /// The ACL filters other than the resource.
 #[derive(Debug, clap::Args)]
-struct Filter {
+struct AclFilterArgs {
     /// Only for this principal, such as User:alice.
     #[arg(long)]
     principal: Option<String>,
@@ -135,7 +135,7 @@ struct Filter {
     host: Option<String>,
 }
 
-impl Resource {
+impl ResourceArgs {
     /// The resource's type and name.
     fn named(self) -> Option<(ResourceType, String)> {
         let cluster = self.cluster.then(|| CLUSTER.to_owned());
@@ -150,7 +150,7 @@ impl Resource {
     }
 }
 
-impl Resources {
+impl ResourceListArgs {
     /// The type, pattern type and name of each resource.
     fn named(self) -> Vec<(ResourceType, PatternType, String)> {
         let pattern = if self.prefixed {
@@ -173,9 +173,9 @@ impl Resources {
     }
 }
 
-impl Filter {
+impl AclFilterArgs {
     /// Builds the request's filter. `pattern` is the pattern type of the resource name.
-    fn wire(self, resource: Resource, pattern: &str) -> AdminAclFilter {
+    fn wire(self, resource: ResourceArgs, pattern: &str) -> AdminAclFilter {
         let named = resource.named();
         let (resource_type, resource_name) = named.map_or_else(Default::default, |(resource_type, name)| {
             (resource_type.to_string(), name)
@@ -196,12 +196,12 @@ impl Filter {
     }
 }
 
-impl Acls {
+impl AclsArgs {
     /// Runs the command and returns its exit code.
     pub fn run(self) -> anyhow::Result<ExitCode> {
         match self.action {
-            Action::List { resource, who } => list(&self.target, who.wire(resource, "MATCH")),
-            Action::Add {
+            AclsCommand::List { resource, who } => list(&self.target, who.wire(resource, "MATCH")),
+            AclsCommand::Add {
                 principals,
                 operations,
                 resources,
@@ -212,7 +212,7 @@ impl Acls {
                 let acls = every_acl(&principals, &operations, &resources.named(), &host, permission);
                 add(&self.target, acls)
             }
-            Action::Remove {
+            AclsCommand::Remove {
                 resource,
                 prefixed,
                 who,
@@ -229,7 +229,7 @@ impl Acls {
                 );
                 remove(&self.target, filter)
             }
-            Action::Explain {
+            AclsCommand::Explain {
                 principal,
                 operation,
                 resource,
@@ -283,24 +283,24 @@ fn every_acl(
     acls
 }
 
-fn list(target: &Target, filter: AdminAclFilter) -> anyhow::Result<ExitCode> {
+fn list(target: &ConnectionArgs, filter: AdminAclFilter) -> anyhow::Result<ExitCode> {
     target.run(async |mut client| {
         let request = ListAclsRequest { filter: Some(filter) };
-        let reply = answer(client.list_acls(request).await)?;
+        let reply = response_of(client.list_acls(request).await)?;
         check(reply.error.as_ref())?;
         print(reply.acls, target.output);
         Ok(ExitCode::SUCCESS)
     })
 }
 
-fn add(target: &Target, acls: Vec<AdminAcl>) -> anyhow::Result<ExitCode> {
+fn add(target: &ConnectionArgs, acls: Vec<AdminAcl>) -> anyhow::Result<ExitCode> {
     ensure!(
         !acls.is_empty(),
         "no resource given: specify --topic, --group, --transactional-id or --cluster"
     );
     target.run(async |mut client| {
         let request = AddAclsRequest { acls: acls.clone() };
-        let reply = answer(client.add_acls(request).await)?;
+        let reply = response_of(client.add_acls(request).await)?;
         check(reply.error.as_ref())?;
         let (mut added, mut code) = (Vec::new(), ExitCode::SUCCESS);
         for (acl, result) in acls.into_iter().zip(reply.results) {
@@ -320,10 +320,10 @@ fn add(target: &Target, acls: Vec<AdminAcl>) -> anyhow::Result<ExitCode> {
     })
 }
 
-fn remove(target: &Target, filter: AdminAclFilter) -> anyhow::Result<ExitCode> {
+fn remove(target: &ConnectionArgs, filter: AdminAclFilter) -> anyhow::Result<ExitCode> {
     target.run(async |mut client| {
         let request = RemoveAclsRequest { filter: Some(filter) };
-        let reply = answer(client.remove_acls(request).await)?;
+        let reply = response_of(client.remove_acls(request).await)?;
         check(reply.error.as_ref())?;
         if reply.removed.is_empty() {
             eprint_line!("ottla: there is no such ACL");
@@ -334,15 +334,15 @@ fn remove(target: &Target, filter: AdminAclFilter) -> anyhow::Result<ExitCode> {
     })
 }
 
-fn explain(target: &Target, request: ExplainAccessRequest) -> anyhow::Result<ExitCode> {
+fn explain(target: &ConnectionArgs, request: ExplainAccessRequest) -> anyhow::Result<ExitCode> {
     target.run(async |mut client| {
-        let reply = answer(client.explain_access(request).await)?;
+        let reply = response_of(client.explain_access(request).await)?;
         check(reply.error.as_ref())?;
-        if target.output == Format::Json {
-            let mut rows = Rows::new(["allowed", "reason", "acl"]);
+        if target.output == OutputFormat::Json {
+            let mut rows = OutputTable::new(["allowed", "reason", "acl"]);
             let acl = reply.acl.as_ref().map(sentence);
             rows.push([reply.allowed.into(), reply.reason.into(), acl.into()]);
-            rows.print(Format::Json);
+            rows.print(OutputFormat::Json);
             return Ok(ExitCode::SUCCESS);
         }
         let word = if reply.allowed { "yes" } else { "no" };
@@ -369,8 +369,8 @@ fn sentence(acl: &AdminAcl) -> String {
     )
 }
 
-fn print(acls: Vec<AdminAcl>, format: Format) {
-    let mut rows = Rows::new([
+fn print(acls: Vec<AdminAcl>, format: OutputFormat) {
+    let mut rows = OutputTable::new([
         "permission",
         "principal",
         "operation",
@@ -401,13 +401,13 @@ mod tests {
 
     #[derive(Parser)]
     enum Arguments {
-        Acls(Acls),
+        Acls(AclsArgs),
     }
 
     #[test]
     fn every_principal_gets_every_operation_on_every_resource() {
         let words = |words: &[&str]| words.iter().map(|&word| word.to_owned()).collect::<Vec<_>>();
-        let resources = Resources {
+        let resources = ResourceListArgs {
             topics: words(&["a", "b"]),
             groups: words(&["g"]),
             transactional_ids: Vec::new(),

@@ -6,45 +6,47 @@ use std::process::ExitCode;
 use protocol::grpc::v1::{AdminDescribeBalanceRequest, Balance as Described, StuckReplica};
 use serde_json::Value;
 
-use super::{Admin, Target, answer, bootstrap::call, lacking_room, output::Rows};
+use super::{
+    AuthenticatedAdminClient, ConnectionArgs, bootstrap::call, lacking_room, output::OutputTable, response_of,
+};
 
 /// The maximum number of partitions named in one message.
 const NAMED: usize = 5;
 
 /// Arguments of `ottla balance`.
 #[derive(Debug, clap::Args)]
-pub struct Balance {
+pub struct BalanceArgs {
     #[command(subcommand)]
-    action: Action,
+    action: BalanceCommand,
     #[command(flatten)]
-    target: Target,
+    target: ConnectionArgs,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Action {
+enum BalanceCommand {
     /// Show brokers that are down or drained, replica moves in progress, and moves that are blocked.
     #[command(after_help = "Example:\n  ottla balance status")]
     Status,
 }
 
-impl Balance {
+impl BalanceArgs {
     /// Runs the command and returns its exit code.
     pub fn run(self) -> anyhow::Result<ExitCode> {
         let format = self.target.output;
         match self.action {
-            Action::Status => self.target.run(async |mut client| {
-                let asked = client
+            BalanceCommand::Status => self.target.run(async |mut client| {
+                let requested = client
                     .admin_describe_balance(AdminDescribeBalanceRequest {})
                     .await;
-                rows(answer(asked)?.balance.unwrap_or_default()).print(format);
+                rows(response_of(requested)?.balance.unwrap_or_default()).print(format);
                 Ok(ExitCode::SUCCESS)
             }),
         }
     }
 }
 
-fn rows(balance: Described) -> Rows {
-    let mut rows = Rows::new(["what", "broker", "topic", "partition", "from", "to", "why"]);
+fn rows(balance: Described) -> OutputTable {
+    let mut rows = OutputTable::new(["what", "broker", "topic", "partition", "from", "to", "why"]);
     for absent in balance.absent {
         let away = format!("down for {} s", absent.for_ms / 1_000);
         let why = match absent.recovery_in_ms {
@@ -61,11 +63,11 @@ fn rows(balance: Described) -> Rows {
         rows.push(of_broker(
             "drained",
             broker,
-            "an operator is draining it".to_owned(),
+            "an operator is draining the broker".to_owned(),
         ));
     }
     for broker in balance.unregistered {
-        let why = "it still has replicas assigned".to_owned();
+        let why = "the broker still has replicas assigned".to_owned();
         rows.push(of_broker("unregistered", broker, why));
     }
     if balance.pinned_partitions > 0 {
@@ -80,7 +82,7 @@ fn rows(balance: Described) -> Rows {
     for moved in balance.moves {
         let why = match moved.lack_room.as_slice() {
             [] => moved.reason,
-            full => format!("{}; waits for room: {}", moved.reason, lacking_room(full)),
+            full => format!("{}; waiting for disk space: {}", moved.reason, lacking_room(full)),
         };
         rows.push([
             "moves".into(),
@@ -122,7 +124,7 @@ fn of_broker(what: &str, broker: i32, why: String) -> [Value; 7] {
 
 /// The moves that cannot start or finish. Empty if the controller cannot be asked: callers only add this to their
 /// own output.
-pub(super) async fn stuck_replicas(client: &mut Admin) -> Vec<StuckReplica> {
+pub(super) async fn stuck_replicas(client: &mut AuthenticatedAdminClient) -> Vec<StuckReplica> {
     let response = call(client.admin_describe_balance(AdminDescribeBalanceRequest {})).await;
     let balance = response.ok().and_then(|response| response.balance);
     balance.unwrap_or_default().stuck

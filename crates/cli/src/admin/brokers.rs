@@ -10,20 +10,22 @@ use protocol::grpc::v1::{
 };
 use serde_json::Value;
 
-use super::{Admin, Format, Target, answer, check, output::Rows};
+use super::{
+    AuthenticatedAdminClient, ConnectionArgs, OutputFormat, check, output::OutputTable, response_of,
+};
 use crate::printable::{eprint_line, print_line};
 
 /// Arguments of `ottla brokers`.
 #[derive(Debug, clap::Args)]
-pub struct Brokers {
+pub struct BrokersArgs {
     #[command(subcommand)]
-    action: Action,
+    action: BrokersCommand,
     #[command(flatten)]
-    target: Target,
+    target: ConnectionArgs,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Action {
+enum BrokersCommand {
     /// List registered brokers.
     #[command(after_help = "Example:\n  ottla brokers list")]
     List,
@@ -76,14 +78,14 @@ enum Action {
     },
 }
 
-impl Brokers {
+impl BrokersArgs {
     /// Runs the command and returns its exit code.
     pub fn run(self) -> anyhow::Result<ExitCode> {
         let format = self.target.output;
         match self.action {
-            Action::List => self.target.run(async |mut client| {
-                let reply = answer(client.list_brokers(ListBrokersRequest {}).await)?;
-                let mut rows = Rows::new([
+            BrokersCommand::List => self.target.run(async |mut client| {
+                let reply = response_of(client.list_brokers(ListBrokersRequest {}).await)?;
+                let mut rows = OutputTable::new([
                     "broker", "address", "rack", "fenced", "epoch", "leaders", "replicas", "version",
                 ]);
                 for broker in reply.brokers {
@@ -105,38 +107,42 @@ impl Brokers {
                 rows.print(format);
                 Ok(ExitCode::SUCCESS)
             }),
-            Action::Describe { ids } => self
+            BrokersCommand::Describe { ids } => self
                 .target
                 .run(async |client| describe(client, ids, format).await),
-            Action::RemoveStray { id, name } => self.target.run(async |mut client| {
+            BrokersCommand::RemoveStray { id, name } => self.target.run(async |mut client| {
                 let request = RemoveAsideReplicaRequest {
                     broker_id: id,
                     name: name.clone(),
                 };
-                let reply = answer(client.remove_aside_replica(request).await)?;
+                let reply = response_of(client.remove_aside_replica(request).await)?;
                 let bytes = reply.removed.map_or(0, |removed| removed.size_bytes);
-                print_line!("{name} is removed from broker {id}: {bytes} bytes");
+                print_line!("removed stray replica {name} from broker {id}: {bytes} bytes");
                 Ok(ExitCode::SUCCESS)
             }),
-            Action::Drain { id } => self.target.run(async |mut client| {
+            BrokersCommand::Drain { id } => self.target.run(async |mut client| {
                 decommission::drain(&mut client, id).await?;
                 print_line!("broker {id} is being drained: `ottla balance status` shows the progress");
                 Ok(ExitCode::SUCCESS)
             }),
-            Action::Resume { id } => self.target.run(async |mut client| {
+            BrokersCommand::Resume { id } => self.target.run(async |mut client| {
                 let request = AdminDrainBrokerRequest {
                     broker_id: id,
                     resume: true,
                 };
-                check(answer(client.admin_drain_broker(request).await)?.error.as_ref())?;
-                print_line!("broker {id} takes part again");
+                check(
+                    response_of(client.admin_drain_broker(request).await)?
+                        .error
+                        .as_ref(),
+                )?;
+                print_line!("broker {id} is no longer drained and can take replicas again");
                 Ok(ExitCode::SUCCESS)
             }),
-            Action::Decommission { id } => self
+            BrokersCommand::Decommission { id } => self
                 .target
                 .run(async |client| decommission::decommission(client, id).await),
-            Action::Shutdown { id } => self.target.run(async |mut client| {
-                answer(
+            BrokersCommand::Shutdown { id } => self.target.run(async |mut client| {
+                response_of(
                     client
                         .shutdown_broker(ShutdownBrokerRequest { broker_id: id })
                         .await,
@@ -144,10 +150,10 @@ impl Brokers {
                 print_line!("broker {id} is shutting down");
                 Ok(ExitCode::SUCCESS)
             }),
-            Action::Unregister { id } => self.target.run(async |mut client| {
+            BrokersCommand::Unregister { id } => self.target.run(async |mut client| {
                 let request = AdminUnregisterBrokerRequest { broker_id: id };
                 check(
-                    answer(client.admin_unregister_broker(request).await)?
+                    response_of(client.admin_unregister_broker(request).await)?
                         .error
                         .as_ref(),
                 )?;
@@ -159,14 +165,18 @@ impl Brokers {
 }
 
 /// Prints one row for each log directory and each stray replica.
-async fn describe(mut client: Admin, ids: Vec<i32>, format: Format) -> anyhow::Result<ExitCode> {
+async fn describe(
+    mut client: AuthenticatedAdminClient,
+    ids: Vec<i32>,
+    format: OutputFormat,
+) -> anyhow::Result<ExitCode> {
     let ids = if ids.is_empty() {
-        let listed = answer(client.list_brokers(ListBrokersRequest {}).await)?;
+        let listed = response_of(client.list_brokers(ListBrokersRequest {}).await)?;
         listed.brokers.iter().map(|broker| broker.broker_id).collect()
     } else {
         ids
     };
-    let mut rows = Rows::new([
+    let mut rows = OutputTable::new([
         "broker",
         "state",
         "path",
@@ -179,7 +189,7 @@ async fn describe(mut client: Admin, ids: Vec<i32>, format: Format) -> anyhow::R
     ]);
     let (mut code, mut aside) = (ExitCode::SUCCESS, None);
     for id in ids {
-        match answer(
+        match response_of(
             client
                 .describe_broker(DescribeBrokerRequest {
                     broker_id: id,
@@ -207,7 +217,7 @@ async fn describe(mut client: Admin, ids: Vec<i32>, format: Format) -> anyhow::R
     Ok(code)
 }
 
-fn push_rows(rows: &mut Rows, id: i32, described: DescribeBrokerResponse) {
+fn push_rows(rows: &mut OutputTable, id: i32, described: DescribeBrokerResponse) {
     let text = |text: String| if text.is_empty() { Value::Null } else { text.into() };
     for directory in described.log_directories {
         let is_online = directory.offline.is_empty();

@@ -4,32 +4,32 @@ use std::process::ExitCode;
 
 use protocol::grpc::v1::DescribeClusterRequest;
 
-use super::{Target, answer, output::Rows};
+use super::{ConnectionArgs, output::OutputTable, response_of};
 
 /// Show the nodes of the cluster.
 #[derive(Debug, clap::Args)]
-pub struct Cluster {
+pub struct ClusterArgs {
     #[command(subcommand)]
-    action: Action,
+    action: ClusterCommand,
     #[command(flatten)]
-    target: Target,
+    target: ConnectionArgs,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Action {
+enum ClusterCommand {
     /// Show the controllers and brokers, the active controller, and each controller's lag.
     #[command(after_help = "Example:\n  ottla cluster describe --bootstrap-server broker-1:9092")]
     Describe,
 }
 
-impl Cluster {
+impl ClusterArgs {
     /// Runs the command and returns its exit code.
     pub fn run(self) -> anyhow::Result<ExitCode> {
-        let Action::Describe = self.action;
+        let ClusterCommand::Describe = self.action;
         let format = self.target.output;
         self.target.run(async |mut client| {
-            let cluster = answer(client.describe_cluster(DescribeClusterRequest {}).await)?;
-            let mut rows = Rows::new(["node", "role", "address", "state", "lag", "cluster"]);
+            let cluster = response_of(client.describe_cluster(DescribeClusterRequest {}).await)?;
+            let mut rows = OutputTable::new(["node", "role", "address", "state", "lag", "cluster"]);
             for controller in cluster.controllers {
                 rows.push([
                     controller.node_id.into(),

@@ -5,22 +5,22 @@ use std::{collections::HashMap, process::ExitCode};
 use anyhow::{bail, ensure};
 use protocol::grpc::v1::{AdminAlterConfigsRequest, AdminConfigScope, DescribeConfigsRequest};
 
-use super::{Target, answer, check, output::Rows, pairs};
+use super::{ConnectionArgs, check, output::OutputTable, pairs, response_of};
 use crate::printable::print_line;
 
 /// Describe and alter configurations.
 #[derive(Debug, clap::Args)]
-pub struct Configs {
+pub struct ConfigsArgs {
     #[command(subcommand)]
-    action: Action,
+    action: ConfigsCommand,
     #[command(flatten)]
-    target: Target,
+    target: ConnectionArgs,
 }
 
 /// The resource to describe or alter.
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = false)]
-struct Resource {
+struct ConfigResourceArgs {
     /// A topic.
     #[arg(long)]
     topic: Option<String>,
@@ -35,7 +35,7 @@ struct Resource {
     group: Option<String>,
 }
 
-impl Resource {
+impl ConfigResourceArgs {
     fn wire(self) -> anyhow::Result<(i32, String)> {
         let (scope, name) = match (self.topic, self.broker, self.cluster, self.group) {
             (Some(topic), None, false, None) => (AdminConfigScope::Topic, topic),
@@ -49,12 +49,12 @@ impl Resource {
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Action {
+enum ConfigsCommand {
     /// Show every key, its value and where the value comes from.
     #[command(after_help = "Example:\n  ottla configs describe --topic orders --changed")]
     Describe {
         #[command(flatten)]
-        resource: Resource,
+        resource: ConfigResourceArgs,
         /// Only keys that are not at their built-in default.
         #[arg(long)]
         changed: bool,
@@ -63,7 +63,7 @@ enum Action {
     #[command(after_help = "Example:\n  ottla configs alter --topic orders --set retention.ms=86400000")]
     Alter {
         #[command(flatten)]
-        resource: Resource,
+        resource: ConfigResourceArgs,
         /// Set a key.
         #[arg(long = "set", value_name = "KEY=VALUE")]
         set: Vec<String>,
@@ -76,21 +76,21 @@ enum Action {
     },
 }
 
-impl Configs {
+impl ConfigsArgs {
     /// Runs the command and returns its exit code.
     pub fn run(self) -> anyhow::Result<ExitCode> {
         let format = self.target.output;
         match self.action {
-            Action::Describe { resource, changed } => {
+            ConfigsCommand::Describe { resource, changed } => {
                 let (scope, name) = resource.wire()?;
                 self.target.run(async |mut client| {
-                    let reply = answer(
+                    let reply = response_of(
                         client
                             .describe_configs(DescribeConfigsRequest { scope, name })
                             .await,
                     )?;
                     check(reply.error.as_ref())?;
-                    let mut rows = Rows::new(["key", "value", "source", "read only"]);
+                    let mut rows = OutputTable::new(["key", "value", "source", "read only"]);
                     for config in reply.configs {
                         if !changed || config.source != "DEFAULT_CONFIG" {
                             rows.push([
@@ -105,7 +105,7 @@ impl Configs {
                     Ok(ExitCode::SUCCESS)
                 })
             }
-            Action::Alter {
+            ConfigsCommand::Alter {
                 resource,
                 set,
                 delete,
@@ -115,7 +115,7 @@ impl Configs {
                 let set: HashMap<String, String> = pairs(&set)?.into_iter().collect();
                 ensure!(
                     !set.is_empty() || !delete.is_empty(),
-                    "nothing to do: name --set or --delete"
+                    "nothing to do: give --set or --delete"
                 );
                 let request = AdminAlterConfigsRequest {
                     scope,
@@ -125,7 +125,11 @@ impl Configs {
                     validate_only: dry_run,
                 };
                 self.target.run(async |mut client| {
-                    check(answer(client.admin_alter_configs(request).await)?.error.as_ref())?;
+                    check(
+                        response_of(client.admin_alter_configs(request).await)?
+                            .error
+                            .as_ref(),
+                    )?;
                     print_line!("{}", if dry_run { "would be accepted" } else { "altered" });
                     Ok(ExitCode::SUCCESS)
                 })

@@ -5,20 +5,20 @@ use std::process::ExitCode;
 use anyhow::{Context, bail};
 use protocol::grpc::v1::{AdminUpdateFeaturesRequest, DescribeFeaturesRequest, WantedLevel};
 
-use super::{Target, answer, check, failure, output::Rows, pairs};
+use super::{ConnectionArgs, check, failure, output::OutputTable, pairs, response_of};
 use crate::printable::print_line;
 
 /// Show and change the feature levels that the cluster has agreed on.
 #[derive(Debug, clap::Args)]
-pub struct Features {
+pub struct FeaturesArgs {
     #[command(subcommand)]
-    action: Action,
+    action: FeaturesCommand,
     #[command(flatten)]
-    target: Target,
+    target: ConnectionArgs,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Action {
+enum FeaturesCommand {
     /// Show the finalized feature levels and the levels that this broker supports.
     #[command(after_help = "Example:\n  ottla features describe")]
     Describe,
@@ -45,14 +45,14 @@ enum Action {
     },
 }
 
-impl Features {
+impl FeaturesArgs {
     /// Runs the command and returns its exit code.
     pub fn run(self) -> anyhow::Result<ExitCode> {
         let format = self.target.output;
         match self.action {
-            Action::Describe => self.target.run(async |mut client| {
-                let described = answer(client.describe_features(DescribeFeaturesRequest {}).await)?;
-                let mut rows = Rows::new(["feature", "finalized", "lowest known", "highest known"]);
+            FeaturesCommand::Describe => self.target.run(async |mut client| {
+                let described = response_of(client.describe_features(DescribeFeaturesRequest {}).await)?;
+                let mut rows = OutputTable::new(["feature", "finalized", "lowest known", "highest known"]);
                 for feature in described.features {
                     rows.push([
                         feature.name.into(),
@@ -64,18 +64,20 @@ impl Features {
                 rows.print(format);
                 Ok(ExitCode::SUCCESS)
             }),
-            Action::Upgrade { features, dry_run } => {
-                finalize(&self.target, request(&features, dry_run, Direction::Up)?)
-            }
-            Action::Downgrade { features, dry_run } => {
-                finalize(&self.target, request(&features, dry_run, Direction::Down)?)
-            }
+            FeaturesCommand::Upgrade { features, dry_run } => finalize(
+                &self.target,
+                request(&features, dry_run, FeatureChangeDirection::Up)?,
+            ),
+            FeaturesCommand::Downgrade { features, dry_run } => finalize(
+                &self.target,
+                request(&features, dry_run, FeatureChangeDirection::Down)?,
+            ),
         }
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Direction {
+enum FeatureChangeDirection {
     Up,
     Down,
 }
@@ -83,24 +85,24 @@ enum Direction {
 fn request(
     features: &[String],
     validate_only: bool,
-    direction: Direction,
+    direction: FeatureChangeDirection,
 ) -> anyhow::Result<AdminUpdateFeaturesRequest> {
     let levels = pairs(features)?.into_iter().map(wanted);
     Ok(AdminUpdateFeaturesRequest {
         levels: levels.collect::<anyhow::Result<_>>()?,
         validate_only,
-        allow_downgrade: direction == Direction::Down,
+        allow_downgrade: direction == FeatureChangeDirection::Down,
     })
 }
 
-fn finalize(target: &Target, request: AdminUpdateFeaturesRequest) -> anyhow::Result<ExitCode> {
+fn finalize(target: &ConnectionArgs, request: AdminUpdateFeaturesRequest) -> anyhow::Result<ExitCode> {
     let done = if request.validate_only {
         "can be finalized"
     } else {
         "finalized"
     };
     target.run(async |mut client| {
-        let updated = answer(client.admin_update_features(request).await)?;
+        let updated = response_of(client.admin_update_features(request).await)?;
         check(updated.error.as_ref())?;
         let refused = updated
             .features

@@ -2,17 +2,17 @@
 
 use protocol::grpc::v1::{DescribeBrokerRequest, DescribeTopicsRequest};
 
-use super::{Target, answer};
+use super::{ConnectionArgs, response_of};
 
 /// One message for each full disk on the leader of the partition, or of any partition of the topic.
 pub(crate) fn full_disks_of_leaders(
-    target: &Target,
+    target: &ConnectionArgs,
     topic: &str,
     partition: Option<i32>,
 ) -> anyhow::Result<Vec<String>> {
     target.run(async |mut client| {
         let names = vec![topic.to_owned()];
-        let described = answer(client.describe_topics(DescribeTopicsRequest { names }).await)?;
+        let described = response_of(client.describe_topics(DescribeTopicsRequest { names }).await)?;
         let partitions = described.topics.into_iter().flat_map(|topic| topic.partitions);
         let mut leaders: Vec<i32> = partitions
             .filter(|found| partition.is_none_or(|wanted| wanted == found.partition))
@@ -27,7 +27,7 @@ pub(crate) fn full_disks_of_leaders(
                 broker_id,
                 ..DescribeBrokerRequest::default()
             };
-            let directories = answer(client.describe_broker(request).await)?.log_directories;
+            let directories = response_of(client.describe_broker(request).await)?.log_directories;
             let lacking = directories
                 .into_iter()
                 .filter(|directory| !directory.full.is_empty());

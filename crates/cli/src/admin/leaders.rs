@@ -5,19 +5,19 @@ use std::process::ExitCode;
 use anyhow::ensure;
 use protocol::{ErrorCode, grpc::v1::AdminElectLeadersRequest};
 
-use super::{Target, answer, failure, output::Rows};
+use super::{ConnectionArgs, failure, output::OutputTable, response_of};
 
 /// Elect the leaders of partitions.
 #[derive(Debug, clap::Args)]
-pub struct Leaders {
+pub struct LeadersArgs {
     #[command(subcommand)]
-    action: Action,
+    action: LeadersCommand,
     #[command(flatten)]
-    target: Target,
+    target: ConnectionArgs,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Action {
+enum LeadersCommand {
     /// Run a preferred leader election, or an unclean election with --unclean.
     #[command(after_help = "Example:\n  ottla leaders elect --topic orders")]
     Elect {
@@ -34,11 +34,11 @@ enum Action {
     },
 }
 
-impl Leaders {
+impl LeadersArgs {
     /// Runs the command and returns its exit code.
     pub fn run(self) -> anyhow::Result<ExitCode> {
         let format = self.target.output;
-        let Action::Elect {
+        let LeadersCommand::Elect {
             topic,
             partitions,
             unclean,
@@ -50,8 +50,8 @@ impl Leaders {
             unclean,
         };
         self.target.run(async |mut client| {
-            let reply = answer(client.admin_elect_leaders(request).await)?;
-            let mut rows = Rows::new(["topic", "partition", "result"]);
+            let reply = response_of(client.admin_elect_leaders(request).await)?;
+            let mut rows = OutputTable::new(["topic", "partition", "result"]);
             let mut code = ExitCode::SUCCESS;
             let not_needed = i32::from(ErrorCode::ElectionNotNeeded.code());
             for election in reply.elections {

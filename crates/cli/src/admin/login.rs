@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use futures::future::BoxFuture;
 use security::Secret;
-use security::scram::http::{AUTHENTICATION_INFO, MECHANISMS, Parameters};
+use security::scram::http::{AUTHENTICATION_INFO, AuthHeaderParameters, MECHANISMS};
 use security::scram::{ScramClient, ScramMechanism};
 use tonic::body::Body;
 use tonic::codegen::Service;
@@ -27,7 +27,7 @@ const UNSUPPORTED: &str = "ottla-unsupported-mechanism";
 
 /// The credentials of a command.
 #[derive(Clone, Debug, Default)]
-pub(super) enum Login {
+pub(super) enum LoginCredentials {
     #[default]
     None,
     /// The same `authorization` header in every call.
@@ -40,12 +40,12 @@ pub(super) struct ScramLogin {
     pub(super) mechanism: ScramMechanism,
     pub(super) user: String,
     pub(super) password: Secret,
-    pub(super) fallback: Fallback,
+    pub(super) fallback: BasicAuthFallback,
 }
 
 /// When the password itself may be sent to a broker that does not offer the mechanism.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fallback {
+pub(super) enum BasicAuthFallback {
     Never,
     /// The user has set [`ALLOW_CLEARTEXT`].
     ToOldBrokers,
@@ -78,9 +78,9 @@ pub(super) fn is_unsupported(status: &Status) -> bool {
 
 /// A channel that authenticates each call.
 #[derive(Clone, Debug)]
-pub(super) struct AuthenticatedChannel {
+pub(crate) struct AuthenticatedChannel {
     channel: Channel,
-    login: Login,
+    login: LoginCredentials,
     /// Avoids further attempts at SCRAM, which the broker would count as failed logins.
     has_fallen_back: Arc<AtomicBool>,
 }
@@ -98,14 +98,14 @@ impl Service<Request<Body>> for AuthenticatedChannel {
         let this = self.clone();
         Box::pin(async move {
             match &this.login {
-                Login::None => this.send(request, None).await,
-                Login::Header(value) => this.send(request, Some(value.clone())).await,
-                Login::Scram(login) => {
+                LoginCredentials::None => this.send(request, None).await,
+                LoginCredentials::Header(value) => this.send(request, Some(value.clone())).await,
+                LoginCredentials::Scram(login) => {
                     this.send_with_scram(request, login)
                         .await
                         .or_else(|failure| match failure {
-                            Failure::Transport(error) => Err(error),
-                            Failure::Login(status) => Ok(status.into_http()),
+                            AuthenticatedCallError::Transport(error) => Err(error),
+                            AuthenticatedCallError::Login(status) => Ok(status.into_http()),
                         })
                 }
             }
@@ -114,7 +114,7 @@ impl Service<Request<Body>> for AuthenticatedChannel {
 }
 
 #[derive(Debug, thiserror::Error)]
-enum Failure {
+enum AuthenticatedCallError {
     #[error(transparent)]
     Transport(#[from] Error),
     #[error(transparent)]
@@ -122,7 +122,7 @@ enum Failure {
 }
 
 impl AuthenticatedChannel {
-    pub(super) fn new(channel: Channel, login: Login) -> Self {
+    pub(super) fn new(channel: Channel, login: LoginCredentials) -> Self {
         Self {
             channel,
             login,
@@ -147,13 +147,14 @@ impl AuthenticatedChannel {
         &self,
         request: Request<Body>,
         login: &ScramLogin,
-    ) -> Result<Response<Body>, Failure> {
+    ) -> Result<Response<Body>, AuthenticatedCallError> {
         if self.has_fallen_back.load(Ordering::Relaxed) {
             return self.send_with_password(request, login).await;
         }
         let mechanism = login.mechanism;
-        let header =
-            |sid, data| authorization(&Parameters { sid, data }.with_scheme(mechanism)).map_err(failed);
+        let header = |sid, data| {
+            authorization(&AuthHeaderParameters { sid, data }.with_scheme(mechanism)).map_err(failed)
+        };
         let nonce = format!("{:032x}", rand::random::<u128>());
         let client = ScramClient::new(mechanism, &login.user, login.password.clone(), &nonce);
         let first = Request::post(CHALLENGE_PATH).header(header::CONTENT_TYPE, "application/grpc");
@@ -161,8 +162,9 @@ impl AuthenticatedChannel {
         let response = self.send(first, Some(header(None, client.message())?)).await?;
 
         let challenge = text(response.headers(), header::WWW_AUTHENTICATE.as_str());
-        let challenge = challenge.and_then(|text| Parameters::parse(text.strip_prefix(mechanism.name())?));
-        let Some(Parameters { sid, data }) = challenge else {
+        let challenge =
+            challenge.and_then(|text| AuthHeaderParameters::parse(text.strip_prefix(mechanism.name())?));
+        let Some(AuthHeaderParameters { sid, data }) = challenge else {
             return self.send_without_challenge(request, login, response).await;
         };
         let proof = client.prove(&data).map_err(failed)?;
@@ -172,7 +174,7 @@ impl AuthenticatedChannel {
         let is_error =
             Status::from_header_map(response.headers()).is_some_and(|status| status.code() != Code::Ok);
         if !is_error {
-            let info = text(response.headers(), AUTHENTICATION_INFO).and_then(Parameters::parse);
+            let info = text(response.headers(), AUTHENTICATION_INFO).and_then(AuthHeaderParameters::parse);
             proof
                 .check(&info.map(|info| info.data).unwrap_or_default())
                 .map_err(failed)?;
@@ -186,7 +188,7 @@ impl AuthenticatedChannel {
         request: Request<Body>,
         login: &ScramLogin,
         response: Response<Body>,
-    ) -> Result<Response<Body>, Failure> {
+    ) -> Result<Response<Body>, AuthenticatedCallError> {
         match Status::from_header_map(response.headers()).map(|status| status.code()) {
             Some(Code::Unauthenticated) => {}
             Some(Code::Unimplemented) => return Ok(self.send(request, None).await?),
@@ -195,12 +197,12 @@ impl AuthenticatedChannel {
         let wanted = login.mechanism.name();
         let why = match (text(response.headers(), MECHANISMS), login.fallback) {
             (Some(offered), _) if offered.contains(wanted) => return Ok(response),
-            (_, Fallback::Always) | (None, Fallback::ToOldBrokers) => {
+            (_, BasicAuthFallback::Always) | (None, BasicAuthFallback::ToOldBrokers) => {
                 self.has_fallen_back.store(true, Ordering::Relaxed);
                 return self.send_with_password(request, login).await;
             }
             (Some(offered), _) => format!("the port accepts {offered}; you asked for {wanted}"),
-            (None, Fallback::Never) => format!(
+            (None, BasicAuthFallback::Never) => format!(
                 "the broker runs an older release and needs the password itself, which SASL_PLAINTEXT would send in clear \
                  text: upgrade the broker, use SASL_SSL, or add {ALLOW_CLEARTEXT}=true to the --command-config file"
             ),
@@ -214,7 +216,7 @@ impl AuthenticatedChannel {
         &self,
         request: Request<Body>,
         login: &ScramLogin,
-    ) -> Result<Response<Body>, Failure> {
+    ) -> Result<Response<Body>, AuthenticatedCallError> {
         let value = basic(&login.user, &login.password).map_err(failed)?;
         Ok(self.send(request, Some(value)).await?)
     }
@@ -241,7 +243,7 @@ mod tests {
     use super::*;
 
     /// Calls a broker that rejects every login. Returns the status, and whether the broker received the password.
-    async fn call(offered: Option<&'static str>, fallback: Fallback) -> (Status, bool) {
+    async fn call(offered: Option<&'static str>, fallback: BasicAuthFallback) -> (Status, bool) {
         let received = Arc::new(Mutex::new(Vec::new()));
         let log = Arc::clone(&received);
         let reject = move |headers: HeaderMap| {
@@ -263,7 +265,7 @@ mod tests {
 
         let password = Secret::new("secret");
         let readable = basic("alice", &password).expect("a header");
-        let login = Login::Scram(Arc::new(ScramLogin {
+        let login = LoginCredentials::Scram(Arc::new(ScramLogin {
             mechanism: ScramMechanism::Sha512,
             user: "alice".to_owned(),
             password,
@@ -280,12 +282,17 @@ mod tests {
     #[tokio::test]
     async fn a_scram_password_is_sent_only_over_tls_or_on_request() {
         for (offered, fallback, says, sends_password) in [
-            (None, Fallback::Never, ALLOW_CLEARTEXT, false),
-            (Some("PLAIN"), Fallback::Never, "accepts PLAIN", false),
-            (Some("PLAIN"), Fallback::ToOldBrokers, "accepts PLAIN", false),
-            (Some("SCRAM-SHA-512"), Fallback::Always, "no", false),
-            (None, Fallback::ToOldBrokers, "no", true),
-            (None, Fallback::Always, "no", true),
+            (None, BasicAuthFallback::Never, ALLOW_CLEARTEXT, false),
+            (Some("PLAIN"), BasicAuthFallback::Never, "accepts PLAIN", false),
+            (
+                Some("PLAIN"),
+                BasicAuthFallback::ToOldBrokers,
+                "accepts PLAIN",
+                false,
+            ),
+            (Some("SCRAM-SHA-512"), BasicAuthFallback::Always, "no", false),
+            (None, BasicAuthFallback::ToOldBrokers, "no", true),
+            (None, BasicAuthFallback::Always, "no", true),
         ] {
             let (status, has_password) = call(offered, fallback).await;
             assert!(status.message().contains(says), "{status}");

@@ -39,43 +39,40 @@ use serde_json::Value;
 use tonic::Code;
 use transport::Dialer;
 
-pub use acls::Acls;
-pub use balance::Balance;
-pub use brokers::Brokers;
-use client_config::ClientConfig;
-pub use cluster::Cluster;
-pub use configs::Configs;
-pub use doctor::Doctor;
-pub use features::Features;
+pub use acls::AclsArgs;
+pub use balance::BalanceArgs;
+pub(crate) use bootstrap::block_on;
+pub use brokers::BrokersArgs;
+pub(crate) use client_config::ClientConfig;
+pub use cluster::ClusterArgs;
+pub use configs::ConfigsArgs;
+pub use doctor::DoctorArgs;
+pub use features::FeaturesArgs;
 pub(crate) use full_disks::full_disks_of_leaders;
-pub use groups::Groups;
-pub use leaders::Leaders;
+pub use groups::GroupsArgs;
+pub use leaders::LeadersArgs;
 use login::AuthenticatedChannel;
 
 use crate::printable::eprint_line;
-pub(crate) use output::Format;
-pub use partitions::Partitions;
+pub(crate) use output::OutputFormat;
+pub use partitions::PartitionsArgs;
 pub use quorum::QuorumCommand;
-pub use quotas::Quotas;
-pub use top::Top;
-pub use topics::Topics;
-pub use transactions::Transactions;
-pub use users::Users;
+pub use quotas::QuotasArgs;
+pub use top::TopArgs;
+pub use topics::TopicsArgs;
+pub use transactions::TransactionsArgs;
+pub use users::UsersArgs;
 
 /// The connection and output options of the admin commands.
 #[derive(Debug, Clone, clap::Args)]
-pub struct Target {
+pub struct ConnectionArgs {
     /// Client ports of one or more brokers, as host:port,host:port. The first one that has contact with the controllers is used.
-    #[arg(
-        long,
-        env = "OTTLA_BOOTSTRAP_SERVER",
-        default_value = "localhost:9092",
-        global = true
-    )]
-    pub(crate) bootstrap_server: String,
+    /// [default: bootstrap.servers of --command-config, or else localhost:9092]
+    #[arg(long, env = "OTTLA_BOOTSTRAP_SERVER", global = true)]
+    pub(crate) bootstrap_server: Option<String>,
     /// The output format.
-    #[arg(long, value_enum, default_value_t = Format::Table, global = true)]
-    pub(crate) output: Format,
+    #[arg(long, value_enum, default_value_t = OutputFormat::Table, global = true)]
+    pub(crate) output: OutputFormat,
     /// A client properties file for a secured cluster, as used by Kafka's tools (security.protocol,
     /// ssl.truststore.location, sasl.mechanism, sasl.jaas.config).
     #[arg(long, value_name = "FILE", env = "OTTLA_COMMAND_CONFIG", global = true)]
@@ -83,14 +80,19 @@ pub struct Target {
 }
 
 /// An admin client that authenticates every call.
-type Admin = AdminClient<AuthenticatedChannel>;
+pub(crate) type AuthenticatedAdminClient = AdminClient<AuthenticatedChannel>;
 
-impl Target {
+impl ConnectionArgs {
     /// Connects to the first broker that has current metadata, or else to the first reachable one.
-    async fn connect(&self) -> anyhow::Result<Admin> {
+    pub(crate) async fn connect(&self) -> anyhow::Result<AuthenticatedAdminClient> {
         let config = self.command_config.as_deref().map(ClientConfig::read);
-        let ClientConfig { dialer, login, .. } = config.transpose()?.unwrap_or_default();
-        let addresses = self.bootstrap_server.split(',').map(str::trim);
+        let config = config.transpose()?.unwrap_or_default();
+        let servers = crate::client_file::bootstrap_servers(
+            self.bootstrap_server.as_deref(),
+            config.bootstrap_servers.as_deref(),
+        );
+        let ClientConfig { dialer, login, .. } = config;
+        let addresses = servers.split(',').map(str::trim);
         let addresses: Vec<&str> = addresses.filter(|address| !address.is_empty()).collect();
         let (mut last, mut fallback) = (None, None);
         for &address in &addresses {
@@ -116,8 +118,7 @@ impl Target {
         match last {
             Some((address, error)) => Err(error).with_context(|| {
                 format!(
-                    "no broker can be reached at {} (tried {address} last): is the cluster running?",
-                    self.bootstrap_server
+                    "no broker can be reached at {servers} (tried {address} last): is the cluster running?"
                 )
             }),
             None => bail!("--bootstrap-server names no broker"),
@@ -127,7 +128,7 @@ impl Target {
     /// Connects and runs `call` to completion.
     fn run<T, F, Fut>(&self, call: F) -> anyhow::Result<T>
     where
-        F: FnOnce(Admin) -> Fut,
+        F: FnOnce(AuthenticatedAdminClient) -> Fut,
         Fut: Future<Output = anyhow::Result<T>>,
     {
         tokio::runtime::Builder::new_current_thread()
@@ -139,7 +140,7 @@ impl Target {
 }
 
 /// Unwraps a response, or turns its error status into a readable message.
-fn answer<T>(result: Result<tonic::Response<T>, tonic::Status>) -> anyhow::Result<T> {
+pub(crate) fn response_of<T>(result: Result<tonic::Response<T>, tonic::Status>) -> anyhow::Result<T> {
     match result {
         Ok(response) => Ok(response.into_inner()),
         Err(status) if status.code() == Code::Unauthenticated => {
@@ -173,7 +174,7 @@ fn failure(error: Option<&KafkaError>) -> Option<String> {
 }
 
 /// Fails with the error's message if there is an error.
-fn check(error: Option<&KafkaError>) -> anyhow::Result<()> {
+pub(crate) fn check(error: Option<&KafkaError>) -> anyhow::Result<()> {
     failure(error).map_or(Ok(()), |sentence| bail!("{sentence}"))
 }
 
@@ -187,9 +188,9 @@ pub fn confirm(yes: bool) -> anyhow::Result<()> {
         bail!("nothing was changed: pass --yes to accept the data loss");
     }
     std::io::Write::write_all(&mut std::io::stderr(), b"Do you accept the loss? Type yes: ")?;
-    let mut said = String::new();
-    input.lock().read_line(&mut said)?;
-    if said.trim() != "yes" {
+    let mut output = String::new();
+    input.lock().read_line(&mut output)?;
+    if output.trim() != "yes" {
         bail!("nothing is changed");
     }
     Ok(())

@@ -9,7 +9,7 @@ use crate::printable::{printable, printable_json};
 
 /// The output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum Format {
+pub(crate) enum OutputFormat {
     /// A table with headings.
     Table,
     /// A JSON array with one object per row.
@@ -18,12 +18,12 @@ pub(crate) enum Format {
 
 /// Rows under headings; a heading in lower case with `_` for blanks is the JSON key.
 #[derive(Debug)]
-pub(crate) struct Rows {
+pub(crate) struct OutputTable {
     headings: Vec<&'static str>,
     rows: Vec<Vec<Value>>,
 }
 
-impl Rows {
+impl OutputTable {
     pub(crate) fn new<const N: usize>(headings: [&'static str; N]) -> Self {
         Self {
             headings: headings.to_vec(),
@@ -37,18 +37,18 @@ impl Rows {
     }
 
     /// Prints to standard output.
-    pub(crate) fn print(self, format: Format) {
+    pub(crate) fn print(self, format: OutputFormat) {
         let text = match format {
-            Format::Table => self.table().to_string(),
-            Format::Json => printable_json(&self.json()),
+            OutputFormat::Table => self.table().to_string(),
+            OutputFormat::Json => printable_json(&self.json()),
         };
         // A broken pipe, as with `| head`, is not a failure.
         let _ = writeln!(std::io::stdout(), "{text}");
     }
 
     /// Prints to standard output, but omits an empty table, because the errors have already been reported.
-    pub(crate) fn print_if_any(self, format: Format) {
-        if format == Format::Json || !self.rows.is_empty() {
+    pub(crate) fn print_if_any(self, format: OutputFormat) {
+        if format == OutputFormat::Json || !self.rows.is_empty() {
             self.print(format);
         }
     }
@@ -90,8 +90,8 @@ impl Rows {
 mod tests {
     use super::*;
 
-    fn rows() -> Rows {
-        let mut rows = Rows::new(["topic", "leader epoch", "isr"]);
+    fn rows() -> OutputTable {
+        let mut rows = OutputTable::new(["topic", "leader epoch", "isr"]);
         rows.push(["orders".into(), 3.into(), vec![1, 2].into()]);
         rows
     }
@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn a_name_cannot_control_the_terminal() {
-        let mut rows = Rows::new(["group"]);
+        let mut rows = OutputTable::new(["group"]);
         rows.push(["app\x1b[2J\n".into()]);
         let text = rows.table().to_string();
         assert!(text.contains(r"app\u{1b}[2J\n"), "{text}");

@@ -13,7 +13,10 @@ use protocol::grpc::v1::{
 use serde_json::Value;
 
 use super::balance::{explanation, stuck_lines, stuck_replicas};
-use super::{Admin, Format, Target, answer, check, failure, lacking_room, or_none, output::Rows};
+use super::{
+    AuthenticatedAdminClient, ConnectionArgs, OutputFormat, check, failure, lacking_room, or_none,
+    output::OutputTable, response_of,
+};
 use crate::printable::eprint_line;
 
 /// The interval between the two samples from which the transfer rate is computed.
@@ -21,15 +24,15 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Arguments of `ottla partitions`.
 #[derive(Debug, clap::Args)]
-pub struct Partitions {
+pub struct PartitionsArgs {
     #[command(subcommand)]
-    action: Action,
+    action: PartitionsCommand,
     #[command(flatten)]
-    target: Target,
+    target: ConnectionArgs,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Action {
+enum PartitionsCommand {
     /// Reassign one partition with --topic, --partition and --to, or several with --plan.
     #[command(after_help = "Example:\n  ottla partitions reassign --topic orders --partition 0 --to 2,3,4")]
     Reassign {
@@ -77,21 +80,21 @@ enum Action {
     /// Recover offline partitions whose complete replicas are permanently lost, by electing the most complete remaining
     /// replica. Shows the possible data loss first.
     #[command(after_help = "Example:\n  ottla partitions recover orders --partition 0")]
-    Recover(recover::Recover),
+    Recover(recover::RecoverPartitionArgs),
 }
 
-impl Partitions {
+impl PartitionsArgs {
     /// Runs the command and returns its exit code.
     pub fn run(self) -> anyhow::Result<ExitCode> {
         let format = self.target.output;
         match self.action {
-            Action::Reassign {
+            PartitionsCommand::Reassign {
                 topic,
                 partition,
                 to,
                 plan,
             } => {
-                let wishes = match (topic, partition, plan) {
+                let requested_changes = match (topic, partition, plan) {
                     (Some(topic), Some(partition), None) => vec![PartitionTarget {
                         topic,
                         partition,
@@ -103,19 +106,19 @@ impl Partitions {
                     _ => bail!("name a partition with --topic, --partition and --to, or a file with --plan"),
                 };
                 self.target
-                    .run(async |client| alter(client, wishes, format).await)
+                    .run(async |client| alter(client, requested_changes, format).await)
             }
-            Action::Status { topics } => self
+            PartitionsCommand::Status { topics } => self
                 .target
                 .run(async |client| status(client, topics, format).await),
-            Action::Cancel { topic, partition, .. } => self.target.run(async |mut client| {
+            PartitionsCommand::Cancel { topic, partition, .. } => self.target.run(async |mut client| {
                 let topics = topic.into_iter().collect();
-                let listed = answer(
+                let listed = response_of(
                     client
                         .list_reassignments(ListReassignmentsRequest { topics })
                         .await,
                 )?;
-                let wishes: Vec<_> = listed
+                let requested_changes: Vec<_> = listed
                     .reassignments
                     .into_iter()
                     .filter(|moved| partition.is_none_or(|partition| partition == moved.partition))
@@ -125,28 +128,33 @@ impl Partitions {
                         ..PartitionTarget::default()
                     })
                     .collect();
-                ensure!(!wishes.is_empty(), "no matching reassignment is in progress");
-                alter(client, wishes, format).await
+                ensure!(
+                    !requested_changes.is_empty(),
+                    "no matching reassignment is in progress"
+                );
+                alter(client, requested_changes, format).await
             }),
-            Action::Unpin { topic, partition } => self
+            PartitionsCommand::Unpin { topic, partition } => self
                 .target
                 .run(async |client| unpin(client, topic, partition, format).await),
-            Action::Recover(recover) => self.target.run(async |client| recover.run(client, format).await),
+            PartitionsCommand::Recover(recover) => {
+                self.target.run(async |client| recover.run(client, format).await)
+            }
         }
     }
 }
 
 async fn unpin(
-    mut client: Admin,
+    mut client: AuthenticatedAdminClient,
     topic: String,
     partition: Option<i32>,
-    format: Format,
+    format: OutputFormat,
 ) -> anyhow::Result<ExitCode> {
     let partitions = if let Some(partition) = partition {
         vec![partition]
     } else {
         let names = vec![topic.clone()];
-        let response = answer(client.describe_topics(DescribeTopicsRequest { names }).await)?;
+        let response = response_of(client.describe_topics(DescribeTopicsRequest { names }).await)?;
         let described = response.topics.into_iter().next().unwrap_or_default();
         check(described.error.as_ref())?;
         described.partitions.iter().map(|found| found.partition).collect()
@@ -164,24 +172,26 @@ async fn unpin(
 
 /// Submits reassignments and prints the result for each partition.
 pub(super) async fn alter(
-    mut client: Admin,
+    mut client: AuthenticatedAdminClient,
     partitions: Vec<PartitionTarget>,
-    format: Format,
+    format: OutputFormat,
 ) -> anyhow::Result<ExitCode> {
     let request = AdminAlterReassignmentsRequest {
         partitions: partitions.clone(),
         allow_replication_factor_change: true,
     };
-    let reply = answer(client.admin_alter_reassignments(request).await)?;
-    let mut rows = Rows::new(["topic", "partition", "result"]);
+    let reply = response_of(client.admin_alter_reassignments(request).await)?;
+    let mut rows = OutputTable::new(["topic", "partition", "result"]);
     let mut code = ExitCode::SUCCESS;
     let mut accepted = BTreeSet::new();
-    for (wish, error) in partitions.into_iter().zip(reply.results) {
+    for (requested_change, error) in partitions.into_iter().zip(reply.results) {
         let result = match failure(Some(&error)) {
-            None if wish.unpin => "unpinned".to_owned(),
-            None if wish.replicas.is_empty() && wish.replication_factor.is_none() => "cancelled".to_owned(),
+            None if requested_change.unpin => "unpinned".to_owned(),
+            None if requested_change.replicas.is_empty() && requested_change.replication_factor.is_none() => {
+                "cancelled".to_owned()
+            }
             None => {
-                accepted.insert((wish.topic.clone(), wish.partition));
+                accepted.insert((requested_change.topic.clone(), requested_change.partition));
                 "accepted".to_owned()
             }
             Some(sentence) => {
@@ -189,7 +199,11 @@ pub(super) async fn alter(
                 sentence
             }
         };
-        rows.push([wish.topic.into(), wish.partition.into(), result.into()]);
+        rows.push([
+            requested_change.topic.into(),
+            requested_change.partition.into(),
+            result.into(),
+        ]);
     }
     rows.print(format);
     if !accepted.is_empty() {
@@ -202,10 +216,14 @@ pub(super) async fn alter(
     Ok(code)
 }
 
-async fn status(mut client: Admin, topics: Vec<String>, format: Format) -> anyhow::Result<ExitCode> {
+async fn status(
+    mut client: AuthenticatedAdminClient,
+    topics: Vec<String>,
+    format: OutputFormat,
+) -> anyhow::Result<ExitCode> {
     let request = ListReassignmentsRequest { topics };
-    let before = answer(client.list_reassignments(request.clone()).await)?.reassignments;
-    let mut rows = Rows::new([
+    let before = response_of(client.list_reassignments(request.clone()).await)?.reassignments;
+    let mut rows = OutputTable::new([
         "topic",
         "partition",
         "to",
@@ -215,12 +233,12 @@ async fn status(mut client: Admin, topics: Vec<String>, format: Format) -> anyho
         "of bytes",
         "bytes a second",
         "seconds left",
-        "waits for room",
+        "waiting for disk space",
         "blocked by",
     ]);
     if !before.is_empty() {
         tokio::time::sleep(SAMPLE_INTERVAL).await;
-        let now = answer(client.list_reassignments(request).await)?.reassignments;
+        let now = response_of(client.list_reassignments(request).await)?.reassignments;
         let stuck = stuck_replicas(&mut client).await;
         for moved in now {
             let mut blocking = stuck.iter();
@@ -230,7 +248,7 @@ async fn status(mut client: Admin, topics: Vec<String>, format: Format) -> anyho
                 (&earlier.topic, earlier.partition) == (&moved.topic, moved.partition)
             };
             let earlier = before.iter().find(is_it).and_then(|earlier| earlier.copied_bytes);
-            let progress = Progress::of(&moved, earlier);
+            let progress = ReassignmentStatus::of(&moved, earlier);
             rows.push([
                 moved.topic.into(),
                 moved.partition.into(),
@@ -252,13 +270,13 @@ async fn status(mut client: Admin, topics: Vec<String>, format: Format) -> anyho
 
 /// The progress of a reassignment, as reported by the brokers.
 #[derive(Debug, PartialEq, Eq)]
-struct Progress {
+struct ReassignmentStatus {
     of_bytes: Option<u64>,
     rate: Option<u64>,
     seconds_left: Option<u64>,
 }
 
-impl Progress {
+impl ReassignmentStatus {
     /// `earlier` is the amount copied at the previous sample.
     fn of(moved: &Reassignment, earlier: Option<u64>) -> Self {
         let new_copies = moved
@@ -296,17 +314,17 @@ mod tests {
             copied_bytes: Some(400),
             ..Reassignment::default()
         };
-        let known = Progress {
+        let known = ReassignmentStatus {
             of_bytes: Some(1_000),
             rate: Some(100),
             seconds_left: Some(6),
         };
-        assert_eq!(Progress::of(&moved, Some(300)), known);
+        assert_eq!(ReassignmentStatus::of(&moved, Some(300)), known);
         assert_eq!(
-            Progress::of(&moved, Some(400)).seconds_left,
+            ReassignmentStatus::of(&moved, Some(400)).seconds_left,
             None,
             "it stands still"
         );
-        assert_eq!(Progress::of(&moved, None).rate, None);
+        assert_eq!(ReassignmentStatus::of(&moved, None).rate, None);
     }
 }

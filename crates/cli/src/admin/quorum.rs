@@ -9,7 +9,7 @@ use protocol::grpc::v1::{
     QuorumReplica, RemoveControllerRequest,
 };
 
-use super::{Admin, Target, answer, check, or_none, output::Rows};
+use super::{AuthenticatedAdminClient, ConnectionArgs, check, or_none, output::OutputTable, response_of};
 use crate::printable::print_line;
 
 /// The subcommands that send a request to a running broker.
@@ -59,18 +59,18 @@ pub struct CatchUpTimeout {
 
 impl QuorumCommand {
     /// Runs the subcommand against `target` and returns its exit code.
-    pub fn run(self, target: &Target) -> anyhow::Result<ExitCode> {
+    pub fn run(self, target: &ConnectionArgs) -> anyhow::Result<ExitCode> {
         let format = target.output;
         target.run(async |mut client| {
             match self {
                 Self::Status => {
-                    let asked = client.admin_describe_quorum(AdminDescribeQuorumRequest {}).await;
-                    rows(&answer(asked)?).print(format);
+                    let requested = client.admin_describe_quorum(AdminDescribeQuorumRequest {}).await;
+                    rows(&response_of(requested)?).print(format);
                 }
                 Self::Add { address, catch_up } => {
                     let added = add(&mut client, &address, &catch_up).await?;
                     check(added.error.as_ref())?;
-                    tell_added(&added);
+                    print_added(&added);
                 }
                 Self::Remove { node, directory_id } => remove(&mut client, node, directory_id).await?,
                 Self::Replace {
@@ -87,7 +87,7 @@ impl QuorumCommand {
 /// Adds the new voter first, so that the voter count never drops. If both have the same node id, the old one is removed
 /// first, because a node id can have only one directory at a time.
 async fn replace(
-    client: &mut Admin,
+    client: &mut AuthenticatedAdminClient,
     node: i32,
     address: &str,
     catch_up: &CatchUpTimeout,
@@ -109,7 +109,7 @@ async fn replace(
     if !same_node && added.node_id == Some(node) {
         bail!("controller {node} at {address} is already in the quorum: give the address of its replacement");
     }
-    tell_added(&added);
+    print_added(&added);
     if same_node {
         return Ok(());
     }
@@ -117,7 +117,7 @@ async fn replace(
 }
 
 async fn add(
-    client: &mut Admin,
+    client: &mut AuthenticatedAdminClient,
     address: &str,
     catch_up: &CatchUpTimeout,
 ) -> anyhow::Result<AddControllerResponse> {
@@ -125,27 +125,34 @@ async fn add(
         address: address.to_owned(),
         timeout_ms: Some(catch_up.timeout_ms),
     };
-    answer(client.add_controller(request).await)
+    response_of(client.add_controller(request).await)
 }
 
-fn tell_added(added: &AddControllerResponse) {
+fn print_added(added: &AddControllerResponse) {
     let node = added.node_id.unwrap_or(-1);
-    print_line!("controller {node} votes, with directory {}", added.directory_id);
+    print_line!(
+        "controller {node} is now a voter, with directory id {}",
+        added.directory_id
+    );
 }
 
-async fn remove(client: &mut Admin, node: i32, directory_id: Option<String>) -> anyhow::Result<()> {
+async fn remove(
+    client: &mut AuthenticatedAdminClient,
+    node: i32,
+    directory_id: Option<String>,
+) -> anyhow::Result<()> {
     let request = RemoveControllerRequest {
         node_id: node,
         directory_id: directory_id.unwrap_or_default(),
     };
-    let removed = answer(client.remove_controller(request).await)?;
+    let removed = response_of(client.remove_controller(request).await)?;
     check(removed.error.as_ref())?;
     print_line!("controller {node} was removed from the quorum: stop it if it is still running");
     Ok(())
 }
 
-fn rows(quorum: &AdminDescribeQuorumResponse) -> Rows {
-    let mut rows = Rows::new([
+fn rows(quorum: &AdminDescribeQuorumResponse) -> OutputTable {
+    let mut rows = OutputTable::new([
         "node",
         "role",
         "address",

@@ -7,31 +7,31 @@ use protocol::grpc::v1::{AlterQuotasRequest, ListQuotasRequest, QuotaEntity};
 use security::quota::QuotaKey;
 use serde_json::Value;
 
-use super::{Target, answer, check, output::Rows, pairs};
+use super::{ConnectionArgs, check, output::OutputTable, pairs, response_of};
 use crate::printable::print_line;
 
 /// Arguments of `ottla quotas`.
 #[derive(Debug, clap::Args)]
-pub struct Quotas {
+pub struct QuotasArgs {
     #[command(subcommand)]
-    action: Action,
+    action: QuotasCommand,
     #[command(flatten)]
-    target: Target,
+    target: ConnectionArgs,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Action {
+enum QuotasCommand {
     /// List quotas.
     #[command(after_help = "Example:\n  ottla quotas list --user alice")]
     List {
         #[command(flatten)]
-        entity: Entity,
+        entity: QuotaEntityArgs,
     },
     /// Set an entity's quotas. Each broker enforces them separately.
     #[command(after_help = "Example:\n  ottla quotas set --user alice producer_byte_rate=1048576")]
     Set {
         #[command(flatten)]
-        entity: Entity,
+        entity: QuotaEntityArgs,
         /// The quotas: producer_byte_rate and consumer_byte_rate (bytes per second), request_percentage,
         /// controller_mutation_rate, or connection_creation_rate for an IP address.
         #[arg(value_name = "QUOTA=VALUE", required = true)]
@@ -41,7 +41,7 @@ enum Action {
     #[command(after_help = "Example:\n  ottla quotas remove --user alice producer_byte_rate")]
     Remove {
         #[command(flatten)]
-        entity: Entity,
+        entity: QuotaEntityArgs,
         /// The quotas to remove. Default: all of the entity's quotas.
         #[arg(value_name = "QUOTA")]
         quotas: Vec<String>,
@@ -50,7 +50,7 @@ enum Action {
 
 /// A user, a client, both together, or an address.
 #[derive(Debug, clap::Args)]
-struct Entity {
+struct QuotaEntityArgs {
     /// A user name without the principal type, such as alice.
     #[arg(long)]
     user: Option<String>,
@@ -71,7 +71,7 @@ struct Entity {
     ip_defaults: bool,
 }
 
-impl Entity {
+impl QuotaEntityArgs {
     fn wire(self) -> anyhow::Result<QuotaEntity> {
         for name in [&self.user, &self.client, &self.ip].into_iter().flatten() {
             ensure!(
@@ -98,15 +98,16 @@ impl Entity {
     }
 }
 
-impl Quotas {
+impl QuotasArgs {
     /// Runs the command and returns its exit code.
     pub fn run(self) -> anyhow::Result<ExitCode> {
         match self.action {
-            Action::List { entity } => list(&self.target, entity.wire()?),
-            Action::Set { entity, quotas } => {
+            QuotasCommand::List { entity } => list(&self.target, entity.wire()?),
+            QuotasCommand::Set { entity, quotas } => {
                 let set = pairs(&quotas)?.into_iter().map(|(key, value)| {
                     let number = value.trim().parse::<f64>();
-                    let number = number.with_context(|| format!("{key}={value}: {value:?} is no number"))?;
+                    let number =
+                        number.with_context(|| format!("{key}={value}: {value:?} is not a number"))?;
                     Ok((key, number))
                 });
                 let request = AlterQuotasRequest {
@@ -116,7 +117,7 @@ impl Quotas {
                 };
                 alter(&self.target, request, "set")
             }
-            Action::Remove { entity, quotas } => {
+            QuotasCommand::Remove { entity, quotas } => {
                 let all = || QuotaKey::ALL.map(|key| key.as_str().to_owned()).to_vec();
                 let request = AlterQuotasRequest {
                     entity: Some(entity.named()?),
@@ -129,19 +130,19 @@ impl Quotas {
     }
 }
 
-fn alter(target: &Target, request: AlterQuotasRequest, done: &str) -> anyhow::Result<ExitCode> {
+fn alter(target: &ConnectionArgs, request: AlterQuotasRequest, done: &str) -> anyhow::Result<ExitCode> {
     target.run(async |mut client| {
-        check(answer(client.alter_quotas(request).await)?.error.as_ref())?;
+        check(response_of(client.alter_quotas(request).await)?.error.as_ref())?;
         print_line!("{done}");
         Ok(ExitCode::SUCCESS)
     })
 }
 
-fn list(target: &Target, entity: QuotaEntity) -> anyhow::Result<ExitCode> {
+fn list(target: &ConnectionArgs, entity: QuotaEntity) -> anyhow::Result<ExitCode> {
     target.run(async |mut client| {
         let request = ListQuotasRequest { entity: Some(entity) };
-        let reply = answer(client.list_quotas(request).await)?;
-        let mut rows = Rows::new(["user", "client", "ip", "quota", "value"]);
+        let reply = response_of(client.list_quotas(request).await)?;
+        let mut rows = OutputTable::new(["user", "client", "ip", "quota", "value"]);
         for quotas in reply.quotas {
             let entity = quotas.entity.unwrap_or_default();
             let mut values: Vec<_> = quotas.values.into_iter().collect();
@@ -188,7 +189,7 @@ mod tests {
 
     #[derive(Parser)]
     enum Arguments {
-        Quotas(Quotas),
+        Quotas(QuotasArgs),
     }
 
     #[test]
@@ -209,7 +210,7 @@ mod tests {
 
     #[test]
     fn everybody_else_is_an_empty_name_that_nobody_types_by_accident() {
-        let entity = |user: Option<&str>, user_defaults| Entity {
+        let entity = |user: Option<&str>, user_defaults| QuotaEntityArgs {
             user: user.map(str::to_owned),
             user_defaults,
             client: None,

@@ -1,6 +1,10 @@
 //! Parses times and durations in human-friendly formats and in those of Kafka's tools.
 
+use std::sync::LazyLock;
+
 use anyhow::{Context, ensure};
+use chrono::DateTime;
+use regex::Regex;
 
 const SECOND: i64 = 1000;
 const MINUTE: i64 = 60 * SECOND;
@@ -19,103 +23,44 @@ pub(super) fn time(text: &str) -> anyhow::Result<i64> {
              milliseconds"
         )
     })?;
-    ensure!(millis >= 0, "{text} lies before 1970");
+    ensure!(millis >= 0, "{text} is before 1970");
     Ok(millis)
 }
 
+/// The accepted shapes. `chrono` alone would also accept spaces, signs, short fields and leap seconds.
+static TIME_SYNTAX: LazyLock<Regex> = LazyLock::new(|| {
+    let local = r"[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-5][0-9](?:\.[0-9]{1,9})?";
+    Regex::new(&format!("^({local})(?:Z|([+-][0-9]{{2}})(?::?([0-5][0-9]))?)?$")).expect("a valid pattern")
+});
+/// The largest UTC offset that Java accepts, in seconds.
+const MAX_UTC_OFFSET: i32 = 18 * 3600;
+
 fn date_and_time(text: &str) -> Option<i64> {
-    let (date, clock) = text.split_once('T')?;
-    let [year, month, day] = fields(date, '-')?;
-    let (clock, zone) = clock.split_at(clock.find(['Z', '+', '-']).unwrap_or(clock.len()));
-    let (clock, millis) = match clock.split_once('.') {
-        Some((clock, fraction)) => (clock, thousandths(fraction)?),
-        None => (clock, 0),
-    };
-    let [hour, minute, second] = fields(clock, ':')?;
-    let (year, month, day) = (number(year, 4)?, number(month, 2)?, number(day, 2)?);
-    let (hour, minute, second) = (number(hour, 2)?, number(minute, 2)?, number(second, 2)?);
-    let leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
-    let days_in_month = match month {
-        2 => 28 + i64::from(leap),
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    };
-    let valid = (1..=12).contains(&month)
-        && (1..=days_in_month).contains(&day)
-        && hour < 24
-        && minute < 60
-        && second < 60;
-    if !valid {
-        return None;
-    }
-    let of_day = hour * HOUR + minute * MINUTE + second * SECOND + millis;
-    Some(days_since_1970(year, month, day) * DAY + of_day - east_of_utc(zone)?)
+    let parts = TIME_SYNTAX.captures(text)?;
+    let part = |index, default| parts.get(index).map_or(default, |part| part.as_str());
+    let time =
+        DateTime::parse_from_rfc3339(&format!("{}{}:{}", &parts[1], part(2, "+00"), part(3, "00"))).ok()?;
+    (time.offset().local_minus_utc().abs() <= MAX_UTC_OFFSET).then(|| time.timestamp_millis())
 }
 
-/// The UTC offset in milliseconds of `Z`, `+01:00`, `-0530`, `+01` or an empty string.
-fn east_of_utc(zone: &str) -> Option<i64> {
-    /// The largest UTC offset that Java accepts.
-    const FARTHEST: i64 = 18 * HOUR;
-    if matches!(zone, "" | "Z") {
-        return Some(0);
-    }
-    let (sign, clock) = match zone.split_at_checked(1)? {
-        ("+", clock) => (1, clock),
-        ("-", clock) => (-1, clock),
-        _ => return None,
-    };
-    let (hour, minute) = match (clock.split_once(':'), clock.len()) {
-        (Some((hour, minute)), _) => (hour, number(minute, 2)?),
-        (None, 2) => (clock, 0),
-        (None, _) => {
-            let (hour, minute) = clock.split_at_checked(2)?;
-            (hour, number(minute, 2)?)
-        }
-    };
-    let ahead = number(hour, 2)? * HOUR + minute * MINUTE;
-    (minute < 60 && ahead <= FARTHEST).then_some(sign * ahead)
-}
-
-/// A time in ms since 1970 as [`time`] reads it, to the second.
-pub(super) fn written(millis: i64) -> String {
-    let (days, of_day) = (millis.div_euclid(DAY), millis.rem_euclid(DAY));
-    let (year, month, day) = date(days);
-    let (hour, minute, second) = (of_day / HOUR, of_day % HOUR / MINUTE, of_day % MINUTE / SECOND);
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
-}
-
-/// The day that lies so many days after 1 January 1970, in the Gregorian calendar.
-fn date(days: i64) -> (i64, i64, i64) {
-    let mut year = 1970 + days.div_euclid(366);
-    while days_since_1970(year + 1, 1, 1) <= days {
-        year += 1;
-    }
-    let mut month = 12;
-    while days_since_1970(year, month, 1) > days {
-        month -= 1;
-    }
-    (year, month, 1 + days - days_since_1970(year, month, 1))
-}
-
-/// Days from 1 January 1970 on, in the Gregorian calendar. Years begin in March here, so that the leap
-/// day is the last of its year.
-fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
-    /// Days from 1 March of the year 0 to 1 January 1970.
-    const EPOCH: i64 = 719_468;
-    let year = if month <= 2 { year - 1 } else { year };
-    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    365 * year + year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400) + day_of_year - EPOCH
+/// Formats milliseconds since 1970 as a UTC time to the second, or as a number if they are out of range.
+pub(super) fn format(millis: i64) -> String {
+    let time = DateTime::from_timestamp_millis(millis);
+    time.map_or_else(
+        || millis.to_string(),
+        |time| time.format("%Y-%m-%dT%H:%M:%SZ").to_string(),
+    )
 }
 
 /// Milliseconds, written as `90s`, `30m`, `2h30m`, `7d`, `250ms`, or by ISO 8601 as `PT2H30M`, `P7D`.
 pub(super) fn duration(text: &str) -> anyhow::Result<i64> {
     let iso = text.strip_prefix(['P', 'p']);
-    let millis = iso.map_or_else(|| spoken(text), |parts| iso_8601(&parts.to_ascii_uppercase()));
+    let millis = iso.map_or_else(|| with_units(text), |parts| iso_8601(&parts.to_ascii_uppercase()));
     millis.with_context(|| format!("{text:?} is not a duration such as 90s, 30m, 2h30m, 7d, PT2H30M or P7D"))
 }
 
 /// `2h30m`: numbers, each with its unit, in any order.
-fn spoken(text: &str) -> Option<i64> {
+fn with_units(text: &str) -> Option<i64> {
     let mut rest = text;
     let mut total = 0_i64;
     while !rest.is_empty() {
@@ -168,17 +113,6 @@ fn of_units(text: &str, units: &[(char, i64)]) -> Option<i64> {
     rest.is_empty().then_some(total)
 }
 
-/// Exactly `N` fields.
-fn fields<const N: usize>(text: &str, separator: char) -> Option<[&str; N]> {
-    let fields: Vec<&str> = text.split(separator).collect();
-    fields.try_into().ok()
-}
-
-/// A number of so many digits.
-fn number(text: &str, digits: usize) -> Option<i64> {
-    whole(text).filter(|_| text.len() == digits)
-}
-
 /// A number without a sign.
 fn whole(text: &str) -> Option<i64> {
     let digits = text.bytes().all(|digit| digit.is_ascii_digit());
@@ -196,11 +130,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read_as_the_same_time() {
-        assert_eq!(written(1_700_000_000_999), "2023-11-14T22:13:20Z");
+    fn formatted_times_parse_to_the_same_value() {
+        assert_eq!(format(1_700_000_000_999), "2023-11-14T22:13:20Z");
         for days in (0..40_000).step_by(13).chain([59, 60, 11_016, 11_017, 19_782]) {
             let millis = days * DAY + 3 * HOUR + 25 * MINUTE + 45 * SECOND;
-            assert_eq!(time(&written(millis)).ok(), Some(millis), "{}", written(millis));
+            assert_eq!(time(&format(millis)).ok(), Some(millis), "{}", format(millis));
         }
     }
 

@@ -7,20 +7,20 @@ use protocol::grpc::v1::{
     AdminTopicResult, DescribeTopicsRequest, ListTopicsRequest, PartitionDescription, PartitionTarget,
 };
 
-use super::{Target, answer, check, failure, output::Rows, pairs, partitions};
+use super::{ConnectionArgs, check, failure, output::OutputTable, pairs, partitions, response_of};
 use crate::printable::eprint_line;
 
 /// Create, list, describe and delete topics.
 #[derive(Debug, clap::Args)]
-pub struct Topics {
+pub struct TopicsArgs {
     #[command(subcommand)]
-    action: Action,
+    action: TopicsCommand,
     #[command(flatten)]
-    target: Target,
+    target: ConnectionArgs,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Action {
+enum TopicsCommand {
     /// Create a topic.
     #[command(after_help = "Example:\n  ottla topics create orders --partitions 6 --replication-factor 3")]
     Create {
@@ -82,12 +82,12 @@ enum Action {
     },
 }
 
-impl Topics {
+impl TopicsArgs {
     /// Runs the command and returns its exit code.
     pub fn run(self) -> anyhow::Result<ExitCode> {
         let format = self.target.output;
         match self.action {
-            Action::Create {
+            TopicsCommand::Create {
                 name,
                 partitions,
                 replication_factor,
@@ -108,12 +108,12 @@ impl Topics {
                     timeout_ms: None,
                 };
                 self.target.run(async |mut client| {
-                    let reply = answer(client.admin_create_topics(request).await)?;
+                    let reply = response_of(client.admin_create_topics(request).await)?;
                     Ok(print_results(reply.topics, format))
                 })
             }
-            Action::List { internal } => self.target.run(async |mut client| {
-                let reply = answer(
+            TopicsCommand::List { internal } => self.target.run(async |mut client| {
+                let reply = response_of(
                     client
                         .list_topics(ListTopicsRequest {
                             include_internal: internal,
@@ -121,7 +121,7 @@ impl Topics {
                         })
                         .await,
                 )?;
-                let mut rows = Rows::new([
+                let mut rows = OutputTable::new([
                     "topic",
                     "id",
                     "partitions",
@@ -142,9 +142,9 @@ impl Topics {
                 rows.print(format);
                 Ok(ExitCode::SUCCESS)
             }),
-            Action::Describe { names } => self.target.run(async |mut client| {
-                let reply = answer(client.describe_topics(DescribeTopicsRequest { names }).await)?;
-                let mut rows = Rows::new([
+            TopicsCommand::Describe { names } => self.target.run(async |mut client| {
+                let reply = response_of(client.describe_topics(DescribeTopicsRequest { names }).await)?;
+                let mut rows = OutputTable::new([
                     "topic",
                     "partition",
                     "leader",
@@ -178,38 +178,38 @@ impl Topics {
                 rows.print(format);
                 Ok(code)
             }),
-            Action::Delete { names } => self.target.run(async |mut client| {
+            TopicsCommand::Delete { names } => self.target.run(async |mut client| {
                 let request = AdminDeleteTopicsRequest {
                     names,
                     timeout_ms: None,
                 };
-                let reply = answer(client.admin_delete_topics(request).await)?;
+                let reply = response_of(client.admin_delete_topics(request).await)?;
                 Ok(print_results(reply.topics, format))
             }),
-            Action::SetReplicationFactor { name, factor } => self.target.run(async |mut client| {
+            TopicsCommand::SetReplicationFactor { name, factor } => self.target.run(async |mut client| {
                 let names = vec![name.clone()];
-                let reply = answer(client.describe_topics(DescribeTopicsRequest { names }).await)?;
+                let reply = response_of(client.describe_topics(DescribeTopicsRequest { names }).await)?;
                 let topic = reply.topics.into_iter().next().unwrap_or_default();
                 check(topic.error.as_ref())?;
-                let wish = |partition: PartitionDescription| PartitionTarget {
+                let requested_change = |partition: PartitionDescription| PartitionTarget {
                     topic: name.clone(),
                     partition: partition.partition,
                     replicas: Vec::new(),
                     replication_factor: Some(factor),
                     unpin: false,
                 };
-                let wishes = topic.partitions.into_iter().map(wish).collect();
-                partitions::alter(client, wishes, format).await
+                let requested_changes = topic.partitions.into_iter().map(requested_change).collect();
+                partitions::alter(client, requested_changes, format).await
             }),
-            Action::AddPartitions { name, total, dry_run } => self.target.run(async |mut client| {
+            TopicsCommand::AddPartitions { name, total, dry_run } => self.target.run(async |mut client| {
                 let request = AddPartitionsRequest {
                     topic: name.clone(),
                     total_count: total,
                     validate_only: dry_run,
                     timeout_ms: None,
                 };
-                check(answer(client.add_partitions(request).await)?.error.as_ref())?;
-                let mut rows = Rows::new(["topic", "partitions"]);
+                check(response_of(client.add_partitions(request).await)?.error.as_ref())?;
+                let mut rows = OutputTable::new(["topic", "partitions"]);
                 rows.push([name.into(), total.into()]);
                 rows.print(format);
                 Ok(ExitCode::SUCCESS)
@@ -219,8 +219,8 @@ impl Topics {
 }
 
 /// Prints what succeeded; what failed goes to standard error and into the exit code.
-fn print_results(results: Vec<AdminTopicResult>, format: super::Format) -> ExitCode {
-    let mut rows = Rows::new(["topic", "id", "partitions", "replication factor"]);
+fn print_results(results: Vec<AdminTopicResult>, format: super::OutputFormat) -> ExitCode {
+    let mut rows = OutputTable::new(["topic", "id", "partitions", "replication factor"]);
     let mut code = ExitCode::SUCCESS;
     for topic in results {
         if let Some(sentence) = failure(topic.error.as_ref()) {

@@ -9,21 +9,21 @@ use protocol::grpc::v1::{
 };
 use serde_json::Value;
 
-use super::output::Rows;
-use super::{Target, answer, assigned, check, failure, incomplete, or_none, timestamp};
+use super::output::OutputTable;
+use super::{ConnectionArgs, assigned, check, failure, incomplete, or_none, response_of, timestamp};
 use crate::printable::{eprint_line, print_line};
 
 /// List and describe transactions, find those that hang, and abort one.
 #[derive(Debug, clap::Args)]
-pub struct Transactions {
+pub struct TransactionsArgs {
     #[command(subcommand)]
-    action: Action,
+    action: TransactionsCommand,
     #[command(flatten)]
-    target: Target,
+    target: ConnectionArgs,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Action {
+enum TransactionsCommand {
     /// List all transactional ids in the cluster and their transaction states.
     #[command(after_help = "Example:\n  ottla transactions list --state Ongoing")]
     List {
@@ -57,11 +57,11 @@ enum Action {
     #[command(
         after_help = "Example:\n  ottla transactions abort --topic orders --partition 0 --start-offset 4200"
     )]
-    Abort(Abort),
+    Abort(AbortTransactionArgs),
 }
 
 #[derive(Debug, clap::Args)]
-struct Abort {
+struct AbortTransactionArgs {
     /// Abort this transactional id's transaction in all partitions. The producer is fenced and must reinitialize.
     #[arg(
         long,
@@ -81,23 +81,25 @@ struct Abort {
     start_offset: Option<i64>,
 }
 
-impl Transactions {
+impl TransactionsArgs {
     /// Runs the command and returns its exit code.
     pub fn run(self) -> anyhow::Result<ExitCode> {
         match self.action {
-            Action::List { states, producer_ids } => list(&self.target, states, producer_ids),
-            Action::Describe { ids } => describe(&self.target, ids),
-            Action::FindHanging { topic, open_for } => find_hanging(&self.target, topic, open_for),
-            Action::Abort(abort) => abort.run(&self.target),
+            TransactionsCommand::List { states, producer_ids } => list(&self.target, states, producer_ids),
+            TransactionsCommand::Describe { ids } => describe(&self.target, ids),
+            TransactionsCommand::FindHanging { topic, open_for } => {
+                find_hanging(&self.target, topic, open_for)
+            }
+            TransactionsCommand::Abort(abort) => abort.run(&self.target),
         }
     }
 }
 
-fn list(target: &Target, states: Vec<String>, producer_ids: Vec<i64>) -> anyhow::Result<ExitCode> {
+fn list(target: &ConnectionArgs, states: Vec<String>, producer_ids: Vec<i64>) -> anyhow::Result<ExitCode> {
     target.run(async |mut client| {
         let request = ListTransactionsRequest { states, producer_ids };
-        let reply = answer(client.list_transactions(request).await)?;
-        let mut rows = Rows::new(["transactional id", "coordinator", "producer id", "state"]);
+        let reply = response_of(client.list_transactions(request).await)?;
+        let mut rows = OutputTable::new(["transactional id", "coordinator", "producer id", "state"]);
         for transaction in reply.transactions {
             rows.push([
                 transaction.transactional_id.into(),
@@ -111,10 +113,10 @@ fn list(target: &Target, states: Vec<String>, producer_ids: Vec<i64>) -> anyhow:
     })
 }
 
-fn describe(target: &Target, ids: Vec<String>) -> anyhow::Result<ExitCode> {
+fn describe(target: &ConnectionArgs, ids: Vec<String>) -> anyhow::Result<ExitCode> {
     target.run(async |mut client| {
         let mut code = ExitCode::SUCCESS;
-        let mut rows = Rows::new([
+        let mut rows = OutputTable::new([
             "transactional id",
             "coordinator",
             "producer id",
@@ -128,7 +130,7 @@ fn describe(target: &Target, ids: Vec<String>) -> anyhow::Result<ExitCode> {
             let request = DescribeTransactionRequest {
                 transactional_id: transactional_id.clone(),
             };
-            let found = answer(client.describe_transaction(request).await)?;
+            let found = response_of(client.describe_transaction(request).await)?;
             if let Some(sentence) = failure(found.error.as_ref()) {
                 eprint_line!("ottla: {transactional_id}: {sentence}");
                 code = ExitCode::FAILURE;
@@ -141,7 +143,7 @@ fn describe(target: &Target, ids: Vec<String>) -> anyhow::Result<ExitCode> {
                 found.producer_epoch.into(),
                 found.state.into(),
                 found.timeout_ms.into(),
-                found.started_ms.map(timestamp::written).into(),
+                found.started_ms.map(timestamp::format).into(),
                 or_none(assigned(&found.partitions)),
             ]);
         }
@@ -150,14 +152,18 @@ fn describe(target: &Target, ids: Vec<String>) -> anyhow::Result<ExitCode> {
     })
 }
 
-fn find_hanging(target: &Target, topic: Option<String>, open_for: Option<i64>) -> anyhow::Result<ExitCode> {
+fn find_hanging(
+    target: &ConnectionArgs,
+    topic: Option<String>,
+    open_for: Option<i64>,
+) -> anyhow::Result<ExitCode> {
     target.run(async |mut client| {
         let request = FindHangingTransactionsRequest {
             topic: topic.unwrap_or_default(),
             min_open_ms: open_for.and_then(|millis| u64::try_from(millis).ok()),
         };
-        let reply = answer(client.find_hanging_transactions(request).await)?;
-        let mut rows = Rows::new([
+        let reply = response_of(client.find_hanging_transactions(request).await)?;
+        let mut rows = OutputTable::new([
             "topic",
             "partition",
             "start offset",
@@ -179,7 +185,7 @@ fn find_hanging(target: &Target, topic: Option<String>, open_for: Option<i64>) -
                 if written < 0 {
                     Value::Null
                 } else {
-                    timestamp::written(written).into()
+                    timestamp::format(written).into()
                 },
                 (transaction.open_ms / 1000).into(),
             ]);
@@ -189,8 +195,8 @@ fn find_hanging(target: &Target, topic: Option<String>, open_for: Option<i64>) -
     })
 }
 
-impl Abort {
-    fn run(self, target: &Target) -> anyhow::Result<ExitCode> {
+impl AbortTransactionArgs {
+    fn run(self, target: &ConnectionArgs) -> anyhow::Result<ExitCode> {
         let transaction = match (self.transactional_id, self.topic) {
             (Some(id), _) => Transaction::TransactionalId(id),
             (None, topic) => {
@@ -198,7 +204,7 @@ impl Abort {
                 let (Some(topic), Some(partition), Some(first_offset)) = place else {
                     anyhow::bail!("--topic, --partition and --start-offset go together");
                 };
-                ensure!(first_offset >= 0, "{first_offset} is no offset");
+                ensure!(first_offset >= 0, "{first_offset} is not a valid offset");
                 Transaction::Hanging(TransactionInPartition {
                     topic,
                     partition,
@@ -210,7 +216,7 @@ impl Abort {
             let request = AbortTransactionRequest {
                 transaction: Some(transaction),
             };
-            let reply = answer(client.abort_transaction(request).await)?;
+            let reply = response_of(client.abort_transaction(request).await)?;
             check(reply.error.as_ref())?;
             print_line!("aborted");
             Ok(ExitCode::SUCCESS)

@@ -5,21 +5,21 @@ use std::{path::PathBuf, process::ExitCode};
 use protocol::grpc::v1::{ListUsersRequest, RemoveUserRequest, ScramKeys, SetPasswordRequest};
 use security::scram::{ITERATIONS, ScramMechanism};
 
-use super::{Target, answer, check, output::Rows};
+use super::{ConnectionArgs, check, output::OutputTable, response_of};
 use crate::passwords;
 use crate::printable::print_line;
 
 /// Arguments of `ottla users`.
 #[derive(Debug, clap::Args)]
-pub struct Users {
+pub struct UsersArgs {
     #[command(subcommand)]
-    action: Action,
+    action: UsersCommand,
     #[command(flatten)]
-    target: Target,
+    target: ConnectionArgs,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Action {
+enum UsersCommand {
     /// List users that have SCRAM credentials.
     #[command(after_help = "Example:\n  ottla users list")]
     List,
@@ -48,12 +48,12 @@ enum Action {
     },
 }
 
-impl Users {
+impl UsersArgs {
     /// Runs the command and returns its exit code.
     pub fn run(self) -> anyhow::Result<ExitCode> {
         match self.action {
-            Action::List => list(&self.target),
-            Action::SetPassword {
+            UsersCommand::List => list(&self.target),
+            UsersCommand::SetPassword {
                 user,
                 password_file,
                 mechanism,
@@ -79,17 +79,17 @@ impl Users {
                     keep_other_mechanisms: false,
                 };
                 self.target.run(async |mut client| {
-                    check(answer(client.set_password(request).await)?.error.as_ref())?;
+                    check(response_of(client.set_password(request).await)?.error.as_ref())?;
                     print_line!("the password is set");
                     Ok(ExitCode::SUCCESS)
                 })
             }
-            Action::Remove { user } => self.target.run(async |mut client| {
+            UsersCommand::Remove { user } => self.target.run(async |mut client| {
                 let request = RemoveUserRequest {
                     user: user.clone(),
                     mechanisms: Vec::new(),
                 };
-                check(answer(client.remove_user(request).await)?.error.as_ref())?;
+                check(response_of(client.remove_user(request).await)?.error.as_ref())?;
                 print_line!("{user} no longer has a password");
                 Ok(ExitCode::SUCCESS)
             }),
@@ -97,10 +97,10 @@ impl Users {
     }
 }
 
-fn list(target: &Target) -> anyhow::Result<ExitCode> {
+fn list(target: &ConnectionArgs) -> anyhow::Result<ExitCode> {
     target.run(async |mut client| {
-        let reply = answer(client.list_users(ListUsersRequest {}).await)?;
-        let mut rows = Rows::new(["user", "mechanism", "iterations"]);
+        let reply = response_of(client.list_users(ListUsersRequest {}).await)?;
+        let mut rows = OutputTable::new(["user", "mechanism", "iterations"]);
         for user in reply.users {
             for login in user.logins {
                 rows.push([

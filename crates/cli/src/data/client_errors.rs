@@ -11,17 +11,17 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 /// When each message was last printed. Its size is bounded by the number of Kafka error codes.
 #[derive(Debug, Default)]
 pub(super) struct ErrorRateLimiter {
-    said: HashMap<String, Instant>,
+    output: HashMap<String, Instant>,
 }
 
 impl ErrorRateLimiter {
     /// Whether to print this message, which is the case unless it was printed recently.
     pub(super) fn is_due(&mut self, sentence: &str, now: Instant) -> bool {
-        let lately = |said: &Instant| now.saturating_duration_since(*said) < REPEAT_INTERVAL;
-        if self.said.get(sentence).is_some_and(lately) {
+        let recent = |output: &Instant| now.saturating_duration_since(*output) < REPEAT_INTERVAL;
+        if self.output.get(sentence).is_some_and(recent) {
             return false;
         }
-        self.said.insert(sentence.to_owned(), now);
+        self.output.insert(sentence.to_owned(), now);
         true
     }
 }
@@ -32,11 +32,11 @@ mod tests {
 
     #[test]
     fn the_same_is_said_once_in_a_while() {
-        let mut complaints = ErrorRateLimiter::default();
+        let mut log_limiter = ErrorRateLimiter::default();
         let now = Instant::now();
-        assert!(complaints.is_due("all are down", now));
-        assert!(!complaints.is_due("all are down", now + REPEAT_INTERVAL / 2));
-        assert!(complaints.is_due("no such topic", now + REPEAT_INTERVAL / 2));
-        assert!(complaints.is_due("all are down", now + REPEAT_INTERVAL));
+        assert!(log_limiter.is_due("all are down", now));
+        assert!(!log_limiter.is_due("all are down", now + REPEAT_INTERVAL / 2));
+        assert!(log_limiter.is_due("no such topic", now + REPEAT_INTERVAL / 2));
+        assert!(log_limiter.is_due("all are down", now + REPEAT_INTERVAL));
     }
 }

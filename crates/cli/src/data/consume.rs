@@ -14,10 +14,10 @@ use rdkafka::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::Client;
+use super::KafkaClientArgs;
 use super::client_errors::ErrorRateLimiter;
 use super::lines::LineFormat;
-use super::printing::{Commits, PrintingContext, comes_too_early, is_broken_pipe};
+use super::printing::{CommitPolicy, PrintingContext, comes_too_early, is_broken_pipe};
 use crate::printable::eprint_line;
 use crate::signals;
 
@@ -31,51 +31,59 @@ const LAST_COMMIT: Duration = Duration::from_secs(30);
 
 /// Print the records of topics as lines on standard output.
 #[derive(Debug, clap::Args)]
-pub struct Consume {
+pub struct ConsumeArgs {
     /// The topics. With --group, a name that begins with ^ is a regular expression.
     #[arg(required = true, value_name = "TOPIC")]
-    topics: Vec<String>,
+    pub(crate) topics: Vec<String>,
     /// Join this consumer group, resume from its committed offsets, and commit the offsets of printed records.
     #[arg(long, short, value_name = "ID")]
-    group: Option<String>,
+    pub(crate) group: Option<String>,
     /// Only this partition.
     #[arg(long, short, conflicts_with = "group")]
-    partition: Option<i32>,
+    pub(crate) partition: Option<i32>,
     /// Start at the earliest offset instead of the latest. With --group, this applies only to partitions without a
     /// committed offset.
     #[arg(long, conflicts_with = "offset")]
-    from_beginning: bool,
+    pub(crate) from_beginning: bool,
     /// Start at this offset; −n starts n records before the end.
     #[arg(long, short, requires = "partition", allow_negative_numbers = true)]
-    offset: Option<i64>,
+    pub(crate) offset: Option<i64>,
     /// The isolation level. `read_committed` omits records of open and aborted transactions, and is the default unless
     /// a property overrides it.
     #[arg(long, value_enum, value_name = "LEVEL")]
-    isolation: Option<Isolation>,
+    pub(crate) isolation: Option<IsolationLevelArg>,
     /// Exit after this many records.
     #[arg(long, short)]
-    count: Option<u64>,
+    pub(crate) count: Option<u64>,
     /// Exit at the end of all partitions. With --group, only the assigned partitions count.
     #[arg(long, short)]
-    exit: bool,
+    pub(crate) exit: bool,
+    /// Exit if no record arrives for this long.
+    #[arg(skip)]
+    pub(crate) idle_timeout: Option<Duration>,
     #[command(flatten)]
-    format: LineFormat,
+    pub(crate) format: LineFormat,
     #[command(flatten)]
-    client: Client,
+    pub(crate) client: KafkaClientArgs,
 }
 
 /// Kafka's `isolation.level`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-enum Isolation {
+pub(crate) enum IsolationLevelArg {
     #[value(name = "read_committed")]
     ReadCommitted,
     #[value(name = "read_uncommitted")]
     ReadUncommitted,
 }
 
-impl Consume {
+impl ConsumeArgs {
     /// Runs the command and returns its exit code.
     pub fn run(self) -> anyhow::Result<ExitCode> {
+        self.consume().map(|_| ExitCode::SUCCESS)
+    }
+
+    /// Returns the number of printed records, or `None` if the reader closed the pipe.
+    pub(crate) fn consume(self) -> anyhow::Result<Option<u64>> {
         ensure!(
             self.topics.len() == 1 || self.partition.is_none(),
             "--partition needs a single topic"
@@ -101,13 +109,13 @@ impl Consume {
         signals.shutdown_background();
         match consumed {
             // The reader closed the pipe, as `head` does.
-            Err(error) if is_broken_pipe(&error) => Ok(ExitCode::SUCCESS),
-            consumed => consumed.map(|()| ExitCode::SUCCESS),
+            Err(error) if is_broken_pipe(&error) => Ok(None),
+            consumed => consumed.map(Some),
         }
     }
 
     /// Consumes manually assigned partitions.
-    fn assigned(&self, stop: &CancellationToken) -> anyhow::Result<()> {
+    fn assigned(&self, stop: &CancellationToken) -> anyhow::Result<u64> {
         let mut config = self.config()?;
         // No group is joined, but librdkafka requires a group id.
         config
@@ -115,8 +123,8 @@ impl Consume {
             .set("enable.auto.commit", "false")
             .set("enable.partition.eof", "true");
         let consumer: BaseConsumer<PrintingContext> = config
-            .create_with_context(PrintingContext::new(self.format.clone(), Commits::None))
-            .context("cannot make a consumer")?;
+            .create_with_context(PrintingContext::new(self.format.clone(), CommitPolicy::None))
+            .context("cannot create a consumer")?;
         // The library asks for its first token by an event, and connects once it has one. Nothing is assigned yet.
         drop(consumer.poll(Duration::ZERO));
         let mut assignment = TopicPartitionList::new();
@@ -132,7 +140,7 @@ impl Consume {
     }
 
     /// Consumes as a group member, and leaves the group at the end.
-    fn as_member(&self, group: &str, stop: &CancellationToken) -> anyhow::Result<()> {
+    fn as_member(&self, group: &str, stop: &CancellationToken) -> anyhow::Result<u64> {
         let mut config = self.config()?;
         // Auto-commit is on by default, as in Kafka. It is implemented here so that only printed records are committed.
         let commits = commits(&config)?;
@@ -146,7 +154,7 @@ impl Consume {
         }
         let consumer: BaseConsumer<PrintingContext> = config
             .create_with_context(PrintingContext::new(self.format.clone(), commits))
-            .context("cannot make a consumer")?;
+            .context("cannot create a consumer")?;
         let topics: Vec<&str> = self.topics.iter().map(String::as_str).collect();
         consumer.subscribe(&topics).context("cannot subscribe")?;
         let consumed = self.print(&consumer, stop);
@@ -158,8 +166,8 @@ impl Consume {
         let mut config = self.client.config()?;
         if let Some(isolation) = self.isolation {
             let level = match isolation {
-                Isolation::ReadCommitted => "read_committed",
-                Isolation::ReadUncommitted => "read_uncommitted",
+                IsolationLevelArg::ReadCommitted => "read_committed",
+                IsolationLevelArg::ReadUncommitted => "read_uncommitted",
             };
             config.set("isolation.level", level);
         }
@@ -181,7 +189,10 @@ impl Consume {
             .with_context(|| {
                 format!(
                     "the cluster's metadata could not be fetched; is it running at {}?",
-                    self.client.bootstrap_server
+                    self.client
+                        .bootstrap_server
+                        .as_deref()
+                        .unwrap_or("the bootstrap servers")
                 )
             })?;
         let found = metadata
@@ -208,16 +219,17 @@ impl Consume {
         }
     }
 
-    /// Prints records until the limit is reached or `stop` is cancelled, then commits their offsets.
+    /// Prints records until the limit is reached or `stop` is cancelled, then commits their offsets. Returns their number.
     fn print(
         &self,
         consumer: &BaseConsumer<PrintingContext>,
         stop: &CancellationToken,
-    ) -> anyhow::Result<()> {
+    ) -> anyhow::Result<u64> {
         let printing = consumer.context();
-        let mut complaints = ErrorRateLimiter::default();
+        let mut log_limiter = ErrorRateLimiter::default();
         let mut committed = Instant::now();
         let mut printed = 0_u64;
+        let mut last_record = Instant::now();
         while self.count.is_none_or(|count| printed < count) && !stop.is_cancelled() {
             if printing
                 .interval()
@@ -233,7 +245,14 @@ impl Consume {
                 }
                 committed = Instant::now();
             }
-            match consumer.poll(POLL_TIMEOUT) {
+            let event = consumer.poll(POLL_TIMEOUT);
+            let is_idle = self
+                .idle_timeout
+                .is_some_and(|timeout| last_record.elapsed() >= timeout);
+            if is_idle && !matches!(event, Some(Ok(_))) {
+                break;
+            }
+            match event {
                 None => {
                     printing.flush()?;
                     if self.exit && printing.has_joined() && printing.is_done(consumer)? {
@@ -243,6 +262,7 @@ impl Consume {
                 Some(Ok(message)) => {
                     printing.print(&message)?;
                     printed += 1;
+                    last_record = Instant::now();
                 }
                 Some(Err(KafkaError::PartitionEOF(partition))) => {
                     printing.reached_end(partition);
@@ -252,7 +272,7 @@ impl Consume {
                 }
                 Some(Err(error)) if is_of_one_broker(&error) || self.group.is_some() && passes(&error) => {
                     let sentence = error.to_string();
-                    if complaints.is_due(&sentence, Instant::now()) {
+                    if log_limiter.is_due(&sentence, Instant::now()) {
                         eprint_line!("ottla: {sentence}");
                     }
                 }
@@ -263,7 +283,7 @@ impl Consume {
                 }
             }
         }
-        commit_at_last(consumer)
+        commit_at_last(consumer).map(|()| printed)
     }
 }
 
@@ -316,7 +336,7 @@ fn passes(error: &KafkaError) -> bool {
 }
 
 /// When to commit: the library's own settings, with the values that it takes for them.
-fn commits(config: &ClientConfig) -> anyhow::Result<Commits> {
+fn commits(config: &ClientConfig) -> anyhow::Result<CommitPolicy> {
     let wanted = match config.get("enable.auto.commit") {
         None => true,
         Some(value) => match value.to_ascii_lowercase().as_str() {
@@ -335,9 +355,9 @@ fn commits(config: &ClientConfig) -> anyhow::Result<Commits> {
         }
     };
     Ok(match interval {
-        _ if !wanted => Commits::None,
-        Duration::ZERO => Commits::AtTheEnd,
-        interval => Commits::Every(interval),
+        _ if !wanted => CommitPolicy::None,
+        Duration::ZERO => CommitPolicy::AtTheEnd,
+        interval => CommitPolicy::Every(interval),
     })
 }
 
@@ -345,7 +365,7 @@ fn commits(config: &ClientConfig) -> anyhow::Result<Commits> {
 mod tests {
     use super::*;
 
-    fn commits_with(settings: &[(&str, &str)]) -> Option<Commits> {
+    fn commits_with(settings: &[(&str, &str)]) -> Option<CommitPolicy> {
         let mut config = ClientConfig::new();
         for (name, value) in settings {
             config.set(*name, *value);
@@ -355,17 +375,17 @@ mod tests {
 
     #[test]
     fn settings_of_commits_mean_what_they_mean_to_the_library() {
-        let every = |ms| Some(Commits::Every(Duration::from_millis(ms)));
+        let every = |ms| Some(CommitPolicy::Every(Duration::from_millis(ms)));
         assert_eq!(commits_with(&[]), every(5000));
         for (value, expected) in [
             ("true", every(5000)),
             ("True", every(5000)),
             ("t", every(5000)),
             ("1", every(5000)),
-            ("false", Some(Commits::None)),
-            ("FALSE", Some(Commits::None)),
-            ("f", Some(Commits::None)),
-            ("0", Some(Commits::None)),
+            ("false", Some(CommitPolicy::None)),
+            ("FALSE", Some(CommitPolicy::None)),
+            ("f", Some(CommitPolicy::None)),
+            ("0", Some(CommitPolicy::None)),
             ("yes", None),
             ("", None),
         ] {
@@ -375,7 +395,11 @@ mod tests {
                 "{value}"
             );
         }
-        for (value, expected) in [("100", every(100)), ("0", Some(Commits::AtTheEnd)), ("-1", None)] {
+        for (value, expected) in [
+            ("100", every(100)),
+            ("0", Some(CommitPolicy::AtTheEnd)),
+            ("-1", None),
+        ] {
             assert_eq!(
                 commits_with(&[("auto.commit.interval.ms", value)]),
                 expected,

@@ -2,6 +2,8 @@
 
 use anyhow::{Context, bail};
 
+use super::ConsoleFormat;
+
 /// The options that define the line format.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct LineFormat {
@@ -11,11 +13,17 @@ pub(crate) struct LineFormat {
     /// Lines begin with headers, `name=value,name=value`, and a tab.
     #[arg(long)]
     pub(crate) headers: bool,
+    /// Input headers are `name:value`, as in Kafka's console producer.
+    #[arg(skip)]
+    pub(crate) kafka_headers: bool,
+    /// The output format of Kafka's console consumer, which replaces the other options.
+    #[arg(skip)]
+    pub(crate) console: Option<ConsoleFormat>,
 }
 
 /// A parsed line.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Line<'a> {
+pub(crate) struct ParsedLine<'a> {
     pub(crate) headers: Vec<(&'a str, &'a str)>,
     pub(crate) key: Option<&'a str>,
     pub(crate) value: &'a str,
@@ -23,18 +31,19 @@ pub(crate) struct Line<'a> {
 
 impl LineFormat {
     /// Parses a line. Fails if a part that the options require is missing.
-    pub(crate) fn parse<'a>(&self, line: &'a str) -> anyhow::Result<Line<'a>> {
+    pub(crate) fn parse<'a>(&self, line: &'a str) -> anyhow::Result<ParsedLine<'a>> {
         let (headers, rest) = if self.headers {
             let (headers, rest) = line
                 .split_once('\t')
                 .with_context(|| format!("{line:?} has no tab after its headers (--headers)"))?;
+            let separator = if self.kafka_headers { ':' } else { '=' };
             let headers = headers
                 .split(',')
                 .filter(|header| !header.is_empty())
                 .map(|header| {
                     header
-                        .split_once('=')
-                        .with_context(|| format!("header {header:?} is not name=value"))
+                        .split_once(separator)
+                        .with_context(|| format!("header {header:?} is not name{separator}value"))
                 })
                 .collect::<anyhow::Result<_>>()?;
             (headers, rest)
@@ -48,7 +57,7 @@ impl LineFormat {
             },
             None => (None, rest),
         };
-        Ok(Line { headers, key, value })
+        Ok(ParsedLine { headers, key, value })
     }
 
     /// Writes a record as a line, without the line's end.
@@ -86,6 +95,7 @@ mod tests {
         LineFormat {
             key_separator: Some(":".to_owned()),
             headers: true,
+            ..LineFormat::default()
         }
     }
 

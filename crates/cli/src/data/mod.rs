@@ -1,6 +1,7 @@
 //! `ottla produce` and `ottla consume`: lines in, lines out, through librdkafka like any other client.
 
 pub mod client_errors;
+mod console_format;
 mod consume;
 mod lines;
 mod printing;
@@ -11,23 +12,28 @@ mod token;
 
 use std::path::PathBuf;
 
+use anyhow::Context;
 use rdkafka::ClientConfig;
 
-use super::admin::{Format, Target};
+use super::admin::{ConnectionArgs, OutputFormat};
+use crate::client_file::{bootstrap_servers, read_client_properties};
 
-pub use consume::Consume;
-pub use produce::Produce;
+pub(crate) use console_format::ConsoleFormat;
+pub use consume::ConsumeArgs;
+pub(crate) use lines::LineFormat;
+pub use produce::ProduceArgs;
 
 /// The cluster, and client settings that override ours.
 #[derive(Debug, Clone, clap::Args)]
-pub(crate) struct Client {
+pub(crate) struct KafkaClientArgs {
     /// Client ports of one or more brokers, as host:port,host:port.
-    #[arg(long, env = "OTTLA_BOOTSTRAP_SERVER", default_value = "localhost:9092")]
-    bootstrap_server: String,
+    /// [default: bootstrap.servers of --command-config, or else localhost:9092]
+    #[arg(long, env = "OTTLA_BOOTSTRAP_SERVER")]
+    pub(crate) bootstrap_server: Option<String>,
     /// A client properties file for a secured cluster, as used by Kafka's tools (security.protocol, sasl.mechanism,
     /// sasl.jaas.config).
     #[arg(long, value_name = "FILE", env = "OTTLA_COMMAND_CONFIG")]
-    command_config: Option<PathBuf>,
+    pub(crate) command_config: Option<PathBuf>,
     /// Set a librdkafka property, such as `compression.type=zstd`.
     #[arg(
         short = 'X',
@@ -35,17 +41,27 @@ pub(crate) struct Client {
         visible_aliases = ["consumer-property", "producer-property"],
         value_name = "KEY=VALUE"
     )]
-    properties: Vec<String>,
+    pub(crate) properties: Vec<String>,
 }
 
-impl Client {
+impl KafkaClientArgs {
     fn config(&self) -> anyhow::Result<ClientConfig> {
         let mut config = ClientConfig::new();
+        let properties = self.command_config.as_deref().map(read_client_properties);
+        let properties = properties.transpose()?.unwrap_or_default();
+        let configured = properties.get("bootstrap.servers").map(String::as_str);
         config
-            .set("bootstrap.servers", &self.bootstrap_server)
+            .set(
+                "bootstrap.servers",
+                bootstrap_servers(self.bootstrap_server.as_deref(), configured),
+            )
             .set("client.id", "ottla");
         if let Some(file) = &self.command_config {
-            secured::secure(&mut config, file)?;
+            let translated = secured::translate(&properties)
+                .with_context(|| format!("{} is not a valid client configuration", file.display()))?;
+            for (key, value) in translated {
+                config.set(key, value);
+            }
             let overridden = self.properties.iter().any(|pair| pair.starts_with("sasl."));
             if !overridden {
                 self.target().check_login()?;
@@ -58,10 +74,10 @@ impl Client {
     }
 
     /// The same connection options, for admin requests.
-    fn target(&self) -> Target {
-        Target {
+    fn target(&self) -> ConnectionArgs {
+        ConnectionArgs {
             bootstrap_server: self.bootstrap_server.clone(),
-            output: Format::Table,
+            output: OutputFormat::Table,
             command_config: self.command_config.clone(),
         }
     }

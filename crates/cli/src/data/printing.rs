@@ -29,7 +29,7 @@ use crate::printable::{eprint_line, printable_record};
 
 /// Whether and when offsets are committed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Commits {
+pub(super) enum CommitPolicy {
     /// Never.
     None,
     /// Before partitions are given up, and at the end.
@@ -42,14 +42,14 @@ pub(super) enum Commits {
 #[derive(Debug)]
 pub(super) struct PrintingContext {
     format: LineFormat,
-    commits: Commits,
+    commits: CommitPolicy,
     /// Whether this member has received an assignment.
     joined: AtomicBool,
-    printed: Mutex<Printed>,
+    printed: Mutex<PrinterState>,
 }
 
 #[derive(Debug)]
-struct Printed {
+struct PrinterState {
     out: BufWriter<Stdout>,
     to_terminal: bool,
     line: Vec<u8>,
@@ -66,13 +66,13 @@ struct ReadPositions {
 }
 
 impl PrintingContext {
-    pub(super) fn new(format: LineFormat, commits: Commits) -> Self {
+    pub(super) fn new(format: LineFormat, commits: CommitPolicy) -> Self {
         let stdout = io::stdout();
         Self {
             format,
             commits,
             joined: AtomicBool::new(false),
-            printed: Mutex::new(Printed {
+            printed: Mutex::new(PrinterState {
                 to_terminal: stdout.is_terminal(),
                 out: BufWriter::new(stdout),
                 line: Vec::new(),
@@ -84,8 +84,8 @@ impl PrintingContext {
     /// How often to commit.
     pub(super) fn interval(&self) -> Option<Duration> {
         match self.commits {
-            Commits::None | Commits::AtTheEnd => None,
-            Commits::Every(interval) => Some(interval),
+            CommitPolicy::None | CommitPolicy::AtTheEnd => None,
+            CommitPolicy::Every(interval) => Some(interval),
         }
     }
 
@@ -107,12 +107,11 @@ impl PrintingContext {
         let mut printed = self.printed();
         let mut line = mem::take(&mut printed.line);
         line.clear();
-        self.format.write(
-            &mut line,
-            &headers,
-            message.key(),
-            message.payload().unwrap_or_default(),
-        );
+        let value = message.payload().unwrap_or_default();
+        match &self.format.console {
+            Some(console) => console.write(&mut line, message),
+            None => self.format.write(&mut line, &headers, message.key(), value),
+        }
         if printed.to_terminal {
             line = printable_record(&line).into_bytes();
         }
@@ -124,7 +123,7 @@ impl PrintingContext {
             printed.flush()?;
         }
         printed.reached.at_end.remove(&message.partition());
-        if !matches!(self.commits, Commits::None) {
+        if !matches!(self.commits, CommitPolicy::None) {
             let next = message.offset() + 1;
             printed
                 .reached
@@ -164,12 +163,12 @@ impl PrintingContext {
         Ok(())
     }
 
-    fn printed(&self) -> MutexGuard<'_, Printed> {
+    fn printed(&self) -> MutexGuard<'_, PrinterState> {
         self.printed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Printed {
+impl PrinterState {
     fn flush(&mut self) -> anyhow::Result<()> {
         self.out.flush().context("cannot write to standard output")
     }
@@ -293,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_rebalance_refuses_is_tried_again() {
+    fn what_a_rebalance_rejects_is_tried_again() {
         let refused = |code| anyhow::Error::new(KafkaError::ConsumerCommit(code)).context("told");
         assert!(comes_too_early(&refused(RDKafkaErrorCode::IllegalGeneration)));
         assert!(!comes_too_early(&refused(RDKafkaErrorCode::UnknownMemberId)));

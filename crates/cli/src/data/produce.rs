@@ -21,32 +21,32 @@ use rdkafka::{
     producer::{BaseRecord, DeliveryResult, Producer as _, ProducerContext, ThreadedProducer},
 };
 
-use super::{Client, lines::LineFormat, stall, token};
+use super::{KafkaClientArgs, lines::LineFormat, stall, token};
 use crate::printable::eprint_line;
 
 /// Write lines from standard input to a topic.
 #[derive(Debug, clap::Args)]
-pub struct Produce {
+pub struct ProduceArgs {
     /// The topic.
-    topic: String,
+    pub(crate) topic: String,
     /// Write to this partition instead of partitioning by key.
     #[arg(long, short)]
-    partition: Option<i32>,
+    pub(crate) partition: Option<i32>,
     #[command(flatten)]
-    format: LineFormat,
+    pub(crate) format: LineFormat,
     #[command(flatten)]
-    client: Client,
+    pub(crate) client: KafkaClientArgs,
 }
 
 /// Counts what was sent, what was acknowledged and what was not.
 #[derive(Default)]
-pub(super) struct Counts {
+pub(super) struct DeliveryCounts {
     sent: AtomicU64,
     acknowledged: AtomicU64,
     failed: AtomicU64,
 }
 
-impl Counts {
+impl DeliveryCounts {
     pub(super) fn sent(&self) -> u64 {
         self.sent.load(Ordering::Relaxed)
     }
@@ -61,9 +61,9 @@ impl Counts {
     }
 }
 
-struct Deliveries(Arc<Counts>);
+struct DeliveryReportContext(Arc<DeliveryCounts>);
 
-impl ClientContext for Deliveries {
+impl ClientContext for DeliveryReportContext {
     const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
 
     fn generate_oauth_token(&self, file: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> {
@@ -71,7 +71,7 @@ impl ClientContext for Deliveries {
     }
 }
 
-impl ProducerContext for Deliveries {
+impl ProducerContext for DeliveryReportContext {
     type DeliveryOpaque = ();
 
     fn delivery(&self, result: &DeliveryResult<'_>, (): ()) {
@@ -92,7 +92,7 @@ impl ProducerContext for Deliveries {
     }
 }
 
-impl Produce {
+impl ProduceArgs {
     /// Runs the command and returns its exit code.
     pub fn run(self) -> anyhow::Result<ExitCode> {
         let mut config = self.client.config()?;
@@ -106,10 +106,10 @@ impl Produce {
                 config.set(key, value);
             }
         }
-        let counts = Arc::new(Counts::default());
-        let producer: ThreadedProducer<Deliveries> = config
-            .create_with_context(Deliveries(Arc::clone(&counts)))
-            .context("cannot make a producer")?;
+        let counts = Arc::new(DeliveryCounts::default());
+        let producer: ThreadedProducer<DeliveryReportContext> = config
+            .create_with_context(DeliveryReportContext(Arc::clone(&counts)))
+            .context("cannot create a producer")?;
         let target = self.client.target();
         stall::watch(Arc::clone(&counts), target, self.topic.clone(), self.partition);
         let progress = progress();
@@ -122,7 +122,7 @@ impl Produce {
         }
         producer
             .flush(Duration::from_secs(300))
-            .context("not everything was acknowledged")?;
+            .context("some records were not acknowledged")?;
         progress.finish_and_clear();
         let (sent, failed) = (counts.sent(), counts.failed.load(Ordering::Relaxed));
         if failed > 0 {
@@ -134,7 +134,7 @@ impl Produce {
         Ok(ExitCode::SUCCESS)
     }
 
-    fn send(&self, producer: &ThreadedProducer<Deliveries>, line: &str) -> anyhow::Result<()> {
+    fn send(&self, producer: &ThreadedProducer<DeliveryReportContext>, line: &str) -> anyhow::Result<()> {
         let cut = self.format.parse(line)?;
         let mut record: BaseRecord<'_, str, str> = BaseRecord::to(&self.topic).payload(cut.value);
         if let Some(key) = cut.key {

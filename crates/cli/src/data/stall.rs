@@ -6,8 +6,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::produce::Counts;
-use crate::admin::{Target, full_disks_of_leaders};
+use super::produce::DeliveryCounts;
+use crate::admin::{ConnectionArgs, full_disks_of_leaders};
 use crate::printable::eprint_line;
 
 /// The time without an acknowledgement after which the warning is printed.
@@ -15,7 +15,12 @@ const STALL_THRESHOLD: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Watches the counts until it has printed a warning or the process exits.
-pub(super) fn watch(counts: Arc<Counts>, target: Target, topic: String, partition: Option<i32>) {
+pub(super) fn watch(
+    counts: Arc<DeliveryCounts>,
+    target: ConnectionArgs,
+    topic: String,
+    partition: Option<i32>,
+) {
     thread::spawn(move || {
         let (mut settled, mut since) = (0, Instant::now());
         while since.elapsed() < STALL_THRESHOLD {

@@ -19,7 +19,7 @@ use tonic::Code;
 use super::{ControllerService, header, kafka_error};
 use crate::decisions::{self, check_levels, finalized_level};
 use crate::event_loop::CallError;
-use crate::identity::Peer;
+use crate::identity::VerifiedPeer;
 use crate::prober;
 use crate::raft::{QuorumChangeError, Voter, VoterChangeError};
 
@@ -33,13 +33,13 @@ const START_TIMEOUT: Duration = Duration::from_secs(10);
 const ASK_AGAIN: Duration = Duration::from_millis(200);
 
 /// The error that rejects a request.
-type Refused = KafkaError;
+type VoterRequestError = KafkaError;
 
 /// A controller that may be added.
 struct CandidateVoter {
     raft_id: u64,
     voter: Voter,
-    peer: Peer,
+    peer: VerifiedPeer,
 }
 
 impl ControllerService {
@@ -61,7 +61,7 @@ impl ControllerService {
                 reply.directory_id = peer.directory_id.to_vec().into();
                 match self.node.add_voter(raft_id, &voter, deadline).await {
                     Err(error) if error != QuorumChangeError::NotLeader => {
-                        reply.error = Some(refusal(&error));
+                        reply.error = Some(rejection(&error));
                         header(decisions::success(), Offset(-1))
                     }
                     added => self.changed(added),
@@ -115,8 +115,9 @@ impl ControllerService {
         let level = finalized_level(&image, KRAFT_VERSION);
         if level < VOTERS_CHANGE {
             let why = format!(
-                "this cluster is at {KRAFT_VERSION} {level}, and its controllers change from {VOTERS_CHANGE} on: `ottla \
-                 features upgrade --feature {KRAFT_VERSION}={VOTERS_CHANGE}`, once every node runs a version that knows it"
+                "this cluster is at {KRAFT_VERSION} {level}, but changing voters needs level {VOTERS_CHANGE}. \
+                 Once every node supports it, run `ottla features upgrade --feature \
+                 {KRAFT_VERSION}={VOTERS_CHANGE}`"
             );
             return Err(header(
                 kafka_error(ErrorCode::UnsupportedVersion, why),
@@ -130,7 +131,7 @@ impl ControllerService {
         match result {
             Ok(offset) => header(decisions::success(), offset),
             Err(QuorumChangeError::NotLeader) => self.not_active(&CallError::NotController),
-            Err(error) => header(refusal(&error), Offset(-1)),
+            Err(error) => header(rejection(&error), Offset(-1)),
         }
     }
 
@@ -140,7 +141,7 @@ impl ControllerService {
         image: &ClusterImage,
         request: &AddVoterRequest,
         deadline: Instant,
-    ) -> Result<CandidateVoter, Refused> {
+    ) -> Result<CandidateVoter, VoterRequestError> {
         let address = &request.address;
         let deadline = deadline.min(Instant::now() + START_TIMEOUT);
         let reply = loop {
@@ -158,14 +159,14 @@ impl ControllerService {
                 }
                 _ => ErrorCode::RequestTimedOut,
             };
-            let why = format!("no controller answers at {address}: {}", status.message());
+            let why = format!("no controller responds at {address}: {}", status.message());
             return Err(kafka_error(code, why));
         };
-        judge(self, image, request, &reply).map_err(|why| kafka_error(ErrorCode::InvalidRequest, why))
+        validate(self, image, request, &reply).map_err(|why| kafka_error(ErrorCode::InvalidRequest, why))
     }
 }
 
-fn refusal(error: &QuorumChangeError) -> KafkaError {
+fn rejection(error: &QuorumChangeError) -> KafkaError {
     let code = match error {
         QuorumChangeError::Refused(VoterChangeError::Duplicate { .. }) => ErrorCode::DuplicateVoter,
         QuorumChangeError::Refused(VoterChangeError::NotFound { .. }) => ErrorCode::VoterNotFound,
@@ -182,7 +183,7 @@ fn refusal(error: &QuorumChangeError) -> KafkaError {
 }
 
 /// Validates that the responding node is the requested controller and can vote in this quorum.
-fn judge(
+fn validate(
     service: &ControllerService,
     image: &ClusterImage,
     request: &AddVoterRequest,
@@ -200,26 +201,27 @@ fn judge(
         && !wanted.is_zero()
     {
         return Err(format!(
-            "controller {node_id} at {address} runs on directory {directory_id}, not {wanted}"
+            "controller {node_id} at {address} has directory id {directory_id}, not {wanted}"
         ));
     }
     let features = hello.map(|hello| &hello.features[..]).unwrap_or_default();
-    check_levels(image, features).map_err(|why| format!("controller {node_id} cannot take part: {why}"))?;
-    let Some(standing) = &reply.quorum else {
+    check_levels(image, features)
+        .map_err(|why| format!("controller {node_id} cannot join the quorum: {why}"))?;
+    let Some(status) = &reply.quorum else {
         return Err(format!(
             "node {node_id} at {address} is a broker, not a controller"
         ));
     };
     let lineage = image.lineage.map(|lineage| lineage.id.to_vec());
-    if !standing.lineage_id.is_empty() && Some(&standing.lineage_id[..]) != lineage.as_deref() {
+    if !status.lineage_id.is_empty() && Some(&status.lineage_id[..]) != lineage.as_deref() {
         return Err(format!(
-            "controller {node_id} at {address} has the metadata of another quorum, of lineage {}: format its directory again \
-             if nothing in it is needed",
-            protocol::LineageId::from_slice(&standing.lineage_id).unwrap_or_default()
+            "controller {node_id} at {address} has the metadata log of another quorum (lineage {}). If its data \
+             is not needed, format its directory again",
+            protocol::LineageId::from_slice(&status.lineage_id).unwrap_or_default()
         ));
     }
     Ok(CandidateVoter {
-        raft_id: standing.raft_id,
+        raft_id: status.raft_id,
         voter: Voter {
             address: address.clone(),
             directory_id,

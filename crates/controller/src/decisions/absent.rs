@@ -17,7 +17,7 @@ use uuid::Uuid;
 /// The position at which random UUIDs store their version, 4.
 const TAG_AT: u32 = 64;
 const TAG: u128 = 0xF0F0;
-const MAY_BE_MENDED: u128 = 1;
+const MAY_BE_REPAIRED: u128 = 1;
 const EPOCH_AT: u32 = 80;
 /// The epoch value that accepts the directory regardless of its epoch.
 const NOT_KNOWN: u64 = (1 << 48) - 1;
@@ -27,7 +27,7 @@ const NOT_KNOWN: u64 = (1 << 48) - 1;
 pub(super) fn absent(directory: DirectoryId, epoch: Option<BrokerEpoch>) -> DirectoryId {
     if is_absent(directory) {
         return DirectoryId(Uuid::from_u128(
-            directory.0.as_u128() & !(MAY_BE_MENDED << TAG_AT),
+            directory.0.as_u128() & !(MAY_BE_REPAIRED << TAG_AT),
         ));
     }
     let epoch = epoch.map_or(NOT_KNOWN, |epoch| epoch.get().unsigned_abs() & NOT_KNOWN);
@@ -37,13 +37,13 @@ pub(super) fn absent(directory: DirectoryId, epoch: Option<BrokerEpoch>) -> Dire
 
 /// Like [`absent`], but for a broker with an unusable disk, which may hold the directory.
 pub(super) fn unusable(directory: DirectoryId, epoch: Option<BrokerEpoch>) -> DirectoryId {
-    let id = absent(directory, epoch).0.as_u128() | MAY_BE_MENDED << TAG_AT;
+    let id = absent(directory, epoch).0.as_u128() | MAY_BE_REPAIRED << TAG_AT;
     DirectoryId(Uuid::from_u128(id))
 }
 
 /// Whether the id is a placeholder for a missing directory.
 pub(super) fn is_absent(id: DirectoryId) -> bool {
-    id.0.as_u128() >> TAG_AT & 0xFFFF & !MAY_BE_MENDED == TAG
+    id.0.as_u128() >> TAG_AT & 0xFFFF & !MAY_BE_REPAIRED == TAG
 }
 
 /// Whether the replica should be rebuilt elsewhere as soon as the partition has a leader to copy from.

@@ -13,8 +13,8 @@ use security::{
 };
 
 use super::{
-    AccessError, Outcome, View, kafka_error,
-    lockout::{LockoutGuard, is_on_cluster},
+    AccessError, ControllerResult, DecisionContext, kafka_error,
+    lockout::{AdminLockoutGuard, is_on_cluster},
     success,
 };
 
@@ -35,13 +35,16 @@ pub(super) fn check_request(image: &ClusterImage, changes: usize) -> Result<(), 
 
 /// Creates ACLs, validating each separately. Creating an existing ACL succeeds, as in Kafka. If the new ACLs on the
 /// cluster resource would together lock out the last administrator, all of them are rejected.
-pub fn create_acls(view: View<'_>, request: &CreateAclsRequest) -> Outcome<Vec<KafkaError>> {
+pub fn create_acls(
+    view: DecisionContext<'_>,
+    request: &CreateAclsRequest,
+) -> ControllerResult<Vec<KafkaError>> {
     let checked = check_request(view.image, request.acls.len());
     let acls = request.acls.iter();
     let acls: Vec<_> = acls
-        .map(|wish| checked.clone().and_then(|()| valid(wish)))
+        .map(|requested_change| checked.clone().and_then(|()| valid(requested_change)))
         .collect();
-    let guard = request.policy.as_ref().map(LockoutGuard::new);
+    let guard = request.policy.as_ref().map(AdminLockoutGuard::new);
     let lockout = guard.and_then(|guard| guard.check_acls(view.image, acls.iter().flatten(), []).err());
     let mut made = BTreeSet::new();
     let results = acls.into_iter().map(|acl| match (acl, &lockout) {
@@ -54,14 +57,14 @@ pub fn create_acls(view: View<'_>, request: &CreateAclsRequest) -> Outcome<Vec<K
         }
     });
     let reply = results.collect();
-    Outcome {
+    ControllerResult {
         records: made.iter().map(access::acl_record).collect(),
         reply,
     }
 }
 
-fn valid(wish: &Acl) -> Result<AclBinding, AccessError> {
-    let acl = access::acl_from_wire(wish).map_err(AccessError::Invalid)?;
+fn valid(requested_change: &Acl) -> Result<AclBinding, AccessError> {
+    let acl = access::acl_from_wire(requested_change).map_err(AccessError::Invalid)?;
     acl.check()
         .map_err(|error| AccessError::Invalid(error.to_string()))?;
     Ok(acl)
@@ -70,12 +73,15 @@ fn valid(wish: &Acl) -> Result<AclBinding, AccessError> {
 /// Deletes the ACLs that match the filters. An ACL that matches two filters appears in both results. If the deletion
 /// would lock out the last administrator, every filter that matches an ACL on the cluster resource is rejected and
 /// deletes nothing.
-pub fn delete_acls(view: View<'_>, request: &DeleteAclsRequest) -> Outcome<Vec<DeletedAcls>> {
+pub fn delete_acls(
+    view: DecisionContext<'_>,
+    request: &DeleteAclsRequest,
+) -> ControllerResult<Vec<DeletedAcls>> {
     let filters = request.filters.iter();
     let filters: Vec<_> = filters.map(access::filter_from_wire).collect();
     match find(&view.image.acls, &filters) {
         Ok(mut found) => {
-            let guard = request.policy.as_ref().map(LockoutGuard::new);
+            let guard = request.policy.as_ref().map(AdminLockoutGuard::new);
             let lockout =
                 guard.and_then(|guard| guard.check_acls(view.image, [], found.iter().flatten()).err());
             let errors = filters
@@ -96,7 +102,7 @@ pub fn delete_acls(view: View<'_>, request: &DeleteAclsRequest) -> Outcome<Vec<D
                 error: Some(error),
                 acls: acls.iter().map(access::acl_to_wire).collect(),
             });
-            Outcome {
+            ControllerResult {
                 reply: results.collect(),
                 records,
             }
@@ -106,7 +112,7 @@ pub fn delete_acls(view: View<'_>, request: &DeleteAclsRequest) -> Outcome<Vec<D
                 error: Some(kafka_error(&error)),
                 acls: Vec::new(),
             };
-            Outcome::unchanged(vec![refused; filters.len()])
+            ControllerResult::unchanged(vec![refused; filters.len()])
         }
     }
 }

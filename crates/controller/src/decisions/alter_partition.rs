@@ -7,40 +7,43 @@ use protocol::{
 };
 
 use super::{
-    AlterPartitionError, BrokerError, Outcome, View, kafka_error, partition_change::PartitionChange, success,
+    AlterPartitionError, BrokerError, ControllerResult, DecisionContext, kafka_error,
+    partition_change::PartitionChange, success,
 };
 
 /// Decides each partition of the request separately. An unchanged ISR succeeds without a record. The whole request is
 /// rejected only if the sender is not the registered incarnation.
 pub fn alter_partitions(
-    view: View<'_>,
+    view: DecisionContext<'_>,
     request: &AlterPartitionsRequest,
-) -> Result<Outcome<Vec<AlteredPartition>>, BrokerError> {
+) -> Result<ControllerResult<Vec<AlteredPartition>>, BrokerError> {
     let sender = BrokerId(request.broker_id);
     view.incarnation(sender, BrokerEpoch(request.broker_epoch))?;
     let mut made = Vec::new();
     let mut seen = std::collections::BTreeSet::new();
-    let results = request.partitions.iter().map(|wish| {
-        let decided = if seen.insert((wish.topic_id.clone(), wish.partition)) {
-            alter(view, sender, wish)
+    let results = request.partitions.iter().map(|requested_change| {
+        let decided = if seen.insert((requested_change.topic_id.clone(), requested_change.partition)) {
+            alter(view, sender, requested_change)
         } else {
-            Err(AlterPartitionError::Invalid("the partition is named twice"))
+            Err(AlterPartitionError::Invalid(
+                "the partition appears twice in the request",
+            ))
         };
         match decided {
             Ok((partition, record)) => {
                 made.extend(record);
                 if partition.leader == Some(sender) {
-                    altered(wish, &partition)
+                    altered(requested_change, &partition)
                 } else {
                     // The ISR change completed a reassignment, which moved leadership away from the sender.
-                    refused(wish, &AlterPartitionError::NewLeaderElected)
+                    refused(requested_change, &AlterPartitionError::NewLeaderElected)
                 }
             }
-            Err(error) => refused(wish, &error),
+            Err(error) => refused(requested_change, &error),
         }
     });
     let results = results.collect();
-    Ok(Outcome {
+    Ok(ControllerResult {
         records: made,
         reply: results,
     })
@@ -48,18 +51,18 @@ pub fn alter_partitions(
 
 /// Returns the partition's new state, and the record for the change if there is one.
 fn alter(
-    view: View<'_>,
+    view: DecisionContext<'_>,
     sender: BrokerId,
-    wish: &AlterPartition,
+    requested_change: &AlterPartition,
 ) -> Result<(PartitionRegistration, Option<MetadataRecord>), AlterPartitionError> {
-    let topic_id = TopicId::from_slice(&wish.topic_id)
+    let topic_id = TopicId::from_slice(&requested_change.topic_id)
         .filter(|id| view.image.topics.contains_key(id))
         .ok_or(AlterPartitionError::UnknownTopic)?;
-    let tp = TopicPartition::new(topic_id, PartitionIndex(wish.partition));
+    let tp = TopicPartition::new(topic_id, PartitionIndex(requested_change.partition));
     let change = PartitionChange::of(view, tp).ok_or(AlterPartitionError::UnknownPartition)?;
     let old = change.old();
-    check_epochs(old, sender, wish)?;
-    let isr = new_isr(view, old, sender, &wish.new_isr)?;
+    check_epochs(old, sender, requested_change)?;
+    let isr = new_isr(view, old, sender, &requested_change.new_isr)?;
     Ok(match change.with_isr(isr).decide(|id| view.is_eligible(id)) {
         Some((new, record)) => (new, Some(record)),
         None => (old.clone(), None),
@@ -69,10 +72,10 @@ fn alter(
 fn check_epochs(
     old: &PartitionRegistration,
     sender: BrokerId,
-    wish: &AlterPartition,
+    requested_change: &AlterPartition,
 ) -> Result<(), AlterPartitionError> {
-    let leader_epoch = LeaderEpoch(wish.leader_epoch);
-    let partition_epoch = PartitionEpoch(wish.partition_epoch);
+    let leader_epoch = LeaderEpoch(requested_change.leader_epoch);
+    let partition_epoch = PartitionEpoch(requested_change.partition_epoch);
     if leader_epoch > old.leader_epoch || partition_epoch > old.partition_epoch {
         return Err(AlterPartitionError::ControllerBehind);
     }
@@ -84,7 +87,7 @@ fn check_epochs(
     }
     if old.leader != Some(sender) {
         return Err(AlterPartitionError::Invalid(
-            "the sender does not lead the partition",
+            "the sender is not the partition's leader",
         ));
     }
     if partition_epoch < old.partition_epoch {
@@ -98,22 +101,20 @@ fn check_epochs(
 
 /// Validates the requested ISR and returns it in replica order, so that equal sets are equal lists.
 fn new_isr(
-    view: View<'_>,
+    view: DecisionContext<'_>,
     old: &PartitionRegistration,
     sender: BrokerId,
     members: &[IsrMember],
 ) -> Result<Vec<BrokerId>, AlterPartitionError> {
     let named: std::collections::BTreeSet<_> = members.iter().map(|m| BrokerId(m.broker_id)).collect();
     if named.len() != members.len() {
-        return Err(AlterPartitionError::Invalid("a member is named twice"));
+        return Err(AlterPartitionError::Invalid("an ISR member appears twice"));
     }
     if !named.contains(&sender) {
-        return Err(AlterPartitionError::Invalid(
-            "the leader is not in the in-sync set",
-        ));
+        return Err(AlterPartitionError::Invalid("the leader is not in the ISR"));
     }
     if named.iter().any(|id| !old.replicas.contains(id)) {
-        return Err(AlterPartitionError::Invalid("a member is not a replica"));
+        return Err(AlterPartitionError::Invalid("an ISR member is not a replica"));
     }
     for member in members {
         let broker = BrokerId(member.broker_id);
@@ -122,15 +123,15 @@ fn new_isr(
             .image
             .brokers
             .get(&broker)
-            .ok_or_else(|| ineligible("it is not registered"))?;
+            .ok_or_else(|| ineligible("the broker is not registered"))?;
         if registration.epoch != BrokerEpoch(member.broker_epoch) {
-            return Err(ineligible("it registered again since it caught up"));
+            return Err(ineligible("the broker has registered again since it caught up"));
         }
         if registration.fenced {
-            return Err(ineligible("it is fenced"));
+            return Err(ineligible("the broker is fenced"));
         }
         if registration.in_controlled_shutdown {
-            return Err(ineligible("it is shutting down"));
+            return Err(ineligible("the broker is shutting down"));
         }
     }
     if named.len() == old.isr.len() && old.isr.iter().all(|id| named.contains(id)) {
@@ -145,10 +146,10 @@ fn new_isr(
         .collect())
 }
 
-fn refused(wish: &AlterPartition, error: &AlterPartitionError) -> AlteredPartition {
+fn refused(requested_change: &AlterPartition, error: &AlterPartitionError) -> AlteredPartition {
     AlteredPartition {
-        topic_id: wish.topic_id.clone(),
-        partition: wish.partition,
+        topic_id: requested_change.topic_id.clone(),
+        partition: requested_change.partition,
         error: Some(kafka_error(error)),
         leader: -1,
         leader_epoch: -1,
@@ -157,10 +158,10 @@ fn refused(wish: &AlterPartition, error: &AlterPartitionError) -> AlteredPartiti
     }
 }
 
-fn altered(wish: &AlterPartition, partition: &PartitionRegistration) -> AlteredPartition {
+fn altered(requested_change: &AlterPartition, partition: &PartitionRegistration) -> AlteredPartition {
     AlteredPartition {
-        topic_id: wish.topic_id.clone(),
-        partition: wish.partition,
+        topic_id: requested_change.topic_id.clone(),
+        partition: requested_change.partition,
         error: Some(success()),
         leader: metadata::records::leader_to_record(partition.leader),
         leader_epoch: partition.leader_epoch.get(),

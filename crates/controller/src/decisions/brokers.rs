@@ -16,17 +16,17 @@ use protocol::{
 };
 
 use super::{
-    BrokerError, Outcome, RegisterError, View,
+    BrokerError, ControllerResult, DecisionContext, RegisterError,
     absent::is_to_be_replaced,
     directories::{DirectoryReplicaCounts, moved_to},
     features::check_levels,
-    found_directories::{Directories, ReplicaLocation, as_left, version_of},
+    found_directories::{ReplicaLocation, ReportedDirectories, as_left, version_of},
     partition_change::{PartitionChange, partitions_of},
 };
 
 /// A broker's registration, new or confirmed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Registered {
+pub struct RegistrationResult {
     /// The broker's id.
     pub broker: BrokerId,
     /// The epoch that the incarnation carries from now on.
@@ -57,11 +57,11 @@ pub struct Registered {
 /// An incarnation that is already registered keeps its epoch and its leaderships. `connected_elsewhere` means that
 /// another incarnation with this broker id has a live session, in which case the new process is rejected.
 pub fn register(
-    view: View<'_>,
+    view: DecisionContext<'_>,
     request: &Register,
     next_epoch: BrokerEpoch,
     connected_elsewhere: bool,
-) -> Result<Outcome<Registered>, RegisterError> {
+) -> Result<ControllerResult<RegistrationResult>, RegisterError> {
     let mut registration = registration(request, next_epoch)?;
     let id = registration.id;
     let levels = request.hello.as_ref().map_or(&[][..], |hello| &hello.features);
@@ -69,7 +69,7 @@ pub fn register(
     let known = view.image.brokers.get(&id);
     if let Some(known) = known {
         if known.incarnation == registration.incarnation {
-            return Ok(Outcome::unchanged(Registered {
+            return Ok(ControllerResult::unchanged(RegistrationResult {
                 broker: id,
                 epoch: known.epoch,
                 new_incarnation: false,
@@ -82,7 +82,7 @@ pub fn register(
     }
     let damaged = topic_partitions(&request.damaged).map_err(RegisterError::Malformed)?;
     let flush_defaults = NodeDefaults::of_broker(id, static_flush(request));
-    let directories = Directories::of(request, &registration, known.map(|known| &**known));
+    let directories = ReportedDirectories::of(request, &registration, known.map(|known| &**known));
     let mut filling = DirectoryReplicaCounts::of(view, &registration);
     let mut made = vec![records::register_broker_record(&registration)];
     for tp in partitions_of(view, id) {
@@ -91,7 +91,7 @@ pub fn register(
         };
         let partition = change.old();
         let place = directories.place(partition.directory_of(id).unwrap_or(DirectoryId::ZERO));
-        let (directory, begins_anew) = match place {
+        let (directory, begins_again) = match place {
             ReplicaLocation::Known(directory) => (directory, false),
             ReplicaLocation::Unusable(kept_as) => (kept_as, false),
             ReplicaLocation::Unassigned => (filling.take_emptiest(), false),
@@ -103,7 +103,7 @@ pub fn register(
         let cache_gone =
             request.may_have_lost_data && flush_messages(view.image, change.topic(), &flush_defaults) != 1;
         let replaceable = damaged.contains(&tp) && has_other_member(view, partition, id);
-        let change = if begins_anew || cache_gone || replaceable {
+        let change = if begins_again || cache_gone || replaceable {
             change.without_lost(id)
         } else {
             change.without(id)
@@ -114,9 +114,9 @@ pub fn register(
                 .record(|other| other != id && view.is_eligible(other)),
         );
     }
-    Ok(Outcome {
+    Ok(ControllerResult {
         records: made,
-        reply: Registered {
+        reply: RegistrationResult {
             broker: id,
             epoch: registration.epoch,
             new_incarnation: true,
@@ -129,12 +129,12 @@ fn registration(request: &Register, epoch: BrokerEpoch) -> Result<BrokerRegistra
     let hello = request
         .hello
         .as_ref()
-        .ok_or_else(|| malformed("it has no hello"))?;
+        .ok_or_else(|| malformed("the node handshake (hello) is missing"))?;
     IncarnationId::from_slice(&hello.incarnation_id)
         .filter(|id| !id.is_zero())
-        .ok_or_else(|| malformed("it has no incarnation id"))?;
+        .ok_or_else(|| malformed("the incarnation id is missing"))?;
     if request.internal_address.is_empty() {
-        return Err(malformed("it has no internal address"));
+        return Err(malformed("the internal address is missing"));
     }
     records::broker_from_record(&RegisterBrokerRecord {
         broker_id: hello.node_id,
@@ -158,7 +158,7 @@ fn static_flush(request: &Register) -> BTreeMap<String, String> {
 }
 
 /// Whether another registered broker, fenced or not, has every acknowledged record of the partition.
-fn has_other_member(view: View<'_>, partition: &PartitionRegistration, broker: BrokerId) -> bool {
+fn has_other_member(view: DecisionContext<'_>, partition: &PartitionRegistration, broker: BrokerId) -> bool {
     partition
         .isr
         .iter()
@@ -179,13 +179,13 @@ fn topic_partitions(partitions: &[DamagedPartition]) -> Result<Vec<TopicPartitio
 
 /// Fences a broker, which removes it from leadership and from every ISR until it is unfenced. A broker that is already
 /// fenced or unknown is unchanged.
-pub fn fence(view: View<'_>, broker: BrokerId) -> Outcome<()> {
+pub fn fence(view: DecisionContext<'_>, broker: BrokerId) -> ControllerResult<()> {
     let Some(registration) = view.image.brokers.get(&broker).filter(|broker| !broker.fenced) else {
-        return Outcome::unchanged(());
+        return ControllerResult::unchanged(());
     };
     let mut made = vec![change_record(registration, Some(true), None)];
     made.extend(leave_in_sync_sets(view, broker));
-    Outcome {
+    ControllerResult {
         records: made,
         reply: (),
     }
@@ -193,10 +193,14 @@ pub fn fence(view: View<'_>, broker: BrokerId) -> Outcome<()> {
 
 /// Unfences a broker that has caught up, and elects it for leaderless partitions that it can lead. A broker in
 /// controlled shutdown stays fenced.
-pub fn unfence(view: View<'_>, broker: BrokerId, epoch: BrokerEpoch) -> Result<Outcome<()>, BrokerError> {
+pub fn unfence(
+    view: DecisionContext<'_>,
+    broker: BrokerId,
+    epoch: BrokerEpoch,
+) -> Result<ControllerResult<()>, BrokerError> {
     let registration = view.incarnation(broker, epoch)?;
     if !registration.fenced || registration.in_controlled_shutdown {
-        return Ok(Outcome::unchanged(()));
+        return Ok(ControllerResult::unchanged(()));
     }
     let mut made = vec![change_record(registration, Some(false), None)];
     // This broker is the only new candidate. Any other would already be the leader.
@@ -210,7 +214,7 @@ pub fn unfence(view: View<'_>, broker: BrokerId, epoch: BrokerEpoch) -> Result<O
         }
         change.record(|id| id == broker || leader == Some(id))
     }));
-    Ok(Outcome {
+    Ok(ControllerResult {
         records: made,
         reply: (),
     })
@@ -219,17 +223,17 @@ pub fn unfence(view: View<'_>, broker: BrokerId, epoch: BrokerEpoch) -> Result<O
 /// Moves all leaderships off the broker and removes it from every ISR (KIP-841), so that it can stop without
 /// disruption.
 pub fn begin_controlled_shutdown(
-    view: View<'_>,
+    view: DecisionContext<'_>,
     broker: BrokerId,
     epoch: BrokerEpoch,
-) -> Result<Outcome<()>, BrokerError> {
+) -> Result<ControllerResult<()>, BrokerError> {
     let registration = view.incarnation(broker, epoch)?;
     if registration.in_controlled_shutdown {
-        return Ok(Outcome::unchanged(()));
+        return Ok(ControllerResult::unchanged(()));
     }
     let mut made = vec![change_record(registration, None, Some(true))];
     made.extend(leave_in_sync_sets(view, broker));
-    Ok(Outcome {
+    Ok(ControllerResult {
         records: made,
         reply: (),
     })
@@ -253,7 +257,7 @@ pub fn may_shut_down(image: &ClusterImage, broker: BrokerId) -> bool {
 
 /// Unregisters a broker. Its replicas stay assigned to it. If it returns, those in an ISR or ELR count only if their
 /// directories are still as they are now.
-pub fn unregister(view: View<'_>, broker: BrokerId) -> Result<Outcome<()>, BrokerError> {
+pub fn unregister(view: DecisionContext<'_>, broker: BrokerId) -> Result<ControllerResult<()>, BrokerError> {
     let registration = view
         .image
         .brokers
@@ -282,7 +286,7 @@ pub fn unregister(view: View<'_>, broker: BrokerId) -> Result<Outcome<()>, Broke
             broker_epoch: registration.epoch.get(),
         },
     )));
-    Ok(Outcome {
+    Ok(ControllerResult {
         records: made,
         reply: (),
     })
@@ -292,11 +296,11 @@ pub fn unregister(view: View<'_>, broker: BrokerId) -> Result<Outcome<()>, Broke
 /// can replace stays in the ELR, because its data may be readable after a repair. This decision never elects a failed
 /// replica.
 pub fn fail_replicas(
-    view: View<'_>,
+    view: DecisionContext<'_>,
     broker: BrokerId,
     epoch: BrokerEpoch,
     failed: &[TopicPartition],
-) -> Result<Outcome<()>, BrokerError> {
+) -> Result<ControllerResult<()>, BrokerError> {
     view.incarnation(broker, epoch)?;
     let made = failed.iter().filter_map(|&tp| {
         let change = PartitionChange::of(view, tp)?;
@@ -310,13 +314,13 @@ pub fn fail_replicas(
         };
         change.record(|id| id != broker && view.is_eligible(id))
     });
-    Ok(Outcome {
+    Ok(ControllerResult {
         records: made.collect(),
         reply: (),
     })
 }
 
-fn leave_in_sync_sets(view: View<'_>, broker: BrokerId) -> impl Iterator<Item = MetadataRecord> {
+fn leave_in_sync_sets(view: DecisionContext<'_>, broker: BrokerId) -> impl Iterator<Item = MetadataRecord> {
     partitions_of(view, broker).filter_map(move |tp| {
         let change = PartitionChange::of(view, tp)?;
         if !change.old().isr.contains(&broker) {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use metadata::{BrokerRegistration, ClusterImage};
 use protocol::BrokerId;
 
-use super::Now;
+use super::MonotonicTime;
 
 /// The earliest plausible time, which predates this software. A clock that reports less was reset and is ignored.
 const EARLIEST_MS: i64 = 1_735_689_600_000;
@@ -32,15 +32,15 @@ const FRESH_MS: u64 = 200;
 ///   may share a machine with a broker, which would then have two.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterClock {
-    /// How far each broker's clock is ahead of [`Now`]. The last value is kept when a broker goes down.
+    /// How far each broker's clock is ahead of [`MonotonicTime`]. The last value is kept when a broker goes down.
     ahead_ms: BTreeMap<BrokerId, i64>,
-    /// When the time was last agreed, and how far it was ahead of [`Now`].
-    agreed: Option<(Now, Option<i64>)>,
+    /// When the time was last agreed, and how far it was ahead of [`MonotonicTime`].
+    agreed: Option<(MonotonicTime, Option<i64>)>,
 }
 
 impl ClusterClock {
     /// Records a broker's clock, in milliseconds since the Unix epoch. 0 means that the broker does not report it.
-    pub fn told(&mut self, broker: BrokerId, wall_clock_ms: i64, now: Now) {
+    pub fn told(&mut self, broker: BrokerId, wall_clock_ms: i64, now: MonotonicTime) {
         let ahead_ms = wall_clock_ms.saturating_sub_unsigned(now.0);
         let before = if wall_clock_ms > 0 {
             self.ahead_ms.insert(broker, ahead_ms)
@@ -55,8 +55,8 @@ impl ClusterClock {
 
     /// The cluster time in milliseconds since the Unix epoch, or `None` if it is unknown. `image` supplies the
     /// registered brokers, and `controller_ms` is the controller's own clock.
-    pub fn agreed_ms(&mut self, image: &ClusterImage, controller_ms: i64, now: Now) -> Option<i64> {
-        let fresh = |&(at, _): &(Now, Option<i64>)| now < at.plus(FRESH_MS);
+    pub fn agreed_ms(&mut self, image: &ClusterImage, controller_ms: i64, now: MonotonicTime) -> Option<i64> {
+        let fresh = |&(at, _): &(MonotonicTime, Option<i64>)| now < at.plus(FRESH_MS);
         let ahead_ms = match self.agreed.filter(fresh) {
             Some((_, ahead_ms)) => ahead_ms,
             None => {
@@ -67,7 +67,7 @@ impl ClusterClock {
                     let clock = ahead_ms.map(|ahead_ms| ahead_ms.saturating_add_unsigned(now.0));
                     (host(broker), clock)
                 });
-                let agreed_ms = most_say(clocks, controller_ms);
+                let agreed_ms = max_say(clocks, controller_ms);
                 let ahead_ms = agreed_ms.map(|agreed_ms| agreed_ms.saturating_sub_unsigned(now.0));
                 self.agreed = Some((now, ahead_ms));
                 ahead_ms
@@ -88,7 +88,7 @@ fn same(one_ms: i64, other_ms: i64) -> bool {
 }
 
 /// The latest time that more than half of the clocks have reached, each with its host.
-fn most_say<'a>(clocks: impl Iterator<Item = (&'a str, Option<i64>)>, controller_ms: i64) -> Option<i64> {
+fn max_say<'a>(clocks: impl Iterator<Item = (&'a str, Option<i64>)>, controller_ms: i64) -> Option<i64> {
     let mut by_host: BTreeMap<&str, Vec<Option<i64>>> = BTreeMap::new();
     for (host, clock) in clocks {
         if clock.is_none_or(|clock| clock >= EARLIEST_MS) {

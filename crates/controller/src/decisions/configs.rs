@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use metadata::{
     ClusterImage, ConfigResource,
     configs::{
-        CleanerSettings, ConfigError, ConfigKind, GroupOverrides, NodeDefaults, Scope, TopicSettings,
+        CleanerSettings, ConfigError, ConfigScope, ConfigType, GroupOverrides, NodeDefaults, TopicSettings,
         config_kind, effective_value, is_own_mark, list_items, validate,
     },
     records,
@@ -18,8 +18,8 @@ use protocol::{
 };
 
 use super::{
-    AlterConfigsError, Outcome, View, elections::all_partitions, internal_topics, kafka_error,
-    partition_change::PartitionChange, success,
+    AlterConfigsError, ControllerResult, DecisionContext, elections::all_partitions, internal_topics,
+    kafka_error, partition_change::PartitionChange, success,
 };
 
 /// Keys that determine who may be elected, so controllers and leaders must agree on their values.
@@ -35,19 +35,27 @@ const FROM_FILE: &str = "ottla.min.insync.replicas.from.file";
 /// A change of `min.insync.replicas` also updates the affected ELRs: a lower value lets the high watermark advance, so
 /// replicas outside the ISR no longer have every record. Enabling unclean elections also elects leaders for leaderless
 /// partitions.
-pub fn alter_configs(view: View<'_>, request: &AlterConfigsRequest) -> Outcome<Vec<AlterConfigsResult>> {
+pub fn alter_configs(
+    view: DecisionContext<'_>,
+    request: &AlterConfigsRequest,
+) -> ControllerResult<Vec<AlterConfigsResult>> {
     let mut image = view.image.clone();
     let mut made = Vec::new();
     let mut seen = BTreeSet::new();
-    let results = request.resources.iter().map(|wish| {
-        let result = if seen.insert((wish.resource_type, wish.resource_name.clone())) {
-            let view = View {
+    let results = request.resources.iter().map(|requested_change| {
+        let result = if seen.insert((
+            requested_change.resource_type,
+            requested_change.resource_name.clone(),
+        )) {
+            let view = DecisionContext {
                 image: &image,
                 ..view
             };
-            alter(view, wish, request.replace_all)
+            alter(view, requested_change, request.replace_all)
         } else {
-            Err(AlterConfigsError::NamedTwice(wish.resource_name.clone()))
+            Err(AlterConfigsError::NamedTwice(
+                requested_change.resource_name.clone(),
+            ))
         };
         let error = match result {
             Ok((next, records)) => {
@@ -58,13 +66,13 @@ pub fn alter_configs(view: View<'_>, request: &AlterConfigsRequest) -> Outcome<V
             Err(error) => kafka_error(&error),
         };
         AlterConfigsResult {
-            resource_type: wish.resource_type,
-            resource_name: wish.resource_name.clone(),
+            resource_type: requested_change.resource_type,
+            resource_name: requested_change.resource_name.clone(),
             error: Some(error),
         }
     });
     let reply = results.collect();
-    Outcome {
+    ControllerResult {
         records: if request.validate_only { Vec::new() } else { made },
         reply,
     }
@@ -76,10 +84,10 @@ pub fn alter_configs(view: View<'_>, request: &AlterConfigsRequest) -> Outcome<V
 /// The file's value is published unless a value was set dynamically, and is also recorded under `FROM_FILE`. Only a
 /// value that came from a file is changed or removed with the file. A value that equals the file's and has no marker
 /// counts as coming from the file, because commit b4c8e7f published it without a marker.
-pub fn publish_agreed_defaults(view: View<'_>) -> Outcome<()> {
+pub fn publish_agreed_defaults(view: DecisionContext<'_>) -> ControllerResult<()> {
     let resource = ConfigResource::ClusterDefault;
     let in_file = view.defaults.value(MIN_ISR);
-    let in_file = in_file.filter(|value| validate(Scope::ClusterDefault, MIN_ISR, value).is_ok());
+    let in_file = in_file.filter(|value| validate(ConfigScope::ClusterDefault, MIN_ISR, value).is_ok());
     let (in_force, noted) = (
         view.image.config(&resource, MIN_ISR),
         view.image.config(&resource, FROM_FILE),
@@ -96,22 +104,23 @@ pub fn publish_agreed_defaults(view: View<'_>) -> Outcome<()> {
         .map(|(key, _, new)| records::config_record(&resource, key, new))
         .collect();
     let decided = with_consequences(view, &resource, made).ok();
-    Outcome {
+    ControllerResult {
         records: decided.map(|(_, records)| records).unwrap_or_default(),
         reply: (),
     }
 }
 
 /// The image after the change, and the records that produce it.
-type Changed = (ClusterImage, Vec<MetadataRecord>);
+type AppliedConfigChange = (ClusterImage, Vec<MetadataRecord>);
 
 fn alter(
-    view: View<'_>,
-    wish: &AlterConfigsResource,
+    view: DecisionContext<'_>,
+    requested_change: &AlterConfigsResource,
     replace_all: bool,
-) -> Result<Changed, AlterConfigsError> {
-    let resource = records::resource_from_record(wish.resource_type, &wish.resource_name)
-        .map_err(AlterConfigsError::Resource)?;
+) -> Result<AppliedConfigChange, AlterConfigsError> {
+    let resource =
+        records::resource_from_record(requested_change.resource_type, &requested_change.resource_name)
+            .map_err(AlterConfigsError::Resource)?;
     if let ConfigResource::Topic(name) = &resource
         && !view.image.topic_ids.contains_key(name)
     {
@@ -119,7 +128,7 @@ fn alter(
     }
     let old = view.image.configs.get(&resource).cloned().unwrap_or_default();
     let mut new: BTreeMap<String, Option<String>> = BTreeMap::new();
-    for change in &wish.configs {
+    for change in &requested_change.configs {
         let value = changed_value(view, &resource, change)?;
         if new.insert(change.key.clone(), value).is_some() {
             return Err(AlterConfigsError::NamedTwice(change.key.clone()));
@@ -180,15 +189,15 @@ fn check_cleaner(
 
 /// The key's new value; `None` if the key is removed.
 fn changed_value(
-    view: View<'_>,
+    view: DecisionContext<'_>,
     resource: &ConfigResource,
     change: &AlterConfig,
 ) -> Result<Option<String>, AlterConfigsError> {
     let scope = match resource {
-        ConfigResource::Topic(_) => Scope::Topic,
-        ConfigResource::Group(_) => Scope::Group,
-        ConfigResource::Broker(_) => Scope::Broker,
-        ConfigResource::ClusterDefault => Scope::ClusterDefault,
+        ConfigResource::Topic(_) => ConfigScope::Topic,
+        ConfigResource::Group(_) => ConfigScope::Group,
+        ConfigResource::Broker(_) => ConfigScope::Broker,
+        ConfigResource::ClusterDefault => ConfigScope::ClusterDefault,
     };
     let op = ConfigOp::try_from(change.op).map_err(|_| AlterConfigsError::UnknownOperation {
         key: change.key.clone(),
@@ -203,7 +212,7 @@ fn changed_value(
         ConfigOp::Delete => return Ok(None),
         ConfigOp::Set => given()?.to_owned(),
         ConfigOp::Append | ConfigOp::Subtract => {
-            if config_kind(scope, &change.key)? != ConfigKind::List {
+            if config_kind(scope, &change.key)? != ConfigType::List {
                 return Err(AlterConfigsError::NotAList(change.key.clone()));
             }
             let current = effective_value(view.image, resource, &change.key, view.defaults);
@@ -250,16 +259,16 @@ fn check_batch_limit(resource: &ConfigResource, key: &str, value: &str) -> Resul
 
 /// Adds the partition changes that follow from the changed keys.
 fn with_consequences(
-    view: View<'_>,
+    view: DecisionContext<'_>,
     resource: &ConfigResource,
     mut made: Vec<MetadataRecord>,
-) -> Result<Changed, metadata::ApplyError> {
+) -> Result<AppliedConfigChange, metadata::ApplyError> {
     let mut image = view.image.speculate(&made)?;
     let changed = ELECTION_KEYS
         .iter()
         .any(|key| image.config(resource, key) != view.image.config(resource, key));
     if changed {
-        let after = View {
+        let after = DecisionContext {
             image: &image,
             ..view
         };

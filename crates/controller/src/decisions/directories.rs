@@ -13,7 +13,7 @@ use protocol::{
 };
 
 use super::{
-    AssignDirectoryError, BrokerError, Outcome, View,
+    AssignDirectoryError, BrokerError, ControllerResult, DecisionContext,
     absent::is_absent,
     brokers::fail_replicas,
     kafka_error,
@@ -33,7 +33,7 @@ impl DirectoryReplicaCounts {
     }
 
     /// Counts the view's replicas in the directories of a registering broker.
-    pub(super) fn of(view: View<'_>, registration: &BrokerRegistration) -> Self {
+    pub(super) fn of(view: DecisionContext<'_>, registration: &BrokerRegistration) -> Self {
         let mut filled = BTreeMap::new();
         for tp in partitions_of(view, registration.id) {
             let directory = view
@@ -68,11 +68,11 @@ impl DirectoryReplicaCounts {
 /// lose ISR membership and leadership as in [`fail_replicas`]. Directories that are already offline or were never
 /// registered change nothing.
 pub fn fail_directories(
-    view: View<'_>,
+    view: DecisionContext<'_>,
     broker: BrokerId,
     epoch: BrokerEpoch,
     offline: &[DirectoryId],
-) -> Result<Outcome<()>, BrokerError> {
+) -> Result<ControllerResult<()>, BrokerError> {
     let registration = view.incarnation(broker, epoch)?;
     let (gone, online): (Vec<DirectoryId>, Vec<DirectoryId>) = registration
         .log_dirs
@@ -107,39 +107,41 @@ pub fn fail_directories(
 /// that is already recorded succeeds without a record. The whole request is rejected only if the sender is not the
 /// registered incarnation.
 pub fn assign_directories(
-    view: View<'_>,
+    view: DecisionContext<'_>,
     request: &AssignDirectoriesRequest,
-) -> Result<Outcome<Vec<KafkaError>>, BrokerError> {
+) -> Result<ControllerResult<Vec<KafkaError>>, BrokerError> {
     let broker = BrokerId(request.broker_id);
     let registration = view.incarnation(broker, BrokerEpoch(request.broker_epoch))?;
     let mut made = Vec::new();
     let results = request
         .assignments
         .iter()
-        .map(|wish| match assign(view, registration, wish) {
-            Ok(record) => {
-                made.extend(record);
-                success()
-            }
-            Err(error) => kafka_error(&error),
-        })
+        .map(
+            |requested_change| match assign(view, registration, requested_change) {
+                Ok(record) => {
+                    made.extend(record);
+                    success()
+                }
+                Err(error) => kafka_error(&error),
+            },
+        )
         .collect();
-    Ok(Outcome {
+    Ok(ControllerResult {
         records: made,
         reply: results,
     })
 }
 
 fn assign(
-    view: View<'_>,
+    view: DecisionContext<'_>,
     broker: &BrokerRegistration,
-    wish: &DirectoryAssignment,
+    requested_change: &DirectoryAssignment,
 ) -> Result<Option<MetadataRecord>, AssignDirectoryError> {
-    let directory = DirectoryId::from_slice(&wish.directory)
+    let directory = DirectoryId::from_slice(&requested_change.directory)
         .filter(|id| !id.is_zero())
         .ok_or(AssignDirectoryError::Malformed)?;
-    let topic_id = TopicId::from_slice(&wish.topic_id).ok_or(AssignDirectoryError::Malformed)?;
-    let tp = TopicPartition::new(topic_id, PartitionIndex(wish.partition));
+    let topic_id = TopicId::from_slice(&requested_change.topic_id).ok_or(AssignDirectoryError::Malformed)?;
+    let tp = TopicPartition::new(topic_id, PartitionIndex(requested_change.partition));
     let change = PartitionChange::of(view, tp).ok_or(AssignDirectoryError::UnknownPartition)?;
     let partition = change.old();
     if !partition.replicas.contains(&broker.id) {

@@ -8,7 +8,7 @@ use metadata::{ClusterImage, PartitionRegistration};
 use protocol::grpc::v1::{Heartbeat, ReplicaBytes};
 use protocol::{BrokerId, DirectoryId, PartitionIndex, TopicId, TopicPartition};
 
-use super::{FullDirectories, Now};
+use super::{FullDirectories, MonotonicTime};
 
 /// What the active controller knows about the brokers' disks.
 #[derive(Clone, Debug, Default)]
@@ -23,10 +23,10 @@ pub struct DiskUsage {
 #[derive(Clone, Debug, Default)]
 struct BrokerUsage {
     /// The size of all replicas together, and when it was reported.
-    total: Option<(u64, Now)>,
+    total: Option<(u64, MonotonicTime)>,
     /// Replica sizes. Very small replicas are omitted.
     replicas: HashMap<TopicPartition, u64>,
-    directories: BTreeMap<DirectoryId, Space>,
+    directories: BTreeMap<DirectoryId, DiskSpace>,
     /// The sizes of stray replicas that the broker reuses if their partition is assigned to it.
     strays: HashMap<(TopicPartition, DirectoryId), u64>,
     /// Stray replicas reported since the last report of replica sizes. A stray that is reused is in neither `strays`
@@ -36,7 +36,7 @@ struct BrokerUsage {
 
 /// The disk of one log directory, in bytes.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Space {
+pub(super) struct DiskSpace {
     pub(super) total: u64,
     /// Free space above the reserve.
     pub(super) usable: u64,
@@ -63,7 +63,7 @@ impl DiskUsage {
     }
 
     /// Records the sizes and the free space in a heartbeat.
-    pub fn on_heartbeat(&mut self, broker: BrokerId, heartbeat: &Heartbeat, now: Now) {
+    pub fn on_heartbeat(&mut self, broker: BrokerId, heartbeat: &Heartbeat, now: MonotonicTime) {
         self.awaited.remove(&broker);
         let usage = self.brokers.entry(broker).or_default();
         if let Some(sizes) = &heartbeat.replica_bytes {
@@ -73,7 +73,7 @@ impl DiskUsage {
             let id = DirectoryId::from_slice(&reported.directory_id)?;
             let earlier = usage.directories.get(&id);
             let earlier = earlier.filter(|_| heartbeat.replica_bytes.is_none());
-            let space = Space {
+            let space = DiskSpace {
                 total: reported.total_bytes,
                 usable: reported.usable_bytes,
                 usable_with_sizes: earlier.map_or(reported.usable_bytes, |space| space.usable_with_sizes),
@@ -91,7 +91,7 @@ impl DiskUsage {
         awaited.all(|broker| broker.fenced)
     }
 
-    pub(super) fn space(&self, broker: BrokerId, directory: DirectoryId) -> Option<Space> {
+    pub(super) fn space(&self, broker: BrokerId, directory: DirectoryId) -> Option<DiskSpace> {
         self.brokers.get(&broker)?.directories.get(&directory).copied()
     }
 
@@ -128,7 +128,11 @@ impl DiskUsage {
     }
 
     /// The bytes on each of the brokers; `None` unless all of them have reported after `since`.
-    pub(super) fn totals(&self, brokers: &BTreeSet<BrokerId>, since: Now) -> Option<Vec<(u64, BrokerId)>> {
+    pub(super) fn totals(
+        &self,
+        brokers: &BTreeSet<BrokerId>,
+        since: MonotonicTime,
+    ) -> Option<Vec<(u64, BrokerId)>> {
         let total = |&id: &BrokerId| {
             let (total, reported_at) = self.brokers.get(&id)?.total?;
             (reported_at > since).then_some((total, id))
@@ -185,7 +189,7 @@ impl BrokerUsage {
         }
     }
 
-    fn update_sizes(&mut self, sizes: &ReplicaBytes, now: Now) {
+    fn update_sizes(&mut self, sizes: &ReplicaBytes, now: MonotonicTime) {
         if sizes.anew {
             self.replicas.clear();
         }

@@ -10,7 +10,7 @@ use metadata::{
 use protocol::{BrokerId, features::REASSIGNMENT};
 
 use super::{
-    DrainError, Outcome, View,
+    ControllerResult, DecisionContext, DrainError,
     partition_change::{PartitionChange, partitions_of},
 };
 
@@ -19,7 +19,7 @@ const NAMED: usize = 5;
 
 /// Marks a broker as drained. Fails if too few other brokers remain for its partitions, because the drain could never
 /// finish.
-pub fn drain(view: View<'_>, broker: BrokerId) -> Result<Outcome<()>, DrainError> {
+pub fn drain(view: DecisionContext<'_>, broker: BrokerId) -> Result<ControllerResult<()>, DrainError> {
     if view.image.metadata_version() < REASSIGNMENT {
         return Err(DrainError::Level(view.image.metadata_version()));
     }
@@ -27,7 +27,7 @@ pub fn drain(view: View<'_>, broker: BrokerId) -> Result<Outcome<()>, DrainError
         return Err(DrainError::NotRegistered(broker));
     }
     if is_drained(view.image, broker) {
-        return Ok(Outcome::unchanged(()));
+        return Ok(ControllerResult::unchanged(()));
     }
     let can_take = |other: &&Arc<BrokerRegistration>| {
         other.id != broker && other.is_eligible() && !is_drained(view.image, other.id)
@@ -67,15 +67,15 @@ pub fn drain(view: View<'_>, broker: BrokerId) -> Result<Outcome<()>, DrainError
     };
     let mut records = vec![drained_record(broker, Some(()))];
     records.extend(partitions_of(view, broker).filter_map(end_override));
-    Ok(Outcome { records, reply: () })
+    Ok(ControllerResult { records, reply: () })
 }
 
 /// Ends a broker's drain. Replicas that have moved away stay where they are until the load is next balanced.
-pub fn resume(view: View<'_>, broker: BrokerId) -> Outcome<()> {
+pub fn resume(view: DecisionContext<'_>, broker: BrokerId) -> ControllerResult<()> {
     if !is_drained(view.image, broker) {
-        return Outcome::unchanged(());
+        return ControllerResult::unchanged(());
     }
-    Outcome {
+    ControllerResult {
         records: vec![drained_record(broker, None)],
         reply: (),
     }

@@ -11,8 +11,8 @@ use protocol::{
 };
 
 use super::{
-    ElectionError, Outcome, ReassignmentError, View, kafka_error,
-    partition_change::{Election, PartitionChange},
+    ControllerResult, DecisionContext, ElectionError, ReassignmentError, kafka_error,
+    partition_change::{ElectionMode, PartitionChange},
     success,
 };
 
@@ -20,11 +20,14 @@ use super::{
 /// operator's last resort and may lose data.
 ///
 /// A request that names no partition applies to all, and the response lists only those that needed an election.
-pub fn elect_leaders(view: View<'_>, request: &ElectLeadersRequest) -> Outcome<Vec<PartitionResult>> {
+pub fn elect_leaders(
+    view: DecisionContext<'_>,
+    request: &ElectLeadersRequest,
+) -> ControllerResult<Vec<PartitionResult>> {
     let election = if request.unclean {
-        Election::Unclean
+        ElectionMode::Unclean
     } else {
-        Election::Preferred
+        ElectionMode::Preferred
     };
     let mut made = Vec::new();
     let mut results = Vec::new();
@@ -32,7 +35,7 @@ pub fn elect_leaders(view: View<'_>, request: &ElectLeadersRequest) -> Outcome<V
         for tp in all_partitions(view.image) {
             let result = elect(view, tp, election);
             if result != Err(ElectionError::NotNeeded) {
-                answer(&mut made, &mut results, reference(view.image, tp), result);
+                response(&mut made, &mut results, reference(view.image, tp), result);
             }
         }
     } else {
@@ -45,17 +48,17 @@ pub fn elect_leaders(view: View<'_>, request: &ElectLeadersRequest) -> Outcome<V
                 Some(tp) => elect(view, tp, election),
                 None => Err(ElectionError::UnknownPartition),
             };
-            answer(&mut made, &mut results, named.clone(), result);
+            response(&mut made, &mut results, named.clone(), result);
         }
     }
-    Outcome {
+    ControllerResult {
         records: made,
         reply: results,
     }
 }
 
 /// Moves the leadership of at most `max` partitions to their preferred leaders. The reply is the number moved.
-pub fn rebalance_leaders(view: View<'_>, max: usize) -> Outcome<usize> {
+pub fn rebalance_leaders(view: DecisionContext<'_>, max: usize) -> ControllerResult<usize> {
     let not_preferred = view.image.topics.values().flat_map(|topic| {
         let partitions = topic.partitions.iter();
         partitions
@@ -65,10 +68,10 @@ pub fn rebalance_leaders(view: View<'_>, max: usize) -> Outcome<usize> {
     let made: Vec<_> = not_preferred
         // The count is usually zero, which skips the scan.
         .take(view.image.leader_counts.not_preferred)
-        .filter_map(|tp| elect(view, tp, Election::Preferred).ok())
+        .filter_map(|tp| elect(view, tp, ElectionMode::Preferred).ok())
         .take(max)
         .collect();
-    Outcome {
+    ControllerResult {
         reply: made.len(),
         records: made,
     }
@@ -77,18 +80,21 @@ pub fn rebalance_leaders(view: View<'_>, max: usize) -> Outcome<usize> {
 /// Elects replicas that may lack records, for partitions that nobody leads and that are still as they were when an
 /// operator compared their replicas' logs. If every replica's broker is unregistered, another broker may lead with an
 /// empty log.
-pub fn recover_partitions(view: View<'_>, request: &RecoverPartitionsRequest) -> Outcome<Vec<KafkaError>> {
+pub fn recover_partitions(
+    view: DecisionContext<'_>,
+    request: &RecoverPartitionsRequest,
+) -> ControllerResult<Vec<KafkaError>> {
     let mut made = Vec::new();
     let mut seen = std::collections::BTreeSet::new();
-    let results = request.partitions.iter().map(|wish| {
+    let results = request.partitions.iter().map(|requested_change| {
         let named = PartitionRef {
-            name: wish.topic.clone(),
-            partition: wish.partition,
+            name: requested_change.topic.clone(),
+            partition: requested_change.partition,
             ..PartitionRef::default()
         };
-        let elected = match resolve(view.image, &named).filter(|_| !wish.topic.is_empty()) {
+        let elected = match resolve(view.image, &named).filter(|_| !requested_change.topic.is_empty()) {
             Some(tp) if !seen.insert(tp) => Err(ElectionError::NotNeeded),
-            Some(tp) => recover(view, tp, wish),
+            Some(tp) => recover(view, tp, requested_change),
             None => Err(ElectionError::UnknownPartition),
         };
         match elected {
@@ -100,22 +106,25 @@ pub fn recover_partitions(view: View<'_>, request: &RecoverPartitionsRequest) ->
         }
     });
     let reply = results.collect();
-    Outcome { records: made, reply }
+    ControllerResult { records: made, reply }
 }
 
 fn recover(
-    view: View<'_>,
+    view: DecisionContext<'_>,
     tp: TopicPartition,
-    wish: &PartitionRecovery,
+    requested_change: &PartitionRecovery,
 ) -> Result<MetadataRecord, ElectionError> {
     let change = PartitionChange::of(view, tp).ok_or(ElectionError::UnknownPartition)?;
-    let (partition, leader) = (change.old(), BrokerId(wish.leader));
-    let (shown, current) = (PartitionEpoch(wish.partition_epoch), partition.partition_epoch);
+    let (partition, leader) = (change.old(), BrokerId(requested_change.leader));
+    let (shown, current) = (
+        PartitionEpoch(requested_change.partition_epoch),
+        partition.partition_epoch,
+    );
     if current != shown {
         return Err(ElectionError::ChangedSince { shown, current });
     }
     if partition.leader.is_some() || partition.replicas.contains(&leader) || !view.is_eligible(leader) {
-        return elect(view, tp, Election::Chosen(leader));
+        return elect(view, tp, ElectionMode::Chosen(leader));
     }
     // A fenced broker may only be stopped. Unregistering it is the operator's statement that it is gone for good.
     let is_registered = |id: &&BrokerId| view.image.brokers.contains_key(*id);
@@ -137,14 +146,14 @@ fn recover(
     change
         .replacing_all_with(replicas)
         .with_origin(origin)
-        .electing(Election::Chosen(leader))
+        .electing(ElectionMode::Chosen(leader))
         .record(|id| view.is_eligible(id))
         .ok_or(ElectionError::NoneAvailable)
 }
 
 /// Up to `count` brokers for a partition that starts again empty: `leader`, then the brokers after it in id order that can
 /// take a replica. Followers are therefore spread as evenly as the leaders are.
-fn substitutes(view: View<'_>, leader: BrokerId, count: usize) -> Vec<BrokerId> {
+fn substitutes(view: DecisionContext<'_>, leader: BrokerId, count: usize) -> Vec<BrokerId> {
     let ids = || view.image.brokers.keys().copied();
     let others = ids()
         .filter(|&id| id > leader)
@@ -157,11 +166,15 @@ fn substitutes(view: View<'_>, leader: BrokerId, count: usize) -> Vec<BrokerId> 
     std::iter::once(leader).chain(followers).take(count).collect()
 }
 
-fn elect(view: View<'_>, tp: TopicPartition, election: Election) -> Result<MetadataRecord, ElectionError> {
+fn elect(
+    view: DecisionContext<'_>,
+    tp: TopicPartition,
+    election: ElectionMode,
+) -> Result<MetadataRecord, ElectionError> {
     let change = PartitionChange::of(view, tp).ok_or(ElectionError::UnknownPartition)?;
     let partition = change.old();
     match election {
-        Election::Preferred => {
+        ElectionMode::Preferred => {
             if partition.leader.is_some() && partition.leader == partition.preferred_leader() {
                 return Err(ElectionError::NotNeeded);
             }
@@ -172,7 +185,7 @@ fn elect(view: View<'_>, tp: TopicPartition, election: Election) -> Result<Metad
                 return Err(ElectionError::PreferredNotAvailable);
             }
         }
-        Election::Unclean | Election::Chosen(_) | Election::AsConfigured => {
+        ElectionMode::Unclean | ElectionMode::Chosen(_) | ElectionMode::AsConfigured => {
             if partition.leader.is_some() {
                 return Err(ElectionError::NotNeeded);
             }
@@ -184,7 +197,7 @@ fn elect(view: View<'_>, tp: TopicPartition, election: Election) -> Result<Metad
         .ok_or(ElectionError::NoneAvailable)
 }
 
-fn answer(
+fn response(
     made: &mut Vec<MetadataRecord>,
     results: &mut Vec<PartitionResult>,
     partition: PartitionRef,

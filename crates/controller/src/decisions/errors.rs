@@ -19,7 +19,7 @@ pub enum BrokerError {
         broker: BrokerId,
     },
     /// The broker has registered again with a new epoch.
-    #[error("broker {broker} presents epoch {presented}; its current epoch is {current}")]
+    #[error("broker {broker} sent the broker epoch {presented}, but its current epoch is {current}")]
     StaleEpoch {
         /// The broker.
         broker: BrokerId,
@@ -43,7 +43,7 @@ pub enum RegisterError {
     #[error("registration is malformed: {0}")]
     Malformed(String),
     /// The broker would misread the metadata log.
-    #[error("broker {broker} cannot take part: {why}")]
+    #[error("broker {broker} cannot join the cluster: {why}")]
     FeatureLevel {
         /// The id.
         broker: BrokerId,
@@ -59,13 +59,13 @@ pub enum ElectionError {
     #[error("no such topic or partition")]
     UnknownPartition,
     /// The partition already has the leader that the election would choose.
-    #[error("the leader is already the one that is asked for")]
+    #[error("the requested replica is already the leader")]
     NotNeeded,
     /// The preferred leader is not in sync, or not alive.
     #[error("the preferred leader is not an in-sync, live broker")]
     PreferredNotAvailable,
     /// No replica is alive.
-    #[error("no replica is alive that could lead")]
+    #[error("no live replica is eligible to become the leader")]
     NoneAvailable,
     /// A broker without a replica may lead only if every replica's broker is unregistered.
     #[error(
@@ -84,7 +84,7 @@ pub enum ElectionError {
     Replacement(#[from] ReassignmentError),
     /// The partition has changed since the operator compared its replicas.
     #[error(
-        "the partition has changed since its replicas were compared (epoch {shown}, now {current}): look again"
+        "the partition has changed since its replicas were compared (epoch {shown}, now {current}); run the command again"
     )]
     ChangedSince {
         /// The epoch that the operator saw.
@@ -104,10 +104,10 @@ pub enum AlterPartitionError {
     #[error("the topic has no such partition")]
     UnknownPartition,
     /// The leader's epochs are newer than this controller's, so this controller is not the active one.
-    #[error("the leader has epochs that this controller has not given")]
+    #[error("the leader's epoch is newer than any that this controller has assigned")]
     ControllerBehind,
     /// The request's leader epoch is stale.
-    #[error("leader epoch {presented} is over; the current one is {current}")]
+    #[error("leader epoch {presented} is stale; the current epoch is {current}")]
     FencedLeaderEpoch {
         /// The epoch in the request.
         presented: LeaderEpoch,
@@ -115,7 +115,7 @@ pub enum AlterPartitionError {
         current: LeaderEpoch,
     },
     /// The request's partition epoch is stale.
-    #[error("partition epoch {presented} is over; the current one is {current}")]
+    #[error("partition epoch {presented} is stale; the current epoch is {current}")]
     OldPartitionEpoch {
         /// The epoch in the request.
         presented: PartitionEpoch,
@@ -126,10 +126,10 @@ pub enum AlterPartitionError {
     #[error("the request is not valid: {0}")]
     Invalid(&'static str),
     /// The change was applied and completed a reassignment, and another replica is now the leader.
-    #[error("the change is made, and another replica leads: the reassignment that waited for it is complete")]
+    #[error("the ISR change completed a reassignment, and a new leader was elected")]
     NewLeaderElected,
     /// A member is unregistered, fenced or shutting down, or has registered again since it caught up.
-    #[error("broker {broker} may not be in the in-sync set: {why}")]
+    #[error("broker {broker} is not eligible for the ISR: {why}")]
     Ineligible {
         /// The member.
         broker: BrokerId,
@@ -154,7 +154,7 @@ pub enum ReassignmentError {
     #[error("the request names the partition twice")]
     NamedTwice,
     /// There is nothing to cancel.
-    #[error("no reassignment of the partition is under way")]
+    #[error("no reassignment of the partition is in progress")]
     NotInProgress,
     /// The replica assignment is invalid.
     #[error("{0}")]
@@ -170,14 +170,14 @@ pub enum ReassignmentError {
         wanted: usize,
     },
     /// The replication factor is not positive, or there are too few live brokers for it.
-    #[error("a partition cannot have {0} replicas here: it takes as many brokers that are alive")]
+    #[error("replication factor {0} is invalid: it needs that many live brokers")]
     Unplaceable(i32),
     /// A broker would exceed its replica limit.
     #[error(transparent)]
     TooManyReplicas(#[from] TooManyReplicas),
 }
 
-impl KafkaCode for ReassignmentError {
+impl ToKafkaErrorCode for ReassignmentError {
     fn code(&self) -> ErrorCode {
         match self {
             Self::Level(_) => ErrorCode::UnsupportedVersion,
@@ -218,7 +218,7 @@ pub enum DrainError {
     },
 }
 
-impl KafkaCode for DrainError {
+impl ToKafkaErrorCode for DrainError {
     fn code(&self) -> ErrorCode {
         match self {
             Self::Level(_) => ErrorCode::UnsupportedVersion,
@@ -270,10 +270,10 @@ pub enum TopicError {
     #[error("topic {0:?} already exists")]
     Exists(TopicName),
     /// The name is reserved for an internal topic.
-    #[error("topic {0:?} belongs to the system and is not created on request")]
+    #[error("topic {0:?} is internal and cannot be created by clients")]
     Reserved(TopicName),
     /// No topic has this name.
-    #[error("there is no topic {0:?}")]
+    #[error("topic {0:?} does not exist")]
     UnknownName(String),
     /// No topic has this id.
     #[error("no topic has the id {0}")]
@@ -308,7 +308,7 @@ pub enum TopicError {
     #[error("{0}")]
     Assignment(String),
     /// The request creates more partitions than the limit per request.
-    #[error("the request makes more than {0} partitions: make fewer at a time")]
+    #[error("the request creates more than {0} partitions; create fewer at a time")]
     TooMany(usize),
     /// A broker could not open the partitions' logs.
     #[error(transparent)]
@@ -320,7 +320,7 @@ pub enum TopicError {
     #[error("configuration {0} has no value")]
     NullValue(String),
     /// The decision's records do not apply to the image that it was made on. This is a bug.
-    #[error("the controller decided what does not fit: {0}")]
+    #[error("internal error: the controller's records conflict with the metadata: {0}")]
     Unfit(#[from] ApplyError),
 }
 
@@ -331,7 +331,7 @@ pub enum AlterConfigsError {
     #[error("{0}")]
     Resource(String),
     /// No topic has this name.
-    #[error("there is no topic {0:?}")]
+    #[error("topic {0:?} does not exist")]
     UnknownTopic(TopicName),
     /// The request names a resource or a key twice.
     #[error("the request names {0} twice")]
@@ -340,7 +340,7 @@ pub enum AlterConfigsError {
     #[error("configuration {0} has no value")]
     NullValue(String),
     /// An operation of an unknown kind.
-    #[error("operation {op} on configuration {key} is not known")]
+    #[error("unknown operation {op} on configuration {key}")]
     UnknownOperation {
         /// The key.
         key: String,
@@ -348,13 +348,13 @@ pub enum AlterConfigsError {
         op: i32,
     },
     /// An append or subtract operation on a key that is not a list.
-    #[error("configuration {0} is not a list: it can be set or deleted")]
+    #[error("configuration {0} is not a list, so it can only be set or deleted")]
     NotAList(String),
     /// A key or value is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// The decision's records do not apply to the image that it was made on. This is a bug.
-    #[error("the controller decided what does not fit: {0}")]
+    #[error("internal error: the controller's records conflict with the metadata: {0}")]
     Unfit(#[from] ApplyError),
 }
 
@@ -388,11 +388,11 @@ pub enum AccessError {
     #[error("{0}")]
     Mechanism(String),
     /// The request has more changes than the limit per request.
-    #[error("the request changes more than {0} of them: change fewer at a time")]
+    #[error("the request has more than {0} changes; send fewer at a time")]
     TooMany(usize),
     /// Scanning all ACLs for each filter would block the controller for too long.
     #[error(
-        "the request has too many filters for {0} ACLs: send fewer at a time, or such that say everything of an ACL"
+        "the request has too many filters to match against {0} ACLs; send fewer at a time, or filters that specify every field"
     )]
     TooManyFilters(usize),
     /// The ACLs on the cluster would allow ALTER to nobody who can log in.
@@ -409,7 +409,7 @@ pub enum AccessError {
     LastAdministratorLogin(String),
 }
 
-impl KafkaCode for AccessError {
+impl ToKafkaErrorCode for AccessError {
     fn code(&self) -> ErrorCode {
         match self {
             Self::Level(_) => ErrorCode::UnsupportedVersion,
@@ -427,12 +427,12 @@ impl KafkaCode for AccessError {
 }
 
 /// An error that maps to a Kafka error code.
-pub(crate) trait KafkaCode: std::fmt::Display {
+pub(crate) trait ToKafkaErrorCode: std::fmt::Display {
     /// The Kafka error code.
     fn code(&self) -> ErrorCode;
 }
 
-impl KafkaCode for BrokerError {
+impl ToKafkaErrorCode for BrokerError {
     fn code(&self) -> ErrorCode {
         match self {
             Self::NotRegistered { .. } => ErrorCode::BrokerIdNotRegistered,
@@ -441,7 +441,7 @@ impl KafkaCode for BrokerError {
     }
 }
 
-impl KafkaCode for RegisterError {
+impl ToKafkaErrorCode for RegisterError {
     fn code(&self) -> ErrorCode {
         match self {
             Self::Duplicate { .. } => ErrorCode::DuplicateBrokerRegistration,
@@ -451,7 +451,7 @@ impl KafkaCode for RegisterError {
     }
 }
 
-impl KafkaCode for ElectionError {
+impl ToKafkaErrorCode for ElectionError {
     fn code(&self) -> ErrorCode {
         match self {
             Self::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
@@ -465,7 +465,7 @@ impl KafkaCode for ElectionError {
     }
 }
 
-impl KafkaCode for AlterPartitionError {
+impl ToKafkaErrorCode for AlterPartitionError {
     fn code(&self) -> ErrorCode {
         match self {
             Self::UnknownTopic => ErrorCode::UnknownTopicId,
@@ -480,7 +480,7 @@ impl KafkaCode for AlterPartitionError {
     }
 }
 
-impl KafkaCode for AssignDirectoryError {
+impl ToKafkaErrorCode for AssignDirectoryError {
     fn code(&self) -> ErrorCode {
         match self {
             Self::Malformed => ErrorCode::InvalidRequest,
@@ -491,7 +491,7 @@ impl KafkaCode for AssignDirectoryError {
     }
 }
 
-impl KafkaCode for TopicError {
+impl ToKafkaErrorCode for TopicError {
     fn code(&self) -> ErrorCode {
         match self {
             Self::InvalidName(_) | Self::Collides { .. } | Self::Reserved(_) => {
@@ -512,7 +512,7 @@ impl KafkaCode for TopicError {
     }
 }
 
-impl KafkaCode for AlterConfigsError {
+impl ToKafkaErrorCode for AlterConfigsError {
     fn code(&self) -> ErrorCode {
         match self {
             Self::Resource(_) | Self::NamedTwice(_) | Self::NullValue(_) | Self::UnknownOperation { .. } => {
@@ -530,7 +530,7 @@ impl KafkaCode for AlterConfigsError {
     private_bounds,
     reason = "KafkaCode is this module's own map; callers only need the result"
 )]
-pub fn kafka_error<E: KafkaCode>(error: &E) -> KafkaError {
+pub fn kafka_error<E: ToKafkaErrorCode>(error: &E) -> KafkaError {
     KafkaError {
         code: error.code().code().into(),
         message: error.to_string(),

@@ -12,11 +12,11 @@ use protocol::{
     },
 };
 
-use super::{Outcome, View, success};
+use super::{ControllerResult, DecisionContext, success};
 
 /// The feature levels that a node reported as supported.
 #[derive(Clone, Debug, PartialEq)]
-pub struct KnownLevels {
+pub struct SupportedFeatureLevels {
     /// The process that responded.
     pub incarnation: IncarnationId,
     /// Its supported features. Empty for commit b4c8e7f, which reports none.
@@ -24,7 +24,7 @@ pub struct KnownLevels {
 }
 
 /// The response of each broker and controller that was asked; `None` if it did not respond.
-pub type Survey = BTreeMap<BrokerId, Option<KnownLevels>>;
+pub type FeatureSupportByNode = BTreeMap<BrokerId, Option<SupportedFeatureLevels>>;
 
 /// The finalized level of a feature. If the log has none, it is 1 for `metadata.version` and 0 for any other feature.
 pub fn finalized_level(image: &ClusterImage, name: &str) -> i16 {
@@ -38,21 +38,23 @@ pub fn finalized_level(image: &ClusterImage, name: &str) -> i16 {
 /// A level cannot be lowered, because its records are already in the log. The exception is `transaction.version`, which
 /// only selects the protocol that clients use. Records written at its higher levels are readable at any level.
 pub fn update_features(
-    view: View<'_>,
+    view: DecisionContext<'_>,
     request: &UpdateFeaturesRequest,
-    survey: &Survey,
-) -> Outcome<Vec<NamedError>> {
-    let judged: Vec<_> = request
+    survey: &FeatureSupportByNode,
+) -> ControllerResult<Vec<NamedError>> {
+    let validated: Vec<_> = request
         .updates
         .iter()
-        .map(|update| judge(view.image, update, survey))
+        .map(|update| validate(view.image, update, survey))
         .collect();
     // Tools show only the first error, so every feature carries the reason.
-    let reason = judged.iter().find_map(|judged| judged.as_ref().err());
-    let reply = request.updates.iter().zip(&judged).map(|(update, judged)| {
-        let error = match (judged, reason) {
-            (Err(why), _) => refusal(why.clone()),
-            (Ok(_), Some(why)) => refusal(format!("another feature of this request was refused: {why}")),
+    let reason = validated.iter().find_map(|validated| validated.as_ref().err());
+    let reply = request.updates.iter().zip(&validated).map(|(update, validated)| {
+        let error = match (validated, reason) {
+            (Err(why), _) => rejection(why.clone()),
+            (Ok(_), Some(why)) => rejection(format!(
+                "another feature update in this request was rejected: {why}"
+            )),
             (Ok(_), None) => success(),
         };
         NamedError {
@@ -62,11 +64,11 @@ pub fn update_features(
     });
     let reply = reply.collect();
     if reason.is_some() || request.validate_only {
-        return Outcome::unchanged(reply);
+        return ControllerResult::unchanged(reply);
     }
-    let changes = request.updates.iter().zip(&judged);
-    let records = changes.filter(|(_, judged)| **judged == Ok(Change::Finalize));
-    Outcome {
+    let changes = request.updates.iter().zip(&validated);
+    let records = changes.filter(|(_, validated)| **validated == Ok(FeatureLevelChange::Finalize));
+    ControllerResult {
         records: records
             .map(|(update, _)| {
                 records::record(Record::Feature(FeatureRecord {
@@ -81,91 +83,96 @@ pub fn update_features(
 
 /// The effect of a valid update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Change {
+enum FeatureLevelChange {
     Finalize,
     /// The level is finalized already.
     Nothing,
 }
 
-fn judge(image: &ClusterImage, update: &FeatureUpdate, survey: &Survey) -> Result<Change, String> {
+fn validate(
+    image: &ClusterImage,
+    update: &FeatureUpdate,
+    survey: &FeatureSupportByNode,
+) -> Result<FeatureLevelChange, String> {
     let FeatureUpdate { name, level, .. } = update;
     if !features::SUPPORTED.iter().any(|known| known.name == name) {
         return Err(format!("feature {name:?} is not known; known: {}", known_names()));
     }
     let current = i32::from(finalized_level(image, name));
     if *level == current {
-        return Ok(Change::Nothing);
+        return Ok(FeatureLevelChange::Nothing);
     }
     if *level < current {
-        return judge_lower(update, current);
+        return validate_downgrade(update, current);
     }
     if update.upgrade_type() != FeatureUpgradeType::Upgrade {
         return Err(format!(
-            "{name} is at level {current}: {level} is no downgrade; ask for an upgrade"
+            "{name} is at level {current}, so level {level} is not a downgrade; request an upgrade instead"
         ));
     }
     if name == COORDINATOR_PLACEMENT && image.topic(CONSUMER_OFFSETS).is_some() {
         return Err(format!(
-            "{name} stays at level {current}: {CONSUMER_OFFSETS} exists, and some of its groups would not be found"
+            "{name} must stay at level {current}: {CONSUMER_OFFSETS} exists, and the change would map some groups \
+             to other partitions"
         ));
     }
     if let Some(missing) = image.brokers.keys().find(|id| !survey.contains_key(id)) {
-        return Err(format!("broker {missing} registered just now: ask again"));
+        return Err(format!("broker {missing} registered during the request; retry"));
     }
     survey
         .iter()
         .try_for_each(|(&node, known)| check_node(image, node, known.as_ref(), name, *level))?;
-    Ok(Change::Finalize)
+    Ok(FeatureLevelChange::Finalize)
 }
 
 /// Validates a downgrade. No node needs to be checked, because a node that supports a level also supports the lower
 /// ones.
-fn judge_lower(update: &FeatureUpdate, current: i32) -> Result<Change, String> {
+fn validate_downgrade(update: &FeatureUpdate, current: i32) -> Result<FeatureLevelChange, String> {
     let FeatureUpdate { name, level, .. } = update;
     if name != TRANSACTION_VERSION {
         return Err(format!(
-            "{name} is at level {current} and cannot go back to {level}: the metadata log holds what only \
-             level {current} allows"
+            "{name} cannot be downgraded from level {current} to {level}: the metadata log has records that need \
+             level {current}"
         ));
     }
     if *level < 0 {
-        return Err(format!("{name} has no level {level}: its lowest is 0"));
+        return Err(format!("{name} has no level {level}; the lowest level is 0"));
     }
     if update.upgrade_type() == FeatureUpgradeType::Upgrade {
         return Err(format!(
-            "{name} is at level {current}: {level} is no upgrade; ask for a downgrade"
+            "{name} is at level {current}, so level {level} is not an upgrade; request a downgrade instead"
         ));
     }
-    Ok(Change::Finalize)
+    Ok(FeatureLevelChange::Finalize)
 }
 
 fn check_node(
     image: &ClusterImage,
     node: BrokerId,
-    known: Option<&KnownLevels>,
+    known: Option<&SupportedFeatureLevels>,
     name: &str,
     level: i32,
 ) -> Result<(), String> {
     let registered = image.brokers.get(&node);
     let Some(known) = known else {
         let way_out = if registered.is_some() {
-            "start it, or unregister it where it is gone for good"
+            "start it, or unregister it if it is permanently lost"
         } else {
             "start it"
         };
         return Err(format!(
-            "node {node} does not answer, so nobody knows whether it has {name} {level}: {way_out}"
+            "node {node} does not respond, so its support for {name} {level} is unknown: {way_out}"
         ));
     };
     if registered.is_some_and(|broker| broker.incarnation != known.incarnation) {
-        return Err(format!("broker {node} is starting again: ask once it is ready"));
+        return Err(format!("broker {node} is restarting; retry once it is ready"));
     }
     let (lowest, highest) = range(&known.features, name);
     if (lowest..=highest).contains(&level) {
         Ok(())
     } else {
         Err(format!(
-            "node {node} knows {name} {lowest} to {highest}, not {level}: upgrade it first"
+            "node {node} supports {name} {lowest} to {highest}, not {level}: upgrade it first"
         ))
     }
 }
@@ -178,8 +185,8 @@ pub fn check_levels(image: &ClusterImage, features: &[SupportedFeature]) -> Resu
             Ok(())
         } else {
             Err(format!(
-                "this cluster is at {name} {level} and the node's binary knows {lowest} to {highest}: \
-                 start it with a newer version of Ottla"
+                "this cluster is at {name} {level}, but the node supports only {lowest} to {highest}: start it \
+                 with a newer version of Ottla"
             ))
         }
     })
@@ -201,7 +208,7 @@ fn known_names() -> String {
     names.join(", ")
 }
 
-fn refusal(message: String) -> KafkaError {
+fn rejection(message: String) -> KafkaError {
     KafkaError {
         code: ErrorCode::InvalidUpdateVersion.code().into(),
         message,
@@ -226,18 +233,18 @@ mod tests {
         }
     }
 
-    fn new_binary() -> KnownLevels {
-        KnownLevels {
+    fn new_binary() -> SupportedFeatureLevels {
+        SupportedFeatureLevels {
             incarnation: IncarnationId::ZERO,
             features: features::SUPPORTED
                 .iter()
-                .map(features::Supported::to_wire)
+                .map(features::SupportedFeatureRange::to_wire)
                 .collect(),
         }
     }
 
-    fn first_release() -> KnownLevels {
-        KnownLevels {
+    fn first_release() -> SupportedFeatureLevels {
+        SupportedFeatureLevels {
             incarnation: IncarnationId::ZERO,
             features: Vec::new(),
         }
@@ -246,10 +253,10 @@ mod tests {
     fn decide(
         image: &ClusterImage,
         request: &UpdateFeaturesRequest,
-        nodes: &[Option<KnownLevels>],
+        nodes: &[Option<SupportedFeatureLevels>],
     ) -> (usize, String) {
         let defaults = NodeDefaults::new(BTreeMap::new());
-        let view = View {
+        let view = DecisionContext {
             image,
             defaults: &defaults,
             replica_limits: ReplicaLimits::none(),
@@ -278,7 +285,7 @@ mod tests {
             )
         );
         let (records, why) = decide(&image, &request, &[Some(new_binary()), None]);
-        assert!(records == 0 && why.contains("node 102 does not answer"), "{why}");
+        assert!(records == 0 && why.contains("node 102 does not respond"), "{why}");
     }
 
     #[test]
@@ -291,7 +298,7 @@ mod tests {
         );
         for level in [1, 0, -1] {
             let (records, why) = decide(&image, &update(METADATA_VERSION, level), &[Some(new_binary())]);
-            assert!(records == 0 && why.contains("cannot go back"), "{why}");
+            assert!(records == 0 && why.contains("cannot be downgraded"), "{why}");
         }
         let (_, why) = decide(&image, &update("no.such.feature", 1), &[Some(new_binary())]);
         assert!(why.contains("known: metadata.version"), "{why}");
@@ -304,7 +311,7 @@ mod tests {
         assert_eq!(raised, (1, String::new()));
         image.features.insert(TRANSACTION_VERSION.to_owned(), 2);
         let (records, why) = decide(&image, &update(TRANSACTION_VERSION, 0), &[]);
-        assert!(records == 0 && why.contains("ask for a downgrade"), "{why}");
+        assert!(records == 0 && why.contains("request a downgrade"), "{why}");
         let lower = |level| {
             let mut request = update(TRANSACTION_VERSION, level);
             request.updates[0].upgrade_type = FeatureUpgradeType::SafeDowngrade.into();
@@ -316,11 +323,11 @@ mod tests {
             "whoever is away knows the lower level too"
         );
         let (records, why) = decide(&image, &lower(-1), &[]);
-        assert!(records == 0 && why.contains("its lowest is 0"), "{why}");
+        assert!(records == 0 && why.contains("the lowest level is 0"), "{why}");
     }
 
     #[test]
-    fn a_node_below_a_finalized_level_is_refused_by_name() {
+    fn a_node_below_a_finalized_level_is_rejected_by_name() {
         let mut image = ClusterImage::default();
         assert_eq!(
             check_levels(&image, &[]),
@@ -336,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_not_placed_anew_once_there_may_be_some() {
+    fn groups_are_not_placed_again_once_there_may_be_some() {
         let update = update(COORDINATOR_PLACEMENT, 1);
         let empty = ClusterImage::default();
         assert_eq!(decide(&empty, &update, &[Some(new_binary())]), (1, String::new()));

@@ -47,14 +47,14 @@ struct ReportedDirectory {
 }
 
 /// The log directories of a broker that registers.
-pub(super) struct Directories {
+pub(super) struct ReportedDirectories {
     found: Vec<ReportedDirectory>,
     /// The epoch of the last registration, if its process records epochs.
     last: Option<BrokerEpoch>,
     some_are_unusable: bool,
 }
 
-impl Directories {
+impl ReportedDirectories {
     /// Reads the directories from `request`. `known` is the previous registration and `registration` the new one.
     pub(super) fn of(
         request: &Register,
@@ -78,7 +78,7 @@ impl Directories {
                 id,
                 epoch,
                 is_in_doubt: !runs.is_empty(),
-                is_copy: tells_epochs(request) && known.is_some_and(is_older),
+                is_copy: reports_epochs(request) && known.is_some_and(is_older),
             }
         });
         Self {
@@ -135,10 +135,10 @@ fn notes_epochs(broker: &BrokerRegistration) -> bool {
 
 /// The version string that is stored in the broker's registration.
 pub(super) fn version_of(request: &Register) -> String {
-    let suffix = if tells_epochs(request) { NOTES_EPOCHS } else { "" };
+    let suffix = if reports_epochs(request) { NOTES_EPOCHS } else { "" };
     format!("{}{suffix}", request.version)
 }
 
-fn tells_epochs(request: &Register) -> bool {
+fn reports_epochs(request: &Register) -> bool {
     !request.log_dirs.is_empty() && request.log_dir_epochs.len() == request.log_dirs.len()
 }

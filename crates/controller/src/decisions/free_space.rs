@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::grpc::v1::MoveReason;
 use protocol::{BrokerId, DirectoryId, TopicPartition};
 
-use super::View;
+use super::DecisionContext;
 
 /// A copy must leave this fraction of the disk free above the reserve, up to [`MAX_HEADROOM`]: the partitions on the
 /// disk grow while it runs.
@@ -28,7 +28,7 @@ pub(super) enum DiskFit {
 /// Free space minus the bytes that are yet to be copied.
 #[derive(Debug)]
 pub(super) struct FreeSpace<'a> {
-    view: View<'a>,
+    view: DecisionContext<'a>,
     /// Bytes yet to be copied into each file system.
     pending: BTreeMap<(BrokerId, DirectoryId), u64>,
 }
@@ -42,7 +42,7 @@ struct PendingCopy {
 
 impl<'a> FreeSpace<'a> {
     /// Accounts for every reassignment in progress.
-    pub(super) fn new(view: View<'a>) -> Self {
+    pub(super) fn new(view: DecisionContext<'a>) -> Self {
         let mut space = Self {
             view,
             pending: BTreeMap::new(),
@@ -148,7 +148,7 @@ impl<'a> FreeSpace<'a> {
 
 /// New replicas of reassignments whose directory is full, or will be before the copy is complete. If several compete
 /// for a file system, operators' copies get the space first, and then the copies that are closest to completion.
-pub(super) fn copies_without_space(view: View<'_>) -> BTreeSet<(TopicPartition, BrokerId)> {
+pub(super) fn copies_without_space(view: DecisionContext<'_>) -> BTreeSet<(TopicPartition, BrokerId)> {
     let mut by_file_system: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for &tp in &view.image.reassigned {
         let Some(partition) = view.image.partition(tp) else {
@@ -177,7 +177,7 @@ pub(super) fn copies_without_space(view: View<'_>) -> BTreeSet<(TopicPartition, 
     without_space
 }
 
-fn pending_copies(view: View<'_>, tp: TopicPartition) -> impl Iterator<Item = PendingCopy> {
+fn pending_copies(view: DecisionContext<'_>, tp: TopicPartition) -> impl Iterator<Item = PendingCopy> {
     view.image.partition(tp).into_iter().flat_map(move |partition| {
         let size = view.disks.partition_size(tp, partition);
         let replicas = partition.replicas.iter().zip(&partition.directories);

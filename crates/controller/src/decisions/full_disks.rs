@@ -6,7 +6,7 @@ use metadata::{PartitionRegistration, configs::min_insync_replicas};
 use protocol::{BrokerEpoch, BrokerId, DirectoryId, TopicPartition, grpc::v1::MetadataRecord};
 
 use super::{
-    BrokerError, Outcome, View,
+    BrokerError, ControllerResult, DecisionContext,
     partition_change::{PartitionChange, partitions_of},
 };
 
@@ -16,7 +16,7 @@ pub struct FullDirectories(BTreeMap<BrokerId, Vec<DirectoryId>>);
 
 impl FullDirectories {
     /// Records which of the broker's directories are full. Returns whether any is.
-    pub fn tell(&mut self, broker: BrokerId, full: Vec<DirectoryId>) -> bool {
+    pub fn notify(&mut self, broker: BrokerId, full: Vec<DirectoryId>) -> bool {
         if full.is_empty() {
             self.0.remove(&broker);
             return false;
@@ -40,21 +40,21 @@ impl FullDirectories {
 /// other replicas are in sync and have space. They keep their data and rejoin automatically. In other partitions they
 /// stay in the ISR and reject produce requests.
 pub fn relieve_full_directories(
-    view: View<'_>,
+    view: DecisionContext<'_>,
     broker: BrokerId,
     epoch: BrokerEpoch,
     full: &FullDirectories,
-) -> Result<Outcome<()>, BrokerError> {
+) -> Result<ControllerResult<()>, BrokerError> {
     view.incarnation(broker, epoch)?;
     let relieved = partitions_of(view, broker).filter_map(|tp| relieve(view, tp, broker, full));
-    Ok(Outcome {
+    Ok(ControllerResult {
         records: relieved.collect(),
         reply: (),
     })
 }
 
 fn relieve(
-    view: View<'_>,
+    view: DecisionContext<'_>,
     tp: TopicPartition,
     broker: BrokerId,
     full: &FullDirectories,

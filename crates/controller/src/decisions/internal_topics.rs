@@ -6,10 +6,10 @@ use metadata::{
 };
 use protocol::{CONSUMER_OFFSETS, TRANSACTION_STATE, TopicName};
 
-use super::{TopicError, View};
+use super::{DecisionContext, TopicError};
 
 /// Rejects the deletion of an internal topic, unless the operator has enabled it.
-pub(super) fn check_deletion(view: View<'_>, topic: &TopicName) -> Result<(), TopicError> {
+pub(super) fn check_deletion(view: DecisionContext<'_>, topic: &TopicName) -> Result<(), TopicError> {
     if !topic.is_internal() || may_delete_internal_topics(view.image, view.defaults) {
         return Ok(());
     }

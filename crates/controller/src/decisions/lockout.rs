@@ -13,8 +13,8 @@ use protocol::grpc::v1::{AccessPolicy, MetadataRecord};
 use security::{
     Principal,
     acl::{
-        AclBinding, AclSet, Authorizer, CLUSTER, Client, Operation, Permission, Resource, ResourceType,
-        WithoutAcl,
+        AclBinding, AclResource, AclSet, AclSubject, Authorizer, CLUSTER, NoAclPolicy, Operation, Permission,
+        ResourceType,
     },
     scram::ScramMechanism,
 };
@@ -23,7 +23,7 @@ use super::AccessError;
 
 /// Which principals without a stored credential are assumed to be able to log in.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum External {
+enum ExternalPrincipals {
     /// Any, if a listener accepts certificates or tokens.
     Any,
     /// Only those named like a certificate's subject. Otherwise a user whose password was removed earlier would count
@@ -32,7 +32,7 @@ enum External {
 }
 
 /// A broker's [`AccessPolicy`], parsed.
-pub(super) struct LockoutGuard<'a> {
+pub(super) struct AdminLockoutGuard<'a> {
     policy: &'a AccessPolicy,
     authorizer: Authorizer,
     mechanisms: Vec<ScramMechanism>,
@@ -40,7 +40,7 @@ pub(super) struct LockoutGuard<'a> {
     caller_address: IpAddr,
 }
 
-impl<'a> LockoutGuard<'a> {
+impl<'a> AdminLockoutGuard<'a> {
     pub(super) fn new(policy: &'a AccessPolicy) -> Self {
         let principals = |names: &[String]| {
             names
@@ -54,9 +54,9 @@ impl<'a> LockoutGuard<'a> {
             authorizer: Authorizer {
                 super_users: principals(&policy.super_users),
                 without_acl: if policy.allow_everyone_if_no_acl {
-                    WithoutAcl::Allow
+                    NoAclPolicy::Allow
                 } else {
-                    WithoutAcl::Refuse
+                    NoAclPolicy::Reject
                 },
             },
             mechanisms: mechanisms
@@ -85,7 +85,7 @@ impl<'a> LockoutGuard<'a> {
         for acl in removed.into_iter().filter(|acl| is_on_cluster(acl)) {
             is_changed |= after.acls.remove(acl);
         }
-        let has_administrator = |image| !self.administrators(image, External::Any).is_empty();
+        let has_administrator = |image| !self.administrators(image, ExternalPrincipals::Any).is_empty();
         if is_changed && !has_administrator(&after) && has_administrator(image) {
             return Err(AccessError::LastAdministratorAcl);
         }
@@ -104,18 +104,21 @@ impl<'a> LockoutGuard<'a> {
             return BTreeSet::new();
         };
         let super_users = &self.authorizer.super_users;
-        let can_log_in = |principal| self.can_log_in(&after, principal, External::Subjects);
+        let can_log_in = |principal| self.can_log_in(&after, principal, ExternalPrincipals::Subjects);
         if super_users.iter().any(can_log_in) {
             return BTreeSet::new();
         }
-        let mut lost = self.administrators(image, External::Subjects);
-        if !self.administrators(&after, External::Subjects).is_empty() {
+        let mut lost = self.administrators(image, ExternalPrincipals::Subjects);
+        if !self
+            .administrators(&after, ExternalPrincipals::Subjects)
+            .is_empty()
+        {
             lost.retain(|principal| super_users.contains(principal));
         }
         lost.iter().map(|principal| principal.name().to_owned()).collect()
     }
 
-    fn administrators(&self, image: &ClusterImage, external: External) -> BTreeSet<Principal> {
+    fn administrators(&self, image: &ClusterImage, external: ExternalPrincipals) -> BTreeSet<Principal> {
         // Collect every possible administrator, with the addresses from which it could be allowed. `User:*` stands for
         // the principals that are not known here.
         let mut candidates = BTreeSet::new();
@@ -151,14 +154,16 @@ impl<'a> LockoutGuard<'a> {
         by_name.map(|(principal, _)| principal).chain(others).collect()
     }
 
-    fn can_log_in(&self, image: &ClusterImage, principal: &Principal, external: External) -> bool {
+    fn can_log_in(&self, image: &ClusterImage, principal: &Principal, external: ExternalPrincipals) -> bool {
         let has_credential = |&mechanism: &ScramMechanism| {
             let key = (principal.name().to_owned(), mechanism);
             image.scram_credentials.contains_key(&key)
         };
         let is_external = match external {
-            External::Any => self.policy.accepts_certificates || self.policy.accepts_tokens,
-            External::Subjects => self.policy.accepts_certificates && principal.name().contains('='),
+            ExternalPrincipals::Any => self.policy.accepts_certificates || self.policy.accepts_tokens,
+            ExternalPrincipals::Subjects => {
+                self.policy.accepts_certificates && principal.name().contains('=')
+            }
         };
         // Logins of every kind give principals of type User.
         *principal == Principal::user(principal.name())
@@ -168,11 +173,11 @@ impl<'a> LockoutGuard<'a> {
     }
 
     fn may_alter(&self, acls: &AclSet, principal: &Principal, address: IpAddr) -> bool {
-        let cluster = Resource {
+        let cluster = AclResource {
             resource_type: ResourceType::Cluster,
             name: CLUSTER,
         };
-        let client = Client { principal, address };
+        let client = AclSubject { principal, address };
         !self.policy.has_authorizer
             || self
                 .authorizer

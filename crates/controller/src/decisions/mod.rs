@@ -6,7 +6,7 @@
 //! Rules for callers:
 //! 1. A decision sees the *speculative* image: the committed image plus every record in flight. Its records are added
 //!    to that image ([`ClusterImage::speculate`]) before the next decision is made.
-//! 2. The records of one [`Outcome`] become visible atomically. They go into one entry or, if they do not fit, between
+//! 2. The records of one [`ControllerResult`] become visible atomically. They go into one entry or, if they do not fit, between
 //!    a begin record and an end record.
 //! 3. A response waits until the entry with its records is committed. An outcome without records waits for the records
 //!    that were in flight when it was decided, because it depends on them.
@@ -46,9 +46,13 @@ mod topics;
 
 pub use acls::{MAX_ACCESS_CHANGES, create_acls, delete_acls};
 pub use alter_partition::alter_partitions;
-pub use balancer::{Absent, Balance, Balancer, Move, Obstacle, Reason, Stuck, stalled_reassignments};
+pub use balancer::{
+    Balancer, BalancerStatus, DownBroker, MoveObstacle, ReplicaMove, ReplicaMoveReason, StuckMove,
+    stalled_reassignments,
+};
 pub use brokers::{
-    Registered, begin_controlled_shutdown, fail_replicas, fence, may_shut_down, register, unfence, unregister,
+    RegistrationResult, begin_controlled_shutdown, fail_replicas, fence, may_shut_down, register, unfence,
+    unregister,
 };
 pub use cluster_clock::ClusterClock;
 pub use configs::{alter_configs, publish_agreed_defaults};
@@ -60,16 +64,20 @@ pub use errors::{
     AccessError, AlterConfigsError, AlterPartitionError, AssignDirectoryError, BrokerError, DrainError,
     ElectionError, ReassignmentError, RegisterError, TopicError, kafka_error, success,
 };
-pub use features::{KnownLevels, Survey, check_levels, finalized_level, update_features};
+pub use features::{
+    FeatureSupportByNode, SupportedFeatureLevels, check_levels, finalized_level, update_features,
+};
 pub use full_disks::{FullDirectories, relieve_full_directories};
-pub use placement::{NotEnoughBrokers, Placer};
+pub use placement::{NotEnoughBrokers, ReplicaPlacer};
 pub use producer_ids::{PRODUCER_ID_BLOCK, ProducerIdBlock, allocate_producer_ids};
 pub use quotas::alter_client_quotas;
 pub use reassignments::alter_reassignments;
 pub use recovered::recover_replicas;
 pub use replica_limits::{ReplicaLimits, TooManyReplicas};
 pub use scram::alter_scram_credentials;
-pub use session_tracker::{Now, ProbeResult, SessionAction, SessionEnded, SessionId, SessionTracker};
+pub use session_tracker::{
+    MonotonicTime, ProbeResult, SessionAction, SessionEnded, SessionId, SessionTracker,
+};
 pub use stopping_voters::StoppingVoters;
 pub use topics::{MAX_PARTITIONS_PER_REQUEST, create_partitions, create_topics, delete_topics};
 
@@ -80,7 +88,7 @@ use protocol::{BrokerEpoch, BrokerId, grpc::v1::MetadataRecord};
 
 /// The inputs of a decision.
 #[derive(Clone, Copy, Debug)]
-pub struct View<'a> {
+pub struct DecisionContext<'a> {
     /// The speculative image.
     pub image: &'a ClusterImage,
     /// The deciding node's own configuration, which gives topics their defaults.
@@ -93,15 +101,15 @@ pub struct View<'a> {
 
 /// The result of a decision: the records to commit, and the response to send once they are committed.
 #[derive(Clone, Debug, PartialEq)]
-#[must_use = "records that are dropped were decided and never happen"]
-pub struct Outcome<R> {
+#[must_use = "the decision has no effect unless its records are committed"]
+pub struct ControllerResult<R> {
     /// To be committed together; empty where nothing changes.
     pub records: Vec<MetadataRecord>,
     /// Valid once the records are committed.
     pub reply: R,
 }
 
-impl<R> Outcome<R> {
+impl<R> ControllerResult<R> {
     /// A decision that changes nothing.
     pub(crate) fn unchanged(reply: R) -> Self {
         Self {
@@ -111,7 +119,7 @@ impl<R> Outcome<R> {
     }
 }
 
-impl<'a> View<'a> {
+impl<'a> DecisionContext<'a> {
     /// Whether the broker may lead partitions and join in-sync sets (KIP-841).
     pub(crate) fn is_eligible(self, id: BrokerId) -> bool {
         self.image

@@ -12,14 +12,14 @@ use protocol::{
 };
 
 use super::{
-    View,
+    DecisionContext,
     absent::{is_to_be_replaced, stands_for},
     directories::moved_to,
 };
 
 /// Which replicas an election may choose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Election {
+pub(super) enum ElectionMode {
     /// From the ISR, then the ELR, and then any replica if the topic allows unclean elections.
     AsConfigured,
     /// From the ISR, then the ELR, and then any replica, at an operator's request.
@@ -32,7 +32,7 @@ pub(super) enum Election {
 
 /// A builder for a change to one partition.
 pub(super) struct PartitionChange<'a> {
-    view: View<'a>,
+    view: DecisionContext<'a>,
     topic: &'a TopicName,
     tp: TopicPartition,
     old: &'a PartitionRegistration,
@@ -42,14 +42,14 @@ pub(super) struct PartitionChange<'a> {
     lost: Vec<BrokerId>,
     /// The broker that is being removed from the ISR. The caller decides the directory of its replica.
     leaving: Option<BrokerId>,
-    election: Election,
+    election: ElectionMode,
     /// Who chose the target replicas, if this change records it.
     origin: Option<AssignmentOrigin>,
 }
 
 impl<'a> PartitionChange<'a> {
     /// Starts a change to a partition. Returns `None` if the partition is not in the view's image.
-    pub(super) fn of(view: View<'a>, tp: TopicPartition) -> Option<Self> {
+    pub(super) fn of(view: DecisionContext<'a>, tp: TopicPartition) -> Option<Self> {
         let topic = view.image.topics.get(&tp.topic_id)?;
         let old = topic.partitions.get(&tp.partition)?;
         Some(Self {
@@ -60,7 +60,7 @@ impl<'a> PartitionChange<'a> {
             new: PartitionRegistration::clone(old),
             lost: Vec::new(),
             leaving: None,
-            election: Election::AsConfigured,
+            election: ElectionMode::AsConfigured,
             origin: None,
         })
     }
@@ -107,7 +107,7 @@ impl<'a> PartitionChange<'a> {
     }
 
     /// Sets which replicas an election may choose.
-    pub(super) fn electing(mut self, election: Election) -> Self {
+    pub(super) fn electing(mut self, election: ElectionMode) -> Self {
         self.election = election;
         self
     }
@@ -184,7 +184,7 @@ impl<'a> PartitionChange<'a> {
     /// Elects the leader and updates the ISR and directories to match. Returns whether the election is unclean.
     fn settle_leader(&mut self, eligible: &impl Fn(BrokerId) -> bool) -> bool {
         let (mut leader, mut unclean) = self.elect(|id| eligible(id) && self.is_directory_online(id));
-        if leader.is_none() && matches!(self.election, Election::Unclean | Election::Chosen(_)) {
+        if leader.is_none() && matches!(self.election, ElectionMode::Unclean | ElectionMode::Chosen(_)) {
             leader = self.give_up_directory(eligible);
             unclean = leader.is_some();
         }
@@ -256,7 +256,7 @@ impl<'a> PartitionChange<'a> {
     /// with whatever copy it has elsewhere, or with an empty log. It chooses the directory and reports it.
     fn give_up_directory(&mut self, eligible: impl Fn(BrokerId) -> bool) -> Option<BrokerId> {
         let may_be_meant = |id: BrokerId| match self.election {
-            Election::Chosen(chosen) => id == chosen,
+            ElectionMode::Chosen(chosen) => id == chosen,
             _ => true,
         };
         let replicas = self.new.replicas.iter().copied();
@@ -308,7 +308,7 @@ impl<'a> PartitionChange<'a> {
     /// Returns the elected leader, and whether the election is unclean.
     fn elect(&self, eligible: impl Fn(BrokerId) -> bool) -> (Option<BrokerId>, bool) {
         let in_sync = |id: BrokerId| self.new.isr.contains(&id) && eligible(id);
-        if self.election == Election::Preferred
+        if self.election == ElectionMode::Preferred
             && let Some(preferred) = self.new.preferred_leader().filter(|&id| in_sync(id))
         {
             return (Some(preferred), false);
@@ -322,10 +322,10 @@ impl<'a> PartitionChange<'a> {
         if clean.is_some() {
             return (clean, false);
         }
-        if let Election::Chosen(chosen) = self.election {
+        if let ElectionMode::Chosen(chosen) = self.election {
             return (first(&|id| id == chosen && eligible(id)), true);
         }
-        let beyond = self.election == Election::Unclean
+        let beyond = self.election == ElectionMode::Unclean
             || unclean_leader_election(self.view.image, self.topic, self.view.defaults);
         if beyond {
             (first(&eligible), true)
@@ -390,7 +390,10 @@ impl<'a> PartitionChange<'a> {
 }
 
 /// Every partition that has a replica on the broker.
-pub(super) fn partitions_of(view: View<'_>, broker: BrokerId) -> impl Iterator<Item = TopicPartition> {
+pub(super) fn partitions_of(
+    view: DecisionContext<'_>,
+    broker: BrokerId,
+) -> impl Iterator<Item = TopicPartition> {
     view.image
         .partitions_by_broker
         .get(&broker)

@@ -6,7 +6,7 @@ use metadata::configs::is_drained;
 use protocol::{BrokerId, DirectoryId, TopicPartition};
 
 use super::{
-    View,
+    DecisionContext,
     directories::DirectoryReplicaCounts,
     free_space::{DiskFit, FreeSpace},
 };
@@ -40,15 +40,15 @@ pub enum NotEnoughBrokers {
 /// the first replica, and it ranks after the live brokers in its rack. A broker with full disks also ranks after the
 /// others. A drained broker gets no replicas.
 #[derive(Debug)]
-pub struct Placer<'a> {
+pub struct ReplicaPlacer<'a> {
     pub(super) space: FreeSpace<'a>,
-    brokers: Vec<Candidate>,
+    brokers: Vec<CandidateBroker>,
     directories: BTreeMap<BrokerId, DirectoryReplicaCounts>,
     seed: u64,
 }
 
 #[derive(Debug)]
-struct Candidate {
+struct CandidateBroker {
     id: BrokerId,
     rack: Option<String>,
     /// Neither fenced nor shutting down.
@@ -56,21 +56,21 @@ struct Candidate {
     /// No log directory has space for even an empty replica.
     full: bool,
     /// The broker's load across all topics.
-    total: Load,
+    total: PlacementLoad,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Load {
+struct PlacementLoad {
     leaders: usize,
     replicas: usize,
 }
 
-impl<'a> Placer<'a> {
+impl<'a> ReplicaPlacer<'a> {
     /// Starts from the brokers' current load in the view. The same view and seed give the same placement.
-    pub fn new(view: View<'a>, seed: u64) -> Self {
+    pub fn new(view: DecisionContext<'a>, seed: u64) -> Self {
         let space = FreeSpace::new(view);
         let image = view.image;
-        let total = |id: BrokerId| Load {
+        let total = |id: BrokerId| PlacementLoad {
             leaders: image.replica_counts.preferred_leader_of(id),
             replicas: match image.partitions_by_broker.get(&id) {
                 Some(held) => held.len(),
@@ -83,7 +83,7 @@ impl<'a> Placer<'a> {
             brokers: brokers
                 .values()
                 .filter(|broker| !is_drained(image, broker.id))
-                .map(|broker| Candidate {
+                .map(|broker| CandidateBroker {
                     id: broker.id,
                     rack: broker.rack.clone(),
                     live: broker.is_eligible(),
@@ -211,8 +211,8 @@ impl<'a> Placer<'a> {
     }
 
     /// Each broker's share of the topic, in the order of `brokers`.
-    fn topic_loads(&self, held: &[Vec<BrokerId>]) -> Vec<Load> {
-        let share = |candidate: &Candidate| Load {
+    fn topic_loads(&self, held: &[Vec<BrokerId>]) -> Vec<PlacementLoad> {
+        let share = |candidate: &CandidateBroker| PlacementLoad {
             leaders: held
                 .iter()
                 .filter(|replicas| replicas.first() == Some(&candidate.id))
@@ -227,7 +227,7 @@ impl<'a> Placer<'a> {
 
     fn place_partition(
         &mut self,
-        topic: &mut [Load],
+        topic: &mut [PlacementLoad],
         partition: usize,
         replication_factor: usize,
     ) -> Vec<BrokerId> {

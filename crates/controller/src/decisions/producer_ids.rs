@@ -6,7 +6,7 @@ use protocol::{
     grpc::v1::{AllocateProducerIdsRequest, ProducerIdsRecord, metadata_record::Record},
 };
 
-use super::{BrokerError, Outcome, View};
+use super::{BrokerError, ControllerResult, DecisionContext};
 
 /// The number of producer ids in a block.
 pub const PRODUCER_ID_BLOCK: i32 = 1000;
@@ -22,15 +22,15 @@ pub struct ProducerIdBlock {
 
 /// Allocates the next block to the sender.
 pub fn allocate_producer_ids(
-    view: View<'_>,
+    view: DecisionContext<'_>,
     request: &AllocateProducerIdsRequest,
-) -> Result<Outcome<ProducerIdBlock>, BrokerError> {
+) -> Result<ControllerResult<ProducerIdBlock>, BrokerError> {
     view.incarnation(BrokerId(request.broker_id), BrokerEpoch(request.broker_epoch))?;
     let first = view.image.next_producer_id;
     let Some(next_producer_id) = first.get().checked_add(PRODUCER_ID_BLOCK.into()) else {
-        return Ok(Outcome::unchanged(ProducerIdBlock { first, count: 0 }));
+        return Ok(ControllerResult::unchanged(ProducerIdBlock { first, count: 0 }));
     };
-    Ok(Outcome {
+    Ok(ControllerResult {
         records: vec![records::record(Record::ProducerIds(ProducerIdsRecord {
             broker_id: request.broker_id,
             broker_epoch: request.broker_epoch,

@@ -6,10 +6,13 @@ use metadata::access;
 use protocol::grpc::v1::{AlterClientQuotasRequest, AlterQuotaValue, KafkaError, MetadataRecord};
 use security::quota::{QuotaEntity, QuotaKey};
 
-use super::{AccessError, Outcome, View, acls::check_request, kafka_error, success};
+use super::{AccessError, ControllerResult, DecisionContext, acls::check_request, kafka_error, success};
 
 /// Changes quotas. Each entity is decided separately, and either all of its values change or none.
-pub fn alter_client_quotas(view: View<'_>, request: &AlterClientQuotasRequest) -> Outcome<Vec<KafkaError>> {
+pub fn alter_client_quotas(
+    view: DecisionContext<'_>,
+    request: &AlterClientQuotasRequest,
+) -> ControllerResult<Vec<KafkaError>> {
     let changes = request
         .entries
         .iter()
@@ -37,13 +40,13 @@ pub fn alter_client_quotas(view: View<'_>, request: &AlterClientQuotasRequest) -
     });
     let reply = results.collect();
     if request.validate_only {
-        return Outcome::unchanged(reply);
+        return ControllerResult::unchanged(reply);
     }
-    Outcome { records, reply }
+    ControllerResult { records, reply }
 }
 
 fn alter(
-    view: View<'_>,
+    view: DecisionContext<'_>,
     entity: &QuotaEntity,
     values: &[AlterQuotaValue],
 ) -> Result<Vec<MetadataRecord>, AccessError> {
@@ -54,7 +57,7 @@ fn alter(
     let mut records = Vec::new();
     for change in values {
         let key = QuotaKey::from_text(&change.key)
-            .ok_or_else(|| invalid(format!("{:?} is no quota", change.key)))?;
+            .ok_or_else(|| invalid(format!("{:?} is not a quota key", change.key)))?;
         if !named.insert(key) {
             return Err(invalid(format!("the request names {} twice", change.key)));
         }
@@ -63,7 +66,7 @@ fn alter(
                 .map_err(|error| invalid(error.to_string()))?;
             if key == QuotaKey::ConnectionCreationRate && value < 1.0 {
                 return Err(invalid(format!(
-                    "{}={value} would admit no connection: the least is 1",
+                    "{}={value} would reject every connection; the minimum is 1",
                     change.key
                 )));
             }

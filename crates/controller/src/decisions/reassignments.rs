@@ -16,22 +16,22 @@ use protocol::{
 };
 
 use super::{
-    Outcome, Placer, ReassignmentError, View, elections::resolve, kafka_error,
+    ControllerResult, DecisionContext, ReassignmentError, ReplicaPlacer, elections::resolve, kafka_error,
     partition_change::PartitionChange, success,
 };
 
 /// Decides each partition of the request separately. The target's brokers are pinned, so that the balancer does not
 /// move their replicas. Repeating a request succeeds without a record.
 pub fn alter_reassignments(
-    view: View<'_>,
+    view: DecisionContext<'_>,
     request: &AlterPartitionReassignmentsRequest,
     seed: u64,
-) -> Outcome<Vec<KafkaError>> {
-    let mut placer = Placer::new(view, seed);
+) -> ControllerResult<Vec<KafkaError>> {
+    let mut placer = ReplicaPlacer::new(view, seed);
     let mut made = Vec::new();
     let mut seen = BTreeSet::new();
-    let results = request.partitions.iter().map(|wish| {
-        let tp = wish
+    let results = request.partitions.iter().map(|requested_change| {
+        let tp = requested_change
             .partition
             .as_ref()
             .and_then(|named| resolve(view.image, named));
@@ -43,7 +43,7 @@ pub fn alter_reassignments(
             alter(
                 view,
                 tp,
-                wish,
+                requested_change,
                 request.allow_replication_factor_change,
                 &mut placer,
             )
@@ -57,29 +57,32 @@ pub fn alter_reassignments(
         }
     });
     let reply = results.collect();
-    Outcome { records: made, reply }
+    ControllerResult { records: made, reply }
 }
 
 fn alter(
-    view: View<'_>,
+    view: DecisionContext<'_>,
     tp: TopicPartition,
-    wish: &AlterReassignment,
+    requested_change: &AlterReassignment,
     allow_replication_factor_change: bool,
-    placer: &mut Placer<'_>,
+    placer: &mut ReplicaPlacer<'_>,
 ) -> Result<Option<MetadataRecord>, ReassignmentError> {
-    if wish.unpin {
+    if requested_change.unpin {
         return unpin(view, tp);
     }
-    let (target, pinned) = match &wish.target {
+    let (target, pinned) = match &requested_change.target {
         Some(target) => {
             let target: Vec<_> = target.ids.iter().copied().map(BrokerId).collect();
             (target.clone(), target)
         }
-        None if wish.replication_factor != 0 => {
+        None if requested_change.replication_factor != 0 => {
             // The operator chose only the replication factor, so no new broker is pinned.
             let origin = view.image.assignment_origins.get(&tp);
             let pinned = origin.map(|origin| origin.pinned.clone()).unwrap_or_default();
-            (resized(view, tp, wish.replication_factor, placer)?, pinned)
+            (
+                resized(view, tp, requested_change.replication_factor, placer)?,
+                pinned,
+            )
         }
         None => return cancel(view, tp),
     };
@@ -98,8 +101,12 @@ fn alter(
         .image
         .partition(tp)
         .ok_or(ReassignmentError::UnknownPartition)?;
-    let named = if wish.target.is_some() { &target[..] } else { &[] };
-    if wish.target.is_some() {
+    let named = if requested_change.target.is_some() {
+        &target[..]
+    } else {
+        &[]
+    };
+    if requested_change.target.is_some() {
         check_registered(view, &target)?;
     } else if partition.target() == target {
         return Ok(None);
@@ -110,7 +117,7 @@ fn alter(
 /// The origin of an operator's request that names the brokers in `named`. Adding a replica to a drained broker
 /// overrides the drain; keeping one that is still there does not.
 fn by_operator(
-    view: View<'_>,
+    view: DecisionContext<'_>,
     tp: TopicPartition,
     pinned: Vec<BrokerId>,
     named: &[BrokerId],
@@ -134,7 +141,7 @@ fn by_operator(
 }
 
 /// Lets the balancer move the partition's replicas, also if it is not known who placed them.
-fn unpin(view: View<'_>, tp: TopicPartition) -> Result<Option<MetadataRecord>, ReassignmentError> {
+fn unpin(view: DecisionContext<'_>, tp: TopicPartition) -> Result<Option<MetadataRecord>, ReassignmentError> {
     let change = PartitionChange::of(view, tp).ok_or(ReassignmentError::UnknownPartition)?;
     let origin = view.image.assignment_origins.get(&tp);
     let unpinned = AssignmentOrigin {
@@ -147,10 +154,10 @@ fn unpin(view: View<'_>, tp: TopicPartition) -> Result<Option<MetadataRecord>, R
 
 /// The partition's target replicas for a new replication factor.
 fn resized(
-    view: View<'_>,
+    view: DecisionContext<'_>,
     tp: TopicPartition,
     factor: i32,
-    placer: &mut Placer<'_>,
+    placer: &mut ReplicaPlacer<'_>,
 ) -> Result<Vec<BrokerId>, ReassignmentError> {
     let partition = view
         .image
@@ -164,11 +171,11 @@ fn resized(
 
 /// Starts a reassignment to `target`, or redirects the one in progress.
 pub(super) fn reassign(
-    view: View<'_>,
+    view: DecisionContext<'_>,
     tp: TopicPartition,
     target: &[BrokerId],
     origin: AssignmentOrigin,
-    placer: &mut Placer<'_>,
+    placer: &mut ReplicaPlacer<'_>,
 ) -> Result<Option<MetadataRecord>, ReassignmentError> {
     check_level(view)?;
     let change = PartitionChange::of(view, tp).ok_or(ReassignmentError::UnknownPartition)?;
@@ -181,7 +188,7 @@ pub(super) fn reassign(
     Ok(change.with_origin(origin).record(|id| view.is_eligible(id)))
 }
 
-fn check_level(view: View<'_>) -> Result<(), ReassignmentError> {
+fn check_level(view: DecisionContext<'_>) -> Result<(), ReassignmentError> {
     match view.image.metadata_version() {
         REASSIGNMENT.. => Ok(()),
         level => Err(ReassignmentError::Level(level)),
@@ -190,7 +197,7 @@ fn check_level(view: View<'_>) -> Result<(), ReassignmentError> {
 
 /// Checks that the target's brokers are registered. As in Kafka, a broker may be down; it copies the replica when it
 /// returns.
-fn check_registered(view: View<'_>, target: &[BrokerId]) -> Result<(), ReassignmentError> {
+fn check_registered(view: DecisionContext<'_>, target: &[BrokerId]) -> Result<(), ReassignmentError> {
     match target.iter().find(|id| !view.image.brokers.contains_key(*id)) {
         Some(id) => Err(ReassignmentError::Assignment(format!(
             "broker {id} is not registered"
@@ -200,16 +207,16 @@ fn check_registered(view: View<'_>, target: &[BrokerId]) -> Result<(), Reassignm
 }
 
 fn check_target(
-    view: View<'_>,
+    view: DecisionContext<'_>,
     partition: &PartitionRegistration,
     target: &[BrokerId],
 ) -> Result<(), ReassignmentError> {
-    let refuse = |why: String| Err(ReassignmentError::Assignment(why));
+    let reject = |why: String| Err(ReassignmentError::Assignment(why));
     if target.is_empty() {
-        return refuse("it has no replicas".to_owned());
+        return reject("the replica list is empty".to_owned());
     }
     if target.iter().collect::<BTreeSet<_>>().len() != target.len() {
-        return refuse("a broker is named twice".to_owned());
+        return reject("a broker appears twice in the replica list".to_owned());
     }
     let new = target
         .iter()
@@ -221,7 +228,10 @@ fn check_target(
 /// Restores the replicas from before the reassignment. Unless unclean elections are enabled, this is rejected if it
 /// would leave acknowledged records on fewer than `min.insync.replicas` replicas, or if none of the original replicas
 /// could lead. KIP-455 would leave such a partition without a leader.
-fn cancel(view: View<'_>, tp: TopicPartition) -> Result<Option<MetadataRecord>, ReassignmentError> {
+fn cancel(
+    view: DecisionContext<'_>,
+    tp: TopicPartition,
+) -> Result<Option<MetadataRecord>, ReassignmentError> {
     let change = PartitionChange::of(view, tp).ok_or(ReassignmentError::UnknownPartition)?;
     let old = change.old();
     if !old.is_reassigned() {
@@ -236,8 +246,8 @@ fn cancel(view: View<'_>, tp: TopicPartition) -> Result<Option<MetadataRecord>, 
     let loses_leader = old.leader.is_some() && !staying.iter().any(|&id| view.is_eligible(id));
     if (loses_copies || loses_leader) && !unclean_leader_election(view.image, change.topic(), view.defaults) {
         return Err(ReassignmentError::Assignment(format!(
-            "of the original replicas [{}] only [{}] have every record, and {enough} have to: wait until others have \
-             caught up, or name other replicas",
+            "of the original replicas [{}], only [{}] are in sync, but {enough} are required; wait until more \
+             have caught up, or choose other replicas",
             listed(&original),
             listed(&staying)
         )));

@@ -2,18 +2,18 @@
 
 use protocol::{BrokerEpoch, BrokerId, TopicPartition};
 
-use super::{BrokerError, Outcome, View, partition_change::PartitionChange};
+use super::{BrokerError, ControllerResult, DecisionContext, partition_change::PartitionChange};
 
 /// Elects the broker for leaderless partitions whose failed replica on it is usable again. Any other candidate would
 /// already be the leader. The election checks eligibility as it does when a broker is unfenced, and a replica that may
 /// lack acknowledged records is not in the ELR. If the partition has a leader, the replica follows it and rejoins the
 /// ISR normally.
 pub fn recover_replicas(
-    view: View<'_>,
+    view: DecisionContext<'_>,
     broker: BrokerId,
     epoch: BrokerEpoch,
     recovered: &[TopicPartition],
-) -> Result<Outcome<()>, BrokerError> {
+) -> Result<ControllerResult<()>, BrokerError> {
     view.incarnation(broker, epoch)?;
     let made = recovered.iter().filter_map(|&tp| {
         let change = PartitionChange::of(view, tp)?;
@@ -22,7 +22,7 @@ pub fn recover_replicas(
         }
         change.record(|id| id == broker && view.is_eligible(id))
     });
-    Ok(Outcome {
+    Ok(ControllerResult {
         records: made.collect(),
         reply: (),
     })

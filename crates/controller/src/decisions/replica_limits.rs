@@ -12,8 +12,8 @@ pub struct ReplicaLimits(BTreeMap<BrokerId, usize>);
 /// A request would give a broker more replicas than its file limit allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "broker {broker} holds {held} replicas and would get {more} more, and may open files for {limit}: raise its limit \
-     there (ulimit -n, LimitNOFILE=) and restart it, or make fewer partitions"
+    "broker {broker} has {held} replicas and would get {more} more, but its open file limit allows {limit}. Raise \
+     that limit (ulimit -n, LimitNOFILE=) and restart the broker, or create fewer partitions"
 )]
 pub struct TooManyReplicas {
     /// The broker.

@@ -8,14 +8,17 @@ use protocol::grpc::v1::{
 };
 use security::scram::{ITERATIONS, ScramMechanism};
 
-use super::{AccessError, Outcome, View, acls::check_request, kafka_error, lockout::LockoutGuard, success};
+use super::{
+    AccessError, ControllerResult, DecisionContext, acls::check_request, kafka_error,
+    lockout::AdminLockoutGuard, success,
+};
 
 /// Sets and removes credentials. Either all of a user's changes apply or none. Naming a user twice for one mechanism is
 /// rejected as ambiguous. The last administrators' credentials cannot be removed.
 pub fn alter_scram_credentials(
-    view: View<'_>,
+    view: DecisionContext<'_>,
     request: &AlterScramCredentialsRequest,
-) -> Outcome<Vec<NamedError>> {
+) -> ControllerResult<Vec<NamedError>> {
     let checked = check_request(view.image, request.changes.len());
     let mut order = Vec::new();
     let mut by_user: BTreeMap<&str, Vec<&ScramCredentialRecord>> = BTreeMap::new();
@@ -34,7 +37,7 @@ pub fn alter_scram_credentials(
     let indispensable = match &request.policy {
         Some(policy) if removes => {
             let all: Vec<_> = altered.iter().flatten().flatten().cloned().collect();
-            LockoutGuard::new(policy).indispensable_users(view.image, &all)
+            AdminLockoutGuard::new(policy).indispensable_users(view.image, &all)
         }
         _ => BTreeSet::new(),
     };
@@ -59,16 +62,16 @@ pub fn alter_scram_credentials(
             }
         })
         .collect();
-    Outcome { records, reply }
+    ControllerResult { records, reply }
 }
 
 fn alter(
-    view: View<'_>,
+    view: DecisionContext<'_>,
     user: &str,
     changes: &[&ScramCredentialRecord],
 ) -> Result<Vec<MetadataRecord>, AccessError> {
     if user.is_empty() {
-        return Err(AccessError::Unacceptable("a user's name is empty".to_owned()));
+        return Err(AccessError::Unacceptable("the user name is empty".to_owned()));
     }
     let mut named = BTreeSet::new();
     let records = changes.iter().map(|change| {
@@ -93,7 +96,7 @@ fn alter(
     records.collect()
 }
 
-fn has_credential(view: View<'_>, user: &str, mechanism: ScramMechanism) -> bool {
+fn has_credential(view: DecisionContext<'_>, user: &str, mechanism: ScramMechanism) -> bool {
     let key = (user.to_owned(), mechanism);
     view.image.scram_credentials.contains_key(&key)
 }

@@ -22,9 +22,9 @@ use protocol::{BrokerEpoch, BrokerId, IncarnationId, Offset};
 
 /// A monotonic timestamp, in milliseconds since an arbitrary start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Now(pub u64);
+pub struct MonotonicTime(pub u64);
 
-impl Now {
+impl MonotonicTime {
     /// This moment moved by so many milliseconds.
     #[must_use]
     pub const fn plus(self, millis: u64) -> Self {
@@ -71,7 +71,7 @@ pub enum ProbeResult {
 
 /// The error for a heartbeat on a session that has ended. Its stream must be closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the session is over")]
+#[error("the broker's session has ended")]
 pub struct SessionEnded;
 
 /// How long after an unsuccessful probe the next one follows, in milliseconds.
@@ -91,35 +91,35 @@ pub(super) const PROBES_AT_ONCE: usize = 32;
 pub struct SessionTracker {
     session_timeout_ms: u64,
     next_session: u64,
-    brokers: BTreeMap<BrokerId, Broker>,
+    brokers: BTreeMap<BrokerId, TrackedBroker>,
 }
 
 #[derive(Clone, Debug)]
-struct Broker {
+struct TrackedBroker {
     /// When the broker is fenced unless a heartbeat arrives.
-    deadline: Now,
+    deadline: MonotonicTime,
     /// Its session id. In a new controller's tracker, this is a placeholder until the broker connects.
     session: SessionId,
     epoch: BrokerEpoch,
     incarnation: IncarnationId,
     /// `host:port` of its internal port.
     address: String,
-    state: State,
+    state: SessionConnectionState,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum State {
+enum SessionConnectionState {
     Connected {
         catch_up_to: Offset,
         applied: Option<Offset>,
     },
     /// Its stream ended without a clean shutdown, or it has not opened a session with this controller yet.
-    Away { probe: Probe },
+    Away { probe: ProbeState },
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Probe {
-    Due(Now),
+enum ProbeState {
+    Due(MonotonicTime),
     UnderWay,
 }
 
@@ -127,7 +127,7 @@ impl SessionTracker {
     /// Starts a controller epoch at `now`, from the image at its claim. Every unfenced broker has a full session
     /// timeout to open a session. A broker that has not done so after a short grace period is probed, so that a dead
     /// process is fenced early.
-    pub fn new(session_timeout_ms: u64, image: &ClusterImage, now: Now) -> Self {
+    pub fn new(session_timeout_ms: u64, image: &ClusterImage, now: MonotonicTime) -> Self {
         let mut tracker = Self {
             session_timeout_ms,
             // A process may become the active controller more than once, so session ids must differ between epochs.
@@ -135,14 +135,14 @@ impl SessionTracker {
             brokers: BTreeMap::new(),
         };
         for broker in image.live_brokers() {
-            let expected = Broker {
+            let expected = TrackedBroker {
                 deadline: now.plus(session_timeout_ms),
                 session: tracker.next_session(),
                 epoch: broker.epoch,
                 incarnation: broker.incarnation,
                 address: broker.internal_address.clone(),
-                state: State::Away {
-                    probe: Probe::Due(now.plus(GRACE_MS)),
+                state: SessionConnectionState::Away {
+                    probe: ProbeState::Due(now.plus(GRACE_MS)),
                 },
             };
             tracker.brokers.insert(broker.id, expected);
@@ -159,16 +159,16 @@ impl SessionTracker {
         incarnation: IncarnationId,
         internal_address: String,
         catch_up_to: Offset,
-        now: Now,
+        now: MonotonicTime,
     ) -> SessionId {
         let session = self.next_session();
-        let entry = Broker {
+        let entry = TrackedBroker {
             deadline: now.plus(self.session_timeout_ms),
             session,
             epoch,
             incarnation,
             address: internal_address,
-            state: State::Connected {
+            state: SessionConnectionState::Connected {
                 catch_up_to,
                 applied: None,
             },
@@ -185,11 +185,11 @@ impl SessionTracker {
         id: SessionId,
         applied: Offset,
         fenced: bool,
-        now: Now,
+        now: MonotonicTime,
     ) -> Result<Vec<SessionAction>, SessionEnded> {
         let deadline = now.plus(self.session_timeout_ms);
         let entry = self.of_session(broker, id).ok_or(SessionEnded)?;
-        let State::Connected {
+        let SessionConnectionState::Connected {
             catch_up_to,
             applied: before,
         } = &mut entry.state
@@ -204,14 +204,19 @@ impl SessionTracker {
     }
 
     /// Handles the end of a session's stream. It does not affect a session that has already ended.
-    pub fn disconnected(&mut self, broker: BrokerId, id: SessionId, now: Now) -> Vec<SessionAction> {
+    pub fn disconnected(
+        &mut self,
+        broker: BrokerId,
+        id: SessionId,
+        now: MonotonicTime,
+    ) -> Vec<SessionAction> {
         let Some(entry) = self.of_session(broker, id) else {
             return Vec::new();
         };
-        if let State::Connected { .. } = entry.state {
+        if let SessionConnectionState::Connected { .. } = entry.state {
             // The deadline stays: it counts from the last heartbeat.
-            entry.state = State::Away {
-                probe: Probe::Due(now),
+            entry.state = SessionConnectionState::Away {
+                probe: ProbeState::Due(now),
             };
         }
         self.probe_due(now)
@@ -224,10 +229,10 @@ impl SessionTracker {
         broker: BrokerId,
         id: SessionId,
         result: ProbeResult,
-        now: Now,
+        now: MonotonicTime,
     ) -> Option<SessionAction> {
         let entry = self.of_session(broker, id)?;
-        let State::Away { probe } = &mut entry.state else {
+        let SessionConnectionState::Away { probe } = &mut entry.state else {
             return None;
         };
         match result {
@@ -236,14 +241,14 @@ impl SessionTracker {
                 Some(SessionAction::Fence(broker))
             }
             ProbeResult::Alive | ProbeResult::Silent => {
-                *probe = Probe::Due(now.plus(PROBE_INTERVAL_MS));
+                *probe = ProbeState::Due(now.plus(PROBE_INTERVAL_MS));
                 None
             }
         }
     }
 
     /// Fences brokers whose sessions have timed out, and starts the probes that are due.
-    pub fn tick(&mut self, now: Now) -> Vec<SessionAction> {
+    pub fn tick(&mut self, now: MonotonicTime) -> Vec<SessionAction> {
         let mut actions = Vec::new();
         self.brokers.retain(|&broker, entry| {
             let silent = entry.deadline <= now;
@@ -257,16 +262,18 @@ impl SessionTracker {
     }
 
     /// When [`Self::tick`] has something to do next.
-    pub fn next_deadline(&self) -> Option<Now> {
+    pub fn next_deadline(&self) -> Option<MonotonicTime> {
         // A probe that waits for a free slot becomes due when a running probe ends.
         let probes_wait = self.probes_under_way() >= PROBES_AT_ONCE;
         let entries = self.brokers.values();
         entries
             .map(|entry| match entry.state {
-                State::Away {
-                    probe: Probe::Due(at),
+                SessionConnectionState::Away {
+                    probe: ProbeState::Due(at),
                 } if !probes_wait => entry.deadline.min(at),
-                State::Away { .. } | State::Connected { .. } => entry.deadline,
+                SessionConnectionState::Away { .. } | SessionConnectionState::Connected { .. } => {
+                    entry.deadline
+                }
             })
             .min()
     }
@@ -279,14 +286,14 @@ impl SessionTracker {
     /// The incarnation that has a live session, if any.
     pub fn connected_incarnation(&self, broker: BrokerId) -> Option<IncarnationId> {
         let entry = self.brokers.get(&broker)?;
-        matches!(entry.state, State::Connected { .. }).then_some(entry.incarnation)
+        matches!(entry.state, SessionConnectionState::Connected { .. }).then_some(entry.incarnation)
     }
 
     /// The metadata offset that the broker has applied in its live session.
     pub fn applied(&self, broker: BrokerId) -> Option<Offset> {
         match self.brokers.get(&broker)?.state {
-            State::Connected { applied, .. } => applied,
-            State::Away { .. } => None,
+            SessionConnectionState::Connected { applied, .. } => applied,
+            SessionConnectionState::Away { .. } => None,
         }
     }
 
@@ -303,7 +310,7 @@ impl SessionTracker {
         id
     }
 
-    fn of_session(&mut self, broker: BrokerId, id: SessionId) -> Option<&mut Broker> {
+    fn of_session(&mut self, broker: BrokerId, id: SessionId) -> Option<&mut TrackedBroker> {
         self.brokers.get_mut(&broker).filter(|entry| entry.session == id)
     }
 
@@ -313,8 +320,8 @@ impl SessionTracker {
             .filter(|state| {
                 matches!(
                     state,
-                    State::Away {
-                        probe: Probe::UnderWay
+                    SessionConnectionState::Away {
+                        probe: ProbeState::UnderWay
                     }
                 )
             })
@@ -322,24 +329,24 @@ impl SessionTracker {
     }
 
     /// Starts the probes that are due.
-    fn probe_due(&mut self, now: Now) -> Vec<SessionAction> {
+    fn probe_due(&mut self, now: MonotonicTime) -> Vec<SessionAction> {
         let free = PROBES_AT_ONCE.saturating_sub(self.probes_under_way());
         let mut due: Vec<_> = self
             .brokers
             .iter_mut()
             .filter_map(|(&broker, entry)| match entry.state {
-                State::Away {
-                    probe: Probe::Due(at),
+                SessionConnectionState::Away {
+                    probe: ProbeState::Due(at),
                 } if at <= now => Some((at, broker, entry)),
-                State::Away { .. } | State::Connected { .. } => None,
+                SessionConnectionState::Away { .. } | SessionConnectionState::Connected { .. } => None,
             })
             .collect();
         due.sort_by_key(|&(at, broker, _)| (at, broker));
         due.into_iter()
             .take(free)
             .map(|(_, broker, entry)| {
-                entry.state = State::Away {
-                    probe: Probe::UnderWay,
+                entry.state = SessionConnectionState::Away {
+                    probe: ProbeState::UnderWay,
                 };
                 SessionAction::Probe {
                     broker,

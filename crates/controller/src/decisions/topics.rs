@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use metadata::{
     AssignmentOrigin, ClusterImage, ConfigResource, PartitionRegistration,
-    configs::{Scope, TopicSettings, describe, min_insync_replicas, validate},
+    configs::{ConfigScope, TopicSettings, describe, min_insync_replicas, validate},
     records,
 };
 use protocol::{
@@ -16,7 +16,9 @@ use protocol::{
     },
 };
 
-use super::{Outcome, Placer, TopicError, View, internal_topics, kafka_error, success};
+use super::{
+    ControllerResult, DecisionContext, ReplicaPlacer, TopicError, internal_topics, kafka_error, success,
+};
 
 /// The maximum number of partitions that one request may create, as in Kafka.
 pub const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;
@@ -31,21 +33,21 @@ const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state",
 /// placement ties, and `fresh_id` returns a new random id on each call. With `validate_only`, the response is the same
 /// but nothing is created.
 pub fn create_topics(
-    view: View<'_>,
+    view: DecisionContext<'_>,
     request: &CreateTopicsRequest,
     seed: u64,
     fresh_id: &mut dyn FnMut() -> TopicId,
-) -> Outcome<Vec<CreatedTopic>> {
+) -> ControllerResult<Vec<CreatedTopic>> {
     let mut working = TopicRequestState::new(view, seed);
     let named_twice = repeated(request.topics.iter().map(|topic| topic.name.as_str()));
-    let results = request.topics.iter().map(|wish| {
-        let made = if named_twice.contains(wish.name.as_str()) {
+    let results = request.topics.iter().map(|requested_change| {
+        let made = if named_twice.contains(requested_change.name.as_str()) {
             Err(TopicError::NamedTwice)
         } else {
-            create_topic(&mut working, wish, request.auto_create, fresh_id)
+            create_topic(&mut working, requested_change, request.auto_create, fresh_id)
         };
         made.unwrap_or_else(|error| CreatedTopic {
-            name: wish.name.clone(),
+            name: requested_change.name.clone(),
             error: Some(kafka_error(&error)),
             topic_id: TopicId::ZERO.to_vec().into(),
             partitions: -1,
@@ -59,24 +61,24 @@ pub fn create_topics(
 
 fn create_topic(
     working: &mut TopicRequestState<'_>,
-    wish: &NewTopic,
+    requested_change: &NewTopic,
     auto_create: bool,
     fresh_id: &mut dyn FnMut() -> TopicId,
 ) -> Result<CreatedTopic, TopicError> {
-    let name = TopicName::new(&wish.name)?;
+    let name = TopicName::new(&requested_change.name)?;
     check_name(&working.image, &name, auto_create)?;
-    for config in &wish.configs {
+    for config in &requested_change.configs {
         let value = config
             .value
             .as_deref()
             .ok_or_else(|| TopicError::NullValue(config.key.clone()))?;
-        validate(Scope::Topic, &config.key, value)?;
+        validate(ConfigScope::Topic, &config.key, value)?;
     }
-    let assignments = if wish.assignments.is_empty() {
-        working.place_new(wish)?
+    let assignments = if requested_change.assignments.is_empty() {
+        working.place_new(requested_change)?
     } else {
-        working.check_count(wish.assignments.len())?;
-        working.assigned_new(wish)?
+        working.check_count(requested_change.assignments.len())?;
+        working.assigned_new(requested_change)?
     };
     // The cluster cannot work without its internal topics, so they are exempt from the replica limit.
     if !INTERNAL_TOPICS.contains(&name.as_str()) {
@@ -86,11 +88,17 @@ fn create_topic(
     let mut made = vec![records::topic_record(id, &name)];
     let resource = ConfigResource::Topic(name.clone());
     made.extend(
-        wish.configs
+        requested_change
+            .configs
             .iter()
             .map(|config| records::config_record(&resource, &config.key, config.value.as_deref())),
     );
-    if name.is_internal() && !wish.configs.iter().any(|config| config.key == "cleanup.policy") {
+    if name.is_internal()
+        && !requested_change
+            .configs
+            .iter()
+            .any(|config| config.key == "cleanup.policy")
+    {
         // The topic is being created manually, before its coordinator does. It must not inherit the default, which is
         // `delete`.
         made.push(records::config_record(
@@ -104,12 +112,12 @@ fn create_topic(
         internal_topics::check_cleanup_policy(&working.image, &configured, working.view.defaults)?;
     }
     TopicSettings::check(&configured, &name, working.view.defaults)?;
-    let is_explicit = !wish.assignments.is_empty();
+    let is_explicit = !requested_change.assignments.is_empty();
     made.extend(working.partition_records(&configured, id, 0, &assignments, is_explicit));
     working.add(made, assignments.len())?;
     let described = describe(&working.image, &resource, working.view.defaults);
     Ok(CreatedTopic {
-        name: wish.name.clone(),
+        name: requested_change.name.clone(),
         error: Some(success()),
         topic_id: id.to_vec().into(),
         partitions: assignments.len() as i32,
@@ -146,20 +154,20 @@ fn check_name(image: &ClusterImage, name: &TopicName, auto_create: bool) -> Resu
 
 /// Adds partitions to topics, deciding each topic separately.
 pub fn create_partitions(
-    view: View<'_>,
+    view: DecisionContext<'_>,
     request: &CreatePartitionsRequest,
     seed: u64,
-) -> Outcome<Vec<NamedError>> {
+) -> ControllerResult<Vec<NamedError>> {
     let mut working = TopicRequestState::new(view, seed);
     let named_twice = repeated(request.topics.iter().map(|topic| topic.name.as_str()));
-    let results = request.topics.iter().map(|wish| {
-        let made = if named_twice.contains(wish.name.as_str()) {
+    let results = request.topics.iter().map(|requested_change| {
+        let made = if named_twice.contains(requested_change.name.as_str()) {
             Err(TopicError::NamedTwice)
         } else {
-            add_partitions(&mut working, wish)
+            add_partitions(&mut working, requested_change)
         };
         NamedError {
-            name: wish.name.clone(),
+            name: requested_change.name.clone(),
             error: Some(made.err().map_or_else(success, |error| kafka_error(&error))),
         }
     });
@@ -167,21 +175,24 @@ pub fn create_partitions(
     working.outcome(request.validate_only, reply)
 }
 
-fn add_partitions(working: &mut TopicRequestState<'_>, wish: &NewPartitions) -> Result<(), TopicError> {
+fn add_partitions(
+    working: &mut TopicRequestState<'_>,
+    requested_change: &NewPartitions,
+) -> Result<(), TopicError> {
     let topic = working
         .image
-        .topic(&wish.name)
+        .topic(&requested_change.name)
         .cloned()
-        .ok_or_else(|| TopicError::UnknownName(wish.name.clone()))?;
-    if INTERNAL_TOPICS.contains(&wish.name.as_str()) {
+        .ok_or_else(|| TopicError::UnknownName(requested_change.name.clone()))?;
+    if INTERNAL_TOPICS.contains(&requested_change.name.as_str()) {
         // The partition count determines which partition holds each group and transaction.
         return Err(TopicError::Partitions(format!(
             "the number of partitions of {} cannot be changed",
-            wish.name
+            requested_change.name
         )));
     }
     let present = topic.partitions.len();
-    let wanted = usize::try_from(wish.count).unwrap_or(0);
+    let wanted = usize::try_from(requested_change.count).unwrap_or(0);
     if wanted == present {
         return Err(TopicError::Partitions(format!(
             "topic already has {present} partitions"
@@ -190,25 +201,25 @@ fn add_partitions(working: &mut TopicRequestState<'_>, wish: &NewPartitions) -> 
     let Some(more) = wanted.checked_sub(present) else {
         return Err(TopicError::Partitions(format!(
             "topic has {present} partitions; {} would not be an increase",
-            wish.count
+            requested_change.count
         )));
     };
     working.check_count(more)?;
     let held: Vec<_> = topic.partitions.values().map(|p| p.replicas.clone()).collect();
     let replication_factor = held.first().map_or(1, Vec::len);
-    let assignments = if wish.assignments.is_empty() {
+    let assignments = if requested_change.assignments.is_empty() {
         working
             .placer
             .place(&held, more, replication_factor)
             .map_err(|error| TopicError::ReplicationFactor(error.to_string()))?
     } else {
-        if wish.assignments.len() != more {
+        if requested_change.assignments.len() != more {
             return Err(TopicError::Assignment(format!(
-                "{more} partitions are added and {} assignments given",
-                wish.assignments.len()
+                "{more} partitions are added, but {} replica assignments were given",
+                requested_change.assignments.len()
             )));
         }
-        let assigned = working.assigned(&wish.assignments)?;
+        let assigned = working.assigned(&requested_change.assignments)?;
         if assigned
             .iter()
             .any(|replicas| replicas.len() != replication_factor)
@@ -221,14 +232,17 @@ fn add_partitions(working: &mut TopicRequestState<'_>, wish: &NewPartitions) -> 
     };
     working.check_room(&assignments)?;
     let image = working.image.clone();
-    let is_explicit = !wish.assignments.is_empty();
+    let is_explicit = !requested_change.assignments.is_empty();
     let made = working.partition_records(&image, topic.id, present, &assignments, is_explicit);
     working.add(made, more)
 }
 
 /// Deletes topics by name or by id. A topic that is created later under the same name is a different topic and is not
 /// affected.
-pub fn delete_topics(view: View<'_>, request: &DeleteTopicsRequest) -> Outcome<Vec<DeletedTopic>> {
+pub fn delete_topics(
+    view: DecisionContext<'_>,
+    request: &DeleteTopicsRequest,
+) -> ControllerResult<Vec<DeletedTopic>> {
     let mut made = Vec::new();
     // Naming a topic once by name and once by id also counts as a duplicate. Neither deletion is carried out.
     let found = request.topics.iter().filter_map(|named| find(view, named).ok());
@@ -260,10 +274,10 @@ pub fn delete_topics(view: View<'_>, request: &DeleteTopicsRequest) -> Outcome<V
         }
     });
     let reply = results.collect();
-    Outcome { records: made, reply }
+    ControllerResult { records: made, reply }
 }
 
-fn find(view: View<'_>, named: &TopicRef) -> Result<(TopicId, TopicName), TopicError> {
+fn find(view: DecisionContext<'_>, named: &TopicRef) -> Result<(TopicId, TopicName), TopicError> {
     if view.defaults.value_or_default("delete.topic.enable") == Some("false") {
         return Err(TopicError::DeletionDisabled);
     }
@@ -285,19 +299,19 @@ fn repeated<T: Ord + Copy>(named: impl Iterator<Item = T>) -> BTreeSet<T> {
 
 /// The working state of one request. Each topic is decided on an image that includes the request's earlier topics.
 struct TopicRequestState<'a> {
-    view: View<'a>,
+    view: DecisionContext<'a>,
     image: ClusterImage,
-    placer: Placer<'a>,
+    placer: ReplicaPlacer<'a>,
     records: Vec<MetadataRecord>,
     partitions: usize,
 }
 
 impl<'a> TopicRequestState<'a> {
-    fn new(view: View<'a>, seed: u64) -> Self {
+    fn new(view: DecisionContext<'a>, seed: u64) -> Self {
         Self {
             view,
             image: view.image.clone(),
-            placer: Placer::new(view, seed),
+            placer: ReplicaPlacer::new(view, seed),
             records: Vec::new(),
             partitions: 0,
         }
@@ -310,8 +324,8 @@ impl<'a> TopicRequestState<'a> {
         Ok(())
     }
 
-    fn outcome<R>(self, validate_only: bool, reply: R) -> Outcome<R> {
-        Outcome {
+    fn outcome<R>(self, validate_only: bool, reply: R) -> ControllerResult<R> {
+        ControllerResult {
             records: if validate_only { Vec::new() } else { self.records },
             reply,
         }
@@ -321,7 +335,7 @@ impl<'a> TopicRequestState<'a> {
     fn check_count(&self, partitions: usize) -> Result<(), TopicError> {
         if partitions > MAX_PARTITIONS_PER_REQUEST {
             return Err(TopicError::Partitions(format!(
-                "{partitions} partitions are more than the {MAX_PARTITIONS_PER_REQUEST} that one request may make"
+                "{partitions} partitions exceed the limit of {MAX_PARTITIONS_PER_REQUEST} per request"
             )));
         }
         if self.partitions + partitions > MAX_PARTITIONS_PER_REQUEST {
@@ -341,8 +355,8 @@ impl<'a> TopicRequestState<'a> {
     }
 
     /// Places a new topic by number of partitions and replication factor.
-    fn place_new(&mut self, wish: &NewTopic) -> Result<Vec<Vec<BrokerId>>, TopicError> {
-        let replication_factor = match wish.replication_factor {
+    fn place_new(&mut self, requested_change: &NewTopic) -> Result<Vec<Vec<BrokerId>>, TopicError> {
+        let replication_factor = match requested_change.replication_factor {
             -1 => self.default_number("default.replication.factor"),
             factor if factor > 0 => factor as usize,
             factor => {
@@ -351,7 +365,7 @@ impl<'a> TopicRequestState<'a> {
                 )));
             }
         };
-        let partitions = match wish.partitions {
+        let partitions = match requested_change.partitions {
             -1 => self.default_number("num.partitions"),
             count if count > 0 => count as usize,
             count => {
@@ -367,18 +381,18 @@ impl<'a> TopicRequestState<'a> {
     }
 
     /// Takes a new topic's assignment from the request.
-    fn assigned_new(&self, wish: &NewTopic) -> Result<Vec<Vec<BrokerId>>, TopicError> {
-        if wish.replication_factor != -1 {
+    fn assigned_new(&self, requested_change: &NewTopic) -> Result<Vec<Vec<BrokerId>>, TopicError> {
+        if requested_change.replication_factor != -1 {
             return Err(TopicError::Contradiction(
-                "an assignment is given, and a replication factor other than -1",
+                "the replication factor must be -1 if a replica assignment is given",
             ));
         }
-        if wish.partitions != -1 {
+        if requested_change.partitions != -1 {
             return Err(TopicError::Contradiction(
-                "an assignment is given, and a number of partitions other than -1",
+                "the number of partitions must be -1 if a replica assignment is given",
             ));
         }
-        let mut assignments = wish.assignments.clone();
+        let mut assignments = requested_change.assignments.clone();
         assignments.sort_by_key(|assignment| assignment.partition);
         let consecutive = assignments
             .iter()
@@ -397,27 +411,27 @@ impl<'a> TopicRequestState<'a> {
         let mut placed: Vec<Vec<BrokerId>> = Vec::with_capacity(assignments.len());
         for assignment in assignments {
             let replicas: Vec<_> = assignment.brokers.iter().copied().map(BrokerId).collect();
-            let refuse = |what: String| {
+            let reject = |what: String| {
                 Err(TopicError::Assignment(format!(
                     "partition {}: {what}",
                     assignment.partition
                 )))
             };
             if replicas.is_empty() {
-                return refuse("it has no replicas".to_owned());
+                return reject("the replica list is empty".to_owned());
             }
             if replicas.iter().collect::<BTreeSet<_>>().len() != replicas.len() {
-                return refuse("a broker is named twice".to_owned());
+                return reject("a broker appears twice in the replica list".to_owned());
             }
             let unknown = replicas.iter().find(|id| !self.image.brokers.contains_key(*id));
             if let Some(unknown) = unknown {
-                return refuse(format!("broker {unknown} is not registered"));
+                return reject(format!("broker {unknown} is not registered"));
             }
             if !replicas.iter().any(|&id| self.view.is_eligible(id)) {
-                return refuse("all its brokers are fenced or shutting down".to_owned());
+                return reject("all assigned brokers are fenced or shutting down".to_owned());
             }
             if placed.first().is_some_and(|first| first.len() != replicas.len()) {
-                return refuse("it has another number of replicas than the first".to_owned());
+                return reject("its number of replicas differs from the first partition's".to_owned());
             }
             placed.push(replicas);
         }

@@ -13,7 +13,7 @@ const RECORD_OVERHEAD: usize = 6;
 
 /// The records of one decision, and their waiter.
 #[derive(Debug)]
-pub(crate) struct RecordGroup<T> {
+pub(crate) struct DecisionRecords<T> {
     /// The records, which must become visible together.
     pub(crate) records: Vec<MetadataRecord>,
     /// Waits for the entry that completes the decision.
@@ -22,7 +22,7 @@ pub(crate) struct RecordGroup<T> {
 
 /// One entry to be proposed.
 #[derive(Debug)]
-pub(crate) struct PackedEntry<T> {
+pub(crate) struct BatchedProposal<T> {
     /// The entry's records.
     pub(crate) records: Vec<MetadataRecord>,
     /// The waiters of this entry.
@@ -31,9 +31,9 @@ pub(crate) struct PackedEntry<T> {
 
 /// Packs the groups, in order, into entries of at most `limit` bytes (a single larger record has an
 /// entry of its own).
-pub(crate) fn pack<T>(groups: Vec<RecordGroup<T>>, limit: usize) -> Vec<PackedEntry<T>> {
+pub(crate) fn pack<T>(groups: Vec<DecisionRecords<T>>, limit: usize) -> Vec<BatchedProposal<T>> {
     let mut entries = Vec::new();
-    let mut open = PackedEntry {
+    let mut open = BatchedProposal {
         records: Vec::new(),
         waiting: Vec::new(),
     };
@@ -58,25 +58,25 @@ pub(crate) fn pack<T>(groups: Vec<RecordGroup<T>>, limit: usize) -> Vec<PackedEn
     entries
 }
 
-fn close<T>(open: &mut PackedEntry<T>, entries: &mut Vec<PackedEntry<T>>) {
-    entries.push(PackedEntry {
+fn close<T>(open: &mut BatchedProposal<T>, entries: &mut Vec<BatchedProposal<T>>) {
+    entries.push(BatchedProposal {
         records: std::mem::take(&mut open.records),
         waiting: std::mem::take(&mut open.waiting),
     });
 }
 
 /// Splits a decision that does not fit one entry, and wraps it in a transaction so that no image shows only part of it.
-fn transaction<T>(group: RecordGroup<T>, limit: usize) -> Vec<PackedEntry<T>> {
+fn transaction<T>(group: DecisionRecords<T>, limit: usize) -> Vec<BatchedProposal<T>> {
     let begin = record(Record::BeginTransaction(BeginTransactionRecord {
         reason: format!("{} records", group.records.len()),
     }));
-    let mut entries: Vec<PackedEntry<T>> = Vec::new();
+    let mut entries: Vec<BatchedProposal<T>> = Vec::new();
     let mut open = vec![begin];
     let mut bytes = 0;
     for next in group.records {
         let cost = size(&next);
         if bytes + cost > limit && bytes > 0 {
-            entries.push(PackedEntry {
+            entries.push(BatchedProposal {
                 records: std::mem::take(&mut open),
                 waiting: Vec::new(),
             });
@@ -86,7 +86,7 @@ fn transaction<T>(group: RecordGroup<T>, limit: usize) -> Vec<PackedEntry<T>> {
         open.push(next);
     }
     open.push(record(Record::EndTransaction(EndTransactionRecord {})));
-    entries.push(PackedEntry {
+    entries.push(BatchedProposal {
         records: open,
         waiting: vec![group.waiting],
     });
@@ -115,10 +115,10 @@ mod tests {
             groups in proptest::collection::vec(proptest::collection::vec(1usize..40, 0..12), 0..12)
         ) {
             const LIMIT: usize = 150;
-            let groups: Vec<RecordGroup<usize>> = groups
+            let groups: Vec<DecisionRecords<usize>> = groups
                 .into_iter()
                 .enumerate()
-                .map(|(i, sizes)| RecordGroup {
+                .map(|(i, sizes)| DecisionRecords {
                     records: sizes
                         .into_iter()
                         .enumerate()

@@ -4,16 +4,16 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use tokio::time::Instant;
 
-use crate::decisions::Now;
+use crate::decisions::MonotonicTime;
 
 /// A clock that advances only while the event loop runs. A paused loop (a stopped process, a suspended machine)
 /// receives no heartbeats, so the pause does not count towards the brokers' session timeouts.
-pub(super) struct Clock {
+pub(super) struct EventLoopClock {
     read_at: Instant,
     millis: f64,
 }
 
-impl Clock {
+impl EventLoopClock {
     /// The most that the clock advances between two readings. The loop wakes more often than this.
     const STEP: Duration = Duration::from_millis(500);
 
@@ -26,11 +26,11 @@ impl Clock {
     }
 
     /// The time at `now`; it never goes back.
-    pub(super) fn read(&mut self, now: Instant) -> Now {
+    pub(super) fn read(&mut self, now: Instant) -> MonotonicTime {
         let passed = now.saturating_duration_since(self.read_at).min(Self::STEP);
         self.read_at = now;
         self.millis += passed.as_secs_f64() * 1000.0;
-        Now(self.millis as u64)
+        MonotonicTime(self.millis as u64)
     }
 }
 
@@ -47,9 +47,9 @@ mod tests {
     #[test]
     fn time_that_nobody_listened_in_does_not_count() {
         let start = Instant::now();
-        let mut clock = Clock::new(start);
-        assert_eq!(clock.read(start + Duration::from_millis(200)), Now(200));
-        assert_eq!(clock.read(start + Duration::from_secs(3600)), Now(700));
-        assert_eq!(clock.read(start), Now(700), "it never goes back");
+        let mut clock = EventLoopClock::new(start);
+        assert_eq!(clock.read(start + Duration::from_millis(200)), MonotonicTime(200));
+        assert_eq!(clock.read(start + Duration::from_secs(3600)), MonotonicTime(700));
+        assert_eq!(clock.read(start), MonotonicTime(700), "it never goes back");
     }
 }

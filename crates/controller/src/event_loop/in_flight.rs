@@ -9,23 +9,23 @@ use protocol::Offset;
 
 use crate::raft::{LogPosition, ProposalError};
 
-type Numbered = (u64, Result<LogPosition, ProposalError>);
+type NumberedProposalResult = (u64, Result<LogPosition, ProposalError>);
 
 /// A controller's proposals whose outcome is not reported yet, oldest first.
-pub(super) struct InFlight<W> {
-    results: FuturesUnordered<BoxFuture<'static, Numbered>>,
-    entries: BTreeMap<u64, Entry<W>>,
+pub(super) struct InFlightProposals<W> {
+    results: FuturesUnordered<BoxFuture<'static, NumberedProposalResult>>,
+    entries: BTreeMap<u64, InFlightProposal<W>>,
     next: u64,
 }
 
-struct Entry<W> {
+struct InFlightProposal<W> {
     waiting: Vec<W>,
     committed: Option<Offset>,
 }
 
 /// The outcome of one or more proposals.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Settlement<W> {
+pub(super) enum ProposalOutcome<W> {
     /// The oldest proposal is committed and applied.
     Committed(Offset, Vec<W>),
     /// A proposal failed or its outcome is unknown. The same holds for all later ones, which depend on it. Contains the
@@ -33,7 +33,7 @@ pub(super) enum Settlement<W> {
     Lost(ProposalError, Vec<W>),
 }
 
-impl<W> InFlight<W> {
+impl<W> InFlightProposals<W> {
     pub(super) fn new() -> Self {
         Self {
             results: FuturesUnordered::new(),
@@ -61,7 +61,8 @@ impl<W> InFlight<W> {
         self.results
             .push(Box::pin(async move { (number, proposal.await) }));
         let committed = None;
-        self.entries.insert(number, Entry { waiting, committed });
+        self.entries
+            .insert(number, InFlightProposal { waiting, committed });
     }
 
     /// Adds waiters to the newest proposal. Returns them if nothing is in flight.
@@ -77,12 +78,12 @@ impl<W> InFlight<W> {
 
     /// Waits for the next outcome. Commits are reported in order. A failure is reported immediately, even if earlier
     /// proposals are still in flight. Never resolves while nothing is in flight. Cancel safe.
-    pub(super) async fn settled(&mut self) -> Settlement<W> {
+    pub(super) async fn settled(&mut self) -> ProposalOutcome<W> {
         loop {
             if let Some(oldest) = self.entries.first_entry()
                 && let Some(offset) = oldest.get().committed
             {
-                return Settlement::Committed(offset, oldest.remove().waiting);
+                return ProposalOutcome::Committed(offset, oldest.remove().waiting);
             }
             let Some((number, result)) = self.results.next().await else {
                 return std::future::pending().await;
@@ -97,7 +98,7 @@ impl<W> InFlight<W> {
                 Err(error) if self.entries.contains_key(&number) => {
                     let lost = self.entries.split_off(&number);
                     let waiting = lost.into_values().flat_map(|entry| entry.waiting);
-                    return Settlement::Lost(error, waiting.collect());
+                    return ProposalOutcome::Lost(error, waiting.collect());
                 }
                 Err(_) => {}
             }
@@ -122,7 +123,7 @@ mod tests {
         }
     }
 
-    fn proposed(in_flight: &mut InFlight<u8>, count: u8) -> Vec<oneshot::Sender<Result>> {
+    fn proposed(in_flight: &mut InFlightProposals<u8>, count: u8) -> Vec<oneshot::Sender<Result>> {
         let mut push = |i| {
             let (sender, result) = oneshot::channel();
             in_flight.push(async { result.await.expect("settled") }, vec![i]);
@@ -133,15 +134,17 @@ mod tests {
 
     #[test]
     fn commits_come_in_order_and_losses_at_once() {
-        let mut in_flight = InFlight::new();
+        let mut in_flight = InFlightProposals::new();
         let mut results = proposed(&mut in_flight, 5).into_iter();
         let mut settle = |result| results.next().expect("one more").send(result).expect("followed");
         assert_eq!(in_flight.settled().now_or_never(), None);
-        in_flight.wait_for_newest(vec![9]).expect("there is one");
+        in_flight
+            .wait_for_newest(vec![9])
+            .expect("the collection is not empty");
         settle(Ok(at(7)));
         assert_eq!(
             in_flight.settled().now_or_never(),
-            Some(Settlement::Committed(Offset(7), vec![0]))
+            Some(ProposalOutcome::Committed(Offset(7), vec![0]))
         );
         // The second proposal is still in flight when the third is rejected. The later ones reach the log but have no
         // effect.
@@ -152,13 +155,13 @@ mod tests {
         settle(Ok(at(10)));
         assert_eq!(
             in_flight.settled().now_or_never(),
-            Some(Settlement::Lost(ProposalError::NotLeader, vec![2, 3, 4, 9]))
+            Some(ProposalOutcome::Lost(ProposalError::NotLeader, vec![2, 3, 4, 9]))
         );
         assert_eq!((in_flight.settled().now_or_never(), in_flight.len()), (None, 1));
         second.send(Ok(at(8))).expect("followed");
         assert_eq!(
             in_flight.settled().now_or_never(),
-            Some(Settlement::Committed(Offset(8), vec![1]))
+            Some(ProposalOutcome::Committed(Offset(8), vec![1]))
         );
         assert!(in_flight.is_empty());
         assert_eq!(in_flight.wait_for_newest(vec![1]), Err(vec![1]));

@@ -3,7 +3,7 @@
 //! # While the quorum is unresponsive
 //!
 //! Followers vote for no other candidate during the Raft lease, which ends 500 ms after a majority last heard from the
-//! leader. Until then ([`Role::lease_until`]), no other controller can be active. After the lease expires:
+//! leader. Until then ([`RaftRole::lease_until`]), no other controller can be active. After the lease expires:
 //!
 //! - *Nothing is proposed.* Raft would reject the proposal, which would invalidate later decisions based on it.
 //!   Requests wait. Changes caused by sessions are decided, and wait too.
@@ -23,14 +23,14 @@ use metadata::records;
 use protocol::{ClaimId, LeaderEpoch, LineageId};
 use tokio::time::Instant;
 
-use super::active::{Active, Claim};
-use super::view::{ActiveController, ActiveView, known_active};
-use super::{CLAIM_PAUSE, EventLoop, LoopSettings};
+use super::active::{ActiveControllerState, LeadershipClaim};
+use super::view::{ActiveController, ActiveControllerView, known_active};
+use super::{CLAIM_PAUSE, EventLoop, EventLoopSettings};
 use crate::metric;
-use crate::raft::{LogPosition, Proposal, ProposalError, Role};
+use crate::raft::{LogPosition, Proposal, ProposalError, RaftRole};
 
 /// The event loop's leadership state.
-pub(super) enum Leadership {
+pub(super) enum LeadershipState {
     /// Another controller leads, or this one has yet to claim the log.
     Standby,
     /// The claim entry is proposed but not yet committed.
@@ -39,18 +39,18 @@ pub(super) enum Leadership {
         claim: ClaimId,
         proposal: Proposal,
         /// The sessions of an earlier claim in this term.
-        kept: Option<Box<Active>>,
+        kept: Option<Box<ActiveControllerState>>,
     },
     /// This controller is active and makes decisions.
-    Active(Box<Active>),
+    Active(Box<ActiveControllerState>),
     /// A proposal under this claim was rejected, so no later one can take effect and the log must be claimed again. The
     /// sessions stay open.
-    Void(Box<Active>),
+    Void(Box<ActiveControllerState>),
 }
 
-impl Leadership {
+impl LeadershipState {
     /// The state that holds the sessions, whether or not this controller may make decisions.
-    pub(super) fn sessions(&mut self) -> Option<&mut Active> {
+    pub(super) fn sessions(&mut self) -> Option<&mut ActiveControllerState> {
         match self {
             Self::Standby | Self::Claiming { kept: None, .. } => None,
             Self::Claiming {
@@ -62,7 +62,7 @@ impl Leadership {
     }
 
     /// The active state, if this controller may make decisions.
-    pub(super) fn deciding(&mut self) -> Option<&mut Active> {
+    pub(super) fn deciding(&mut self) -> Option<&mut ActiveControllerState> {
         match self {
             Self::Active(active) => Some(active),
             Self::Standby | Self::Claiming { .. } | Self::Void(_) => None,
@@ -79,7 +79,7 @@ impl Leadership {
 }
 
 /// How long after the Raft lease expires a controller waits for its quorum before it steps down.
-fn patience(settings: &LoopSettings) -> Duration {
+fn timeout(settings: &EventLoopSettings) -> Duration {
     settings.quorum_timeout.min(settings.session_timeout / 2)
 }
 
@@ -91,13 +91,13 @@ impl EventLoop {
         self.lease_until = role.lease_until.map(Instant::from_std);
         let bearable = self
             .lease_until
-            .is_some_and(|until| now < until + patience(&self.settings));
+            .is_some_and(|until| now < until + timeout(&self.settings));
         if let Some(epoch) = self.leadership.epoch()
             && !(role.leading && epoch == role.epoch && bearable)
         {
             self.step_down();
         }
-        if self.quorum_answers() && role.failed.is_none() && self.claim_at <= now {
+        if self.quorum_responses() && role.failed.is_none() && self.claim_at <= now {
             self.claim(role.epoch).await;
         }
         self.publish_view(&role);
@@ -105,10 +105,10 @@ impl EventLoop {
 
     /// Claims the log if this controller has no valid or pending claim.
     async fn claim(&mut self, epoch: LeaderEpoch) {
-        let kept = match std::mem::replace(&mut self.leadership, Leadership::Standby) {
-            Leadership::Standby => None,
-            Leadership::Void(active) => Some(active),
-            other @ (Leadership::Claiming { .. } | Leadership::Active(_)) => {
+        let kept = match std::mem::replace(&mut self.leadership, LeadershipState::Standby) {
+            LeadershipState::Standby => None,
+            LeadershipState::Void(active) => Some(active),
+            other @ (LeadershipState::Claiming { .. } | LeadershipState::Active(_)) => {
                 self.leadership = other;
                 return;
             }
@@ -116,12 +116,13 @@ impl EventLoop {
         let claim = ClaimId::random();
         let proposal = self.node.propose(epoch, &records::claim_entry(claim)).await;
         if kept.is_none() {
-            tracing::info!(%epoch, %claim, "elected; claiming the metadata log");
+            tracing::info!(%epoch, %claim, "elected as leader; committing a leadership record before becoming \
+             active");
             metric::election();
         } else {
-            tracing::info!(%epoch, %claim, "claiming the metadata log again");
+            tracing::info!(%epoch, %claim, "committing a new leadership record");
         }
-        self.leadership = Leadership::Claiming {
+        self.leadership = LeadershipState::Claiming {
             epoch,
             claim,
             proposal,
@@ -131,7 +132,7 @@ impl EventLoop {
 
     /// Stops making decisions and rejects the requests that wait for one.
     pub(super) fn step_down(&mut self) {
-        let mut leadership = std::mem::replace(&mut self.leadership, Leadership::Standby);
+        let mut leadership = std::mem::replace(&mut self.leadership, LeadershipState::Standby);
         if let Some(epoch) = leadership.epoch() {
             tracing::info!(%epoch, "no longer the active controller");
         }
@@ -140,19 +141,19 @@ impl EventLoop {
             active.depose(hint.as_ref());
         }
         for event in std::mem::take(&mut self.held) {
-            Self::refuse(event);
+            Self::reject(event);
         }
         self.rebalance_at = None;
     }
 
     /// Invalidates the claim after one of its proposals was rejected.
     pub(super) fn claim_is_void(&mut self) {
-        self.leadership = match std::mem::replace(&mut self.leadership, Leadership::Standby) {
-            Leadership::Active(mut active) => {
-                tracing::warn!(epoch = %active.epoch, "a proposal did not reach the metadata log; what was decided on it is dropped");
+        self.leadership = match std::mem::replace(&mut self.leadership, LeadershipState::Standby) {
+            LeadershipState::Active(mut active) => {
+                tracing::warn!(epoch = %active.epoch, "a proposal was not appended to the metadata log; dropping the decisions that depend on it");
                 active.drop_speculation(&self.images.borrow());
                 self.claim_at = Instant::now() + CLAIM_PAUSE;
-                Leadership::Void(active)
+                LeadershipState::Void(active)
             }
             other => other,
         };
@@ -160,8 +161,8 @@ impl EventLoop {
 
     /// Handles the outcome of the claim. If it took effect, this controller becomes active.
     pub(super) fn claimed(&mut self, result: Result<LogPosition, ProposalError>) {
-        let (epoch, claim, kept) = match std::mem::replace(&mut self.leadership, Leadership::Standby) {
-            Leadership::Claiming {
+        let (epoch, claim, kept) = match std::mem::replace(&mut self.leadership, LeadershipState::Standby) {
+            LeadershipState::Claiming {
                 epoch, claim, kept, ..
             } => (epoch, claim, kept),
             other => {
@@ -178,13 +179,13 @@ impl EventLoop {
                     active.resume(claim, &image, now);
                     active
                 } else {
-                    let claim = Claim {
+                    let claim = LeadershipClaim {
                         epoch,
                         id: claim,
                         lineage: LineageId::random(),
                         first_credentials: self.settings.first_credentials.clone(),
                     };
-                    Box::new(Active::new(
+                    Box::new(ActiveControllerState::new(
                         claim,
                         self.settings.defaults.clone(),
                         &self.settings.identity.cluster_id,
@@ -197,19 +198,20 @@ impl EventLoop {
                     .settings
                     .rebalance_interval
                     .map(|interval| Instant::now() + interval);
-                self.leadership = Leadership::Active(active);
+                self.leadership = LeadershipState::Active(active);
             }
             // The next role check claims the log again, or waits for another leader.
             Ok(_) | Err(_) => {
-                tracing::warn!(%epoch, ?result, "the claim did not take hold");
+                tracing::warn!(%epoch, ?result, "the leadership record was not committed; this controller is not \
+                 active");
                 self.claim_at = Instant::now() + CLAIM_PAUSE;
-                self.leadership = kept.map_or(Leadership::Standby, Leadership::Void);
+                self.leadership = kept.map_or(LeadershipState::Standby, LeadershipState::Void);
             }
         }
     }
 
     /// Publishes which controller is active.
-    pub(super) fn publish_view(&self, role: &Role) {
+    pub(super) fn publish_view(&self, role: &RaftRole) {
         let own = role
             .leader
             .as_ref()
@@ -221,10 +223,12 @@ impl EventLoop {
             });
         // A controller that is claiming the log again remains the destination for requests.
         let is_self = match &self.leadership {
-            Leadership::Active(_) | Leadership::Void(_) | Leadership::Claiming { kept: Some(_), .. } => true,
-            Leadership::Standby | Leadership::Claiming { kept: None, .. } => false,
+            LeadershipState::Active(_)
+            | LeadershipState::Void(_)
+            | LeadershipState::Claiming { kept: Some(_), .. } => true,
+            LeadershipState::Standby | LeadershipState::Claiming { kept: None, .. } => false,
         };
-        let view = ActiveView {
+        let view = ActiveControllerView {
             is_self,
             active: if is_self { own } else { known_active(role) },
             epoch: role.epoch,
@@ -244,9 +248,11 @@ impl EventLoop {
 }
 
 /// Resolves with the outcome of the pending claim. It never resolves if there is none.
-pub(super) async fn claimed(leadership: &mut Leadership) -> Result<LogPosition, ProposalError> {
+pub(super) async fn claimed(leadership: &mut LeadershipState) -> Result<LogPosition, ProposalError> {
     match leadership {
-        Leadership::Claiming { proposal, .. } => proposal.await,
-        Leadership::Standby | Leadership::Active(_) | Leadership::Void(_) => std::future::pending().await,
+        LeadershipState::Claiming { proposal, .. } => proposal.await,
+        LeadershipState::Standby | LeadershipState::Active(_) | LeadershipState::Void(_) => {
+            std::future::pending().await
+        }
     }
 }

@@ -39,18 +39,19 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use self::active::{Active, Effect, Next};
-use self::clock::Clock;
-use self::in_flight::{InFlight, Settlement};
-use self::leadership::{Leadership, claimed};
+use self::active::{ActiveControllerState, EventLoopAction, Next};
+use self::clock::EventLoopClock;
+use self::in_flight::{InFlightProposals, ProposalOutcome};
+use self::leadership::{LeadershipState, claimed};
 use self::operation::CommitOutcome;
-pub(crate) use self::operation::{Call, CallError, CallResult, Operation};
+pub(crate) use self::operation::{AwaitedOperation, CallError, CallResult, ControllerOperation};
 pub(crate) use self::session_messages::{
-    Applied, OpenSession, OpenSessionError, OpenedSession, SessionEnd, SessionEvent, SessionSignal,
+    AppliedOffsetsByBroker, OpenSessionError, OpenSessionRequest, OpenedSession, SessionEndReason,
+    SessionEvent, SessionSignal,
 };
-pub use self::view::{ActiveController, ActiveView};
+pub use self::view::{ActiveController, ActiveControllerView};
 use self::waiting::CommitWaiter;
-use crate::decisions::{Balance, Now, ProbeResult, SessionId};
+use crate::decisions::{BalancerStatus, MonotonicTime, ProbeResult, SessionId};
 use crate::first_credentials::FirstCredentials;
 use crate::identity::NodeIdentity;
 use crate::metric;
@@ -73,22 +74,22 @@ const GAUGES: Duration = Duration::from_secs(1);
 const BALANCE: Duration = Duration::from_secs(1);
 
 /// An input to the event loop.
-pub(crate) enum Event {
+pub(crate) enum ControllerEvent {
     /// A request.
-    Operation(Box<dyn Operation>),
+    Operation(Box<dyn ControllerOperation>),
     /// A broker asks for a session.
-    Open(OpenSession),
+    Open(OpenSessionRequest),
     /// Something happened in a session.
     Session(BrokerId, SessionId, SessionEvent),
     /// The result of probing a broker whose session broke or was never opened.
     Probed(BrokerId, SessionId, ProbeResult),
     /// The result of probing the existing process that has a registering broker's id.
-    RivalProbed(OpenSession, ProbeResult),
+    DuplicateProbed(OpenSessionRequest, ProbeResult),
 }
 
 /// The event loop's configuration.
 #[derive(Clone, Debug)]
-pub(crate) struct LoopSettings {
+pub(crate) struct EventLoopSettings {
     pub(crate) identity: Arc<NodeIdentity>,
     pub(crate) defaults: NodeDefaults,
     pub(crate) session_timeout: Duration,
@@ -101,33 +102,33 @@ pub(crate) struct LoopSettings {
 }
 
 /// The state that the loop publishes.
-pub(crate) struct LoopWatches {
+pub(crate) struct EventLoopPublishers {
     /// The active controller.
-    pub(crate) active: watch::Receiver<ActiveView>,
+    pub(crate) active: watch::Receiver<ActiveControllerView>,
     /// The offset that each live broker has applied, while this controller is active.
-    pub(crate) applied: watch::Receiver<Applied>,
+    pub(crate) applied: watch::Receiver<AppliedOffsetsByBroker>,
     /// The balancer's report, while this controller is active.
-    pub(crate) balance: watch::Receiver<Balance>,
+    pub(crate) balance: watch::Receiver<BalancerStatus>,
 }
 
 /// The loop's state. See the module documentation.
 pub(crate) struct EventLoop {
     node: RaftNode,
-    settings: LoopSettings,
-    events: mpsc::Receiver<Event>,
+    settings: EventLoopSettings,
+    events: mpsc::Receiver<ControllerEvent>,
     /// The sender for tasks that the loop spawns. It is weak, so that the loop ends when all other senders are dropped.
-    own_events: mpsc::WeakSender<Event>,
+    own_events: mpsc::WeakSender<ControllerEvent>,
     images: watch::Receiver<Arc<ClusterImage>>,
-    leadership: Leadership,
-    /// See [`crate::raft::Role::lease_until`].
+    leadership: LeadershipState,
+    /// See [`crate::raft::RaftRole::lease_until`].
     lease_until: Option<Instant>,
-    in_flight: InFlight<CommitWaiter>,
+    in_flight: InFlightProposals<CommitWaiter>,
     /// Requests that arrived while the controller was briefly unable to decide.
-    held: VecDeque<Event>,
-    view: watch::Sender<ActiveView>,
-    applied: watch::Sender<Applied>,
-    balance: watch::Sender<Balance>,
-    clock: Clock,
+    held: VecDeque<ControllerEvent>,
+    view: watch::Sender<ActiveControllerView>,
+    applied: watch::Sender<AppliedOffsetsByBroker>,
+    balance: watch::Sender<BalancerStatus>,
+    clock: EventLoopClock,
     rebalance_at: Option<Instant>,
     balance_at: Instant,
     gauges_at: Instant,
@@ -137,8 +138,8 @@ pub(crate) struct EventLoop {
 /// What woke the loop.
 enum WakeReason {
     Stop,
-    Event(Event),
-    CommitOutcome(Settlement<CommitWaiter>),
+    Event(ControllerEvent),
+    CommitOutcome(ProposalOutcome<CommitWaiter>),
     Claimed(Result<LogPosition, ProposalError>),
     Image,
     Role(bool),
@@ -147,13 +148,16 @@ enum WakeReason {
 
 impl EventLoop {
     /// Returns the loop, the sender for its events, and the state that it publishes.
-    pub(crate) fn new(node: RaftNode, settings: LoopSettings) -> (Self, mpsc::Sender<Event>, LoopWatches) {
+    pub(crate) fn new(
+        node: RaftNode,
+        settings: EventLoopSettings,
+    ) -> (Self, mpsc::Sender<ControllerEvent>, EventLoopPublishers) {
         let (sender, events) = mpsc::channel(EVENT_QUEUE);
-        let (view, active) = watch::channel(ActiveView::default());
-        let applied = watch::Sender::new(Applied::default());
-        let balance = watch::Sender::new(Balance::default());
+        let (view, active) = watch::channel(ActiveControllerView::default());
+        let applied = watch::Sender::new(AppliedOffsetsByBroker::default());
+        let balance = watch::Sender::new(BalancerStatus::default());
         let now = Instant::now();
-        let watches = LoopWatches {
+        let watches = EventLoopPublishers {
             active,
             applied: applied.subscribe(),
             balance: balance.subscribe(),
@@ -164,14 +168,14 @@ impl EventLoop {
             settings,
             events,
             own_events: sender.downgrade(),
-            leadership: Leadership::Standby,
+            leadership: LeadershipState::Standby,
             lease_until: None,
-            in_flight: InFlight::new(),
+            in_flight: InFlightProposals::new(),
             held: VecDeque::new(),
             view,
             applied,
             balance,
-            clock: Clock::new(now),
+            clock: EventLoopClock::new(now),
             rebalance_at: None,
             balance_at: now,
             gauges_at: now,
@@ -225,16 +229,16 @@ impl EventLoop {
         self.step_down();
         self.events.close();
         while let Ok(event) = self.events.try_recv() {
-            Self::refuse(event);
+            Self::reject(event);
         }
     }
 
-    fn now(&mut self) -> Now {
+    fn now(&mut self) -> MonotonicTime {
         self.clock.read(Instant::now())
     }
 
     fn wake_at(&mut self) -> Instant {
-        let Now(now) = self.now();
+        let MonotonicTime(now) = self.now();
         let mut idle = Instant::now() + IDLE;
         if self.claim_at > Instant::now() {
             idle = idle.min(self.claim_at);
@@ -243,19 +247,19 @@ impl EventLoop {
             .leadership
             .sessions()
             .and_then(|active| active.next_deadline());
-        deadline.map_or(idle, |Now(deadline)| {
+        deadline.map_or(idle, |MonotonicTime(deadline)| {
             idle.min(Instant::now() + Duration::from_millis(deadline.saturating_sub(now)))
         })
     }
 
     /// Whether Raft accepts proposals: this controller leads, and a majority has responded recently.
-    fn quorum_answers(&self) -> bool {
+    fn quorum_responses(&self) -> bool {
         self.lease_until.is_some_and(|until| Instant::now() < until)
     }
 
     /// Whether a request can be decided now. If not, it is held for as long as this controller keeps its sessions.
     fn can_decide(&mut self) -> bool {
-        self.quorum_answers() && self.leadership.deciding().is_some()
+        self.quorum_responses() && self.leadership.deciding().is_some()
     }
 
     /// Handles the held requests, once decisions are possible again.
@@ -267,22 +271,22 @@ impl EventLoop {
         }
     }
 
-    fn take(&mut self, event: Event) {
+    fn take(&mut self, event: ControllerEvent) {
         let now = self.now();
         let asks = matches!(
             event,
-            Event::Operation(_) | Event::Open(_) | Event::RivalProbed(..)
+            ControllerEvent::Operation(_) | ControllerEvent::Open(_) | ControllerEvent::DuplicateProbed(..)
         );
         let can_decide = self.can_decide();
         let Some(active) = self.leadership.sessions() else {
-            Self::refuse(event);
+            Self::reject(event);
             return;
         };
         if asks && !can_decide {
             if self.held.len() < HELD {
                 self.held.push_back(event);
             } else {
-                Self::refuse(event);
+                Self::reject(event);
             }
             return;
         }
@@ -290,40 +294,40 @@ impl EventLoop {
         // A lower bound for the next entry's offset. Raft may insert entries of its own.
         let next_offset = Offset(committed.offset.map_or(-1, Offset::get) + 1 + self.in_flight.len() as i64);
         match event {
-            Event::Operation(operation) => {
+            ControllerEvent::Operation(operation) => {
                 active.operate(operation);
                 active.end_unregistered();
             }
-            Event::Open(open) => active.register(open, &committed, next_offset, false),
-            Event::Session(broker, session, SessionEvent::Heartbeat(heartbeat)) => {
+            ControllerEvent::Open(open) => active.register(open, &committed, next_offset, false),
+            ControllerEvent::Session(broker, session, SessionEvent::Heartbeat(heartbeat)) => {
                 active.heartbeat(broker, session, &heartbeat, &committed, (now, clock::wall_ms()));
             }
-            Event::Session(broker, session, SessionEvent::Disconnected) => {
+            ControllerEvent::Session(broker, session, SessionEvent::Disconnected) => {
                 active.disconnected(broker, session, now);
             }
-            Event::Probed(broker, session, result) => active.probed(broker, session, result, now),
-            Event::RivalProbed(open, ProbeResult::Alive) => {
-                tracing::warn!(hello = ?open.register.hello, "two processes run with one node.id; the newcomer is refused");
-                Active::refuse_rival(open);
+            ControllerEvent::Probed(broker, session, result) => active.probed(broker, session, result, now),
+            ControllerEvent::DuplicateProbed(open, ProbeResult::Alive) => {
+                tracing::warn!(hello = ?open.register.hello, "two processes use the same node.id; rejecting the newer one");
+                ActiveControllerState::reject_duplicate(open);
             }
-            Event::RivalProbed(open, _) => active.register(open, &committed, next_offset, true),
+            ControllerEvent::DuplicateProbed(open, _) => active.register(open, &committed, next_offset, true),
         }
     }
 
-    fn refuse(event: Event) {
+    fn reject(event: ControllerEvent) {
         match event {
-            Event::Operation(operation) => operation.refuse(),
-            Event::Open(open) | Event::RivalProbed(open, _) => {
+            ControllerEvent::Operation(operation) => operation.reject(),
+            ControllerEvent::Open(open) | ControllerEvent::DuplicateProbed(open, _) => {
                 let _ = open.reply.send(Err(OpenSessionError::NotActive));
             }
-            Event::Session(..) | Event::Probed(..) => {}
+            ControllerEvent::Session(..) | ControllerEvent::Probed(..) => {}
         }
     }
 
     /// Handles the outcome of a proposal.
-    fn settle(&mut self, settlement: Settlement<CommitWaiter>) {
+    fn settle(&mut self, settlement: ProposalOutcome<CommitWaiter>) {
         match settlement {
-            Settlement::Committed(offset, waiting) => {
+            ProposalOutcome::Committed(offset, waiting) => {
                 // The state machine publishes the new image before it completes the proposal.
                 self.rebase();
                 let now = self.now();
@@ -332,7 +336,7 @@ impl EventLoop {
                     self.settle_one(waiting, offset, &image, now);
                 }
             }
-            Settlement::Lost(error, waiting) => {
+            ProposalOutcome::Lost(error, waiting) => {
                 // Later decisions depend on an entry that may not exist. Drop the speculative image first, because it
                 // will never match the committed one.
                 self.claim_is_void();
@@ -348,10 +352,16 @@ impl EventLoop {
         }
     }
 
-    fn settle_one(&mut self, waiting: CommitWaiter, offset: Offset, image: &ClusterImage, now: Now) {
+    fn settle_one(
+        &mut self,
+        waiting: CommitWaiter,
+        offset: Offset,
+        image: &ClusterImage,
+        now: MonotonicTime,
+    ) {
         match (waiting, self.leadership.sessions()) {
             (CommitWaiter::Nobody, _) => {}
-            (CommitWaiter::ResponseCallback(answer), _) => answer(CommitOutcome::Committed(offset)),
+            (CommitWaiter::ResponseCallback(response), _) => response(CommitOutcome::Committed(offset)),
             (CommitWaiter::Session(pending), Some(active)) => {
                 active.begin_session(*pending, offset, image, now);
             }
@@ -409,23 +419,23 @@ impl EventLoop {
             // The task needs no cancellation, because a probe has a timeout.
             tokio::spawn(async move {
                 let event = match effect {
-                    Effect::Probe {
+                    EventLoopAction::Probe {
                         broker,
                         address,
                         incarnation,
                         session,
                     } => {
                         let result = prober::probe(&identity, broker, &address, incarnation).await;
-                        Event::Probed(broker, session, result)
+                        ControllerEvent::Probed(broker, session, result)
                     }
-                    Effect::ProbeRival {
+                    EventLoopAction::ProbeDuplicate {
                         address,
                         incarnation,
                         open,
                     } => {
                         let broker = open.register.hello.as_ref().map_or(-1, |hello| hello.node_id);
                         let result = prober::probe(&identity, BrokerId(broker), &address, incarnation).await;
-                        Event::RivalProbed(open, result)
+                        ControllerEvent::DuplicateProbed(open, result)
                     }
                 };
                 if let Some(events) = events.upgrade() {
@@ -446,7 +456,7 @@ impl EventLoop {
             }
             return;
         }
-        while self.quorum_answers()
+        while self.quorum_responses()
             && let Some(active) = self.leadership.deciding()
         {
             match active.next(&committed, self.in_flight.is_empty()) {

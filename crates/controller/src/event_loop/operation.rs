@@ -7,7 +7,7 @@ use protocol::Offset;
 use protocol::grpc::v1::MetadataRecord;
 use tokio::sync::oneshot;
 
-use crate::decisions::{Outcome, View};
+use crate::decisions::{ControllerResult, DecisionContext};
 
 /// The outcome of the log entry that carries a decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub(crate) enum CallError {
     #[error("leadership was lost before the decision was known to be committed; its outcome is unknown")]
     OutcomeUnknown,
     /// The decision contradicts the metadata, which is a bug.
-    #[error("the decision contradicts the metadata: {0}")]
+    #[error("the controller's records conflict with the metadata: {0}")]
     Contradiction(String),
     /// The controller is stopping.
     #[error("the controller is stopping")]
@@ -43,32 +43,32 @@ pub(crate) enum CallError {
 pub(crate) type ResponseCallback = Box<dyn FnOnce(CommitOutcome) + Send>;
 
 /// What an operation decided.
-pub(crate) struct Decided {
+pub(crate) struct OperationDecision {
     /// The records to commit together.
     pub(crate) records: Vec<MetadataRecord>,
     /// Called with the outcome of committing the records.
-    pub(crate) answer: ResponseCallback,
+    pub(crate) response: ResponseCallback,
 }
 
 /// A request that needs a decision.
-pub(crate) trait Operation: Send {
+pub(crate) trait ControllerOperation: Send {
     /// Decides on the speculative image.
-    fn decide(self: Box<Self>, view: View<'_>) -> Decided;
+    fn decide(self: Box<Self>, view: DecisionContext<'_>) -> OperationDecision;
 
     /// Rejects the request because this controller is not the active one.
-    fn refuse(self: Box<Self>);
+    fn reject(self: Box<Self>);
 }
 
-/// The result of a [`Call`], with the offset from which it is visible in images.
+/// The result of a [`AwaitedOperation`], with the offset from which it is visible in images.
 pub(crate) type CallResult<R> = Result<(R, Offset), CallError>;
 
 /// An operation whose result goes to one waiting task.
-pub(crate) struct Call<D, R> {
+pub(crate) struct AwaitedOperation<D, R> {
     decide: D,
     reply: oneshot::Sender<CallResult<R>>,
 }
 
-impl<D, R> Call<D, R> {
+impl<D, R> AwaitedOperation<D, R> {
     /// Returns the operation and the receiver for its result.
     pub(crate) fn new(decide: D) -> (Box<Self>, oneshot::Receiver<CallResult<R>>) {
         let (reply, result) = oneshot::channel();
@@ -76,20 +76,20 @@ impl<D, R> Call<D, R> {
     }
 }
 
-impl<D, R> Operation for Call<D, R>
+impl<D, R> ControllerOperation for AwaitedOperation<D, R>
 where
-    D: FnOnce(View<'_>) -> Outcome<R> + Send,
+    D: FnOnce(DecisionContext<'_>) -> ControllerResult<R> + Send,
     R: Send + 'static,
 {
-    fn decide(self: Box<Self>, view: View<'_>) -> Decided {
+    fn decide(self: Box<Self>, view: DecisionContext<'_>) -> OperationDecision {
         let Self { decide, reply } = *self;
-        let Outcome {
+        let ControllerResult {
             records,
             reply: result,
         } = decide(view);
-        Decided {
+        OperationDecision {
             records,
-            answer: Box::new(move |settled| {
+            response: Box::new(move |settled| {
                 // The caller may have stopped waiting, which does not affect the decision.
                 let _ = reply.send(match settled {
                     CommitOutcome::Committed(offset) => Ok((result, offset)),
@@ -101,12 +101,12 @@ where
         }
     }
 
-    fn refuse(self: Box<Self>) {
+    fn reject(self: Box<Self>) {
         let _ = self.reply.send(Err(CallError::NotController));
     }
 }
 
-impl<D, R> fmt::Debug for Call<D, R> {
+impl<D, R> fmt::Debug for AwaitedOperation<D, R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Call")
     }

@@ -10,7 +10,7 @@ use crate::decisions::SessionId;
 
 /// A broker's request to open a session.
 #[derive(Debug)]
-pub(crate) struct OpenSession {
+pub(crate) struct OpenSessionRequest {
     /// Its first message.
     pub(crate) register: Box<Register>,
     /// Notified when the registration is committed or rejected.
@@ -43,16 +43,16 @@ pub(crate) enum OpenSessionError {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct SessionSignal {
     /// The number of heartbeats processed so far. Each gets a response, even if nothing else changed.
-    pub(crate) answered: u64,
+    pub(crate) responded: u64,
     /// The broker's state.
     pub(crate) state: BrokerState,
     /// The reason to close the stream, which is sent first. It is set at most once.
-    pub(crate) end: Option<SessionEnd>,
+    pub(crate) end: Option<SessionEndReason>,
 }
 
 /// Why the controller ends a session.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum SessionEnd {
+pub(crate) enum SessionEndReason {
     /// The broker is fenced: it may register again.
     Fenced,
     /// A later session of the same broker began.
@@ -72,11 +72,11 @@ pub(crate) enum SessionEvent {
 
 /// The metadata offset that each live broker has applied, or −1 if it has not reported one yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Applied {
+pub(crate) struct AppliedOffsetsByBroker {
     pub(crate) brokers: BTreeMap<BrokerId, Offset>,
 }
 
-impl Applied {
+impl AppliedOffsetsByBroker {
     /// Whether every live broker has applied `offset`.
     pub(crate) fn everywhere(&self, offset: Offset) -> bool {
         self.brokers.values().all(|&applied| applied >= offset)

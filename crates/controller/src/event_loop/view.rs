@@ -5,11 +5,11 @@ use std::time::Instant;
 use protocol::grpc::v1::ControllerAddress;
 use protocol::{BrokerId, LeaderEpoch};
 
-use crate::raft::Role;
+use crate::raft::RaftRole;
 
 /// This controller's view of which controller is active.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ActiveView {
+pub struct ActiveControllerView {
     /// The active controller, or `None` if it is unknown.
     pub active: Option<ActiveController>,
     /// Whether it is this one.
@@ -18,11 +18,11 @@ pub struct ActiveView {
     pub epoch: LeaderEpoch,
     /// The reason, if Raft has stopped permanently on this controller.
     pub failed: Option<String>,
-    /// See [`Role::lease_until`].
+    /// See [`RaftRole::lease_until`].
     pub(crate) lease_until: Option<Instant>,
 }
 
-impl ActiveView {
+impl ActiveControllerView {
     /// Whether no other controller can be active now, so that this one may tell a broker that it is not fenced.
     pub(crate) fn is_sole(&self) -> bool {
         self.is_self && self.lease_until.is_some_and(|until| Instant::now() < until)
@@ -52,7 +52,7 @@ impl ActiveController {
 
 /// The Raft leader to redirect requests to, unless it is this controller. The leader may still be claiming the log, but
 /// it is the right destination.
-pub(super) fn known_active(role: &Role) -> Option<ActiveController> {
+pub(super) fn known_active(role: &RaftRole) -> Option<ActiveController> {
     if role.leading {
         return None;
     }

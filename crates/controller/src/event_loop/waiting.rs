@@ -4,8 +4,8 @@ use protocol::{BrokerEpoch, IncarnationId, Offset};
 use tokio::sync::{oneshot, watch};
 
 use super::operation::{CommitOutcome, ResponseCallback};
-use super::session_messages::{OpenSessionError, OpenedSession, SessionEnd, SessionSignal};
-use crate::decisions::{Registered, SessionId};
+use super::session_messages::{OpenSessionError, OpenedSession, SessionEndReason, SessionSignal};
+use crate::decisions::{RegistrationResult, SessionId};
 
 /// The party to notify when the outcome of a group of records is known.
 pub(super) enum CommitWaiter {
@@ -22,16 +22,16 @@ impl CommitWaiter {
     pub(super) fn fail(self, settled: CommitOutcome) {
         match self {
             Self::Nobody => {}
-            Self::ResponseCallback(answer) => answer(settled),
+            Self::ResponseCallback(response) => response(settled),
             // Registering again is harmless whether or not this registration was committed.
-            Self::Session(pending) => pending.refuse(OpenSessionError::NotActive),
+            Self::Session(pending) => pending.reject(OpenSessionError::NotActive),
         }
     }
 }
 
 /// A registration that is being committed.
 pub(super) struct PendingSession {
-    pub(super) registered: Registered,
+    pub(super) registered: RegistrationResult,
     pub(super) incarnation: IncarnationId,
     pub(super) internal_address: String,
     pub(super) reply: oneshot::Sender<Result<OpenedSession, OpenSessionError>>,
@@ -39,9 +39,9 @@ pub(super) struct PendingSession {
 
 impl PendingSession {
     /// Notifies the broker that its session was rejected.
-    pub(super) fn refuse(self, refusal: OpenSessionError) {
+    pub(super) fn reject(self, rejection: OpenSessionError) {
         // The broker may have disconnected.
-        let _ = self.reply.send(Err(refusal));
+        let _ = self.reply.send(Err(rejection));
     }
 }
 
@@ -56,9 +56,9 @@ pub(super) struct SessionLink {
 
 impl SessionLink {
     /// Makes the stream send the reason and close.
-    pub(super) fn end(&self, end: SessionEnd) {
+    pub(super) fn end(&self, end: SessionEndReason) {
         self.signal.send_modify(|signal| {
-            if end == SessionEnd::Fenced {
+            if end == SessionEndReason::Fenced {
                 signal.state.fenced = true;
             }
             signal.end.get_or_insert(end);

@@ -10,7 +10,7 @@ use metadata::{ClusterImage, MetadataPosition};
 use protocol::BrokerId;
 use serde::{Deserialize, Serialize};
 
-use super::Survey;
+use super::MetadataSurvey;
 
 /// The state that `ottla quorum recover` stores for the controller's first start.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,7 +62,7 @@ pub enum ActivationBlocked {
     AcceptFailed(BrokerId, String),
     /// A running node does not respond, and the brokers that do are not a majority.
     #[error(
-        "the recovery waits for node {0}, which takes connections and does not respond. Resume or stop that node"
+        "the recovery waits for node {0}, which accepts connections but does not respond. Resume or stop that node"
     )]
     Unresponsive(BrokerId),
     /// The recovery would lose entries.
@@ -88,14 +88,14 @@ fn list(role: &str, ids: &[BrokerId]) -> String {
 
 impl PendingRecovery {
     pub(super) fn new(
-        survey: &Survey,
+        survey: &MetadataSurvey,
         own: BrokerId,
         base: &ClusterImage,
         excluded: BTreeSet<BrokerId>,
     ) -> Self {
         // The broker of a combined node starts together with this controller.
         let running = survey
-            .answered()
+            .responded()
             .filter(|(id, applied)| applied.is_running || *id == own);
         let required: BTreeSet<BrokerId> = running
             .map(|(id, _)| id)
@@ -110,7 +110,7 @@ impl PendingRecovery {
             .flat_map(|image| &image.recoveries)
             .map(|recovery| recovery.start);
         let accepted = survey
-            .answered()
+            .responded()
             .filter_map(|(_, applied)| applied.accepted_recovery);
         Self {
             brokers: brokers
@@ -195,7 +195,7 @@ impl PendingRecovery {
 
 #[cfg(test)]
 mod tests {
-    use metadata::{Recovery, recovered_image};
+    use metadata::{QuorumRecoveryMark, recovered_image};
     use protocol::{LeaderEpoch, Offset};
 
     use super::ActivationBlocked::{NewerMetadata, OtherRecovery, WaitingForBrokers};
@@ -227,7 +227,7 @@ mod tests {
         brokers: [NodeState; 3],
         controller: NodeState,
     ) -> Result<usize, ActivationBlocked> {
-        let recovery = Recovery {
+        let recovery = QuorumRecoveryMark {
             base: Offset(BASE),
             base_epoch: LeaderEpoch(1),
             start: Offset(1_000),
@@ -235,12 +235,12 @@ mod tests {
         };
         let image = recovered_image(&ClusterImage::default(), recovery, LeaderEpoch(9)).unwrap();
         let brokers = (1..).map(BrokerId).zip(brokers).collect();
-        let asked = pending.brokers_to_ask(&image, &brokers, &[(BrokerId(102), controller)]);
-        asked.map(|asked| asked.len())
+        let requested = pending.brokers_to_ask(&image, &brokers, &[(BrokerId(102), controller)]);
+        requested.map(|requested| requested.len())
     }
 
     #[test]
-    fn every_broker_that_answered_the_command_is_needed_or_else_a_majority() {
+    fn every_broker_that_responded_the_command_is_needed_or_else_a_majority() {
         let fits = up(BASE, None);
         let waits_for = |ids: &[i32]| Err(WaitingForBrokers(ids.iter().copied().map(BrokerId).collect()));
         assert_eq!(

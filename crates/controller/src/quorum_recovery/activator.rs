@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use tonic::Code;
 
 use super::activation::{ActivationBlocked, NodeState, PendingRecovery};
-use super::peers::{CONCURRENT_CALLS, Peers};
+use super::peers::{CONCURRENT_CALLS, RecoveryPeerClient};
 use crate::identity::NodeIdentity;
 
 const FILE_NAME: &str = "pending-recovery";
@@ -21,25 +21,25 @@ const FORMAT_VERSION: u32 = 1;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Serialize, Deserialize)]
-struct PendingFile {
+struct PendingRecoveryFile {
     version: u32,
     recovery: PendingRecovery,
 }
 
 /// The pending recovery of a running controller.
 #[derive(Debug)]
-pub(crate) struct Activator {
+pub(crate) struct RecoveryActivator {
     file: PathBuf,
-    peers: Peers,
+    peers: RecoveryPeerClient,
     /// `None` once the recovery is active, or if there was none.
     pending: Mutex<Option<PendingRecovery>>,
 }
 
-impl Activator {
+impl RecoveryActivator {
     /// Marks the log in `directory` as pending. Blocking.
     pub(crate) fn store(directory: &Path, recovery: PendingRecovery) -> io::Result<()> {
         let version = FORMAT_VERSION;
-        let json = serde_json::to_vec_pretty(&PendingFile { version, recovery })?;
+        let json = serde_json::to_vec_pretty(&PendingRecoveryFile { version, recovery })?;
         storage::write_atomically(&directory.join(FILE_NAME), &json)
     }
 
@@ -54,7 +54,7 @@ impl Activator {
     pub(crate) fn load(directory: &Path, identity: &NodeIdentity, is_unused: bool) -> io::Result<Self> {
         let file = directory.join(FILE_NAME);
         let parse = |json: Vec<u8>| match serde_json::from_slice(&json) {
-            Ok(PendingFile {
+            Ok(PendingRecoveryFile {
                 version: FORMAT_VERSION,
                 recovery,
             }) => Ok(recovery),
@@ -69,7 +69,7 @@ impl Activator {
             .transpose()?;
         Ok(Self {
             file,
-            peers: Peers::new(identity.dialer.clone(), identity.hello(None)),
+            peers: RecoveryPeerClient::new(identity.dialer.clone(), identity.hello(None)),
             pending: Mutex::new(pending),
         })
     }
@@ -146,17 +146,21 @@ impl Activator {
             .map_err(|waiting| failure.unwrap_or(waiting))
     }
 
-    async fn probe_all(peers: &Peers, nodes: Vec<(BrokerId, String)>) -> Vec<(BrokerId, NodeState)> {
+    async fn probe_all(
+        peers: &RecoveryPeerClient,
+        nodes: Vec<(BrokerId, String)>,
+    ) -> Vec<(BrokerId, NodeState)> {
         let probes = stream::iter(nodes)
             .map(|(id, address)| async move { (id, Self::probe(peers, id, &address).await) });
         probes.buffer_unordered(CONCURRENT_CALLS).collect().await
     }
 
-    async fn probe(peers: &Peers, node: BrokerId, address: &str) -> NodeState {
+    async fn probe(peers: &RecoveryPeerClient, node: BrokerId, address: &str) -> NodeState {
         let reply = match peers.probe(Some(node), address, PROBE_TIMEOUT).await {
             Ok(reply) => reply,
             Err(status)
-                if status.code() != Code::FailedPrecondition && Peers::is_listening(address).await =>
+                if status.code() != Code::FailedPrecondition
+                    && RecoveryPeerClient::is_listening(address).await =>
             {
                 return NodeState::Unresponsive;
             }

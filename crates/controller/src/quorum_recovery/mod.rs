@@ -27,18 +27,18 @@ use storage::format::meta_properties::{MetaProperties, MetaPropertiesError};
 use transport::Dialer;
 
 use self::activation::PendingRecovery;
-pub(crate) use self::activator::Activator;
-use self::peers::Peers;
-use self::selection::{Base, ControllerMetadata, SelectionError, select_base};
+pub(crate) use self::activator::RecoveryActivator;
+use self::peers::RecoveryPeerClient;
+use self::selection::{ControllerMetadata, SelectedMetadata, SelectionError, select_base};
 pub(crate) use self::service::AppliedMetadataService;
-pub(crate) use self::supersession::SupersessionWatch;
-pub use self::survey::{BrokerMetadata, BrokerReport, KnownNodes, RunningController, Survey};
-use crate::raft::{NewLog, RecoveryError, StoppedLog};
+pub(crate) use self::supersession::QuorumReplacementWatcher;
+pub use self::survey::{BrokerMetadata, BrokerReport, KnownNodes, MetadataSurvey, RunningController};
+use crate::raft::{OfflineMetadataLog, RecoveredLogState, RecoveryError};
 use crate::removal;
 
 /// The controller that becomes the new quorum.
 #[derive(Clone, Debug)]
-pub struct SurvivorConfig {
+pub struct SurvivingControllerConfig {
     /// Its `node.id`.
     pub node_id: BrokerId,
     /// The directory of its metadata log. It may be empty or missing.
@@ -52,13 +52,13 @@ pub struct SurvivorConfig {
 }
 
 /// A stopped controller, with whatever is left of its directory.
-pub struct Survivor {
-    config: SurvivorConfig,
+pub struct SurvivingController {
+    config: SurvivingControllerConfig,
     properties: Option<MetaProperties>,
-    log: Option<StoppedLog>,
+    log: Option<OfflineMetadataLog>,
 }
 
-impl std::fmt::Debug for Survivor {
+impl std::fmt::Debug for SurvivingController {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Survivor")
             .field("config", &self.config)
@@ -68,7 +68,7 @@ impl std::fmt::Debug for Survivor {
 
 /// Why the quorum cannot be recovered on this controller.
 #[derive(Debug, thiserror::Error)]
-pub enum SurvivorError {
+pub enum QuorumRecoveryError {
     /// The directory belongs to another node, or its identity cannot be read or written.
     #[error(transparent)]
     Identity(#[from] MetaPropertiesError),
@@ -81,7 +81,7 @@ pub enum SurvivorError {
     /// The old quorum may still work.
     #[error(
         "the quorum may still work: {}. If most controllers are lost for good, stop the remaining ones and run the command again",
-        .0.iter().map(|(id, address)| format!("controller {id} answers at {address}")).collect::<Vec<_>>().join(", ")
+        .0.iter().map(|(id, address)| format!("controller {id} responds at {address}")).collect::<Vec<_>>().join(", ")
     )]
     QuorumRuns(Vec<(BrokerId, String)>),
     /// The newest metadata belongs to a different cluster from the one that the directory is formatted for.
@@ -109,20 +109,20 @@ pub enum SurvivorError {
 #[derive(Clone, Debug)]
 pub struct RecoveryPlan {
     /// The metadata that the cluster continues with.
-    pub base: Base,
+    pub base: SelectedMetadata,
     /// Brokers that have applied entries which are not in `base`. They will reject the new quorum.
     pub excluded: BTreeSet<BrokerId>,
     cluster_id: ClusterId,
 }
 
-impl Survivor {
+impl SurvivingController {
     /// Opens the directory of a stopped controller.
-    pub async fn open(config: SurvivorConfig) -> Result<Self, SurvivorError> {
+    pub async fn open(config: SurvivingControllerConfig) -> Result<Self, QuorumRecoveryError> {
         let properties = meta_properties::load(&config.log_dir)?;
         if let Some(properties) = &properties {
             properties.verify(&config.log_dir, None, config.node_id)?;
         }
-        let log = StoppedLog::open(&config.log_dir).await?;
+        let log = OfflineMetadataLog::open(&config.log_dir).await?;
         Ok(Self {
             config,
             properties,
@@ -140,7 +140,7 @@ impl Survivor {
     }
 
     /// Queries every node that is named in `known`, the configuration, this controller's log or any node's metadata.
-    pub async fn survey(&self, mut known: KnownNodes) -> Survey {
+    pub async fn survey(&self, mut known: KnownNodes) -> MetadataSurvey {
         let own = self.config.node_id;
         if let Some(log) = &self.log {
             known.add_log(own, log);
@@ -155,33 +155,36 @@ impl Survivor {
                 .map_or(DirectoryId::ZERO, |found| found.directory_id),
             incarnation: IncarnationId::random(),
         };
-        let peers = Peers::new(self.config.dialer.clone(), local.hello(None));
-        Survey::take(&peers, own, known).await
+        let peers = RecoveryPeerClient::new(self.config.dialer.clone(), local.hello(None));
+        MetadataSurvey::take(&peers, own, known).await
     }
 
     /// Chooses the metadata to continue with. `from_broker` decides between brokers that have followed different quorums.
     pub fn plan(
         &self,
-        survey: &Survey,
+        survey: &MetadataSurvey,
         from_broker: Option<BrokerId>,
-    ) -> Result<RecoveryPlan, SurvivorError> {
+    ) -> Result<RecoveryPlan, QuorumRecoveryError> {
         let brokers = survey.broker_images();
         let newest = selection::newest_broker(&brokers, from_broker)?;
         let running = survey.usable_quorum(self.config.node_id, newest.map(|(_, image)| &**image));
         if !running.is_empty() {
-            return Err(SurvivorError::QuorumRuns(running));
+            return Err(QuorumRecoveryError::QuorumRuns(running));
         }
         let controllers: Vec<ControllerMetadata> = survey.controller_metadata();
         let base = select_base(&brokers, &controllers, from_broker)?;
         let cluster_id = match (base.image.cluster_id.as_ref(), self.cluster_id()) {
             (Some(found), Some(formatted)) if found != formatted => {
-                return Err(SurvivorError::OtherCluster {
+                return Err(QuorumRecoveryError::OtherCluster {
                     log_dir: self.config.log_dir.clone(),
                     found: found.clone(),
                     formatted: formatted.clone(),
                 });
             }
-            (found, formatted) => found.or(formatted).ok_or(SurvivorError::NoClusterId)?.clone(),
+            (found, formatted) => found
+                .or(formatted)
+                .ok_or(QuorumRecoveryError::NoClusterId)?
+                .clone(),
         };
         let is_excluded = |applied: &BrokerMetadata| {
             applied.position.is_some_and(|at| !at.is_in_log_of(&base.image))
@@ -190,7 +193,7 @@ impl Survivor {
                     .as_ref()
                     .is_some_and(|image| !base.image.continues(image))
         };
-        let excluded = survey.answered().filter(|(_, applied)| is_excluded(applied));
+        let excluded = survey.responded().filter(|(_, applied)| is_excluded(applied));
         Ok(RecoveryPlan {
             excluded: excluded.map(|(id, _)| id).collect(),
             base,
@@ -201,10 +204,10 @@ impl Survivor {
     /// Makes this controller the only voter of a new log. Returns where its earlier log is kept, if it had one.
     pub async fn recover(
         self,
-        survey: &Survey,
+        survey: &MetadataSurvey,
         plan: RecoveryPlan,
-    ) -> Result<Option<PathBuf>, SurvivorError> {
-        let SurvivorConfig {
+    ) -> Result<Option<PathBuf>, QuorumRecoveryError> {
+        let SurvivingControllerConfig {
             node_id,
             log_dir,
             address,
@@ -212,12 +215,12 @@ impl Survivor {
         } = self.config;
         let directory_id = format(&log_dir, self.properties, node_id, plan.cluster_id)?;
         let images: Vec<Arc<ClusterImage>> = survey.images().cloned().collect();
-        let applied = survey.answered().filter_map(|(_, applied)| applied.position);
+        let applied = survey.responded().filter_map(|(_, applied)| applied.position);
         let abandoned = images.iter().filter(|image| !plan.base.image.continues(image));
         let base = abandoned.fold((*plan.base.image).clone(), |base, image| {
             with_epochs_of(base, image)
         });
-        let new = NewLog {
+        let new = RecoveredLogState {
             node_id,
             directory_id,
             address,
@@ -243,7 +246,7 @@ fn format(
     found: Option<MetaProperties>,
     node_id: BrokerId,
     cluster_id: ClusterId,
-) -> Result<DirectoryId, SurvivorError> {
+) -> Result<DirectoryId, QuorumRecoveryError> {
     if let Some(found) = found.as_ref().filter(|found| found.cluster_id.is_some()) {
         return Ok(found.directory_id);
     }

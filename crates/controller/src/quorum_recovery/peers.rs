@@ -24,14 +24,14 @@ const MAX_MESSAGE: usize = 16 << 20;
 /// How many nodes are called at the same time.
 pub(super) const CONCURRENT_CALLS: usize = 32;
 
-/// Calls other nodes on behalf of one controller: other controllers, unless it is made by [`Peers::brokers`].
+/// Calls other nodes on behalf of one controller: other controllers, unless it is made by [`RecoveryPeerClient::brokers`].
 #[derive(Debug)]
-pub(super) struct Peers {
+pub(super) struct RecoveryPeerClient {
     dialer: Dialer,
     hello: InternalHello,
 }
 
-impl Peers {
+impl RecoveryPeerClient {
     pub(super) fn new(dialer: Dialer, hello: InternalHello) -> Self {
         Self { dialer, hello }
     }

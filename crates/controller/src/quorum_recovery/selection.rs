@@ -12,7 +12,7 @@ use protocol::{BrokerId, LeaderEpoch, Offset};
 
 /// The node whose metadata is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Source {
+pub enum MetadataSourceNode {
     /// A broker.
     Broker(BrokerId),
     /// A controller.
@@ -21,9 +21,9 @@ pub enum Source {
 
 /// The chosen metadata.
 #[derive(Clone, Debug)]
-pub struct Base {
+pub struct SelectedMetadata {
     /// Where it comes from.
-    pub source: Source,
+    pub source: MetadataSourceNode,
     /// The metadata.
     pub image: Arc<ClusterImage>,
 }
@@ -68,7 +68,7 @@ pub enum SelectionError {
     Diverged(BrokerId, BrokerId),
     /// The broker that the operator chose did not respond or has no metadata.
     #[error(
-        "--from-broker {0}: that broker did not answer, or has no metadata. Start it, or choose another one"
+        "--from-broker {0}: that broker did not respond, or has no metadata. Start it, or choose another one"
     )]
     UnknownBroker(BrokerId),
 }
@@ -97,7 +97,7 @@ pub fn select_base(
     brokers: &BTreeMap<BrokerId, Arc<ClusterImage>>,
     controllers: &[ControllerMetadata],
     from_broker: Option<BrokerId>,
-) -> Result<Base, SelectionError> {
+) -> Result<SelectedMetadata, SelectionError> {
     let broker = newest_broker(brokers, from_broker)?;
     let controller = controllers
         .iter()
@@ -105,11 +105,11 @@ pub fn select_base(
             log.image.offset.is_some() && broker.is_none_or(|(_, applied)| log.image.continues(applied))
         })
         .max_by_key(|log| log.rank());
-    let controller = controller.map(|log| (Source::Controller(log.id), &log.image));
+    let controller = controller.map(|log| (MetadataSourceNode::Controller(log.id), &log.image));
     let (source, image) = controller
-        .or_else(|| broker.map(|(id, image)| (Source::Broker(id), image)))
+        .or_else(|| broker.map(|(id, image)| (MetadataSourceNode::Broker(id), image)))
         .ok_or(SelectionError::NoMetadata)?;
-    Ok(Base {
+    Ok(SelectedMetadata {
         source,
         image: Arc::clone(image),
     })
@@ -117,7 +117,7 @@ pub fn select_base(
 
 #[cfg(test)]
 mod tests {
-    use metadata::{Lineage, Recovery, recovered_image};
+    use metadata::{MetadataLineage, QuorumRecoveryMark, recovered_image};
     use protocol::LineageId;
 
     use super::*;
@@ -129,7 +129,7 @@ mod tests {
     }
 
     fn recovered(base: &ClusterImage) -> ClusterImage {
-        let recovery = Recovery {
+        let recovery = QuorumRecoveryMark {
             base: base.offset.unwrap(),
             base_epoch: base.epoch,
             start: Offset(1 << 40),
@@ -149,13 +149,14 @@ mod tests {
         brokers: &[ClusterImage],
         logs: &[ControllerMetadata],
         from: Option<i32>,
-    ) -> Result<Source, SelectionError> {
+    ) -> Result<MetadataSourceNode, SelectionError> {
         let brokers = (1..).map(BrokerId).zip(brokers.iter().cloned().map(Arc::new));
         select_base(&brokers.collect(), logs, from.map(BrokerId)).map(|base| base.source)
     }
 
-    const BROKER_2: Result<Source, SelectionError> = Ok(Source::Broker(BrokerId(2)));
-    const CONTROLLER_102: Result<Source, SelectionError> = Ok(Source::Controller(BrokerId(102)));
+    const BROKER_2: Result<MetadataSourceNode, SelectionError> = Ok(MetadataSourceNode::Broker(BrokerId(2)));
+    const CONTROLLER_102: Result<MetadataSourceNode, SelectionError> =
+        Ok(MetadataSourceNode::Controller(BrokerId(102)));
 
     #[test]
     fn the_newest_node_is_chosen() {
@@ -178,7 +179,7 @@ mod tests {
         assert_eq!(select(&brokers, &[grown], None), BROKER_2);
 
         let mut reformatted = at(9, 900);
-        reformatted.lineage = Some(Lineage {
+        reformatted.lineage = Some(MetadataLineage {
             id: LineageId::random(),
             since: Offset(1),
         });

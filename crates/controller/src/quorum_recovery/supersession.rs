@@ -10,13 +10,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
-use metadata::{ClusterImage, MetadataPosition, Recovery};
+use metadata::{ClusterImage, MetadataPosition, QuorumRecoveryMark};
 use parking_lot::Mutex;
 use prost::Message;
 use protocol::BrokerId;
 use protocol::grpc::v1::MetadataStatus;
 
-use super::peers::Peers;
+use super::peers::RecoveryPeerClient;
 use crate::identity::NodeIdentity;
 
 /// Holds the `MetadataStatus` of a node that follows the newer quorum.
@@ -30,7 +30,7 @@ fn supersedes(status: &MetadataStatus, image: &ClusterImage) -> bool {
     let (Some(position), Some(theirs)) = (MetadataPosition::from_status(status), &status.recovery) else {
         return false;
     };
-    let theirs = Recovery::from(theirs);
+    let theirs = QuorumRecoveryMark::from(theirs);
     // A quorum that was deliberately bootstrapped again is not replaced by a recovery of the previous one.
     let same_log = image.lineage.is_none() || image.lineage_id() == position.lineage;
     same_log
@@ -44,15 +44,15 @@ fn supersedes(status: &MetadataStatus, image: &ClusterImage) -> bool {
 
 /// Watches for a recovery that replaces this controller's quorum.
 #[derive(Debug)]
-pub(crate) struct SupersessionWatch {
+pub(crate) struct QuorumReplacementWatcher {
     file: PathBuf,
-    peers: Peers,
+    peers: RecoveryPeerClient,
     evidence: Mutex<Option<MetadataStatus>>,
     /// Where the next round continues in the list of brokers.
     next_broker: AtomicUsize,
 }
 
-impl SupersessionWatch {
+impl QuorumReplacementWatcher {
     /// Loads the evidence that an earlier run stored for the log in `directory`. Blocking.
     pub(crate) fn load(directory: &Path, identity: &NodeIdentity) -> io::Result<Self> {
         let file = directory.join(FILE_NAME);
@@ -60,7 +60,7 @@ impl SupersessionWatch {
             storage::read_if_present(&file)?.and_then(|bytes| MetadataStatus::decode(&bytes[..]).ok());
         Ok(Self {
             file,
-            peers: Peers::new(identity.dialer.clone(), identity.hello(None)),
+            peers: RecoveryPeerClient::new(identity.dialer.clone(), identity.hello(None)),
             evidence: Mutex::new(evidence),
             next_broker: AtomicUsize::new(0),
         })
@@ -117,13 +117,13 @@ impl SupersessionWatch {
 
 #[cfg(test)]
 mod tests {
-    use metadata::{Lineage, recovered_image};
+    use metadata::{MetadataLineage, recovered_image};
     use protocol::{LeaderEpoch, LineageId, Offset};
 
     use super::*;
 
     fn recovered(base: &ClusterImage, start: i64, time_ms: i64) -> ClusterImage {
-        let recovery = Recovery {
+        let recovery = QuorumRecoveryMark {
             base: base.offset.unwrap(),
             base_epoch: base.epoch,
             start: Offset(start),
@@ -162,7 +162,7 @@ mod tests {
         without_history.recoveries.clear();
         assert!(!replaces(&first, &without_history));
         let mut founded_again = original;
-        founded_again.lineage = Some(Lineage {
+        founded_again.lineage = Some(MetadataLineage {
             id: LineageId::random(),
             since: Offset(1),
         });

@@ -10,9 +10,9 @@ use metadata::{ClusterImage, MetadataPosition};
 use protocol::grpc::v1::{ProbeReply, QuorumStanding};
 use protocol::{BrokerId, Offset};
 
-use super::peers::{CONCURRENT_CALLS, Peers};
+use super::peers::{CONCURRENT_CALLS, RecoveryPeerClient};
 use super::selection::ControllerMetadata;
-use crate::raft::{RecoveryError, StoppedLog};
+use crate::raft::{OfflineMetadataLog, RecoveryError};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -30,7 +30,7 @@ pub struct KnownNodes {
 impl KnownNodes {
     /// Reads the metadata log of another stopped controller. Returns whether the directory has one.
     pub async fn read_log(&mut self, controller: BrokerId, log_dir: &Path) -> Result<bool, RecoveryError> {
-        let Some(log) = StoppedLog::open(log_dir).await? else {
+        let Some(log) = OfflineMetadataLog::open(log_dir).await? else {
             return Ok(false);
         };
         self.add_log(controller, &log);
@@ -38,7 +38,7 @@ impl KnownNodes {
         Ok(true)
     }
 
-    pub(super) fn add_log(&mut self, id: BrokerId, log: &StoppedLog) {
+    pub(super) fn add_log(&mut self, id: BrokerId, log: &OfflineMetadataLog) {
         self.controllers.extend(log.members());
         self.logs.push(log.metadata(id));
     }
@@ -73,13 +73,13 @@ pub struct RunningController {
     pub address: String,
     /// Its committed metadata; `None` if it could not be read. Older versions do not serve it.
     pub image: Option<Arc<ClusterImage>>,
-    standing: QuorumStanding,
+    status: QuorumStanding,
     leads: bool,
 }
 
 /// The metadata found on the cluster's nodes.
 #[derive(Clone, Debug, Default)]
-pub struct Survey {
+pub struct MetadataSurvey {
     /// Every broker that is named anywhere.
     pub brokers: BTreeMap<BrokerId, BrokerReport>,
     /// Addresses without a known broker id that did not respond, each with the error.
@@ -92,8 +92,8 @@ pub struct Survey {
     pub controllers: BTreeSet<(BrokerId, String)>,
 }
 
-impl Survey {
-    pub(super) async fn take(peers: &Peers, own: BrokerId, known: KnownNodes) -> Self {
+impl MetadataSurvey {
+    pub(super) async fn take(peers: &RecoveryPeerClient, own: BrokerId, known: KnownNodes) -> Self {
         let mut survey = Self {
             logs: known.logs,
             controllers: known.controllers,
@@ -136,7 +136,7 @@ impl Survey {
         }
     }
 
-    async fn ask_brokers(&mut self, peers: &Peers, brokers: Vec<(Option<BrokerId>, String)>) {
+    async fn ask_brokers(&mut self, peers: &RecoveryPeerClient, brokers: Vec<(Option<BrokerId>, String)>) {
         let probes = stream::iter(brokers).map(async |(id, address)| {
             let reply = peers.probe(id, &address, PROBE_TIMEOUT).await;
             (id, address, reply.map_err(|status| status.message().to_owned()))
@@ -167,7 +167,7 @@ impl Survey {
 
     async fn read_broker(
         &self,
-        peers: &Peers,
+        peers: &RecoveryPeerClient,
         id: BrokerId,
         address: &str,
         reply: ProbeReply,
@@ -178,7 +178,7 @@ impl Survey {
         }
         let position = status.and_then(MetadataPosition::from_status);
         // Most brokers are at the same entry, and an image can be large.
-        let known = self.answered().filter_map(|(_, applied)| applied.image.as_ref());
+        let known = self.responded().filter_map(|(_, applied)| applied.image.as_ref());
         let same = { known }.find(|image| position.is_some() && MetadataPosition::of(image) == position);
         let image = match same {
             Some(image) => Some(Arc::clone(image)),
@@ -217,11 +217,11 @@ impl Survey {
         }
     }
 
-    async fn ask_controllers(&mut self, peers: &Peers, controllers: Vec<(BrokerId, String)>) {
-        let asked = stream::iter(controllers).map(async |(id, address)| {
+    async fn ask_controllers(&mut self, peers: &RecoveryPeerClient, controllers: Vec<(BrokerId, String)>) {
+        let requested = stream::iter(controllers).map(async |(id, address)| {
             let reply = peers.probe(Some(id), &address, PROBE_TIMEOUT).await.ok()?;
             let running = RunningController {
-                standing: reply.quorum.filter(|standing| standing.has_log)?,
+                status: reply.quorum.filter(|status| status.has_log)?,
                 // Trust only a controller's report about itself. A follower keeps reporting a leader that is gone.
                 leads: reply
                     .active_controller
@@ -231,9 +231,9 @@ impl Survey {
             };
             Some((id, running))
         });
-        let answers: Vec<_> = asked.buffer_unordered(CONCURRENT_CALLS).collect().await;
+        let answers: Vec<_> = requested.buffer_unordered(CONCURRENT_CALLS).collect().await;
         for (id, running) in answers.into_iter().flatten() {
-            let voters = running.standing.voters.iter();
+            let voters = running.status.voters.iter();
             self.controllers
                 .extend(voters.map(|voter| (BrokerId(voter.node_id), voter.address.clone())));
             self.running.insert(id, running);
@@ -246,14 +246,14 @@ impl Survey {
     }
 
     /// The brokers that responded, or whose disks were read.
-    pub fn answered(&self) -> impl Iterator<Item = (BrokerId, &BrokerMetadata)> {
+    pub fn responded(&self) -> impl Iterator<Item = (BrokerId, &BrokerMetadata)> {
         let brokers = self.brokers.iter();
         brokers.filter_map(|(id, report)| Some((*id, report.metadata.as_ref().ok()?)))
     }
 
     /// Every image that was read.
     pub(super) fn images(&self) -> impl Iterator<Item = &Arc<ClusterImage>> {
-        let brokers = self.answered().filter_map(|(_, applied)| applied.image.as_ref());
+        let brokers = self.responded().filter_map(|(_, applied)| applied.image.as_ref());
         let running = self.running.values().filter_map(|running| running.image.as_ref());
         brokers
             .chain(running)
@@ -262,7 +262,7 @@ impl Survey {
 
     pub(super) fn broker_images(&self) -> BTreeMap<BrokerId, Arc<ClusterImage>> {
         let images = self
-            .answered()
+            .responded()
             .filter_map(|(id, applied)| Some((id, applied.image.clone()?)));
         images.collect()
     }
@@ -289,7 +289,7 @@ impl Survey {
         let has_log =
             |id| self.running.contains_key(&id) || (id == own && self.logs.iter().any(|log| log.id == own));
         let is_usable = |running: &RunningController| {
-            let voters = &running.standing.voters;
+            let voters = &running.status.voters;
             let left = voters.iter().filter(|voter| has_log(BrokerId(voter.node_id)));
             let can_elect = running.leads || left.count() > voters.len() / 2;
             let is_followed = running
@@ -297,7 +297,7 @@ impl Survey {
                 .as_deref()
                 .zip(applied)
                 .is_none_or(|(image, applied)| image.continues(applied));
-            !running.standing.removed && can_elect && is_followed
+            !running.status.removed && can_elect && is_followed
         };
         if !self.running.values().any(is_usable) {
             return Vec::new();

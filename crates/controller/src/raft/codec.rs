@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
-use protocol::batch::{self, BatchBuilder, BatchError, BatchHeader, Batches};
+use protocol::batch::{self, BatchBuilder, BatchError, BatchHeader, BatchIterator};
 use protocol::{LeaderEpoch, Offset};
 
 use super::types::{Command, Entry, Membership, log_id};
@@ -25,10 +25,10 @@ const TYPE_MEMBERSHIP: i16 = 101;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CodecError {
     /// The term does not fit a 32-bit leader epoch.
-    #[error("Raft term {0} does not fit the metadata log's leader epoch")]
+    #[error("Raft term {0} is too large for the metadata log's leader epoch")]
     Term(u64),
     /// The index does not fit a signed offset.
-    #[error("Raft index {0} does not fit the metadata log's offsets")]
+    #[error("Raft index {0} is too large for the metadata log's offsets")]
     Index(u64),
     /// The membership could not be turned into, or read from, JSON.
     #[error("membership entry: {0}")]
@@ -87,7 +87,7 @@ pub(crate) fn decode(header: &BatchHeader, bytes: &Bytes) -> Result<Entry, Codec
     let index = u64::try_from(offset.get()).map_err(|_| damaged("negative offset"))?;
     let term = u64::try_from(header.leader_epoch.get()).map_err(|_| damaged("negative leader epoch"))?;
     if header.record_count != 1 || header.last_offset_delta != 0 || header.attributes & 0x07 != 0 {
-        return Err(damaged("an entry is one uncompressed record"));
+        return Err(damaged("expected exactly one uncompressed record"));
     }
     let (key, value) =
         only_record(&bytes.slice(batch::HEADER_LEN..)).ok_or_else(|| damaged("the record is malformed"))?;
@@ -112,7 +112,7 @@ pub(crate) fn decode(header: &BatchHeader, bytes: &Bytes) -> Result<Entry, Codec
 
 /// Decodes consecutive batches.
 pub(crate) fn decode_all(bytes: Bytes) -> impl Iterator<Item = Result<Entry, CodecError>> {
-    Batches::new(bytes).map(|batch| {
+    BatchIterator::new(bytes).map(|batch| {
         let (header, bytes) = batch?;
         decode(&header, &bytes)
     })
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_term_beyond_the_epoch_is_refused() {
+    fn a_term_beyond_the_epoch_is_rejected() {
         let entry = Entry::new(log_id(1 << 31, 1), Payload::Blank);
         assert!(matches!(encode(&entry), Err(CodecError::Term(_))));
     }

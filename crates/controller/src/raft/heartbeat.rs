@@ -15,10 +15,10 @@ use tokio::sync::oneshot;
 
 use super::types::{LogId, Raft, TypeConfig, Vote};
 
-type Answer = Result<AppendEntriesResponse<TypeConfig>, RaftError<TypeConfig>>;
+type AppendEntriesResult = Result<AppendEntriesResponse<TypeConfig>, RaftError<TypeConfig>>;
 
 /// Passes a leader's request to Raft and returns the response.
-pub(super) async fn append(raft: &Raft, request: AppendEntriesRequest<TypeConfig>) -> Answer {
+pub(super) async fn append(raft: &Raft, request: AppendEntriesRequest<TypeConfig>) -> AppendEntriesResult {
     let told = raft.extension::<AckedLogPosition>();
     let (vote, previous) = (request.vote, request.prev_log_id);
     let last = request
@@ -26,45 +26,45 @@ pub(super) async fn append(raft: &Raft, request: AppendEntriesRequest<TypeConfig
         .last()
         .map(openraft::entry::RaftEntry::log_id)
         .or(previous);
-    let says_nothing_new = request.entries.is_empty() && told.holds(vote, previous);
-    let mut answer = pin!(raft.append_entries(request));
-    if says_nothing_new {
+    let is_unchanged = request.entries.is_empty() && told.holds(vote, previous);
+    let mut response = pin!(raft.append_entries(request));
+    if is_unchanged {
         tokio::select! {
             biased;
-            answer = &mut answer => return answer,
+            response = &mut response => return response,
             // Raft handles messages in order, so it has processed the heartbeat when this returns.
-            heard = follows(raft, vote) => {
-                if heard == Some(true) {
+            received = follows(raft, vote) => {
+                if received == Some(true) {
                     return Ok(AppendEntriesResponse::Success);
                 }
             }
         }
     }
-    let answer = answer.await;
-    if matches!(answer, Ok(AppendEntriesResponse::Success)) {
+    let response = response.await;
+    if matches!(response, Ok(AppendEntriesResponse::Success)) {
         told.note(vote, last);
     }
-    answer
+    response
 }
 
 /// Whether Raft holds this vote after processing all earlier messages. This avoids `with_raft_state`, which logs an
 /// error if the caller has stopped waiting, as happens when the flush finishes first.
 async fn follows(raft: &Raft, vote: Vote) -> Option<bool> {
-    let (tell, heard) = oneshot::channel();
-    let asked = raft.external_request(move |state| {
-        let _ = tell.send(*state.vote_ref() == vote);
+    let (notify, received) = oneshot::channel();
+    let requested = raft.external_request(move |state| {
+        let _ = notify.send(*state.vote_ref() == vote);
     });
-    asked.await.ok()?;
-    heard.await.ok()
+    requested.await.ok()?;
+    received.await.ok()
 }
 
 /// The log position that this follower has acknowledged as durable to the leader of one term. It stays valid while the
 /// vote is unchanged, because the log is only appended to during that time.
 #[derive(Clone, Default)]
-struct AckedLogPosition(Arc<Mutex<Option<OnDisk>>>);
+struct AckedLogPosition(Arc<Mutex<Option<DurableRaftState>>>);
 
 /// A vote, and the last log id that was acknowledged as durable under it.
-type OnDisk = (Vote, Option<LogId>);
+type DurableRaftState = (Vote, Option<LogId>);
 
 impl AckedLogPosition {
     /// Whether the leader knows already that everything up to `last` is on disk here.

@@ -37,10 +37,10 @@ fn not_responding(controllers: &[BrokerId]) -> String {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum QuorumChangeError {
     /// Only the leader can change the membership.
-    #[error("this controller does not lead")]
+    #[error("this controller is not the quorum's leader")]
     NotLeader,
     /// The change removes the leader, which could not observe its commit. Leadership must be transferred first.
-    #[error("this controller leads the quorum that it is to leave")]
+    #[error("this controller is the leader and must resign before it can be removed")]
     Leaving,
     /// The change is invalid.
     #[error(transparent)]
@@ -52,12 +52,12 @@ pub(crate) enum QuorumChangeError {
     )]
     NoMajority(Vec<BrokerId>),
     /// An earlier change is not committed, or this leader has committed nothing yet.
-    #[error("another change of the quorum is under way")]
+    #[error("another quorum membership change is in progress")]
     Busy,
     /// The new controller is a learner and has not caught up yet.
     #[error(
-        "controller {node_id} has {has} of {of} entries of the metadata log; it will vote as soon as it has them, unless it \
-         is removed"
+        "controller {node_id} has {has} of {of} entries of the metadata log; it becomes a voter once it has \
+         caught up, unless it is removed"
     )]
     Behind {
         /// The new controller.
@@ -68,12 +68,13 @@ pub(crate) enum QuorumChangeError {
         of: Offset,
     },
     /// Leadership was lost, or the deadline passed, before the change was known to be committed.
-    #[error("it is not known in time whether the quorum has changed: see `ottla quorum status`")]
+    #[error("timed out waiting for the membership change; check `ottla quorum status`")]
     Unknown,
 }
 
 /// Computes the next membership from the current one; `None` means no change.
-type Next<'a> = &'a (dyn Fn(&Membership) -> Result<Option<Membership>, QuorumChangeError> + Sync);
+type MembershipChangeFn<'a> =
+    &'a (dyn Fn(&Membership) -> Result<Option<Membership>, QuorumChangeError> + Sync);
 
 impl RaftNode {
     /// Adds a controller and waits until it is a voter. Returns the offset of the membership in which it votes. Adding
@@ -127,7 +128,7 @@ impl RaftNode {
         let own = self.voters.own_raft_id();
         let left = |members: &Membership| {
             let next = voter_change::leave(members, &directories, (node_id, directory))?;
-            let silent = voter_change::missing_majority(&next, &self.answering());
+            let silent = voter_change::missing_majority(&next, &self.responding());
             if !silent.is_empty() {
                 return Err(QuorumChangeError::NoMajority(silent));
             }
@@ -149,13 +150,13 @@ impl RaftNode {
     async fn hand_over(&self, deadline: Instant) {
         let mut changes = self.raft.metrics();
         let metrics = changes.borrow_watched().clone();
-        let answering = self.answering();
+        let responding = self.responding();
         let others = metrics.membership_config.membership().voter_ids();
-        let others = others.filter(|id| *id != self.voters.own_raft_id() && answering.contains(id));
+        let others = others.filter(|id| *id != self.voters.own_raft_id() && responding.contains(id));
         let Some(next) = others.max_by_key(|id| matched(&metrics, *id)) else {
             return;
         };
-        tracing::info!(to = ?self.voters.name(next), "this controller leaves the quorum: another one takes over");
+        tracing::info!(to = ?self.voters.name(next), "this controller is leaving the quorum; transferring leadership");
         // This controller stops leading even if the target does not take over. An election then follows.
         if self.raft.trigger().transfer_leader(next).await.is_err() {
             return;
@@ -173,7 +174,11 @@ impl RaftNode {
     }
 
     /// Proposes the next membership and waits until it is committed.
-    async fn change(&self, next: Next<'_>, deadline: Instant) -> Result<Offset, QuorumChangeError> {
+    async fn change(
+        &self,
+        next: MembershipChangeFn<'_>,
+        deadline: Instant,
+    ) -> Result<Offset, QuorumChangeError> {
         let started = Instant::now();
         loop {
             let proposed = timeout_at(deadline, self.propose_members(next)).await;
@@ -191,7 +196,7 @@ impl RaftNode {
         }
     }
 
-    async fn propose_members(&self, next: Next<'_>) -> Result<Offset, QuorumChangeError> {
+    async fn propose_members(&self, next: MembershipChangeFn<'_>) -> Result<Offset, QuorumChangeError> {
         let metrics = self.raft.metrics().borrow_watched().clone();
         if metrics.state != ServerState::Leader {
             return Err(QuorumChangeError::NotLeader);
@@ -203,7 +208,7 @@ impl RaftNode {
         let as_observed = Precondition::LastMembershipLogId {
             last_membership_log_id: *observed.log_id(),
         };
-        tracing::info!(from = %observed.membership(), to = %members, "the quorum changes");
+        tracing::info!(from = %observed.membership(), to = %members, "changing the quorum's membership");
         match self
             .raft
             .append_membership(members, Payload::Blank, [as_observed])
@@ -223,12 +228,12 @@ impl RaftNode {
     }
 
     /// The members that have responded to this leader recently, including itself.
-    fn answering(&self) -> BTreeSet<u64> {
+    fn responding(&self) -> BTreeSet<u64> {
         let metrics = self.raft.metrics().borrow_watched().clone();
-        let heard = metrics.heartbeat.iter().flatten();
-        let lately =
-            heard.filter(|(_, at)| at.as_ref().is_some_and(|at| at.elapsed() < self.quorum_timeout()));
-        let others = lately.map(|(id, _)| *id);
+        let received = metrics.heartbeat.iter().flatten();
+        let recent =
+            received.filter(|(_, at)| at.as_ref().is_some_and(|at| at.elapsed() < self.quorum_timeout()));
+        let others = recent.map(|(id, _)| *id);
         others.chain([self.voters.own_raft_id()]).collect()
     }
 
@@ -246,7 +251,7 @@ impl RaftNode {
             };
             if told != Some(members) {
                 told = Some(members);
-                self.voter_discovery().tell_voters();
+                self.voter_discovery().notify_voters();
             }
             let wait = if has_newcomers {
                 self.promote_one().await;
@@ -267,17 +272,17 @@ impl RaftNode {
     /// Promotes one learner that has caught up and is responding, if there is one.
     async fn promote_one(&self) {
         let metrics = self.raft.metrics().borrow_watched().clone();
-        let answering = self.answering();
+        let responding = self.responding();
         let end = metrics.last_log_index.unwrap_or(0);
         let mut newcomers = metrics.membership_config.membership().learner_ids();
         let ready = newcomers.find(|id| {
             let lag = matched(&metrics, *id).map(|index| end.saturating_sub(index));
-            lag.is_some_and(|lag| lag <= MAX_LAG) && answering.contains(id)
+            lag.is_some_and(|lag| lag <= MAX_LAG) && responding.contains(id)
         });
         let Some(ready) = ready else { return };
         let promoted = |members: &Membership| Ok(voter_change::promote(members, ready));
         if let Err(error) = self.propose_members(&promoted).await {
-            tracing::debug!(%error, "a newcomer gets its vote later");
+            tracing::debug!(%error, "the new controller becomes a voter once it has caught up");
         }
     }
 }

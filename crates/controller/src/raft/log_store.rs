@@ -1,6 +1,6 @@
 //! Raft's log, stored in a [`storage::Log`]. The index is the offset, and the term is the leader epoch.
 //!
-//! The newest entries are also cached in memory ([`Tail`]). They are readable as soon as they are queued, and
+//! The newest entries are also cached in memory ([`RecentEntryCache`]). They are readable as soon as they are queued, and
 //! replication to a caught-up follower never reads the disk. Other entries are read from the log on a blocking thread.
 //! All writes happen in [`super::log_writer`].
 
@@ -25,7 +25,7 @@ use storage::{Log, LogConfig, OpenOptions, ReadRequest};
 
 use super::codec;
 use super::exhaustion::is_exhaustion;
-use super::log_writer::{Job, LogWriter, offset_after, purge_log};
+use super::log_writer::{LogWriter, LogWriterJob, offset_after, purge_log};
 use super::quorum_state::{PinnedVoter, QuorumState, QuorumStateError};
 use super::types::{Entry, LogId, Payload, TypeConfig, Vote};
 
@@ -63,8 +63,8 @@ pub(crate) enum LogStoreError {
     /// Entries that this controller had acknowledged are gone. Voting without them could undo what
     /// the quorum committed.
     #[error(
-        "metadata log in {directory} has lost acknowledged entries; a controller must not vote without them: put back \
-         the disk that has them all, or leave this controller stopped while the others go on",
+        "metadata log in {directory} has lost acknowledged entries, and a controller must not vote without them. \
+         Restore the original disk, or leave this controller stopped while the others keep running",
         directory = directory.display()
     )]
     Lost {
@@ -76,17 +76,17 @@ pub(crate) enum LogStoreError {
 /// The metadata log of this controller; clones share it.
 #[derive(Clone)]
 pub(crate) struct LogStore {
-    shared: Arc<Shared>,
+    shared: Arc<LogStoreInner>,
     writer: LogWriter,
 }
 
-struct Shared {
+struct LogStoreInner {
     log: Arc<Log>,
-    view: Mutex<View>,
+    view: Mutex<LogStoreState>,
 }
 
 /// The log's in-memory state. It includes queued writes that are not on disk yet.
-struct View {
+struct LogStoreState {
     vote: Option<Vote>,
     committed: Option<LogId>,
     purged: Option<LogId>,
@@ -96,7 +96,7 @@ struct View {
     /// The index of the first entry or, in an empty log, of the next one.
     first: u64,
     last: Option<LogId>,
-    tail: Tail,
+    tail: RecentEntryCache,
 }
 
 impl Debug for LogStore {
@@ -109,14 +109,14 @@ impl Debug for LogStore {
 
 /// The newest entries, without gaps up to the last one.
 #[derive(Default)]
-struct Tail {
+struct RecentEntryCache {
     entries: VecDeque<Entry>,
     bytes: usize,
     /// Entries up to this index are on disk and may be dropped from memory.
     durable: Option<u64>,
 }
 
-impl Tail {
+impl RecentEntryCache {
     fn first_index(&self) -> Option<u64> {
         self.entries.front().map(Entry::index)
     }
@@ -213,7 +213,7 @@ impl LogStore {
         {
             purge_log(&log, purged).map_err(failed)?;
         }
-        let mut tail = Tail::default();
+        let mut tail = RecentEntryCache::default();
         let mut last = state.purged;
         let mut first = None;
         let mut from = log.log_start_offset();
@@ -230,9 +230,9 @@ impl LogStore {
             tail.shrink();
             from = next;
         }
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(LogStoreInner {
             log: Arc::new(log),
-            view: Mutex::new(View {
+            view: Mutex::new(LogStoreState {
                 vote: state.vote,
                 committed: state.committed,
                 purged: state.purged,
@@ -265,12 +265,12 @@ impl LogStore {
 
     /// Flushes the log, writes the quorum state and stops the writer. The directory can then be opened again.
     pub(crate) async fn close(&self) -> io::Result<()> {
-        self.writer.run(Job::Close).await
+        self.writer.run(LogWriterJob::Close).await
     }
 
-    /// See [`LogWriter::end_patience`].
-    pub(crate) fn end_patience(&self) {
-        self.writer.end_patience();
+    /// See [`LogWriter::end_timeout`].
+    pub(crate) fn end_timeout(&self) {
+        self.writer.end_timeout();
     }
 
     /// Whether this controller has never voted and never had an entry.
@@ -287,7 +287,9 @@ impl LogStore {
     /// Durably stores the pinned directories of the voters.
     pub(crate) async fn pin(&self, voters: Vec<PinnedVoter>) -> io::Result<()> {
         let written = voters.clone();
-        self.writer.run(|done| Job::Voters(written, done)).await?;
+        self.writer
+            .run(|done| LogWriterJob::Voters(written, done))
+            .await?;
         self.shared.view.lock().voters = voters;
         Ok(())
     }
@@ -299,7 +301,7 @@ impl LogStore {
 
     /// Durably stores this controller's Raft id.
     pub(crate) async fn take_raft_id(&self, id: u64) -> io::Result<()> {
-        self.writer.run(|done| Job::RaftId(id, done)).await?;
+        self.writer.run(|done| LogWriterJob::RaftId(id, done)).await?;
         self.shared.view.lock().raft_id = Some(id);
         Ok(())
     }
@@ -415,7 +417,7 @@ fn read_log(log: &Log, from: Offset, upper: Offset, max_bytes: usize) -> io::Res
         .map_err(io::Error::other)?;
     let entries = codec::decode_all(outcome.bytes).collect::<Result<Vec<_>, _>>()?;
     if entries.is_empty() && from < upper {
-        let what = format!("nothing can be read at offset {from} although the log ends at {upper}");
+        let what = format!("the metadata log has no entry at offset {from}, although it ends at {upper}");
         return Err(io::Error::new(io::ErrorKind::InvalidData, what));
     }
     Ok((entries, outcome.next_offset))
@@ -488,14 +490,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         if i32::try_from(vote.leader_id.term).is_err() {
             return Err(codec::CodecError::Term(vote.leader_id.term).into());
         }
-        self.writer.run(|done| Job::Vote(vote, done)).await?;
+        self.writer.run(|done| LogWriterJob::Vote(vote, done)).await?;
         self.shared.view.lock().vote = Some(vote);
         Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         self.shared.view.lock().committed = committed;
-        self.writer.send(Job::Committed(committed))
+        self.writer.send(LogWriterJob::Committed(committed))
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
@@ -526,7 +528,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 view.tail.push(entry);
             }
         }
-        self.writer.send(Job::Append {
+        self.writer.send(LogWriterJob::Append {
             batches: batches.freeze(),
             last_index: last.index,
             flushed: callback,
@@ -546,7 +548,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             view.tail.truncate(last_log_id.map_or(0, |id| id.index + 1));
             view.last = last_log_id.max(view.purged);
         }
-        self.writer.run(|done| Job::Truncate(keep, done)).await
+        self.writer.run(|done| LogWriterJob::Truncate(keep, done)).await
     }
 
     async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
@@ -557,6 +559,6 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             view.first = view.first.max(log_id.index + 1);
             view.last = view.last.max(Some(log_id));
         }
-        self.writer.run(|done| Job::Purge(log_id, done)).await
+        self.writer.run(|done| LogWriterJob::Purge(log_id, done)).await
     }
 }

@@ -33,10 +33,10 @@ const ASK_AGAIN: Duration = Duration::from_millis(100);
 const WARN_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Reports the end of a job that its sender waits for.
-pub(crate) type Done = oneshot::Sender<io::Result<()>>;
+pub(crate) type CompletionSender = oneshot::Sender<io::Result<()>>;
 
 /// A job for the writer thread. Jobs run in queue order.
-pub(crate) enum Job {
+pub(crate) enum LogWriterJob {
     /// Append encoded batches, the last of which has this index.
     Append {
         /// Encoded batches, back to back.
@@ -47,25 +47,25 @@ pub(crate) enum Job {
         flushed: IOFlushed<TypeConfig>,
     },
     /// Remove everything from this offset on.
-    Truncate(Offset, Done),
+    Truncate(Offset, CompletionSender),
     /// Remove everything up to and including this entry.
-    Purge(LogId, Done),
+    Purge(LogId, CompletionSender),
     /// Make a vote durable.
-    Vote(Vote, Done),
+    Vote(Vote, CompletionSender),
     /// Remember the voters' directories, durably.
-    Voters(Vec<PinnedVoter>, Done),
+    Voters(Vec<PinnedVoter>, CompletionSender),
     /// Durably store this controller's Raft id.
-    RaftId(u64, Done),
+    RaftId(u64, CompletionSender),
     /// Store the committed hint, lazily.
     Committed(Option<LogId>),
     /// Flush, write the quorum state and end the thread.
-    Close(Done),
+    Close(CompletionSender),
 }
 
 /// The sending half of the queue.
 #[derive(Clone, Debug)]
 pub(crate) struct LogWriter {
-    queue: Sender<Job>,
+    queue: Sender<LogWriterJob>,
     ending: Arc<AtomicBool>,
 }
 
@@ -80,13 +80,13 @@ impl LogWriter {
     ) -> io::Result<Self> {
         let (queue, jobs) = channel();
         let ending = Arc::new(AtomicBool::new(false));
-        let writer = Writer {
+        let writer = LogWriterThread {
             log,
             file: QuorumStateFile::open(&directory, &state).map_err(io::Error::other)?,
             directory,
             lock: Some(lock),
             ending: Arc::clone(&ending),
-            complain_at: Instant::now(),
+            next_log_at: Instant::now(),
             state,
             hint_written: Instant::now(),
             hint_is_due: false,
@@ -100,17 +100,17 @@ impl LogWriter {
     }
 
     /// Stops retrying when file descriptors or disk space are exhausted, because the process is shutting down.
-    pub(crate) fn end_patience(&self) {
+    pub(crate) fn end_timeout(&self) {
         self.ending.store(true, Ordering::Relaxed);
     }
 
     /// Puts a job into the queue.
-    pub(crate) fn send(&self, job: Job) -> io::Result<()> {
+    pub(crate) fn send(&self, job: LogWriterJob) -> io::Result<()> {
         self.queue.send(job).map_err(|_| closed())
     }
 
     /// Puts a job into the queue and waits for its end.
-    pub(crate) async fn run(&self, job: impl FnOnce(Done) -> Job) -> io::Result<()> {
+    pub(crate) async fn run(&self, job: impl FnOnce(CompletionSender) -> LogWriterJob) -> io::Result<()> {
         let (done, result) = oneshot::channel();
         self.send(job(done))?;
         result.await.map_err(|_| closed())?
@@ -121,14 +121,14 @@ fn closed() -> io::Error {
     io::Error::new(io::ErrorKind::BrokenPipe, "the metadata log is closed")
 }
 
-struct Writer<F> {
+struct LogWriterThread<F> {
     log: Arc<Log>,
     directory: PathBuf,
     file: QuorumStateFile,
     /// Held for as long as this thread may write.
     lock: Option<File>,
     ending: Arc<AtomicBool>,
-    complain_at: Instant,
+    next_log_at: Instant,
     state: QuorumState,
     hint_written: Instant,
     hint_is_due: bool,
@@ -137,8 +137,8 @@ struct Writer<F> {
     durable: F,
 }
 
-impl<F: Fn(u64)> Writer<F> {
-    fn run(mut self, jobs: &Receiver<Job>) {
+impl<F: Fn(u64)> LogWriterThread<F> {
+    fn run(mut self, jobs: &Receiver<LogWriterJob>) {
         loop {
             let first = if self.hint_is_due {
                 match jobs.recv_timeout(COMMITTED_HINT_INTERVAL) {
@@ -158,45 +158,45 @@ impl<F: Fn(u64)> Writer<F> {
             let mut next = Some(first);
             while let Some(job) = next.take() {
                 match job {
-                    Job::Append {
+                    LogWriterJob::Append {
                         batches,
                         last_index,
                         flushed,
                     } => next = self.append(jobs, batches, last_index, flushed),
-                    Job::Truncate(offset, done) => {
+                    LogWriterJob::Truncate(offset, done) => {
                         let result = self.guarded(|w| w.truncate(offset));
-                        answer(done, result);
+                        response(done, result);
                     }
-                    Job::Purge(upto, done) => {
+                    LogWriterJob::Purge(upto, done) => {
                         let result = self.guarded(|w| w.purge(upto));
-                        answer(done, result);
+                        response(done, result);
                     }
-                    Job::Vote(vote, done) => {
+                    LogWriterJob::Vote(vote, done) => {
                         let result = self.guarded(|w| {
                             w.state.vote = Some(vote);
                             w.store_state()
                         });
-                        answer(done, result);
+                        response(done, result);
                     }
-                    Job::Voters(voters, done) => {
+                    LogWriterJob::Voters(voters, done) => {
                         let result = self.guarded(|w| {
                             w.state.voters.clone_from(&voters);
                             w.store_state()
                         });
-                        answer(done, result);
+                        response(done, result);
                     }
-                    Job::RaftId(id, done) => {
+                    LogWriterJob::RaftId(id, done) => {
                         let result = self.guarded(|w| {
                             w.state.raft_id = Some(id);
                             w.store_state()
                         });
-                        answer(done, result);
+                        response(done, result);
                     }
-                    Job::Committed(committed) => {
+                    LogWriterJob::Committed(committed) => {
                         self.state.committed = committed;
                         self.hint_is_due = true;
                     }
-                    Job::Close(done) => {
+                    LogWriterJob::Close(done) => {
                         let result = self.guarded(|w| {
                             w.log.flush().map_err(io::Error::other)?;
                             w.store_state()?;
@@ -204,7 +204,7 @@ impl<F: Fn(u64)> Writer<F> {
                         });
                         // Release the lock first, because the caller may reopen the log immediately.
                         self.lock = None;
-                        answer(done, result);
+                        response(done, result);
                         return;
                     }
                 }
@@ -220,17 +220,17 @@ impl<F: Fn(u64)> Writer<F> {
     /// run of appends, if one did.
     fn append(
         &mut self,
-        jobs: &Receiver<Job>,
+        jobs: &Receiver<LogWriterJob>,
         batches: Bytes,
         last_index: u64,
         flushed: IOFlushed<TypeConfig>,
-    ) -> Option<Job> {
+    ) -> Option<LogWriterJob> {
         let mut waiting = vec![flushed];
         let mut last = last_index;
         let mut more = BytesMut::new();
         let mut next = None;
         while let Ok(job) = jobs.try_recv() {
-            if let Job::Append {
+            if let LogWriterJob::Append {
                 batches,
                 last_index,
                 flushed,
@@ -338,8 +338,8 @@ impl<F: Fn(u64)> Writer<F> {
             match work(self) {
                 Ok(()) => return Ok(()),
                 Err(error) if is_exhaustion(&error) && !self.ending.load(Ordering::Relaxed) => {
-                    if self.complain_at <= Instant::now() {
-                        self.complain_at = Instant::now() + WARN_INTERVAL;
+                    if self.next_log_at <= Instant::now() {
+                        self.next_log_at = Instant::now() + WARN_INTERVAL;
                         tracing::error!(
                             %error,
                             directory = %self.directory.display(),
@@ -378,10 +378,15 @@ pub(crate) fn offset_after(id: LogId) -> io::Result<Offset> {
     i64::try_from(id.index)
         .ok()
         .and_then(|index| Offset(index).checked_add(1))
-        .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "Raft index beyond the last offset"))
+        .ok_or_else(|| {
+            io::Error::new(
+                io::ErrorKind::InvalidData,
+                "the Raft index exceeds the maximum offset",
+            )
+        })
 }
 
-fn answer(done: Done, result: io::Result<()>) {
+fn response(done: CompletionSender, result: io::Result<()>) {
     // The caller may have stopped waiting, which does not undo the work.
     let _ = done.send(result);
 }

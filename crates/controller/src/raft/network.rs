@@ -29,7 +29,7 @@ use transport::Dialer;
 
 use super::snapshot::SnapshotFile;
 use super::types::{Snapshot, TypeConfig, Vote, Voter};
-use super::voters::Voters;
+use super::voters::VoterRegistry;
 use super::wire;
 use crate::identity::NodeIdentity;
 
@@ -48,32 +48,32 @@ type RpcError = RPCError<TypeConfig>;
 
 /// Creates the clients for other controllers.
 #[derive(Debug)]
-pub(crate) struct Network {
+pub(crate) struct RaftClientFactory {
     identity: Arc<NodeIdentity>,
-    voters: Arc<Voters>,
+    voters: Arc<VoterRegistry>,
 }
 
-impl Network {
+impl RaftClientFactory {
     /// Calls carry `identity` and go to the addresses in `voters`.
-    pub(crate) fn new(identity: Arc<NodeIdentity>, voters: Arc<Voters>) -> Self {
+    pub(crate) fn new(identity: Arc<NodeIdentity>, voters: Arc<VoterRegistry>) -> Self {
         Self { identity, voters }
     }
 }
 
-impl RaftNetworkFactory<TypeConfig> for Network {
-    type Network = Peer;
+impl RaftNetworkFactory<TypeConfig> for RaftClientFactory {
+    type Network = RaftPeerClient;
 
-    async fn new_client(&mut self, target: u64, node: &Voter) -> Peer {
+    async fn new_client(&mut self, target: u64, node: &Voter) -> RaftPeerClient {
         let id = self.voters.member(target, node);
         let address = self.voters.address(id);
-        Peer {
+        RaftPeerClient {
             identity: Arc::clone(&self.identity),
             voters: Arc::clone(&self.voters),
             target: id,
             raft_id: target,
             channel: connect(&self.identity.dialer, &address),
             address,
-            complain_at: Instant::now(),
+            next_log_at: Instant::now(),
         }
     }
 }
@@ -97,23 +97,26 @@ fn connect(dialer: &Dialer, address: &str) -> Result<Channel, String> {
 
 /// The client for one other controller.
 #[derive(Debug)]
-pub(crate) struct Peer {
+pub(crate) struct RaftPeerClient {
     identity: Arc<NodeIdentity>,
-    voters: Arc<Voters>,
+    voters: Arc<VoterRegistry>,
     target: BrokerId,
     /// The target's Raft id.
     raft_id: u64,
     /// The address of `channel`.
     address: String,
     channel: Result<Channel, String>,
-    complain_at: Instant,
+    next_log_at: Instant,
 }
 
-impl Peer {
+impl RaftPeerClient {
     /// A client for the controller's current address.
     fn client(&mut self) -> Result<RaftClient<Channel>, RpcError> {
         if let Some(found) = self.voters.stranger(self.target) {
-            let sentence = format!("controller {} answers from directory {found}", self.target);
+            let sentence = format!(
+                "controller {} responded with the unexpected directory id {found}",
+                self.target
+            );
             return Err(Unreachable::from_string(sentence).into());
         }
         let address = self.voters.address(self.target);
@@ -167,13 +170,13 @@ impl Peer {
         match status.code() {
             Code::FailedPrecondition => {
                 self.voters.missed(self.target, &self.address, false);
-                if self.complain_at <= Instant::now() {
-                    self.complain_at = Instant::now() + WARN_INTERVAL;
+                if self.next_log_at <= Instant::now() {
+                    self.next_log_at = Instant::now() + WARN_INTERVAL;
                     tracing::warn!(
                         controller = %self.target,
                         address = self.address,
                         reason = status.message(),
-                        "refused by a controller"
+                        "another controller rejected this controller's request"
                     );
                 }
                 Unreachable::new(status).into()
@@ -243,7 +246,7 @@ async fn read_chunks(file: SnapshotFile, first: RaftSnapshotChunk, chunks: mpsc:
     }
 }
 
-impl RaftNetworkV2<TypeConfig> for Peer {
+impl RaftNetworkV2<TypeConfig> for RaftPeerClient {
     type SnapshotData = SnapshotFile;
 
     async fn append_entries(

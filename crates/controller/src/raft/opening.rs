@@ -14,20 +14,20 @@ use super::snapshot::SnapshotDirectory;
 use super::start_error::RaftStartError;
 use super::state_machine::StateMachine;
 use super::types::{LogId, StoredMembership, Voter, is_raft_id_of, raft_id_of};
-use super::voters::Voters;
+use super::voters::VoterRegistry;
 use crate::identity::NodeIdentity;
 use crate::joins_quorum::BootstrapMode;
-use crate::quorum_recovery::{Activator, SupersessionWatch};
+use crate::quorum_recovery::{QuorumReplacementWatcher, RecoveryActivator};
 use crate::removal;
 
 /// The storage and state that Raft starts with.
 pub(super) struct OpenedStorage {
     pub(super) store: LogStore,
     pub(super) machine: StateMachine,
-    pub(super) voters: Voters,
+    pub(super) voters: VoterRegistry,
     pub(super) bootstrap_mode: BootstrapMode,
-    pub(super) activator: Activator,
-    pub(super) supersession: SupersessionWatch,
+    pub(super) activator: RecoveryActivator,
+    pub(super) supersession: QuorumReplacementWatcher,
 }
 
 /// Opens `directory` for this controller. `configured` is its configured voter list, and `address` is where others
@@ -62,7 +62,7 @@ pub(super) async fn open(
         check_list(directory, configured, members)?;
         let pinned = store.pinned().into_iter();
         let pinned = pinned.map(|voter| (voter.node_id, voter.directory_id));
-        let voters = Voters::new(identity, (raft_id, address), configured, pinned.collect());
+        let voters = VoterRegistry::new(identity, (raft_id, address), configured, pinned.collect());
         if let Some(why) = &removed {
             tracing::warn!("{why}");
         }
@@ -79,8 +79,8 @@ pub(super) async fn open(
             .map(|recovery| recovery.start);
         let last = store.pointers().0.map(|id| Offset(id.index as i64));
         let is_unused = recovered_at.is_some() && last <= recovered_at;
-        let activator = Activator::load(directory, identity, is_unused).map_err(failed)?;
-        let supersession = SupersessionWatch::load(directory, identity).map_err(failed)?;
+        let activator = RecoveryActivator::load(directory, identity, is_unused).map_err(failed)?;
+        let supersession = QuorumReplacementWatcher::load(directory, identity).map_err(failed)?;
         Ok((voters, activator, supersession))
     };
     match checked.await {
@@ -155,7 +155,7 @@ fn check_list(
     members: &StoredMembership,
 ) -> Result<(), RaftStartError> {
     // The first entry holds the initial membership.
-    let is_founders = members.log_id().is_some_and(|id| id.index == 0);
+    let is_from_bootstrap = members.log_id().is_some_and(|id| id.index == 0);
     let members = members.membership();
     let voters: BTreeSet<u64> = members.voter_ids().collect();
     let log: Vec<(BrokerId, &Voter)> = members
@@ -165,7 +165,7 @@ fn check_list(
         .collect();
     let ids: BTreeSet<BrokerId> = log.iter().map(|(id, _)| *id).collect();
     let file: BTreeSet<BrokerId> = configured.iter().map(|(id, _)| *id).collect();
-    if !is_founders || ids == file || file.is_empty() {
+    if !is_from_bootstrap || ids == file || file.is_empty() {
         return Ok(());
     }
     let address = |id: BrokerId, voter: &Voter| {
@@ -204,14 +204,14 @@ pub(super) fn open_files(
     };
     if index(store.purged()) > index(applied) {
         return Err(lost(format!(
-            "the log was purged up to {:?}, the newest whole snapshot ends at {:?}",
+            "the metadata log was purged up to {:?}, but the newest complete snapshot ends at {:?}",
             index(store.purged()),
             index(applied)
         )));
     }
     if index(committed) > index(last).max(index(applied)) {
         return Err(lost(format!(
-            "entries up to {:?} were committed, the log ends at {:?}",
+            "entries up to {:?} were committed, but the log ends at {:?}",
             index(committed),
             index(last)
         )));

@@ -43,7 +43,7 @@ pub(crate) enum QuorumStateError {
         source: io::Error,
     },
     /// The file is damaged. A controller that has lost its vote could vote twice, so it must not start.
-    #[error("{path} is damaged: {what}; a controller without its vote must not start", path = path.display())]
+    #[error("{path} is damaged: {what}; a controller must not start without its stored vote", path = path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
@@ -85,14 +85,14 @@ pub(crate) struct PinnedVoter {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Versioned {
+struct VersionedQuorumState {
     format_version: u32,
     #[serde(flatten)]
     state: QuorumState,
 }
 
 #[derive(Deserialize)]
-struct VersionOnly {
+struct FormatVersionHeader {
     format_version: u32,
 }
 
@@ -122,7 +122,7 @@ impl QuorumState {
         if crc != crc_line(json) {
             return Err(damaged("the checksum does not match".to_owned()));
         }
-        let VersionOnly { format_version } =
+        let FormatVersionHeader { format_version } =
             serde_json::from_str(json).map_err(|error| damaged(error.to_string()))?;
         if format_version > FORMAT_VERSION {
             return Err(QuorumStateError::FormatVersion {
@@ -130,12 +130,13 @@ impl QuorumState {
                 found: format_version,
             });
         }
-        let versioned: Versioned = serde_json::from_str(json).map_err(|error| damaged(error.to_string()))?;
+        let versioned: VersionedQuorumState =
+            serde_json::from_str(json).map_err(|error| damaged(error.to_string()))?;
         Ok(versioned.state)
     }
 
     fn to_text(&self) -> io::Result<String> {
-        let versioned = Versioned {
+        let versioned = VersionedQuorumState {
             format_version: if self.raft_id.is_some() {
                 FORMAT_VERSION
             } else {
@@ -319,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_format_is_refused_by_name() {
+    fn a_newer_format_is_rejected_by_name() {
         let dir = tempfile::tempdir().expect("temp dir");
         let json = r#"{"format_version":9}"#;
         let text = format!("{json}\n{}\n", crc_line(json));

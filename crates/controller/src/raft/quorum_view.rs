@@ -66,7 +66,7 @@ impl RaftNode {
         } else {
             matched.flatten().map(|id| id.index as i64 + 1)
         };
-        let heard = metrics.heartbeat.as_ref().and_then(|all| all.get(&id)).copied();
+        let received = metrics.heartbeat.as_ref().and_then(|all| all.get(&id)).copied();
         let node_id = member.node_id(id);
         let directories = self.voters.directories();
         ReplicaView {
@@ -78,7 +78,7 @@ impl RaftNode {
             last_seen: if is_self {
                 Some(Duration::ZERO)
             } else {
-                heard.flatten().map(|at| at.elapsed())
+                received.flatten().map(|at| at.elapsed())
             },
         }
     }

@@ -8,7 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use metadata::{ClusterImage, MetadataPosition, RecoveredImageError, Recovery, recovered_image};
+use metadata::{ClusterImage, MetadataPosition, QuorumRecoveryMark, RecoveredImageError, recovered_image};
 use openraft::RaftLogReader;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use protocol::{BrokerId, DirectoryId};
@@ -22,7 +22,7 @@ use super::snapshot::SnapshotDirectory;
 use super::start_error::RaftStartError;
 use super::state_machine::position;
 use super::types::{Membership, SnapshotMeta, StoredMembership, Vote, Voter, log_id, next_raft_id};
-use crate::quorum_recovery::Activator;
+use crate::quorum_recovery::RecoveryActivator;
 use crate::quorum_recovery::activation::PendingRecovery;
 use crate::quorum_recovery::selection::ControllerMetadata;
 
@@ -50,7 +50,7 @@ pub enum RecoveryError {
 }
 
 /// The log of a stopped controller, locked against other processes.
-pub(crate) struct StoppedLog {
+pub(crate) struct OfflineMetadataLog {
     store: LogStore,
     /// The highest term that this controller has seen.
     term: u64,
@@ -58,7 +58,7 @@ pub(crate) struct StoppedLog {
     image: Arc<ClusterImage>,
 }
 
-impl StoppedLog {
+impl OfflineMetadataLog {
     /// Opens the log and applies all of it, because any entry may have been committed without this controller's
     /// knowledge. Returns `None` if the directory has no log.
     pub(crate) async fn open(log_dir: &Path) -> Result<Option<Self>, RecoveryError> {
@@ -111,7 +111,7 @@ impl StoppedLog {
 }
 
 /// The first state of a recovered quorum.
-pub(crate) struct NewLog {
+pub(crate) struct RecoveredLogState {
     pub(crate) node_id: BrokerId,
     pub(crate) directory_id: DirectoryId,
     pub(crate) address: String,
@@ -120,16 +120,16 @@ pub(crate) struct NewLog {
     /// The last entry of every node that was asked. The new log begins beyond all of them.
     pub(crate) positions: Vec<MetadataPosition>,
     /// Every recovery that was seen. The new one is later than all of them, whatever this machine's clock says.
-    pub(crate) earlier: Vec<Recovery>,
+    pub(crate) earlier: Vec<QuorumRecoveryMark>,
     pub(crate) pending: PendingRecovery,
 }
 
-impl NewLog {
+impl RecoveredLogState {
     /// Replaces `old` with this log. Returns the path at which the old log is kept.
     pub(crate) async fn write(
         self,
         log_dir: &Path,
-        old: Option<StoppedLog>,
+        old: Option<OfflineMetadataLog>,
     ) -> Result<Option<PathBuf>, RecoveryError> {
         let raft_id = next_raft_id(
             old.as_ref().and_then(|old| old.store.raft_id()),
@@ -148,7 +148,7 @@ impl NewLog {
             .earlier
             .iter()
             .map(|earlier| earlier.time_ms.saturating_add(1));
-        let recovery = Recovery {
+        let recovery = QuorumRecoveryMark {
             base: self.base.offset.unwrap_or_default(),
             base_epoch: self.base.epoch,
             start,
@@ -182,7 +182,7 @@ impl NewLog {
         store.save_committed(Some(last)).await?;
         store.close().await?;
         // Last, so that it also marks the new log as complete.
-        Activator::store(&new, self.pending)?;
+        RecoveryActivator::store(&new, self.pending)?;
         let Some(old) = old else {
             finish_interrupted_exchange(log_dir)?;
             return Ok(None);
@@ -216,7 +216,7 @@ fn exchange(log_dir: &Path, new: &Path, current: &Path) -> io::Result<PathBuf> {
 /// between the two renames leaves this state. Blocking.
 pub(super) fn finish_interrupted_exchange(log_dir: &Path) -> io::Result<()> {
     let (current, new) = (log_dir.join(LOG_NAME), staging_directory(log_dir));
-    if Activator::is_stored_in(&new) && !current.try_exists()? {
+    if RecoveryActivator::is_stored_in(&new) && !current.try_exists()? {
         std::fs::rename(new, current)?;
         storage::sync_dir(log_dir)?;
     }
@@ -241,7 +241,7 @@ mod tests {
         let base = ClusterImage::default()
             .apply(Offset(40), LeaderEpoch(3), None)
             .expect("an image");
-        let new = NewLog {
+        let new = RecoveredLogState {
             node_id: BrokerId(101),
             directory_id: DirectoryId::random(),
             address: "localhost:1".to_owned(),
@@ -253,10 +253,10 @@ mod tests {
         assert_eq!(new.write(dir.path(), None).await.expect("written"), None);
         std::fs::rename(dir.path().join(LOG_NAME), staging_directory(dir.path())).expect("renamed");
 
-        let log = StoppedLog::open(dir.path())
+        let log = OfflineMetadataLog::open(dir.path())
             .await
             .expect("it opens")
-            .expect("there is one");
+            .expect("the collection is not empty");
         assert!(log.image.continues(&base));
         assert_eq!(log.image.recoveries[0].base, Offset(40));
         log.close().await.expect("closed");

@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::log_store::LogStore;
 use super::snapshot::SnapshotDirectory;
 use super::types::{Raft, Snapshot, SnapshotMeta, TypeConfig, Vote};
-use super::voters::Voters;
+use super::voters::VoterRegistry;
 use super::wire;
 use crate::decisions::check_levels;
 use crate::identity::{HandshakeError, NodeIdentity};
@@ -26,7 +26,7 @@ use crate::identity::{HandshakeError, NodeIdentity};
 #[derive(Clone)]
 pub(crate) struct RaftService {
     identity: Arc<NodeIdentity>,
-    voters: Arc<Voters>,
+    voters: Arc<VoterRegistry>,
     store: LogStore,
     raft: Raft,
     images: watch::Receiver<Arc<ClusterImage>>,
@@ -38,7 +38,7 @@ impl RaftService {
     /// Incoming snapshots are written to `snapshots`.
     pub(crate) fn new(
         identity: Arc<NodeIdentity>,
-        voters: Arc<Voters>,
+        voters: Arc<VoterRegistry>,
         store: LogStore,
         raft: Raft,
         images: watch::Receiver<Arc<ClusterImage>>,
@@ -101,20 +101,20 @@ impl raft_server::Raft for RaftService {
         let request = request.into_inner();
         self.check(request.hello.as_ref())?;
         let request = wire::append_from_payload(&request.payload)?;
-        let answer = super::heartbeat::append(&self.raft, request).await;
-        reply(&answer.map_err(|error| unavailable(&error))?)
+        let response = super::heartbeat::append(&self.raft, request).await;
+        reply(&response.map_err(|error| unavailable(&error))?)
     }
 
     async fn vote(&self, request: Request<RaftVoteRequest>) -> Result<Response<RaftReply>, Status> {
         let request = self.vote_request(request.into_inner())?;
-        let answer = self.raft.vote(request).await;
-        reply(&answer.map_err(|error| unavailable(&error))?)
+        let response = self.raft.vote(request).await;
+        reply(&response.map_err(|error| unavailable(&error))?)
     }
 
     async fn pre_vote(&self, request: Request<RaftVoteRequest>) -> Result<Response<RaftReply>, Status> {
         let request = self.vote_request(request.into_inner())?;
-        let answer = self.raft.pre_vote(request).await;
-        reply(&answer.map_err(|error| unavailable(&error))?)
+        let response = self.raft.pre_vote(request).await;
+        reply(&response.map_err(|error| unavailable(&error))?)
     }
 
     async fn transfer_leader(
@@ -125,8 +125,8 @@ impl raft_server::Raft for RaftService {
         self.check(request.hello.as_ref())?;
         let request: TransferLeaderRequest<TypeConfig> = wire::from_payload(&request.payload)?;
         wire::check_term(request.from_leader())?;
-        let answer = self.raft.handle_transfer_leader(request).await;
-        reply(&answer.map_err(|error| stopped(&error))?)
+        let response = self.raft.handle_transfer_leader(request).await;
+        reply(&response.map_err(|error| stopped(&error))?)
     }
 
     async fn install_snapshot(
@@ -137,7 +137,7 @@ impl raft_server::Raft for RaftService {
         let first = stream
             .message()
             .await?
-            .ok_or_else(|| Status::invalid_argument("a snapshot without a first message"))?;
+            .ok_or_else(|| Status::invalid_argument("the snapshot stream has no header message"))?;
         self.check(first.hello.as_ref())?;
         let (vote, meta): (Vote, SnapshotMeta) = wire::from_payload(&first.meta)?;
         wire::check_term(&vote)?;
@@ -156,8 +156,8 @@ impl raft_server::Raft for RaftService {
         let file = blocking(move || incoming.finish()).await?;
         tracing::info!(last_log_id = ?meta.last_log_id, bytes = file.length(), "a snapshot arrived");
         let snapshot = Snapshot { meta, snapshot: file };
-        let answer = self.raft.install_full_snapshot(vote, snapshot).await;
-        reply(&answer.map_err(|error| stopped(&error))?)
+        let response = self.raft.install_full_snapshot(vote, snapshot).await;
+        reply(&response.map_err(|error| stopped(&error))?)
     }
 }
 

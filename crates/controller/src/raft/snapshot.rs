@@ -18,7 +18,7 @@ use std::sync::Arc;
 use metadata::{ClusterImage, SnapshotReader, snapshot_entries};
 use prost::Message;
 use protocol::grpc::v1::{MetadataEntry, SnapshotHeader};
-use storage::PacedFile;
+use storage::IncrementallySyncedFile;
 
 use super::types::SnapshotMeta;
 
@@ -122,7 +122,7 @@ impl SnapshotFile {
             what,
         };
         let failed = |error: io::Error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => damaged("it ends early".to_owned()),
+            io::ErrorKind::UnexpectedEof => damaged("the file is truncated".to_owned()),
             io::ErrorKind::InvalidData => damaged(error.to_string()),
             _ => SnapshotFileError::Io {
                 path: self.path.clone(),
@@ -239,7 +239,7 @@ impl SnapshotDirectory {
             match file.load() {
                 Ok((meta, image)) => return Ok(Some((file, meta, image))),
                 Err(error @ SnapshotFileError::Damaged { .. }) => {
-                    tracing::error!(%error, "a snapshot is passed over");
+                    tracing::error!(%error, "skipping an unusable metadata snapshot");
                 }
                 Err(error) => return Err(error),
             }
@@ -337,7 +337,7 @@ fn file_name(meta: &SnapshotMeta) -> String {
 
 fn write_file(path: &Path, meta: &SnapshotMeta, image: &ClusterImage) -> io::Result<()> {
     let mut output = ChecksummedIo {
-        inner: BufWriter::with_capacity(1 << 20, PacedFile::new(File::create(path)?)),
+        inner: BufWriter::with_capacity(1 << 20, IncrementallySyncedFile::new(File::create(path)?)),
         crc: 0,
     };
     output.write(MAGIC)?;
@@ -397,10 +397,7 @@ impl<R: Read> ChecksummedIo<R> {
             return Ok(None);
         }
         if length > MAX_FRAME || u64::from(length) > file_length {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                "a frame's length is impossible",
-            ));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "invalid frame length"));
         }
         let mut bytes = vec![0; length as usize];
         self.read_exact(&mut bytes)?;

@@ -18,8 +18,8 @@ pub enum RaftStartError {
     Storage(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// Entries are missing between the snapshot and the log, or committed entries are missing at its end.
     #[error(
-        "{directory} has lost entries of the metadata log: {what}; a controller must not vote without them: put back \
-         the disk that has them all, or leave this controller stopped while the others go on",
+        "{directory} has lost entries of the metadata log: {what}. A controller must not vote without them. \
+         Restore the original disk, or leave this controller stopped while the others keep running",
         directory = directory.display()
     )]
     Lost {
@@ -30,9 +30,9 @@ pub enum RaftStartError {
     },
     /// The configured voters differ from those in the log.
     #[error(
-        "controller.quorum.voters names the voters {file}, and the quorum of {directory} has the voters {log}: a list \
-         in a file changes no quorum; set controller.quorum.voters={list}, with the addresses that they have now, on \
-         every node, and add controllers with `ottla quorum add`",
+        "controller.quorum.voters lists the voters {file}, but the quorum in {directory} has the voters {log}. \
+         Changing this key does not change the quorum: set controller.quorum.voters={list} with the current \
+         addresses on every node, and add controllers with `ottla quorum add`",
         file = ids(file),
         log = ids(log.iter().map(|(id, _)| id)),
         list = ids(&log.iter().map(|(id, address)| format!("{id}@{address}")).collect::<Vec<_>>()).replace(", ", ","),
@@ -48,8 +48,8 @@ pub enum RaftStartError {
     },
     /// The log belongs to a different directory id from the one in `meta.properties`.
     #[error(
-        "the metadata log in {directory} belongs to directory {expected} of controller {node}, and meta.properties \
-         beside it names directory {found}: put back the meta.properties that it was written with",
+        "the metadata log in {directory} belongs to directory id {expected} of controller {node}, but \
+         meta.properties has directory id {found}. Restore the original meta.properties",
         directory = directory.display(),
         expected = expected.map_or_else(|| "(not known)".to_owned(), |id| id.to_string())
     )]

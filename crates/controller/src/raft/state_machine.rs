@@ -27,7 +27,7 @@ const CONTRADICTIONS: &str = "ottla_controller_metadata_errors_total";
 /// The state machine of this controller.
 #[derive(Debug)]
 pub(crate) struct StateMachine {
-    applied: State,
+    applied: StateMachineState,
     snapshots: SnapshotDirectory,
     current: Arc<Mutex<Option<(SnapshotMeta, SnapshotFile)>>>,
     published: watch::Sender<Arc<ClusterImage>>,
@@ -35,7 +35,7 @@ pub(crate) struct StateMachine {
 
 /// The image at one log id. A clone is cheap.
 #[derive(Clone, Debug, Default)]
-struct State {
+struct StateMachineState {
     last: Option<LogId>,
     membership: StoredMembership,
     image: Arc<ClusterImage>,
@@ -46,18 +46,18 @@ impl StateMachine {
     pub(crate) fn open(snapshots: SnapshotDirectory) -> io::Result<Self> {
         let (applied, current) = match snapshots.newest()? {
             Some((file, meta, image)) => (
-                State {
+                StateMachineState {
                     last: meta.last_log_id,
                     membership: meta.last_membership.clone(),
                     image: Arc::new(image),
                 },
                 Some((meta, file)),
             ),
-            None => (State::default(), None),
+            None => (StateMachineState::default(), None),
         };
         metrics::describe_counter!(
             CONTRADICTIONS,
-            "Records of the metadata log that were skipped because they contradict it"
+            "Metadata records that were skipped because they conflict with earlier metadata"
         );
         let published = watch::Sender::new(Arc::clone(&applied.image));
         Ok(Self {
@@ -98,7 +98,7 @@ impl StateMachine {
             .image
             .fold(offset, epoch, record.as_ref())
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
-        tell_contradictions(offset, &folded.contradictions);
+        log_contradictions(offset, &folded.contradictions);
         self.applied.image = Arc::new(folded.image);
         self.applied.last = Some(id);
         self.published.send_replace(Arc::clone(&self.applied.image));
@@ -108,14 +108,14 @@ impl StateMachine {
 
 /// Logs and counts the records of an entry that were skipped. A restart reports them again only until a snapshot covers
 /// the entry.
-fn tell_contradictions(offset: Offset, contradictions: &[String]) {
+fn log_contradictions(offset: Offset, contradictions: &[String]) {
     if let Some(first) = contradictions.first() {
         metrics::counter!(CONTRADICTIONS).increment(contradictions.len() as u64);
         tracing::error!(
             %offset,
             reason = %first,
             records = contradictions.len(),
-            "records of the metadata log contradict the metadata before them; they are skipped"
+            "skipping metadata records that conflict with earlier metadata"
         );
     }
 }
@@ -130,7 +130,7 @@ pub(crate) fn position(id: LogId) -> Result<(Offset, LeaderEpoch), CodecError> {
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotData = SnapshotFile;
-    type SnapshotBuilder = Builder;
+    type SnapshotBuilder = SnapshotFileBuilder;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         Ok((self.applied.last, self.applied.membership.clone()))
@@ -152,8 +152,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok(())
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder {
-        Builder {
+    async fn get_snapshot_builder(&mut self) -> SnapshotFileBuilder {
+        SnapshotFileBuilder {
             state: self.applied.clone(),
             snapshots: self.snapshots.clone(),
             current: Arc::clone(&self.current),
@@ -166,14 +166,14 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let (file, image) = tokio::task::spawn_blocking(move || {
             let (found, image) = snapshot.load()?;
             if found != expected {
-                let what = format!("a snapshot of {expected} was announced, {found} arrived");
+                let what = format!("expected a snapshot at {expected}, but received one at {found}");
                 return Err(io::Error::new(io::ErrorKind::InvalidData, what));
             }
             Ok((snapshots.install(&snapshot, &expected)?, image))
         })
         .await
         .map_err(io::Error::other)??;
-        self.applied = State {
+        self.applied = StateMachineState {
             last: meta.last_log_id,
             membership: meta.last_membership.clone(),
             image: Arc::new(image),
@@ -194,13 +194,13 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
 /// Writes one state as a snapshot file.
 #[derive(Debug)]
-pub(crate) struct Builder {
-    state: State,
+pub(crate) struct SnapshotFileBuilder {
+    state: StateMachineState,
     snapshots: SnapshotDirectory,
     current: Arc<Mutex<Option<(SnapshotMeta, SnapshotFile)>>>,
 }
 
-impl RaftSnapshotBuilder<TypeConfig> for Builder {
+impl RaftSnapshotBuilder<TypeConfig> for SnapshotFileBuilder {
     type SnapshotData = SnapshotFile;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {

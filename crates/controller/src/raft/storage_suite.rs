@@ -12,9 +12,9 @@ use super::snapshot::SnapshotDirectory;
 use super::state_machine::StateMachine;
 use super::types::{Command, Entry, Payload, TypeConfig, Vote, log_id};
 
-struct OnDisk;
+struct DiskStoreBuilder;
 
-impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for OnDisk {
+impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for DiskStoreBuilder {
     async fn build(&self) -> Result<(TempDir, LogStore, StateMachine), StorageError<TypeConfig>> {
         let dir = tempfile::tempdir().expect("temp dir");
         let store = LogStore::open(dir.path(), 0).expect("an empty directory opens");
@@ -31,7 +31,7 @@ fn the_conformance_suite_passes() {
         .build()
         .expect("runtime");
     runtime.block_on(async {
-        Suite::test_all(OnDisk).await.expect("conforms");
+        Suite::test_all(DiskStoreBuilder).await.expect("conforms");
     });
 }
 

@@ -98,9 +98,9 @@ pub(crate) fn next_raft_id(last: Option<u64>, directory: DirectoryId) -> u64 {
 
 /// Whether `raft_id` can belong to the controller on this directory.
 pub(crate) fn is_raft_id_of(raft_id: u64, directory: DirectoryId) -> bool {
-    const MOST_RECOVERIES: u64 = 1 << 12;
+    const MAX_RECOVERIES: u64 = 1 << 12;
     let since_first = raft_id.wrapping_sub(raft_id_of(directory)) & !(1 << 63);
-    since_first < MOST_RECOVERIES
+    since_first < MAX_RECOVERIES
 }
 
 impl fmt::Display for Voter {

@@ -16,8 +16,8 @@ pub use super::types::{Membership, Voter};
 pub enum VoterChangeError {
     /// The node id is already in the quorum with a different directory.
     #[error(
-        "controller {node_id} is in the quorum with directory {directory}: where that disk is gone for good, remove it \
-         first"
+        "controller {node_id} is already a voter with directory id {directory}; if that disk is permanently lost, \
+         remove the voter first"
     )]
     Duplicate {
         /// The new controller's id.
@@ -36,7 +36,7 @@ pub enum VoterChangeError {
         members: String,
     },
     /// The last voter cannot be removed.
-    #[error("controller {0} is the only one that votes: add another one first")]
+    #[error("controller {0} is the only voter; add another one first")]
     Last(BrokerId),
 }
 
@@ -109,15 +109,15 @@ pub fn leave(
     Ok(next(voters, nodes))
 }
 
-/// The voters that do not respond, if the `answering` ones are not a majority; otherwise an empty list.
-pub fn missing_majority(members: &Membership, answering: &BTreeSet<u64>) -> Vec<BrokerId> {
+/// The voters that do not respond, if the `responding` ones are not a majority; otherwise an empty list.
+pub fn missing_majority(members: &Membership, responding: &BTreeSet<u64>) -> Vec<BrokerId> {
     let voters = voter_ids(members);
-    if voters.intersection(answering).count() > voters.len() / 2 {
+    if voters.intersection(responding).count() > voters.len() / 2 {
         return Vec::new();
     }
     let silent = members
         .nodes()
-        .filter(|(id, _)| voters.contains(id) && !answering.contains(id));
+        .filter(|(id, _)| voters.contains(id) && !responding.contains(id));
     silent.map(|(id, voter)| voter.node_id(*id)).collect()
 }
 
@@ -223,7 +223,7 @@ mod tests {
         let members: Vec<_> = (101..104).map(|id| voter(id, DirectoryId::random())).collect();
         let ids: Vec<u64> = members.iter().map(|(id, _)| *id).collect();
         let missing =
-            |answering: &[u64]| missing_majority(&of(&members), &answering.iter().copied().collect());
+            |responding: &[u64]| missing_majority(&of(&members), &responding.iter().copied().collect());
         assert_eq!(missing(&ids[..2]), []);
         assert_eq!(missing(&ids[..1]).len(), 2);
     }

@@ -21,10 +21,10 @@ pub(crate) enum WireError {
     #[error("Raft message: {0}")]
     Entry(#[from] CodecError),
     /// The payload is shorter than its length prefix.
-    #[error("Raft message is cut off")]
+    #[error("the Raft message is truncated")]
     CutOff,
     /// The term is too large for the metadata log.
-    #[error("Raft message of term {0}, which does not fit the metadata log")]
+    #[error("the Raft message has term {0}, which is too large for the metadata log")]
     Term(u64),
 }
 
@@ -35,7 +35,7 @@ impl From<WireError> for tonic::Status {
 }
 
 #[derive(Serialize, Deserialize)]
-struct AppendHead {
+struct AppendEntriesHeader {
     vote: Vote,
     prev_log_id: Option<LogId>,
     leader_commit: Option<LogId>,
@@ -53,7 +53,7 @@ pub(crate) fn from_payload<T: DeserializeOwned>(payload: &[u8]) -> Result<T, Wir
 
 /// Encodes an append.
 pub(crate) fn append_to_payload(request: &AppendEntriesRequest<TypeConfig>) -> Result<Bytes, WireError> {
-    let head = serde_json::to_vec(&AppendHead {
+    let head = serde_json::to_vec(&AppendEntriesHeader {
         vote: request.vote,
         prev_log_id: request.prev_log_id,
         leader_commit: request.leader_commit,
@@ -77,7 +77,7 @@ pub(crate) fn append_from_payload(payload: &Bytes) -> Result<AppendEntriesReques
         .checked_add(u32::from_be_bytes(length) as usize)
         .filter(|&end| end <= payload.len())
         .ok_or(WireError::CutOff)?;
-    let head: AppendHead = serde_json::from_slice(&payload[4..end])?;
+    let head: AppendEntriesHeader = serde_json::from_slice(&payload[4..end])?;
     check_term(&head.vote)?;
     Ok(AppendEntriesRequest {
         vote: head.vote,
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_term_that_no_log_can_hold_is_refused() {
+    fn a_term_that_no_log_can_hold_is_rejected() {
         let payload = append_to_payload(&append(1 << 40)).unwrap();
         assert!(matches!(append_from_payload(&payload), Err(WireError::Term(_))));
     }

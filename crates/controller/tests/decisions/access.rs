@@ -135,13 +135,13 @@ fn nothing_is_written_that_an_older_node_could_not_read() {
 }
 
 #[test]
-fn acls_are_judged_one_by_one() {
+fn acls_are_validated_one_by_one() {
     let mut cluster = secured();
     let of_cluster = |name: &str| Acl {
         resource_type: 4,
         ..acl(name, 7)
     };
-    let wishes = vec![
+    let requested_changes = vec![
         acl("a", 3),
         acl("a", 3),
         acl("", 3),
@@ -158,7 +158,7 @@ fn acls_are_judged_one_by_one() {
         },
     ];
     let (made, wrong) = (ErrorCode::None, ErrorCode::InvalidRequest);
-    let results = create(&mut cluster, wishes);
+    let results = create(&mut cluster, requested_changes);
     assert_eq!(results, [made, made, wrong, wrong, made, wrong, wrong, wrong]);
     assert_eq!(cluster.image.acls.len(), 2);
 
@@ -286,9 +286,9 @@ proptest! {
         let mut limits: BTreeMap<(String, QuotaKey), f64> = BTreeMap::new();
         for step in steps {
             match step {
-                Step::Create(wishes) => {
-                    acls.extend(wishes.iter().map(|acl| access::acl_from_wire(acl).expect("an ACL")));
-                    let results = create(&mut cluster, wishes);
+                Step::Create(requested_changes) => {
+                    acls.extend(requested_changes.iter().map(|acl| access::acl_from_wire(acl).expect("an ACL")));
+                    let results = create(&mut cluster, requested_changes);
                     prop_assert!(results.iter().all(|&code| code == ErrorCode::None));
                 }
                 Step::Delete(filter) => {

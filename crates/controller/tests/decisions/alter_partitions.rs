@@ -35,7 +35,7 @@ fn an_unchanged_isr_is_a_success_without_a_record() {
 }
 
 #[test]
-fn whatever_is_stale_or_wrong_is_refused_by_its_name() {
+fn whatever_is_stale_or_wrong_is_rejected_by_its_name() {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3, 4], |_| "");
     let tp = cluster.create("t", &[1, 2, 3], &[]);
     cluster.fence(3);

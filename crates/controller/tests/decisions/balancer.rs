@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use controller::decisions::{self, Balancer, Now, Reason};
+use controller::decisions::{self, Balancer, MonotonicTime, ReplicaMoveReason};
 use metadata::ClusterImage;
 use protocol::{
     BrokerId, ErrorCode, TopicPartition,
@@ -20,7 +20,7 @@ pub(crate) const DELAY: u64 = 60_000;
 pub(crate) struct World {
     pub(crate) cluster: Cluster,
     pub(crate) balancer: Balancer,
-    pub(crate) now: Now,
+    pub(crate) now: MonotonicTime,
 }
 
 impl World {
@@ -31,7 +31,7 @@ impl World {
         Self {
             cluster,
             balancer: Balancer::default(),
-            now: Now(0),
+            now: MonotonicTime(0),
         }
     }
 
@@ -47,7 +47,7 @@ impl World {
     }
 
     /// Lets time pass, and says why anything moves.
-    pub(crate) fn tick(&mut self, millis: u64) -> Vec<Reason> {
+    pub(crate) fn tick(&mut self, millis: u64) -> Vec<ReplicaMoveReason> {
         self.now = self.now.plus(millis);
         let outcome = self.balancer.tick(self.cluster.view(), self.now, 3);
         let moves = self.cluster.commit(outcome);
@@ -72,8 +72,8 @@ impl World {
                 .map(|id| id.get())
                 .collect();
             if partition.leader.is_some() {
-                let answer = self.cluster.alter(&self.cluster.alter_request(tp, &isr));
-                let code = code(answer.error.as_ref());
+                let response = self.cluster.alter(&self.cluster.alter_request(tp, &isr));
+                let code = code(response.error.as_ref());
                 assert!(
                     matches!(code, ErrorCode::None | ErrorCode::NewLeaderElected),
                     "{code}"
@@ -134,7 +134,7 @@ fn replicas_of_a_broker_that_stays_away_are_built_elsewhere() {
     let moves = world.tick(1);
     assert_eq!(
         moves,
-        vec![Reason::Recovery; 10],
+        vec![ReplicaMoveReason::Recovery; 10],
         "no more than one broker can take at a time"
     );
     assert_eq!(world.tick(1_000), [], "those are under way");
@@ -146,7 +146,7 @@ fn replicas_of_a_broker_that_stays_away_are_built_elsewhere() {
 fn nothing_is_built_on_a_full_disk() {
     let mut world = World::new(&[1, 2, 3, 4, 5], |_| "").without_evenness();
     fill(&mut world, 6, &[1, 2, 3]);
-    world.cluster.disks.full.tell(b(4), vec![dir(4)]);
+    world.cluster.disks.full.notify(b(4), vec![dir(4)]);
     world.tick(0);
     world.cluster.fence(2);
     world.tick(1);
@@ -167,7 +167,7 @@ fn a_broker_that_comes_back_first_keeps_its_replicas() {
     for tp in partitions(&world.cluster.image) {
         world.cluster.set_isr(tp, &[1, 2, 3]);
     }
-    assert_eq!(world.tick(1_000), [Reason::Returned; 3]);
+    assert_eq!(world.tick(1_000), [ReplicaMoveReason::Returned; 3]);
     assert_eq!(world.held(), BTreeMap::from([(1, 3), (2, 3), (3, 3)]));
 }
 
@@ -178,15 +178,15 @@ fn one_comes_back_and_another_stays_away() {
     world.tick(0);
     world.cluster.fence(2);
     world.tick(1);
-    assert_eq!(world.tick(DELAY), [Reason::Recovery]);
+    assert_eq!(world.tick(DELAY), [ReplicaMoveReason::Recovery]);
     world.cluster.fence(3);
     world.tick(1);
     world.tick(DELAY - 1);
     world.cluster.unfence(2);
     world.cluster.set_isr(tp, &[1, 2]);
     // The first is called off, and the second begins with the next look.
-    assert_eq!(world.tick(1), [Reason::Returned]);
-    assert_eq!(world.tick(1), [Reason::Recovery]);
+    assert_eq!(world.tick(1), [ReplicaMoveReason::Returned]);
+    assert_eq!(world.tick(1), [ReplicaMoveReason::Recovery]);
     world.settle();
     let partition = world.cluster.partition(tp);
     assert!(
@@ -202,11 +202,11 @@ fn a_destination_that_dies_is_replaced() {
     world.tick(0);
     world.cluster.fence(2);
     world.tick(1);
-    assert_eq!(world.tick(DELAY), [Reason::Recovery]);
+    assert_eq!(world.tick(DELAY), [ReplicaMoveReason::Recovery]);
     let first = world.cluster.partition(tp).adding[0];
     world.cluster.fence(first.get());
     world.tick(1);
-    assert_eq!(world.tick(DELAY), [Reason::Recovery]);
+    assert_eq!(world.tick(DELAY), [ReplicaMoveReason::Recovery]);
     let partition = world.cluster.partition(tp);
     assert!(!partition.replicas.contains(&first), "{partition:?}");
     world.settle();
@@ -298,7 +298,7 @@ fn partitions_that_cannot_move_do_not_hide_those_that_can() {
             world.cluster.create(&format!("{name}-{index}"), replicas, &[]);
         }
     }
-    assert_eq!(world.tick(1_000), [Reason::EvenLeaders; 20]);
+    assert_eq!(world.tick(1_000), [ReplicaMoveReason::EvenLeaders; 20]);
 }
 
 /// Each broker tells how much it holds, if every replica of these partitions has so many bytes and the others have few.
@@ -347,7 +347,7 @@ fn disks_are_evened_out_while_brokers_keep_as_many_replicas() {
     for _ in 0..100 {
         let moves = world.tick(1_000);
         assert!(
-            moves.len() <= 6 && moves.iter().all(|why| *why == Reason::EvenBytes),
+            moves.len() <= 6 && moves.iter().all(|why| *why == ReplicaMoveReason::EvenBytes),
             "{moves:?}"
         );
         world.catch_up();

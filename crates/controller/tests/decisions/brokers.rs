@@ -3,7 +3,7 @@
 use controller::decisions::{self, BrokerError, RegisterError};
 use protocol::{
     BrokerEpoch, DirectoryId, ErrorCode, ProducerId,
-    features::{METADATA_VERSION, NUMBERED_ENTRIES, SUPPORTED, Supported},
+    features::{METADATA_VERSION, NUMBERED_ENTRIES, SUPPORTED, SupportedFeatureRange},
     grpc::v1::{AllocateProducerIdsRequest, DamagedPartition, ElectLeadersRequest, PartitionRef, Register},
 };
 
@@ -79,7 +79,7 @@ fn no_process_resumes_an_epoch_that_it_did_not_start() {
 }
 
 #[test]
-fn a_second_process_with_the_same_id_is_refused() {
+fn a_second_process_with_the_same_id_is_rejected() {
     let mut cluster = three();
     let request = cluster.registration(1);
     let refused = decisions::register(cluster.view(), &request, BrokerEpoch(100), true);
@@ -89,7 +89,7 @@ fn a_second_process_with_the_same_id_is_refused() {
 }
 
 #[test]
-fn a_broker_below_a_finalized_level_is_refused_by_name() {
+fn a_broker_below_a_finalized_level_is_rejected_by_name() {
     let mut cluster = three();
     // It tells no levels, as the first release does.
     let mut request = cluster.registration(4);
@@ -104,11 +104,11 @@ fn a_broker_below_a_finalized_level_is_refused_by_name() {
     assert_eq!(code(Some(&refused)), ErrorCode::UnsupportedVersion);
     assert_eq!(
         refused.message,
-        "broker 4 cannot take part: this cluster is at metadata.version 2 and the node's binary knows 1 to 1: start \
+        "broker 4 cannot join the cluster: this cluster is at metadata.version 2, but the node supports only 1 to 1: start \
          it with a newer version of Ottla"
     );
     let hello = request.hello.as_mut().expect("it greets");
-    hello.features = SUPPORTED.iter().map(Supported::to_wire).collect();
+    hello.features = SUPPORTED.iter().map(SupportedFeatureRange::to_wire).collect();
     assert!(decisions::register(cluster.view(), &request, BrokerEpoch(100), false).is_ok());
 }
 

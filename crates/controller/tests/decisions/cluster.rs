@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use controller::decisions::{self, DiskUsage, Outcome, Registered, ReplicaLimits, View};
+use controller::decisions::{
+    self, ControllerResult, DecisionContext, DiskUsage, RegistrationResult, ReplicaLimits,
+};
 use metadata::{ClusterImage, PartitionRegistration, configs::NodeDefaults, records};
 use protocol::{
     BrokerEpoch, BrokerId, ClaimId, DirectoryId, ErrorCode, IncarnationId, LeaderEpoch, Offset,
     PartitionIndex, TopicId, TopicPartition,
-    features::{METADATA_VERSION, SUPPORTED, Supported},
+    features::{METADATA_VERSION, SUPPORTED, SupportedFeatureRange},
     grpc::v1::{
         AlterPartition, AlterPartitionsRequest, AlteredPartition, ConfigEntry, CreateTopicsRequest,
         CreatedTopic, FeatureRecord, InternalHello, IsrMember, KafkaError, MetadataRecord, NewTopic,
@@ -76,8 +78,8 @@ impl Cluster {
         self.commit_records(vec![records::record(Record::Feature(feature))]);
     }
 
-    pub(crate) fn view(&self) -> View<'_> {
-        View {
+    pub(crate) fn view(&self) -> DecisionContext<'_> {
+        DecisionContext {
             image: &self.image,
             defaults: &self.defaults,
             replica_limits: &self.replica_limits,
@@ -86,7 +88,7 @@ impl Cluster {
     }
 
     /// Commits an outcome and hands back its reply.
-    pub(crate) fn commit<R>(&mut self, outcome: Outcome<R>) -> R {
+    pub(crate) fn commit<R>(&mut self, outcome: ControllerResult<R>) -> R {
         self.commit_records(outcome.records);
         outcome.reply
     }
@@ -144,7 +146,7 @@ impl Cluster {
             hello: Some(InternalHello {
                 node_id: id,
                 incarnation_id: incarnation.to_vec().into(),
-                features: SUPPORTED.iter().map(Supported::to_wire).collect(),
+                features: SUPPORTED.iter().map(SupportedFeatureRange::to_wire).collect(),
                 ..InternalHello::default()
             }),
             internal_address: format!("127.0.0.1:{}", 19092 + id),
@@ -165,7 +167,7 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn register(&mut self, request: &Register) -> Registered {
+    pub(crate) fn register(&mut self, request: &Register) -> RegistrationResult {
         let next = BrokerEpoch(self.image.offset.map_or(0, Offset::get) + 1);
         let outcome = decisions::register(self.view(), request, next, false).expect("well formed");
         self.commit(outcome)

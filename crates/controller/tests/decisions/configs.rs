@@ -65,7 +65,7 @@ fn keys_are_set_deleted_extended_and_replaced() {
 }
 
 #[test]
-fn a_bad_change_is_refused_whole() {
+fn a_bad_change_is_rejected_whole() {
     let mut cluster = Cluster::with_brokers(&[1], |_| "");
     cluster.create("t", &[1], &[]);
     let good = || change("retention.ms", ConfigOp::Set, Some("5"));
@@ -261,8 +261,8 @@ fn what_was_set_at_runtime_outlasts_every_file() {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3], |_| "");
     let set = |cluster: &mut Cluster, value| {
         let change = change("min.insync.replicas", ConfigOp::Set, Some(value));
-        let wish = vec![resource(ConfigResourceType::Broker, "", vec![change])];
-        assert_eq!(alter(cluster, wish, false), [ErrorCode::None]);
+        let requested_change = vec![resource(ConfigResourceType::Broker, "", vec![change])];
+        assert_eq!(alter(cluster, requested_change, false), [ErrorCode::None]);
     };
     assert_eq!(takes_over(&mut cluster, Some("3")).as_deref(), Some("3"));
     // Somebody wants just that, whatever becomes of the file.
@@ -322,9 +322,9 @@ fn cleaner_threads_are_not_left_without_memory() {
 }
 
 #[test]
-fn compaction_lags_that_contradict_each_other_are_refused() {
+fn compaction_lags_that_contradict_each_other_are_rejected() {
     let mut cluster = Cluster::with_brokers(&[1], |_| "");
-    let (least, most) = ("min.compaction.lag.ms", "max.compaction.lag.ms");
+    let (least, limit) = ("min.compaction.lag.ms", "max.compaction.lag.ms");
     cluster.create("t", &[1], &[(least, "100")]);
     let set = |key: &str, value: &str| change(key, ConfigOp::Set, Some(value));
     let delete = |key: &str| change(key, ConfigOp::Delete, None);
@@ -332,25 +332,25 @@ fn compaction_lags_that_contradict_each_other_are_refused() {
     let done = [ErrorCode::None];
     // The other one stands already, or is changed by the same request.
     assert_eq!(
-        alter(&mut cluster, topic("t", vec![set(most, "99")]), false),
+        alter(&mut cluster, topic("t", vec![set(limit, "99")]), false),
         refused
     );
     assert_eq!(
-        alter(&mut cluster, topic("t", vec![set(most, "100")]), false),
+        alter(&mut cluster, topic("t", vec![set(limit, "100")]), false),
         done
     );
     assert_eq!(
         alter(&mut cluster, topic("t", vec![set(least, "101")]), false),
         refused
     );
-    let both = vec![set(least, "201"), set(most, "200")];
+    let both = vec![set(least, "201"), set(limit, "200")];
     assert_eq!(alter(&mut cluster, topic("t", both), false), refused);
-    let both = vec![set(least, "200"), set(most, "200")];
+    let both = vec![set(least, "200"), set(limit, "200")];
     assert_eq!(alter(&mut cluster, topic("t", both), false), done);
     // One that goes stands in nobody's way any more.
-    let instead = vec![delete(most), set(least, "300")];
+    let instead = vec![delete(limit), set(least, "300")];
     assert_eq!(alter(&mut cluster, topic("t", instead), false), done);
-    assert_eq!(alter(&mut cluster, topic("t", vec![set(most, "5")]), true), done);
+    assert_eq!(alter(&mut cluster, topic("t", vec![set(limit, "5")]), true), done);
     // What takes the place of the one that goes may not fit either.
     assert_eq!(
         alter(&mut cluster, topic("t", vec![set(least, "5")]), false),
@@ -360,9 +360,9 @@ fn compaction_lags_that_contradict_each_other_are_refused() {
     let of_cluster = vec![resource(ConfigResourceType::Broker, "", of_cluster)];
     assert_eq!(alter(&mut cluster, of_cluster, false), done);
     assert_eq!(
-        alter(&mut cluster, topic("t", vec![delete(most)]), false),
+        alter(&mut cluster, topic("t", vec![delete(limit)]), false),
         refused
     );
-    let replaced = vec![delete(least), delete(most)];
+    let replaced = vec![delete(least), delete(limit)];
     assert_eq!(alter(&mut cluster, topic("t", replaced), false), done);
 }

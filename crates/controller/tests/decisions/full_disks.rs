@@ -9,7 +9,7 @@ use super::cluster::{Cluster, b, dir};
 fn fill(cluster: &mut Cluster, ids: &[i32]) {
     let mut full = FullDirectories::default();
     for &id in ids {
-        assert!(full.tell(b(id), vec![dir(id as u128)]));
+        assert!(full.notify(b(id), vec![dir(id as u128)]));
     }
     for &id in ids {
         let relieved = decisions::relieve_full_directories(cluster.view(), b(id), cluster.epoch(id), &full);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use controller::decisions::{self, KnownLevels, StoppingVoters, Survey};
+use controller::decisions::{self, FeatureSupportByNode, StoppingVoters, SupportedFeatureLevels};
 use metadata::{
     ConfigResource, access,
     configs::{BrokerConnectionLimits, NodeDefaults, address_connection_rate},
@@ -11,7 +11,8 @@ use metadata::{
 use protocol::{
     CONSUMER_OFFSETS, ErrorCode, TRANSACTION_STATE, TopicPartition,
     features::{
-        ACCESS_CONTROL, LOG_RESET, METADATA_VERSION, REASSIGNMENT, SUPPORTED, Supported, TRANSACTION_VERSION,
+        ACCESS_CONTROL, LOG_RESET, METADATA_VERSION, REASSIGNMENT, SUPPORTED, SupportedFeatureRange,
+        TRANSACTION_VERSION,
     },
     grpc::v1::{
         AlterClientQuota, AlterClientQuotasRequest, AlterConfig, AlterConfigsRequest, AlterConfigsResource,
@@ -20,7 +21,7 @@ use protocol::{
         UpdateFeaturesRequest,
     },
 };
-use security::quota::{QuotaEntity, QuotaKey, QuotaName};
+use security::quota::{QuotaEntity, QuotaEntityName, QuotaKey};
 
 use crate::cluster::{Cluster, b, code};
 
@@ -179,7 +180,7 @@ fn limits_that_admit_nothing_are_rejected() {
 
 fn every_address() -> QuotaEntity {
     QuotaEntity {
-        ip: Some(QuotaName::Default),
+        ip: Some(QuotaEntityName::Default),
         ..QuotaEntity::default()
     }
 }
@@ -318,9 +319,9 @@ fn other_brokers_take_over_a_partition_only_when_its_brokers_are_all_unregistere
 #[test]
 fn every_feature_of_a_rejected_upgrade_names_the_node_in_the_way() {
     let cluster = Cluster::with_brokers(&[1], |_| "");
-    let known = KnownLevels {
+    let known = SupportedFeatureLevels {
         incarnation: cluster.image.brokers[&b(1)].incarnation,
-        features: SUPPORTED.iter().map(Supported::to_wire).collect(),
+        features: SUPPORTED.iter().map(SupportedFeatureRange::to_wire).collect(),
     };
     let update = |name: &str| FeatureUpdate {
         name: name.to_owned(),
@@ -332,7 +333,7 @@ fn every_feature_of_a_rejected_upgrade_names_the_node_in_the_way() {
         updates: vec![update(METADATA_VERSION), update(TRANSACTION_VERSION)],
         ..UpdateFeaturesRequest::default()
     };
-    let survey = Survey::from([(b(1), Some(known)), (b(103), None)]);
+    let survey = FeatureSupportByNode::from([(b(1), Some(known)), (b(103), None)]);
     let reply = decisions::update_features(cluster.view(), &request, &survey).reply;
     assert_eq!(reply.len(), 2);
     for feature in reply {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use controller::decisions::{self, Balancer, DiskUsage, Obstacle, Placer, Reason};
+use controller::decisions::{self, Balancer, DiskUsage, MoveObstacle, ReplicaMoveReason, ReplicaPlacer};
 use proptest::prelude::*;
 use protocol::grpc::v1::{
     AlterPartitionReassignmentsRequest, AlterReassignment, DirectorySpace, Heartbeat, ReplicaBytes,
@@ -20,7 +20,7 @@ const THREE_RACKS: fn(i32) -> &'static str = |id| ["c", "a", "b"][id as usize % 
 
 impl World {
     /// The broker goes down and stays down for the recovery delay.
-    fn lose(&mut self, id: i32) -> Vec<Reason> {
+    fn lose(&mut self, id: i32) -> Vec<ReplicaMoveReason> {
         self.tick(0);
         self.cluster.fence(id);
         self.tick(1);
@@ -57,9 +57,9 @@ impl World {
         self.balancer = Balancer::default();
     }
 
-    fn request(&mut self, wish: AlterReassignment) -> ErrorCode {
+    fn request(&mut self, requested_change: AlterReassignment) -> ErrorCode {
         let request = AlterPartitionReassignmentsRequest {
-            partitions: vec![wish],
+            partitions: vec![requested_change],
             allow_replication_factor_change: true,
         };
         let outcome = decisions::alter_reassignments(self.cluster.view(), &request, 1);
@@ -127,7 +127,7 @@ impl World {
     }
 
     /// What `ottla balance status` lists as stuck.
-    fn stuck(&self) -> Vec<(i32, Obstacle)> {
+    fn stuck(&self) -> Vec<(i32, MoveObstacle)> {
         let mut balance = self.balancer.report(self.cluster.view(), self.now);
         balance.add_stalled(decisions::stalled_reassignments(self.cluster.view()));
         balance
@@ -143,7 +143,7 @@ fn an_unregistered_broker_is_replaced_at_once_even_by_a_new_controller() {
     let mut world = World::new(&[1, 2, 3, 4], NO_RACK).without_evenness();
     fill(&mut world, 25, &[1, 2, 3]);
     world.unregister(3);
-    assert_eq!(world.tick(1), [Reason::Recovery; 10]);
+    assert_eq!(world.tick(1), [ReplicaMoveReason::Recovery; 10]);
     world.fail_over();
     world.settle();
     assert_eq!(world.held(), [(1, 25), (2, 25), (4, 25)].into());
@@ -160,7 +160,7 @@ fn an_unregistered_broker_that_is_not_replaced_does_not_block_a_drain() {
     world.drain(2);
     world.settle();
     assert!(!world.target(tp).contains(&2));
-    assert_eq!(world.stuck(), [(3, Obstacle::RecoveryOff)]);
+    assert_eq!(world.stuck(), [(3, MoveObstacle::RecoveryOff)]);
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn one_spare_broker_replaces_one_of_two_lost_replicas() {
     world.unregister(3);
     world.settle();
     assert_eq!(world.cluster.state(tp).1, [1, 4]);
-    assert_eq!(world.stuck(), [(3, Obstacle::NoBroker)]);
+    assert_eq!(world.stuck(), [(3, MoveObstacle::NoBroker)]);
 }
 
 #[test]
@@ -203,7 +203,10 @@ fn an_outage_is_reported_and_unregistering_ends_it() {
     let tp = world.cluster.create("t", &[1, 2, 3], &[]);
     world.cluster.fence(2);
     assert_eq!(world.lose(3), []);
-    assert_eq!(world.stuck(), [(2, Obstacle::Outage), (3, Obstacle::Outage)]);
+    assert_eq!(
+        world.stuck(),
+        [(2, MoveObstacle::Outage), (3, MoveObstacle::Outage)]
+    );
     world.unregister(2);
     world.settle();
     assert_eq!(world.cluster.partition(tp).isr.len(), 3);
@@ -219,11 +222,15 @@ fn copies_in_progress_count_against_free_space() {
         .collect();
     world.heartbeat(1, 50, &sizes);
     world.heartbeat(3, 25, &[]);
-    assert_eq!(world.lose(2), [Reason::Recovery; 2], "two of 10 GiB fit into 25");
+    assert_eq!(
+        world.lose(2),
+        [ReplicaMoveReason::Recovery; 2],
+        "two of 10 GiB fit into 25"
+    );
     assert_eq!(world.tick(1_000), [], "nor does the third fit in a later round");
-    assert_eq!(world.stuck(), [(2, Obstacle::NoSpace)]);
+    assert_eq!(world.stuck(), [(2, MoveObstacle::NoSpace)]);
     world.heartbeat(3, 40, &[]);
-    assert_eq!(world.tick(1_000), [Reason::Recovery]);
+    assert_eq!(world.tick(1_000), [ReplicaMoveReason::Recovery]);
 }
 
 #[test]
@@ -257,14 +264,14 @@ fn a_copy_is_redirected_or_withdrawn_before_it_fills_its_destination() {
     world.heartbeat(3, 25, &[(tp, 10)]);
     assert_eq!(world.tick(1_000), [], "the remaining 20 GiB fit");
     world.heartbeat(3, 15, &[(tp, 10)]);
-    assert_eq!(world.tick(1_000), [Reason::Recovery]);
+    assert_eq!(world.tick(1_000), [ReplicaMoveReason::Recovery]);
     assert_eq!(world.target(tp), [1, 4]);
     world.heartbeat(4, 15, &[]);
-    assert_eq!(world.tick(1_000), [Reason::Withdrawn]);
+    assert_eq!(world.tick(1_000), [ReplicaMoveReason::Withdrawn]);
     assert_eq!(world.tick(1_000), []);
     assert_eq!(
         (world.target(tp), world.stuck()),
-        (vec![1, 2], vec![(2, Obstacle::NoSpace)])
+        (vec![1, 2], vec![(2, MoveObstacle::NoSpace)])
     );
 }
 
@@ -273,11 +280,11 @@ fn an_older_broker_that_a_copy_has_filled_is_not_chosen_again_at_once() {
     let mut world = World::new(&[1, 2, 3], NO_RACK);
     world.cluster.create("t", &[1, 2], &[]);
     world.lose(2);
-    world.cluster.disks.full.tell(b(3), vec![dir(3)]);
-    assert_eq!(world.tick(1_000), [Reason::Withdrawn]);
-    world.cluster.disks.full.tell(b(3), Vec::new());
+    world.cluster.disks.full.notify(b(3), vec![dir(3)]);
+    assert_eq!(world.tick(1_000), [ReplicaMoveReason::Withdrawn]);
+    world.cluster.disks.full.notify(b(3), Vec::new());
     assert_eq!(world.tick(1_000), []);
-    assert_eq!(world.tick(3_600_000), [Reason::Recovery]);
+    assert_eq!(world.tick(3_600_000), [ReplicaMoveReason::Recovery]);
 }
 
 #[test]
@@ -304,11 +311,11 @@ fn evening_out_does_not_fill_a_small_disk() {
     world.heartbeat(2, 26, &[]);
     assert_eq!(
         world.tick(1_000),
-        [Reason::EvenReplicas; 5],
+        [ReplicaMoveReason::EvenReplicas; 5],
         "a fifth of the disk stays free"
     );
-    world.cluster.disks.full.tell(b(2), vec![dir(2)]);
-    assert_eq!(world.tick(1_000), [Reason::Withdrawn; 5]);
+    world.cluster.disks.full.notify(b(2), vec![dir(2)]);
+    assert_eq!(world.tick(1_000), [ReplicaMoveReason::Withdrawn; 5]);
 }
 
 #[test]
@@ -317,7 +324,7 @@ fn new_partitions_and_more_replicas_avoid_full_disks() {
     let tp = world.cluster.create("t", &[1], &[]);
     world.cluster.create("other", &[3], &[]);
     world.heartbeat(2, 0, &[]);
-    let placed = Placer::new(world.cluster.view(), 0)
+    let placed = ReplicaPlacer::new(world.cluster.view(), 0)
         .place(&[], 6, 2)
         .expect("enough brokers");
     assert!(
@@ -342,7 +349,7 @@ fn a_drain_waits_for_a_rack_that_is_restarting() {
     world.cluster.fence(6);
     world.drain(3);
     assert_eq!(world.tick(1_000), []);
-    assert_eq!(world.stuck(), [(3, Obstacle::RackUnavailable(b(6)))]);
+    assert_eq!(world.stuck(), [(3, MoveObstacle::RackUnavailable(b(6)))]);
     world.rejoin(6);
     world.settle();
     assert_eq!(world.target(tp), [1, 2, 6]);
@@ -357,7 +364,7 @@ fn healing_does_without_a_lost_rack_and_returns_to_it_later() {
     assert_eq!((world.racks(tp), world.stuck()), (2, vec![]));
     world.fail_over();
     world.rejoin(3);
-    assert_eq!(world.tick(1_000), [Reason::RackSpread]);
+    assert_eq!(world.tick(1_000), [ReplicaMoveReason::RackSpread]);
     world.settle();
     assert_eq!(world.racks(tp), 3);
 }
@@ -369,7 +376,7 @@ fn replicas_in_one_rack_move_apart_unless_an_operator_put_them_there() {
     let chosen = world.cluster.create("chosen", &[1, 2], &[]);
     world.reassign(chosen, &[1, 4]);
     world.settle();
-    assert_eq!(world.stuck(), [(4, Obstacle::SharedRackBalancingOff)]);
+    assert_eq!(world.stuck(), [(4, MoveObstacle::SharedRackBalancingOff)]);
     world.cluster.defaults(&[]);
     world.settle();
     assert_eq!((world.racks(created), world.target(chosen)), (2, vec![1, 4]));
@@ -410,7 +417,7 @@ fn cancelled_healing_starts_again_only_after_another_delay() {
     assert_eq!(world.request(cancel), ErrorCode::None);
     assert_eq!(world.tick(1), []);
     assert_eq!(world.tick(DELAY - 1), []);
-    assert_eq!(world.tick(1), [Reason::Recovery]);
+    assert_eq!(world.tick(1), [ReplicaMoveReason::Recovery]);
 }
 
 #[test]
@@ -418,12 +425,12 @@ fn an_operators_failed_destination_is_reported_and_replaced_only_for_healing() {
     let mut world = World::new(&[1, 2, 3, 4, 5, 6], NO_RACK);
     let tp = world.cluster.create("t", &[1, 2, 3], &[]);
     world.reassign(tp, &[1, 2, 4]);
-    world.cluster.disks.full.tell(b(4), vec![dir(4)]);
+    world.cluster.disks.full.notify(b(4), vec![dir(4)]);
     assert_eq!(world.tick(1_000), []);
-    assert_eq!(world.stuck(), [(3, Obstacle::DestinationFull(b(4)))]);
+    assert_eq!(world.stuck(), [(3, MoveObstacle::DestinationFull(b(4)))]);
     assert_eq!(world.lose(4), []);
-    assert_eq!(world.stuck(), [(3, Obstacle::DestinationGone(b(4)))]);
-    assert_eq!(world.lose(2), [Reason::Recovery]);
+    assert_eq!(world.stuck(), [(3, MoveObstacle::DestinationGone(b(4)))]);
+    assert_eq!(world.lose(2), [ReplicaMoveReason::Recovery]);
     world.cluster.restart(2);
     world.cluster.set_isr(tp, &[1, 2, 3]);
     world.settle();
@@ -439,7 +446,7 @@ fn a_replica_being_removed_stays_if_nothing_else_can_replace_a_lost_one() {
     let tp = world.cluster.create("t", &[1, 2, 3], &[]);
     world.cluster.set_isr(tp, &[1, 3]);
     world.reassign(tp, &[1, 2]);
-    assert_eq!(world.lose(2), [Reason::Recovery]);
+    assert_eq!(world.lose(2), [ReplicaMoveReason::Recovery]);
     let partition = world.cluster.partition(tp);
     assert_eq!((partition.replicas, partition.isr.len()), (vec![b(1), b(3)], 2));
 }
@@ -463,7 +470,7 @@ fn a_reassignment_to_a_drained_broker_stands_until_a_later_request_or_failure() 
         world.fail_over();
         world.settle();
         assert_eq!(world.target(tp), [1, 3]);
-        assert_eq!(world.stuck(), [(3, Obstacle::PinnedToDrained(b(3)))]);
+        assert_eq!(world.stuck(), [(3, MoveObstacle::PinnedToDrained(b(3)))]);
         end(&mut world, tp);
         world.settle();
         assert_eq!(world.target(tp), [1, 2]);
@@ -474,7 +481,7 @@ fn a_reassignment_to_a_drained_broker_stands_until_a_later_request_or_failure() 
 fn a_higher_replication_factor_that_needs_a_full_broker_is_accepted_and_reported() {
     let mut world = World::new(&[1, 2], NO_RACK);
     let tp = world.cluster.create("t", &[1], &[]);
-    world.cluster.disks.full.tell(b(2), vec![dir(2)]);
+    world.cluster.disks.full.notify(b(2), vec![dir(2)]);
     let two = AlterReassignment {
         target: None,
         replication_factor: 2,
@@ -484,7 +491,7 @@ fn a_higher_replication_factor_that_needs_a_full_broker_is_accepted_and_reported
     assert_eq!(world.tick(1_000), []);
     assert_eq!(
         (world.target(tp), world.stuck()),
-        (vec![1, 2], vec![(2, Obstacle::NoSpace)])
+        (vec![1, 2], vec![(2, MoveObstacle::NoSpace)])
     );
 }
 
@@ -496,7 +503,7 @@ fn rack_spread_leaves_explicit_and_unknown_placements_until_they_are_unpinned() 
     world.cluster.image.assignment_origins.remove(&old);
     world.fail_over();
     assert_eq!(world.tick(1_000), []);
-    assert_eq!(world.stuck(), [(4, Obstacle::SharedRackUnknownOrigin)]);
+    assert_eq!(world.stuck(), [(4, MoveObstacle::SharedRackUnknownOrigin)]);
     world.unpin(explicit);
     world.unpin(old);
     world.settle();
@@ -510,7 +517,7 @@ fn a_broker_with_only_leaderless_partitions_is_no_part_of_an_outage() {
     let tp = world.cluster.create("t", &[1, 3], &[]);
     world.lose(5);
     world.fail_over();
-    assert_eq!(world.lose(3), [Reason::Recovery]);
+    assert_eq!(world.lose(3), [ReplicaMoveReason::Recovery]);
     assert!(!world.target(tp).contains(&3));
 }
 
@@ -543,7 +550,7 @@ fn a_stray_of_the_partition_counts_as_already_copied() {
             ..space(3, 30)
         }],
     );
-    assert_eq!(world.tick(1_000), [Reason::Recovery]);
+    assert_eq!(world.tick(1_000), [ReplicaMoveReason::Recovery]);
     world.report_space(3, vec![space(3, 30)]);
     assert_eq!(
         world.tick(1_000),
@@ -579,7 +586,7 @@ fn a_partition_without_a_leader_is_reported() {
     world.cluster.fence(2);
     world.drain(2);
     world.tick(1_000);
-    assert_eq!(world.stuck(), [(2, Obstacle::NoLeader)]);
+    assert_eq!(world.stuck(), [(2, MoveObstacle::NoLeader)]);
 }
 
 #[derive(Clone, Debug)]
@@ -631,7 +638,7 @@ proptest! {
                 Step::Unregister(_) => {}
                 Step::Restart(id) => world.rejoin(id),
                 Step::Full(id, full) => {
-                    world.cluster.disks.full.tell(b(id), full.then(|| dir(id as u128)).into_iter().collect());
+                    world.cluster.disks.full.notify(b(id), full.then(|| dir(id as u128)).into_iter().collect());
                 }
                 Step::Wait(millis) => drop(world.tick(millis)),
                 Step::CatchUp => world.catch_up(),
@@ -639,7 +646,7 @@ proptest! {
             }
         }
         world.rejoin(6);
-        world.cluster.disks.full.tell(b(6), Vec::new());
+        world.cluster.disks.full.notify(b(6), Vec::new());
         for id in [3, 4, 5, 7] {
             if world.cluster.image.brokers.get(&b(id)).is_some_and(|broker| broker.fenced) {
                 world.unregister(id);

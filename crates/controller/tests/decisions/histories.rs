@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use controller::decisions::{self, Now, ProbeResult, SessionAction, SessionTracker};
+use controller::decisions::{self, MonotonicTime, ProbeResult, SessionAction, SessionTracker};
 use metadata::{PartitionRegistration, configs::min_insync_replicas};
 use proptest::prelude::*;
 use protocol::{
@@ -367,7 +367,7 @@ impl World {
         let before = self.cluster.image.clone();
         self.exchange(id, way);
         let mut request = self.cluster.registration(id);
-        let hello = request.hello.as_ref().expect("there is one");
+        let hello = request.hello.as_ref().expect("the collection is not empty");
         let incarnation = IncarnationId::from_slice(&hello.incarnation_id).expect("16 bytes");
         for (at, disk) in self
             .dirs
@@ -739,29 +739,29 @@ proptest! {
     ) {
         const TIMEOUT: u64 = 1000;
         let cluster = Cluster::with_brokers(&[1], |_| "");
-        let mut tracker = SessionTracker::new(TIMEOUT, &cluster.image, Now(0));
-        let mut now = Now(0);
+        let mut tracker = SessionTracker::new(TIMEOUT, &cluster.image, MonotonicTime(0));
+        let mut now = MonotonicTime(0);
         // Last sign of life; `None` once the broker was fenced.
-        let mut heard = Some(Now(0));
+        let mut received = Some(MonotonicTime(0));
         let mut session = None;
         for (step, millis) in steps {
             now = now.plus(millis);
             let fenced = tracker.tick(now).contains(&SessionAction::Fence(b(1)));
-            let silent = heard.is_some_and(|heard| now >= heard.plus(TIMEOUT));
+            let silent = received.is_some_and(|received| now >= received.plus(TIMEOUT));
             prop_assert_eq!(fenced, silent);
             if fenced {
-                heard = None;
+                received = None;
             }
             match (step, session) {
                 (0 | 1, _) => {
                     let incarnation = IncarnationId(uuid::Uuid::from_u128(1));
                     let id = tracker.connected(b(1), BrokerEpoch(1), incarnation, "h:1".to_owned(), Offset(0), now);
                     session = Some(id);
-                    heard = Some(now);
+                    received = Some(now);
                 }
                 (2 | 3, Some(id)) => {
                     let alive = tracker.heartbeat(b(1), id, Offset(0), false, now).is_ok();
-                    heard = if alive { Some(now) } else { heard };
+                    received = if alive { Some(now) } else { received };
                 }
                 (4, Some(id)) => {
                     tracker.disconnected(b(1), id, now);

@@ -82,14 +82,14 @@ fn a_directory_that_is_gone_for_good_is_given_up_by_a_person() {
 
 /// An operator has chosen this replica by what the partition was at `partition_epoch`.
 fn recover(cluster: &mut Cluster, topic: &str, leader: i32, partition_epoch: i32) -> ErrorCode {
-    let wish = PartitionRecovery {
+    let requested_change = PartitionRecovery {
         topic: topic.to_owned(),
         partition: 0,
         partition_epoch,
         leader,
     };
     let request = RecoverPartitionsRequest {
-        partitions: vec![wish],
+        partitions: vec![requested_change],
     };
     let outcome = decisions::recover_partitions(cluster.view(), &request);
     let results = cluster.commit(outcome);
@@ -133,7 +133,7 @@ fn the_replica_that_a_person_has_chosen_leads_where_all_that_had_everything_are_
 }
 
 #[test]
-fn whoever_of_the_last_members_is_back_first_leads_and_the_others_begin_anew() {
+fn whoever_of_the_last_members_is_back_first_leads_and_the_others_begin_again() {
     let mut cluster = three();
     let tp = cluster.create("t", &[1, 2, 3], &[]);
     let last = [1, 2, 3].map(|id| cluster.epoch(id));
@@ -154,7 +154,7 @@ fn whoever_of_the_last_members_is_back_first_leads_and_the_others_begin_anew() {
 }
 
 #[test]
-fn who_was_away_when_somebody_took_over_begins_anew_when_it_may_take_part() {
+fn who_was_away_when_somebody_took_over_begins_again_when_it_may_take_part() {
     let mut cluster = three();
     let tp = cluster.create("t", &[2, 3], &[("min.insync.replicas", "2")]);
     let last = cluster.epoch(2);

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use controller::decisions::{NotEnoughBrokers, Placer};
+use controller::decisions::{NotEnoughBrokers, ReplicaPlacer};
 use proptest::prelude::*;
 use protocol::BrokerId;
 
@@ -35,14 +35,14 @@ proptest! {
         let brokers = brokers_per_rack * racks as i32;
         let all: Vec<_> = (1..=brokers).collect();
         let cluster = Cluster::with_brokers(&all, |id| RACKS[id as usize % racks]);
-        let placed = Placer::new(cluster.view(), seed).place(&[], partitions, factor);
+        let placed = ReplicaPlacer::new(cluster.view(), seed).place(&[], partitions, factor);
         if factor > all.len() {
             prop_assert_eq!(placed, Err(NotEnoughBrokers::Registered { wanted: factor, registered: all.len() }));
             return Ok(());
         }
         let placed = placed.expect("enough brokers");
         prop_assert_eq!(placed.len(), partitions);
-        prop_assert_eq!(&placed, &Placer::new(cluster.view(), seed).place(&[], partitions, factor).expect("same"));
+        prop_assert_eq!(&placed, &ReplicaPlacer::new(cluster.view(), seed).place(&[], partitions, factor).expect("same"));
         for replicas in &placed {
             prop_assert_eq!(replicas.iter().collect::<BTreeSet<_>>().len(), factor);
             let in_racks: BTreeSet<_> = replicas.iter().map(|id| id.get() as usize % racks).collect();
@@ -61,7 +61,9 @@ fn a_small_topic_goes_to_the_brokers_with_least() {
     for name in ["a", "b", "c"] {
         cluster.create(name, &[1, 2], &[]);
     }
-    let placed = Placer::new(cluster.view(), 0).place(&[], 1, 1).expect("enough");
+    let placed = ReplicaPlacer::new(cluster.view(), 0)
+        .place(&[], 1, 1)
+        .expect("enough");
     assert_eq!(placed, [[BrokerId(3)]]);
 }
 
@@ -69,7 +71,9 @@ fn a_small_topic_goes_to_the_brokers_with_least() {
 fn brokers_do_not_always_share_their_partitions() {
     let all: Vec<_> = (1..=6).collect();
     let cluster = Cluster::with_brokers(&all, |_| "");
-    let placed = Placer::new(cluster.view(), 1).place(&[], 60, 2).expect("enough");
+    let placed = ReplicaPlacer::new(cluster.view(), 1)
+        .place(&[], 60, 2)
+        .expect("enough");
     let pairs: BTreeSet<_> = placed.into_iter().collect();
     assert!(pairs.len() > 12, "{} different pairs of 30", pairs.len());
 }
@@ -78,9 +82,13 @@ fn brokers_do_not_always_share_their_partitions() {
 fn a_broker_that_is_down_holds_copies_only_where_live_ones_are_too_few() {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3], |_| "");
     cluster.fence(2);
-    let placed = Placer::new(cluster.view(), 0).place(&[], 4, 2).expect("enough");
+    let placed = ReplicaPlacer::new(cluster.view(), 0)
+        .place(&[], 4, 2)
+        .expect("enough");
     assert!(placed.iter().flatten().all(|&id| id != BrokerId(2)));
-    let placed = Placer::new(cluster.view(), 0).place(&[], 4, 3).expect("enough");
+    let placed = ReplicaPlacer::new(cluster.view(), 0)
+        .place(&[], 4, 3)
+        .expect("enough");
     assert!(placed.iter().all(|replicas| replicas[2] == BrokerId(2)));
 }
 
@@ -89,7 +97,9 @@ fn a_rack_whose_broker_is_down_still_gets_its_copy() {
     let rack = |id| if id < 3 { "a" } else { "b" };
     let mut cluster = Cluster::with_brokers(&[1, 2, 3], rack);
     cluster.fence(3);
-    let placed = Placer::new(cluster.view(), 0).place(&[], 4, 2).expect("enough");
+    let placed = ReplicaPlacer::new(cluster.view(), 0)
+        .place(&[], 4, 2)
+        .expect("enough");
     for replicas in placed {
         assert_eq!((replicas.len(), replicas[1]), (2, BrokerId(3)));
     }
@@ -100,6 +110,6 @@ fn without_a_live_broker_nothing_is_placed() {
     let mut cluster = Cluster::with_brokers(&[1, 2], |_| "");
     cluster.fence(1);
     cluster.fence(2);
-    let refused = Placer::new(cluster.view(), 0).place(&[], 1, 1);
+    let refused = ReplicaPlacer::new(cluster.view(), 0).place(&[], 1, 1);
     assert_eq!(refused, Err(NotEnoughBrokers::NoneAlive));
 }

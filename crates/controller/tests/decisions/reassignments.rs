@@ -14,7 +14,7 @@ fn cluster() -> Cluster {
     cluster
 }
 
-fn wish(tp: TopicPartition, target: Option<&[i32]>) -> AlterReassignment {
+fn requested_change(tp: TopicPartition, target: Option<&[i32]>) -> AlterReassignment {
     AlterReassignment {
         partition: Some(PartitionRef {
             topic_id: tp.topic_id.to_vec().into(),
@@ -39,7 +39,7 @@ fn ask(cluster: &mut Cluster, partitions: Vec<AlterReassignment>, allow_factor: 
 
 fn reassign(cluster: &mut Cluster, tp: TopicPartition, target: &[i32]) {
     assert_eq!(
-        ask(cluster, vec![wish(tp, Some(target))], true),
+        ask(cluster, vec![requested_change(tp, Some(target))], true),
         [ErrorCode::None]
     );
 }
@@ -66,8 +66,8 @@ fn another_replica_takes_over_once_it_is_in_sync() {
     let epoch = cluster.partition(tp).leader_epoch;
 
     // The leader itself lets the new one in, and is told that it is not the leader any more.
-    let answer = cluster.alter(&cluster.alter_request(tp, &[1, 2, 3, 4]));
-    assert_eq!(code(answer.error.as_ref()), ErrorCode::NewLeaderElected);
+    let response = cluster.alter(&cluster.alter_request(tp, &[1, 2, 3, 4]));
+    assert_eq!(code(response.error.as_ref()), ErrorCode::NewLeaderElected);
     assert_eq!(lists(&cluster, tp), (vec![4, 2, 3], vec![], vec![]));
     assert_eq!(cluster.state(tp), (Some(4), vec![4, 2, 3], vec![]));
     assert!(cluster.partition(tp).leader_epoch > epoch);
@@ -102,8 +102,8 @@ fn a_shrinking_partition_waits_for_those_that_stay() {
     cluster.set_isr(tp, &[1, 2]);
     reassign(&mut cluster, tp, &[3]);
     assert_eq!(lists(&cluster, tp), (vec![3, 1, 2], vec![], vec![1, 2]));
-    let answer = cluster.alter(&cluster.alter_request(tp, &[1, 2, 3]));
-    assert_eq!(code(answer.error.as_ref()), ErrorCode::NewLeaderElected);
+    let response = cluster.alter(&cluster.alter_request(tp, &[1, 2, 3]));
+    assert_eq!(code(response.error.as_ref()), ErrorCode::NewLeaderElected);
     assert_eq!(lists(&cluster, tp), (vec![3], vec![], vec![]));
 }
 
@@ -127,8 +127,8 @@ fn no_copy_is_given_up_below_min_insync_replicas() {
     // Without 1 only the new copy would be left.
     cluster.set_isr(tp, &[1, 4]);
     assert_eq!(lists(&cluster, tp), (vec![4, 2, 3, 1], vec![4], vec![1]));
-    let answer = cluster.alter(&cluster.alter_request(tp, &[1, 2, 4]));
-    assert_eq!(code(answer.error.as_ref()), ErrorCode::NewLeaderElected);
+    let response = cluster.alter(&cluster.alter_request(tp, &[1, 2, 4]));
+    assert_eq!(code(response.error.as_ref()), ErrorCode::NewLeaderElected);
     assert_eq!(cluster.state(tp), (Some(4), vec![4, 2], vec![]));
 }
 
@@ -145,7 +145,10 @@ fn another_target_keeps_the_copy_that_counts_until_the_end() {
         (vec![4, 5, 1, 2, 3], vec![4, 5, 3], vec![1, 2, 3])
     );
     assert_eq!(cluster.partition(tp).original(), [b(1), b(2)]);
-    assert_eq!(ask(&mut cluster, vec![wish(tp, None)], false), [ErrorCode::None]);
+    assert_eq!(
+        ask(&mut cluster, vec![requested_change(tp, None)], false),
+        [ErrorCode::None]
+    );
     assert_eq!(lists(&cluster, tp), (vec![1, 2], vec![], vec![]));
 }
 
@@ -154,17 +157,20 @@ fn cancelling_must_not_cost_acknowledged_records() {
     let mut cluster = cluster();
     let tp = cluster.create("t", &[1, 2, 3], &[]);
     assert_eq!(
-        ask(&mut cluster, vec![wish(tp, None)], false),
+        ask(&mut cluster, vec![requested_change(tp, None)], false),
         [ErrorCode::NoReassignmentInProgress]
     );
     reassign(&mut cluster, tp, &[4, 5, 3]);
     cluster.set_isr(tp, &[1, 4]);
     assert_eq!(
-        ask(&mut cluster, vec![wish(tp, None)], false),
+        ask(&mut cluster, vec![requested_change(tp, None)], false),
         [ErrorCode::InvalidReplicaAssignment]
     );
     cluster.set_isr(tp, &[1, 2, 4]);
-    assert_eq!(ask(&mut cluster, vec![wish(tp, None)], false), [ErrorCode::None]);
+    assert_eq!(
+        ask(&mut cluster, vec![requested_change(tp, None)], false),
+        [ErrorCode::None]
+    );
     assert_eq!(cluster.state(tp), (Some(1), vec![1, 2], vec![]));
 }
 
@@ -174,7 +180,7 @@ fn the_controller_chooses_replicas_for_a_number_of_them() {
     let tp = cluster.create("t", &[1, 2], &[]);
     let factor = |replication_factor| AlterReassignment {
         replication_factor,
-        ..wish(tp, None)
+        ..requested_change(tp, None)
     };
     assert_eq!(ask(&mut cluster, vec![factor(3)], true), [ErrorCode::None]);
     let (replicas, adding, _) = lists(&cluster, tp);
@@ -206,27 +212,30 @@ fn wrong_requests_have_kafkas_errors() {
         (&[1, 2, -1], InvalidReplicaAssignment),
     ] {
         assert_eq!(
-            ask(&mut cluster, vec![wish(tp, Some(target))], true),
+            ask(&mut cluster, vec![requested_change(tp, Some(target))], true),
             [error],
             "{target:?}"
         );
     }
     assert_eq!(
-        ask(&mut cluster, vec![wish(tp, Some(&[1, 2]))], false),
+        ask(&mut cluster, vec![requested_change(tp, Some(&[1, 2]))], false),
         [InvalidReplicationFactor]
     );
     assert_eq!(
-        ask(&mut cluster, vec![wish(other, Some(&[1]))], true),
+        ask(&mut cluster, vec![requested_change(other, Some(&[1]))], true),
         [UnknownTopicOrPartition]
     );
-    let twice = vec![wish(tp, Some(&[4, 2, 3])), wish(tp, Some(&[5, 2, 3]))];
+    let twice = vec![
+        requested_change(tp, Some(&[4, 2, 3])),
+        requested_change(tp, Some(&[5, 2, 3])),
+    ];
     assert_eq!(ask(&mut cluster, twice, true), [None, InvalidRequest]);
     assert_eq!(lists(&cluster, tp).0, [4, 2, 3, 1]);
 
     let mut old = Cluster::with_brokers(&[1, 2], |_| "");
     let tp = old.create("t", &[1], &[]);
     assert_eq!(
-        ask(&mut old, vec![wish(tp, Some(&[2]))], true),
+        ask(&mut old, vec![requested_change(tp, Some(&[2]))], true),
         [UnsupportedVersion]
     );
 }

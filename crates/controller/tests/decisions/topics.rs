@@ -11,7 +11,7 @@ use protocol::{
 
 use crate::cluster::{Cluster, code, dir};
 
-fn wish(name: &str, partitions: i32, replication_factor: i32) -> NewTopic {
+fn requested_change(name: &str, partitions: i32, replication_factor: i32) -> NewTopic {
     NewTopic {
         name: name.to_owned(),
         partitions,
@@ -29,7 +29,7 @@ fn assigned(name: &str, assignments: &[(i32, &[i32])]) -> NewTopic {
                 brokers: brokers.to_vec(),
             })
             .collect(),
-        ..wish(name, -1, -1)
+        ..requested_change(name, -1, -1)
     }
 }
 
@@ -39,7 +39,7 @@ fn configured(name: &str, key: &str, value: Option<&str>) -> NewTopic {
             key: key.to_owned(),
             value: value.map(str::to_owned),
         }],
-        ..wish(name, 1, 1)
+        ..requested_change(name, 1, 1)
     }
 }
 
@@ -53,11 +53,12 @@ fn create(cluster: &mut Cluster, topics: Vec<NewTopic>) -> Vec<CreatedTopic> {
 #[test]
 fn a_topic_s_configuration_goes_together() {
     let mut cluster = Cluster::with_brokers(&[1], |_| "");
-    let lags = |name: &str, least: &str, most: &str| {
-        let mut wish = configured(name, "min.compaction.lag.ms", Some(least));
-        wish.configs
-            .extend(configured(name, "max.compaction.lag.ms", Some(most)).configs);
-        wish
+    let lags = |name: &str, least: &str, limit: &str| {
+        let mut requested_change = configured(name, "min.compaction.lag.ms", Some(least));
+        requested_change
+            .configs
+            .extend(configured(name, "max.compaction.lag.ms", Some(limit)).configs);
+        requested_change
     };
     let created = create(&mut cluster, vec![lags("a", "6", "5"), lags("b", "5", "5")]);
     let codes: Vec<_> = created.iter().map(|topic| code(topic.error.as_ref())).collect();
@@ -76,7 +77,7 @@ fn a_topic_is_created_whole() {
         &mut cluster,
         vec![NewTopic {
             configs: configured("x", "retention.ms", Some("5")).configs,
-            ..wish("t", 6, 3)
+            ..requested_change("t", 6, 3)
         }],
     )
     .remove(0);
@@ -104,33 +105,42 @@ fn a_topic_is_created_whole() {
 fn defaults_are_the_controllers() {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3], |_| "");
     cluster.defaults(&[("num.partitions", "4"), ("default.replication.factor", "2")]);
-    let created = create(&mut cluster, vec![wish("t", -1, -1)]).remove(0);
+    let created = create(&mut cluster, vec![requested_change("t", -1, -1)]).remove(0);
     assert_eq!((created.partitions, created.replication_factor), (4, 2));
 }
 
 #[test]
-fn each_refusal_has_kafka_s_code() {
+fn each_rejection_has_kafka_s_code() {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3], |_| "");
     cluster.fence(3);
-    create(&mut cluster, vec![wish("taken", 1, 1), wish("a.b", 1, 1)]);
+    create(
+        &mut cluster,
+        vec![requested_change("taken", 1, 1), requested_change("a.b", 1, 1)],
+    );
     let contradiction = NewTopic {
         replication_factor: 1,
         ..assigned("t", &[(0, &[1])])
     };
     let cases = vec![
-        (wish("", 1, 1), ErrorCode::InvalidTopicException),
-        (wish("..", 1, 1), ErrorCode::InvalidTopicException),
-        (wish("a/b", 1, 1), ErrorCode::InvalidTopicException),
-        (wish("a_b", 1, 1), ErrorCode::InvalidTopicException),
-        (wish("__cluster_metadata", 1, 1), ErrorCode::InvalidTopicException),
-        (wish("taken", 1, 1), ErrorCode::TopicAlreadyExists),
-        (wish("t", 0, 1), ErrorCode::InvalidPartitions),
-        (wish("t", -2, 1), ErrorCode::InvalidPartitions),
-        (wish("t", i32::MAX, 1), ErrorCode::InvalidPartitions),
-        (wish("t", 1, 0), ErrorCode::InvalidReplicationFactor),
-        (wish("t", 1, -2), ErrorCode::InvalidReplicationFactor),
-        (wish("t", 1, 4), ErrorCode::InvalidReplicationFactor),
-        (wish("t", 1, i32::MAX), ErrorCode::InvalidReplicationFactor),
+        (requested_change("", 1, 1), ErrorCode::InvalidTopicException),
+        (requested_change("..", 1, 1), ErrorCode::InvalidTopicException),
+        (requested_change("a/b", 1, 1), ErrorCode::InvalidTopicException),
+        (requested_change("a_b", 1, 1), ErrorCode::InvalidTopicException),
+        (
+            requested_change("__cluster_metadata", 1, 1),
+            ErrorCode::InvalidTopicException,
+        ),
+        (requested_change("taken", 1, 1), ErrorCode::TopicAlreadyExists),
+        (requested_change("t", 0, 1), ErrorCode::InvalidPartitions),
+        (requested_change("t", -2, 1), ErrorCode::InvalidPartitions),
+        (requested_change("t", i32::MAX, 1), ErrorCode::InvalidPartitions),
+        (requested_change("t", 1, 0), ErrorCode::InvalidReplicationFactor),
+        (requested_change("t", 1, -2), ErrorCode::InvalidReplicationFactor),
+        (requested_change("t", 1, 4), ErrorCode::InvalidReplicationFactor),
+        (
+            requested_change("t", 1, i32::MAX),
+            ErrorCode::InvalidReplicationFactor,
+        ),
         (configured("t", "nope", Some("1")), ErrorCode::InvalidConfig),
         (
             configured("t", "segment.bytes", Some("1")),
@@ -155,9 +165,9 @@ fn each_refusal_has_kafka_s_code() {
         ),
     ];
     let before = cluster.image.clone();
-    for (wish, expected) in cases {
-        let created = create(&mut cluster, vec![wish.clone()]).remove(0);
-        assert_eq!(code(created.error.as_ref()), expected, "{wish:?}");
+    for (requested_change, expected) in cases {
+        let created = create(&mut cluster, vec![requested_change.clone()]).remove(0);
+        assert_eq!(code(created.error.as_ref()), expected, "{requested_change:?}");
     }
     assert_eq!(cluster.image, before);
 }
@@ -165,15 +175,15 @@ fn each_refusal_has_kafka_s_code() {
 #[test]
 fn topics_of_one_request_know_of_each_other() {
     let mut cluster = Cluster::with_brokers(&[1], |_| "");
-    let wishes = vec![
-        wish("x.y", 1, 1),
-        wish("x_y", 1, 1),
-        wish("twice", 1, 1),
-        wish("twice", 1, 1),
-        wish("big", 9_999, 1),
-        wish("more", 2, 1),
+    let requested_changes = vec![
+        requested_change("x.y", 1, 1),
+        requested_change("x_y", 1, 1),
+        requested_change("twice", 1, 1),
+        requested_change("twice", 1, 1),
+        requested_change("big", 9_999, 1),
+        requested_change("more", 2, 1),
     ];
-    let codes: Vec<_> = create(&mut cluster, wishes)
+    let codes: Vec<_> = create(&mut cluster, requested_changes)
         .iter()
         .map(|created| code(created.error.as_ref()))
         .collect();
@@ -202,7 +212,7 @@ fn only_live_replicas_of_an_assignment_begin_in_sync() {
 fn a_broker_that_is_down_does_not_keep_topics_from_being_made_and_extended() {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3], |_| "");
     cluster.fence(3);
-    let created = create(&mut cluster, vec![wish("t", 1, 3)]).remove(0);
+    let created = create(&mut cluster, vec![requested_change("t", 1, 3)]).remove(0);
     assert_eq!(code(created.error.as_ref()), ErrorCode::None);
     let request = CreatePartitionsRequest {
         topics: vec![NewPartitions {
@@ -257,13 +267,13 @@ fn with_fewer_live_replicas_than_acknowledge_the_others_begin_eligible() {
 fn validate_only_and_auto_create_create_nothing_they_should_not() {
     let mut cluster = Cluster::with_brokers(&[1], |_| "");
     let validated = cluster.create_with(&CreateTopicsRequest {
-        topics: vec![wish("t", 1, 1)],
+        topics: vec![requested_change("t", 1, 1)],
         validate_only: true,
         ..CreateTopicsRequest::default()
     });
     assert_eq!(code(validated[0].error.as_ref()), ErrorCode::None);
     let auto = cluster.create_with(&CreateTopicsRequest {
-        topics: vec![wish("__consumer_offsets", 1, 1)],
+        topics: vec![requested_change("__consumer_offsets", 1, 1)],
         auto_create: true,
         ..CreateTopicsRequest::default()
     });
@@ -277,7 +287,11 @@ fn partitions_are_added() {
     let offsets = "__consumer_offsets";
     create(
         &mut cluster,
-        vec![wish("t", 2, 2), wish("u", 1, 2), wish(offsets, 1, 2)],
+        vec![
+            requested_change("t", 2, 2),
+            requested_change("u", 1, 2),
+            requested_change(offsets, 1, 2),
+        ],
     );
     let more = |name: &str, count: i32, assignments: &[&[i32]]| NewPartitions {
         name: name.to_owned(),
@@ -297,14 +311,14 @@ fn partitions_are_added() {
         (more("t", 4, &[]), ErrorCode::None),
         (more("u", 2, &[&[3, 1]]), ErrorCode::None),
     ];
-    for (wish, expected) in cases {
+    for (requested_change, expected) in cases {
         let request = CreatePartitionsRequest {
-            topics: vec![wish.clone()],
+            topics: vec![requested_change.clone()],
             ..CreatePartitionsRequest::default()
         };
         let outcome = decisions::create_partitions(cluster.view(), &request, 1);
         let reply = cluster.commit(outcome);
-        assert_eq!(code(reply[0].error.as_ref()), expected, "{wish:?}");
+        assert_eq!(code(reply[0].error.as_ref()), expected, "{requested_change:?}");
     }
     assert_eq!(cluster.image.topic("t").expect("there").partitions.len(), 4);
     let u = cluster.image.topic("u").expect("there");
@@ -317,7 +331,10 @@ fn topics_are_deleted_by_name_and_by_id() {
     let mut cluster = Cluster::with_brokers(&[1], |_| "");
     let created = create(
         &mut cluster,
-        vec![configured("t", "retention.ms", Some("1")), wish("u", 1, 1)],
+        vec![
+            configured("t", "retention.ms", Some("1")),
+            requested_change("u", 1, 1),
+        ],
     );
     let by_name = |name: &str| TopicRef {
         name: name.to_owned(),
@@ -376,7 +393,11 @@ fn no_broker_gets_more_replicas_than_it_may_open_files_for() {
     cluster.replica_limits.note(BrokerId(2), 10);
     let created = create(
         &mut cluster,
-        vec![wish("fits", 7, 2), wish("large", 4, 2), wish("small", 3, 2)],
+        vec![
+            requested_change("fits", 7, 2),
+            requested_change("large", 4, 2),
+            requested_change("small", 3, 2),
+        ],
     );
     let codes: Vec<_> = created.iter().map(|topic| code(topic.error.as_ref())).collect();
     assert_eq!(
@@ -385,7 +406,7 @@ fn no_broker_gets_more_replicas_than_it_may_open_files_for() {
     );
     let why = &created[1].error.as_ref().expect("refused").message;
     assert!(
-        why.contains("broker 2 holds 7 replicas and would get 4 more, and may open files for 10"),
+        why.contains("broker 2 has 7 replicas and would get 4 more, but its open file limit allows 10"),
         "{why}"
     );
 
@@ -395,7 +416,7 @@ fn no_broker_gets_more_replicas_than_it_may_open_files_for() {
         ErrorCode::None,
         "broker 1 has no limit"
     );
-    let groups = create(&mut cluster, vec![wish("__consumer_offsets", 50, 2)]);
+    let groups = create(&mut cluster, vec![requested_change("__consumer_offsets", 50, 2)]);
     assert_eq!(
         code(groups[0].error.as_ref()),
         ErrorCode::None,

@@ -27,7 +27,7 @@ pub struct GroupConfig {
     /// `group.consumer.migration.policy`.
     pub consumer_migration_policy: MigrationPolicy,
     /// Per-group overrides of the settings above.
-    pub consumer_overrides: Arc<BTreeMap<GroupId, ConsumerOverrides>>,
+    pub consumer_overrides: Arc<BTreeMap<GroupId, ConsumerGroupOverrides>>,
     /// `offset.metadata.max.bytes`: the maximum length of a committed offset's metadata. Like Kafka, it counts UTF-16
     /// code units.
     pub offset_metadata_max_bytes: usize,
@@ -85,7 +85,7 @@ impl GroupConfig {
 /// The configuration of one KIP-848 group (the `GROUP` resource of the configuration APIs). Unset values fall back to
 /// the broker's configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ConsumerOverrides {
+pub struct ConsumerGroupOverrides {
     /// `consumer.session.timeout.ms`.
     pub session_timeout_ms: Option<i32>,
     /// `consumer.heartbeat.interval.ms`.

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::{
     consumer::{self, ConsumerGroupError, HeartbeatContext, LeaveKind},
-    effects::Effects,
+    effects::GroupEventContext,
     handling::GroupRequestHandler,
     ids::{GroupEpoch, GroupId},
     replies,
@@ -45,8 +45,8 @@ impl GroupRequestHandler<'_> {
         fresh_member_id: Uuid,
     ) -> Result<ConsumerGroupHeartbeatResponse, ConsumerGroupError> {
         let caller = self.caller;
-        if let Some(refusal) = consumer::validation_error(caller.api_version, body, &self.shard.config) {
-            return Err(refusal);
+        if let Some(rejection) = consumer::validation_error(caller.api_version, body, &self.shard.config) {
+            return Err(rejection);
         }
         let beat = HeartbeatContext {
             caller,
@@ -95,7 +95,7 @@ fn join(
     entry: &mut GroupEntry,
     id: &GroupId,
     beat: &HeartbeatContext<'_>,
-    fx: &mut Effects<'_>,
+    fx: &mut GroupEventContext<'_>,
 ) -> Result<ConsumerGroupHeartbeatResponse, ConsumerGroupError> {
     let fresh = match &entry.group {
         Group::Consumer(group) => consumer::fresh(id, Some(group), beat, fx)?,
@@ -112,7 +112,7 @@ fn leave(
     entry: &mut GroupEntry,
     id: &GroupId,
     beat: &HeartbeatContext<'_>,
-    fx: &mut Effects<'_>,
+    fx: &mut GroupEventContext<'_>,
 ) -> Result<ConsumerGroupHeartbeatResponse, ConsumerGroupError> {
     let Group::Consumer(group) = &mut entry.group else {
         return Err(not_a_consumer_group(id.as_str()));

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use super::{
     config::GroupConfig,
     ids::{GroupId, MemberId},
-    records::Change,
-    request::{Caller, GroupReply, Outcome, Response, VisibleTopics},
-    timers::{TimerKey, Timers},
+    records::GroupStateChange,
+    request::{AddressedGroupReply, GroupClient, GroupOutcome, GroupReply, VisibleTopics},
+    timers::{TimerKey, TimerQueue},
     topics::TopicsView,
 };
-use crate::runtime::{Barrier, CoordinatorRecord, Now, ReplyToken};
+use crate::runtime::{CoordinatorRecord, EventTime, ReleaseCondition, ReplyToken};
 
 /// The shard's current view of the topics.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Topics {
+pub(super) struct CurrentTopics {
     pub(super) view: Arc<TopicsView>,
     /// The number of views that this shard has received.
     pub(super) version: u64,
@@ -22,23 +22,23 @@ pub(super) struct Topics {
 
 /// The time, configuration, topics and timers for one event, and the outcome being built.
 #[derive(Debug)]
-pub(super) struct Effects<'a> {
-    pub(super) now: Now,
+pub(super) struct GroupEventContext<'a> {
+    pub(super) now: EventTime,
     pub(super) config: &'a GroupConfig,
-    pub(super) topics: &'a Topics,
+    pub(super) topics: &'a CurrentTopics,
     /// The topics that the requesting client is authorized to see.
     pub(super) visible: VisibleTopics,
-    timers: &'a mut Timers,
-    outcome: &'a mut Outcome,
+    timers: &'a mut TimerQueue,
+    outcome: &'a mut GroupOutcome,
 }
 
-impl<'a> Effects<'a> {
+impl<'a> GroupEventContext<'a> {
     pub(super) fn new(
-        now: Now,
+        now: EventTime,
         config: &'a GroupConfig,
-        topics: &'a Topics,
-        timers: &'a mut Timers,
-        outcome: &'a mut Outcome,
+        topics: &'a CurrentTopics,
+        timers: &'a mut TimerQueue,
+        outcome: &'a mut GroupOutcome,
     ) -> Self {
         Self {
             now,
@@ -51,13 +51,13 @@ impl<'a> Effects<'a> {
     }
 
     /// Restricts the visible topics to those that the caller may see.
-    pub(super) fn on_behalf_of(mut self, caller: &Caller) -> Self {
+    pub(super) fn on_behalf_of(mut self, caller: &GroupClient) -> Self {
         self.visible = caller.topics.clone();
         self
     }
 
     /// Queues the record of a change for appending. The caller applies the change.
-    pub(super) fn record(&mut self, change: &Change) {
+    pub(super) fn record(&mut self, change: &GroupStateChange) {
         self.outcome.records.push(change.encode());
     }
 
@@ -68,16 +68,18 @@ impl<'a> Effects<'a> {
 
     /// Responds immediately. The response must not depend on anything that a failover could undo.
     pub(super) fn respond_now(&mut self, token: ReplyToken, reply: GroupReply) {
-        self.respond(token, reply, Barrier::Now);
+        self.respond(token, reply, ReleaseCondition::Now);
     }
 
     /// Responds once all records so far are committed, because the response may depend on them.
     pub(super) fn respond_after_commit(&mut self, token: ReplyToken, reply: GroupReply) {
-        self.respond(token, reply, Barrier::Committed);
+        self.respond(token, reply, ReleaseCondition::Committed);
     }
 
-    fn respond(&mut self, token: ReplyToken, reply: GroupReply, after: Barrier) {
-        self.outcome.replies.push(Response { token, reply, after });
+    fn respond(&mut self, token: ReplyToken, reply: GroupReply, after: ReleaseCondition) {
+        self.outcome
+            .replies
+            .push(AddressedGroupReply { token, reply, after });
     }
 
     /// Starts or restarts a member's session timer.

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use protocol::{PartitionIndex, TopicId};
 
 use super::{assignor::Assignment, topics::TopicsView};
-use crate::wire::{Reader, Writer};
+use crate::wire::{WireReader, WireWriter};
 
 /// The protocol type of consumers. The metadata of other protocol types is opaque to the coordinator.
 pub(super) const CONSUMER: &str = "consumer";
@@ -63,7 +63,7 @@ impl Subscription {
 
     /// Encodes a version 0 subscription, which contains only topics.
     pub(super) fn write(topics: &BTreeSet<Arc<str>>) -> Bytes {
-        let mut writer = Writer::default();
+        let mut writer = WireWriter::default();
         writer.i16(0);
         writer.count(topics.len());
         for topic in topics {
@@ -74,17 +74,17 @@ impl Subscription {
     }
 }
 
-fn open(bytes: &[u8]) -> Option<Reader<'_>> {
-    (bytes.len() <= LARGEST).then(|| Reader::new(bytes))
+fn open(bytes: &[u8]) -> Option<WireReader<'_>> {
+    (bytes.len() <= LARGEST).then(|| WireReader::new(bytes))
 }
 
 /// Reads a version. A negative version is invalid, and a newer one is treated as the latest known version.
-fn read_version(reader: &mut Reader<'_>) -> Option<i16> {
+fn read_version(reader: &mut WireReader<'_>) -> Option<i16> {
     let version = reader.i16().ok()?;
     (version >= 0).then_some(version.min(LATEST))
 }
 
-fn add_read_topics(reader: &mut Reader<'_>, topics: &mut BTreeSet<Arc<str>>) -> Option<()> {
+fn add_read_topics(reader: &mut WireReader<'_>, topics: &mut BTreeSet<Arc<str>>) -> Option<()> {
     // Here and below, each element consumes input, so a bogus count fails at the end of the input.
     for _ in 0..reader.count().ok()? {
         topics.insert(Arc::from(reader.string().ok()?));
@@ -92,7 +92,7 @@ fn add_read_topics(reader: &mut Reader<'_>, topics: &mut BTreeSet<Arc<str>>) -> 
     Some(())
 }
 
-fn read_partitions(reader: &mut Reader<'_>) -> Option<NamedPartitions> {
+fn read_partitions(reader: &mut WireReader<'_>) -> Option<NamedPartitions> {
     let mut read = NamedPartitions::new();
     for _ in 0..reader.count().ok()? {
         let topic = Arc::from(reader.string().ok()?);
@@ -106,7 +106,7 @@ fn read_partitions(reader: &mut Reader<'_>) -> Option<NamedPartitions> {
 
 /// Adds a subscription's topics to `topics` and ignores its other fields. Returns `None` if the topics are malformed.
 pub(super) fn add_topics(subscription: &[u8], topics: &mut BTreeSet<Arc<str>>) -> Option<()> {
-    let mut reader = Reader::new(subscription);
+    let mut reader = WireReader::new(subscription);
     read_version(&mut reader)?;
     add_read_topics(&mut reader, topics)
 }
@@ -134,7 +134,7 @@ pub(super) fn read_assignment(bytes: &[u8]) -> Option<LeaderAssignment> {
 
 /// Encodes an assignment in the version of the member's subscription.
 pub(super) fn write_assignment(version: i16, assignment: &Assignment, topics: &TopicsView) -> Bytes {
-    let mut writer = Writer::default();
+    let mut writer = WireWriter::default();
     writer.i16(version);
     let named: Vec<_> = assignment
         .iter()

@@ -14,16 +14,16 @@ use uuid::Uuid;
 use super::{
     classic::{self, JoinContext},
     consumer::ClassicLeave,
-    effects::Effects,
+    effects::GroupEventContext,
     ids::GroupId,
     offsets::{self, GroupOffsets, PendingOffsetPolicy},
     record_bounds,
-    records::Change,
+    records::GroupStateChange,
     replies,
-    request::{Caller, GroupReply, GroupRequest, Outcome},
+    request::{GroupClient, GroupOutcome, GroupReply, GroupRequest},
     shard::{Group, GroupEntry, GroupShard},
 };
-use crate::runtime::{CoordinatorRecord, Now, ReplyToken};
+use crate::runtime::{CoordinatorRecord, EventTime, ReplyToken};
 
 /// The first OffsetCommit version that can return GROUP_ID_NOT_FOUND (KIP-848).
 const COMMIT_GROUP_NOT_FOUND_VERSION: i16 = 9;
@@ -33,18 +33,24 @@ const DESCRIBE_GROUP_NOT_FOUND_VERSION: i16 = 6;
 /// A request that is being handled.
 pub(super) struct GroupRequestHandler<'a> {
     pub(super) shard: &'a mut GroupShard,
-    pub(super) now: Now,
-    pub(super) caller: &'a Caller,
+    pub(super) now: EventTime,
+    pub(super) caller: &'a GroupClient,
     pub(super) token: ReplyToken,
-    pub(super) outcome: &'a mut Outcome,
+    pub(super) outcome: &'a mut GroupOutcome,
 }
 
 impl GroupShard {
     /// Handles one request. The response is in this outcome, or in a later one if a JoinGroup or SyncGroup request is
     /// parked.
-    pub fn handle(&mut self, now: Now, caller: &Caller, token: ReplyToken, request: GroupRequest) -> Outcome {
-        let mut outcome = Outcome::default();
-        let refusal = record_bounds::validation_error(&request, caller, &self.config);
+    pub fn handle(
+        &mut self,
+        now: EventTime,
+        caller: &GroupClient,
+        token: ReplyToken,
+        request: GroupRequest,
+    ) -> GroupOutcome {
+        let mut outcome = GroupOutcome::default();
+        let rejection = record_bounds::validation_error(&request, caller, &self.config);
         let mut handling = GroupRequestHandler {
             shard: self,
             now,
@@ -52,7 +58,7 @@ impl GroupShard {
             token,
             outcome: &mut outcome,
         };
-        if let Some(error) = refusal {
+        if let Some(error) = rejection {
             let reply = request.refused(caller.api_version, error);
             handling.fx().respond_now(token, reply);
             return outcome;
@@ -67,9 +73,9 @@ impl GroupShard {
 }
 
 impl GroupRequestHandler<'_> {
-    pub(super) fn fx(&mut self) -> Effects<'_> {
+    pub(super) fn fx(&mut self) -> GroupEventContext<'_> {
         let shard = &mut *self.shard;
-        Effects::new(
+        GroupEventContext::new(
             self.now,
             &shard.config,
             &shard.topics,
@@ -80,10 +86,10 @@ impl GroupRequestHandler<'_> {
     }
 
     /// Returns an existing group and the context for handling the request.
-    pub(super) fn group(&mut self, id: &str) -> Option<(&mut GroupEntry, Effects<'_>)> {
+    pub(super) fn group(&mut self, id: &str) -> Option<(&mut GroupEntry, GroupEventContext<'_>)> {
         let shard = &mut *self.shard;
         let entry = shard.groups.get_mut(id)?;
-        let fx = Effects::new(
+        let fx = GroupEventContext::new(
             self.now,
             &shard.config,
             &shard.topics,
@@ -95,13 +101,13 @@ impl GroupRequestHandler<'_> {
     }
 
     /// Returns a group, creating it if necessary. A group that stays vacant is removed after the request.
-    pub(super) fn group_or_new(&mut self, id: &str) -> (&mut GroupEntry, Effects<'_>) {
+    pub(super) fn group_or_new(&mut self, id: &str) -> (&mut GroupEntry, GroupEventContext<'_>) {
         let shard = &mut *self.shard;
         let entry = shard
             .groups
             .entry(GroupId::from(id))
             .or_insert_with_key(|id| GroupEntry::new(id.clone()));
-        let fx = Effects::new(
+        let fx = GroupEventContext::new(
             self.now,
             &shard.config,
             &shard.topics,
@@ -182,8 +188,8 @@ impl GroupRequestHandler<'_> {
             return self.respond_now(reply);
         }
         // Only a request without a member id can create a group.
-        let founds = body.member_id.is_empty();
-        if !founds && !self.shard.groups.contains_key(body.group_id.as_str()) {
+        let bootstraps = body.member_id.is_empty();
+        if !bootstraps && !self.shard.groups.contains_key(body.group_id.as_str()) {
             let reply = refused(ErrorCode::UnknownMemberId);
             return self.respond_now(reply);
         }
@@ -197,7 +203,7 @@ impl GroupRequestHandler<'_> {
             body: &body,
             fresh_member_id,
         };
-        if founds {
+        if bootstraps {
             entry.downgrade_for_join(&join, &mut fx);
         }
         match &mut entry.group {
@@ -255,7 +261,7 @@ impl GroupRequestHandler<'_> {
             return fx.respond_now(token, replies::commit_error(body, error));
         }
         let (changes, reply) = offsets::commit(&group_id.into(), fx.config, now, body);
-        let records: Vec<_> = changes.iter().map(Change::encode).collect();
+        let records: Vec<_> = changes.iter().map(GroupStateChange::encode).collect();
         let size: usize = records.iter().map(CoordinatorRecord::size).sum();
         if size > fx.config.max_records_bytes {
             let error = ErrorCode::InvalidCommitOffsetSize;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 
 use super::embedded::{CONSUMER, NamedPartitions, Subscription, read_assignment};
-use crate::wire::Writer;
+use crate::wire::WireWriter;
 
 /// Rewrites the members' subscriptions and assignments without the topics that are not `visible`.
 ///
@@ -42,7 +42,7 @@ pub fn hide_topics(group: &mut DescribedGroup, may_see_user_data: bool, visible:
 
 /// An assignment of version 0, without user data.
 fn write_assignment(assigned: &NamedPartitions) -> Bytes {
-    let mut writer = Writer::default();
+    let mut writer = WireWriter::default();
     writer.i16(0);
     writer.count(assigned.len());
     for (topic, partitions) in assigned {

@@ -22,8 +22,8 @@ use super::{
     config::GroupConfig,
     ids::{GroupId, MAX_STRING_BYTES, fits, wire},
     pending_offsets::PendingOffsets,
-    records::{Change, OffsetKey, OffsetValue},
-    request::{GroupReply, Now},
+    records::{GroupStateChange, OffsetKey, OffsetValue},
+    request::{EventTime, GroupReply},
 };
 
 /// How OffsetFetch treats a partition that has a pending transactional offset.
@@ -116,7 +116,11 @@ impl GroupOffsets {
     }
 
     /// Returns tombstones for all committed and pending offsets of the topics that `which` selects.
-    pub(super) fn deletion(&self, group: &GroupId, mut which: impl FnMut(&str) -> bool) -> Vec<Change> {
+    pub(super) fn deletion(
+        &self,
+        group: &GroupId,
+        mut which: impl FnMut(&str) -> bool,
+    ) -> Vec<GroupStateChange> {
         let committed = self.iter().map(|(topic, partition, _)| (topic, partition));
         let waiting = self.waiting.partitions();
         committed
@@ -132,7 +136,7 @@ impl GroupOffsets {
         &self,
         group: &GroupId,
         mut has_expired: impl FnMut(&str, &OffsetValue) -> bool,
-    ) -> Vec<Change> {
+    ) -> Vec<GroupStateChange> {
         self.iter()
             .filter(|(topic, partition, value)| {
                 has_expired(topic, value) && !self.waiting.has(topic, *partition)
@@ -194,7 +198,7 @@ impl GroupOffsets {
         group: &GroupId,
         request: &OffsetDeleteRequest,
         is_subscribed: impl Fn(&str) -> bool,
-    ) -> (Vec<Change>, GroupReply) {
+    ) -> (Vec<GroupStateChange>, GroupReply) {
         let mut changes = Vec::new();
         let topics = request.topics.iter().map(|topic| {
             let error = if is_subscribed(&topic.name) {
@@ -237,13 +241,13 @@ fn fetched(index: i32, value: Option<&OffsetValue>) -> OffsetFetchResponsePartit
     }
 }
 
-fn tombstone(group: &GroupId, topic: &Arc<str>, partition: PartitionIndex) -> Change {
+fn tombstone(group: &GroupId, topic: &Arc<str>, partition: PartitionIndex) -> GroupStateChange {
     let key = OffsetKey {
         group: group.clone(),
         topic: topic.clone(),
         partition,
     };
-    Change::Offset(key, None)
+    GroupStateChange::Offset(key, None)
 }
 
 /// One partition of an OffsetCommit or TxnOffsetCommit request.
@@ -258,13 +262,17 @@ struct PartitionCommit<'a> {
 struct CommitValidator<'a> {
     group: &'a GroupId,
     config: &'a GroupConfig,
-    now: Now,
+    now: EventTime,
     /// The expiry time of the offsets, if the client set a retention time.
     expire_timestamp_ms: Option<i64>,
 }
 
 impl CommitValidator<'_> {
-    fn validate(&self, topic: &Arc<str>, commit: &PartitionCommit<'_>) -> Result<Change, ErrorCode> {
+    fn validate(
+        &self,
+        topic: &Arc<str>,
+        commit: &PartitionCommit<'_>,
+    ) -> Result<GroupStateChange, ErrorCode> {
         if !fits(topic) {
             return Err(ErrorCode::InvalidTopicException);
         }
@@ -286,12 +294,12 @@ impl CommitValidator<'_> {
             commit_timestamp_ms: self.now.wall_ms,
             expire_timestamp_ms: self.expire_timestamp_ms,
         };
-        Ok(Change::Offset(key, Some(value)))
+        Ok(GroupStateChange::Offset(key, Some(value)))
     }
 }
 
 /// Adds a valid change to `changes`, and returns the partition's error code.
-fn code_of(kept: Result<Change, ErrorCode>, changes: &mut Vec<Change>) -> i16 {
+fn code_of(kept: Result<GroupStateChange, ErrorCode>, changes: &mut Vec<GroupStateChange>) -> i16 {
     match kept {
         Ok(change) => {
             changes.push(change);
@@ -305,9 +313,9 @@ fn code_of(kept: Result<Change, ErrorCode>, changes: &mut Vec<Change>) -> i16 {
 pub(super) fn commit(
     group: &GroupId,
     config: &GroupConfig,
-    now: Now,
+    now: EventTime,
     request: &OffsetCommitRequest,
-) -> (Vec<Change>, GroupReply) {
+) -> (Vec<GroupStateChange>, GroupReply) {
     // −1 selects the default retention. Versions above 4 do not have this field.
     let expire_timestamp_ms =
         (request.retention_time_ms != -1).then(|| now.wall_ms.saturating_add(request.retention_time_ms));
@@ -347,9 +355,9 @@ pub(super) fn commit(
 /// transaction.
 pub(super) fn commit_in_transaction(
     config: &GroupConfig,
-    now: Now,
+    now: EventTime,
     request: &TxnOffsetCommitRequest,
-) -> (Vec<Change>, GroupReply) {
+) -> (Vec<GroupStateChange>, GroupReply) {
     let validator = CommitValidator {
         group: &request.group_id.as_str().into(),
         config,

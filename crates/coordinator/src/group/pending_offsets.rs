@@ -11,10 +11,10 @@ use super::{
 
 /// Pending transactional offsets, by topic and partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct PendingOffsets(BTreeMap<Arc<str>, BTreeMap<PartitionIndex, Vec<PendingEntry>>>);
+pub(super) struct PendingOffsets(BTreeMap<Arc<str>, BTreeMap<PartitionIndex, Vec<PendingOffsetEntry>>>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct PendingEntry {
+struct PendingOffsetEntry {
     producer: ProducerId,
     /// The log offset of the record. If two transactions commit, the later record wins regardless of which transaction
     /// ends first, as it does in compaction.
@@ -74,7 +74,7 @@ impl PendingOffsets {
                 false
             }
             None => {
-                waiting.push(PendingEntry { producer, at, value });
+                waiting.push(PendingOffsetEntry { producer, at, value });
                 true
             }
         }
@@ -90,7 +90,7 @@ impl PendingOffsets {
     ) -> Option<OffsetValue> {
         let waiting = self.0.get_mut(&key.topic)?.get_mut(&key.partition)?;
         let place = waiting.iter().position(|waiting| waiting.producer == producer)?;
-        let PendingEntry { at, value, .. } = waiting.remove(place);
+        let PendingOffsetEntry { at, value, .. } = waiting.remove(place);
         if waiting.is_empty() {
             self.forget(key);
         }

@@ -20,19 +20,19 @@ use uuid::Uuid;
 
 use super::replies;
 use crate::runtime::{self, TransactionWriter};
-pub use crate::runtime::{Barrier, Now, ReplyToken};
+pub use crate::runtime::{EventTime, ReleaseCondition, ReplyToken};
 
 /// The response to one group request.
-pub type Response = runtime::Response<GroupReply>;
+pub type AddressedGroupReply = runtime::DeferredResponse<GroupReply>;
 
 /// The records and responses that an event produced. The records of a protocol migration come first in their event and
 /// fit in one batch. Larger events (a commit of very many offsets, a group deletion, offset expiry) may span several
 /// batches.
-pub type Outcome = runtime::Outcome<GroupReply>;
+pub type GroupOutcome = runtime::CoordinatorResult<GroupReply>;
 
 /// The client that sent a request, and the request's API version.
 #[derive(Clone, Debug)]
-pub struct Caller {
+pub struct GroupClient {
     /// The client id from the request's header; a new member's id begins with it.
     pub client_id: StrBytes,
     /// The client's address, as `DescribeGroups` shows it.

@@ -11,16 +11,16 @@ use super::{
     classic::ClassicGroup,
     config::GroupConfig,
     consumer::ConsumerGroup,
-    effects::{Effects, Topics},
+    effects::{CurrentTopics, GroupEventContext},
     ids::{GroupId, MemberId},
     offsets::GroupOffsets,
-    records::{Change, OffsetKey, RecordError},
-    request::{Outcome, Response},
-    timers::{TimerKey, Timers},
+    records::{GroupStateChange, OffsetKey, RecordError},
+    request::{AddressedGroupReply, GroupOutcome},
+    timers::{TimerKey, TimerQueue},
     topics::TopicsView,
     views::GroupKind,
 };
-use crate::runtime::Now;
+use crate::runtime::EventTime;
 
 /// A group of either protocol.
 #[derive(Clone, Debug)]
@@ -87,23 +87,23 @@ impl GroupEntry {
 
     /// Applies a record, both while loading and while serving. A record of the other protocol converts the group to
     /// that protocol. A tombstone of the other protocol has no effect.
-    pub(super) fn apply(&mut self, change: Change) {
+    pub(super) fn apply(&mut self, change: GroupStateChange) {
         match (change, &mut self.group) {
-            (Change::Offset(key, value), _) => self.offsets.apply(&key, value),
-            (Change::Classic(_, record), Group::Classic(group)) => group.apply(record),
-            (Change::Classic(_, None), Group::Consumer(_)) => {}
-            (Change::Classic(id, record @ Some(_)), Group::Consumer(_)) => {
+            (GroupStateChange::Offset(key, value), _) => self.offsets.apply(&key, value),
+            (GroupStateChange::Classic(_, record), Group::Classic(group)) => group.apply(record),
+            (GroupStateChange::Classic(_, None), Group::Consumer(_)) => {}
+            (GroupStateChange::Classic(id, record @ Some(_)), Group::Consumer(_)) => {
                 let mut group = ClassicGroup::new(id);
                 group.apply(record);
                 self.group = Group::Classic(group);
             }
-            (Change::Consumer(id, change), Group::Consumer(group)) => {
+            (GroupStateChange::Consumer(id, change), Group::Consumer(group)) => {
                 group.apply(change);
                 if group.is_vacant() {
                     self.group = Group::Classic(ClassicGroup::new(id));
                 }
             }
-            (Change::Consumer(id, change), Group::Classic(_)) => {
+            (GroupStateChange::Consumer(id, change), Group::Classic(_)) => {
                 if !change.is_tombstone() {
                     let mut group = ConsumerGroup::new(id);
                     group.apply(change);
@@ -114,7 +114,7 @@ impl GroupEntry {
     }
 
     /// Applies changes and queues their records for appending.
-    pub(super) fn write(&mut self, changes: Vec<Change>, fx: &mut Effects<'_>) {
+    pub(super) fn write(&mut self, changes: Vec<GroupStateChange>, fx: &mut GroupEventContext<'_>) {
         for change in changes {
             fx.record(&change);
             self.apply(change);
@@ -122,11 +122,11 @@ impl GroupEntry {
     }
 
     /// Returns the tombstones that delete the group and its offsets.
-    pub(super) fn deletion(&self, id: &GroupId) -> Vec<Change> {
+    pub(super) fn deletion(&self, id: &GroupId) -> Vec<GroupStateChange> {
         let mut changes = self.offsets.deletion(id, |_| true);
         match &self.group {
             Group::Classic(group) if group.recorded().is_some() => {
-                changes.push(Change::Classic(id.clone(), None));
+                changes.push(GroupStateChange::Classic(id.clone(), None));
             }
             Group::Classic(_) => {}
             Group::Consumer(group) => changes.extend(group.deletion()),
@@ -159,9 +159,9 @@ impl GroupEntry {
 #[derive(Debug)]
 pub struct GroupShard {
     pub(super) config: GroupConfig,
-    pub(super) topics: Topics,
+    pub(super) topics: CurrentTopics,
     pub(super) groups: BTreeMap<GroupId, GroupEntry>,
-    pub(super) timers: Timers,
+    pub(super) timers: TimerQueue,
     /// The keys of each producer's pending transactional offsets, including offsets that have since been deleted. It is
     /// derived from the log.
     pub(super) pending_offset_keys: HashMap<ProducerId, Vec<OffsetKey>>,
@@ -172,9 +172,9 @@ impl GroupShard {
     pub fn new(config: GroupConfig) -> Self {
         Self {
             config,
-            topics: Topics::default(),
+            topics: CurrentTopics::default(),
             groups: BTreeMap::new(),
-            timers: Timers::default(),
+            timers: TimerQueue::default(),
             pending_offset_keys: HashMap::new(),
         }
     }
@@ -199,12 +199,12 @@ impl GroupShard {
     /// Fails if the record cannot be decoded. The state is then unchanged, and loading can continue with the next
     /// record.
     pub fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), RecordError> {
-        let change = Change::decode(key, value)?;
+        let change = GroupStateChange::decode(key, value)?;
         self.apply_change(change);
         Ok(())
     }
 
-    pub(super) fn apply_change(&mut self, change: Change) {
+    pub(super) fn apply_change(&mut self, change: GroupStateChange) {
         let id = change.group().clone();
         self.entry(&id).apply(change);
         self.remove_if_vacant(&id);
@@ -217,10 +217,10 @@ impl GroupShard {
     }
 
     /// Finishes loading by starting the timers, including the session timers of replayed members.
-    pub fn loaded(&mut self, now: Now) {
+    pub fn loaded(&mut self, now: EventTime) {
         // This produces no records or responses: replayed members have no parked requests, so no rebalance completes.
-        let mut nothing = Outcome::default();
-        let mut fx = Effects::new(now, &self.config, &self.topics, &mut self.timers, &mut nothing);
+        let mut nothing = GroupOutcome::default();
+        let mut fx = GroupEventContext::new(now, &self.config, &self.topics, &mut self.timers, &mut nothing);
         for entry in self.groups.values_mut() {
             match &mut entry.group {
                 Group::Classic(group) => group.loaded(&mut fx),
@@ -233,14 +233,14 @@ impl GroupShard {
         );
     }
 
-    /// Returns when [`tick`](Self::tick) must next be called, on the clock of [`Now::instant_ms`].
+    /// Returns when [`tick`](Self::tick) must next be called, on the clock of [`EventTime::instant_ms`].
     pub fn next_deadline(&self) -> Option<u64> {
         self.timers.next()
     }
 
     /// Fires all timers that are due.
-    pub fn tick(&mut self, now: Now) -> Outcome {
-        let mut outcome = Outcome::default();
+    pub fn tick(&mut self, now: EventTime) -> GroupOutcome {
+        let mut outcome = GroupOutcome::default();
         while let Some(due) = self.timers.pop_due(now.instant_ms) {
             outcome.begin_event();
             match due {
@@ -283,25 +283,25 @@ impl GroupShard {
     /// Runs a timer's event on its group, if the group still exists.
     fn on_group(
         &mut self,
-        now: Now,
+        now: EventTime,
         id: &GroupId,
-        outcome: &mut Outcome,
-        event: impl FnOnce(&mut GroupEntry, &mut Effects<'_>),
+        outcome: &mut GroupOutcome,
+        event: impl FnOnce(&mut GroupEntry, &mut GroupEventContext<'_>),
     ) {
         let Some(entry) = self.groups.get_mut(id) else {
             return;
         };
-        let mut fx = Effects::new(now, &self.config, &self.topics, &mut self.timers, outcome);
+        let mut fx = GroupEventContext::new(now, &self.config, &self.topics, &mut self.timers, outcome);
         event(entry, &mut fx);
         self.remove_if_vacant(id);
     }
 
     fn on_classic(
         &mut self,
-        now: Now,
+        now: EventTime,
         id: &GroupId,
-        outcome: &mut Outcome,
-        event: impl FnOnce(&mut ClassicGroup, &mut Effects<'_>),
+        outcome: &mut GroupOutcome,
+        event: impl FnOnce(&mut ClassicGroup, &mut GroupEventContext<'_>),
     ) {
         self.on_group(now, id, outcome, |entry, fx| {
             if let Group::Classic(group) = &mut entry.group {
@@ -313,10 +313,10 @@ impl GroupShard {
     /// Removes a consumer group member whose timer has expired, if `is_late` confirms that the timer still applies.
     fn on_late(
         &mut self,
-        now: Now,
+        now: EventTime,
         id: &GroupId,
         member: MemberId,
-        outcome: &mut Outcome,
+        outcome: &mut GroupOutcome,
         is_late: impl FnOnce(&ConsumerGroup, &MemberId) -> bool,
     ) {
         self.on_group(now, id, outcome, |entry, fx| {
@@ -329,10 +329,10 @@ impl GroupShard {
     }
 
     /// Deletes expired offsets, and groups that have nothing else left (KIP-211). No offset expires while
-    /// [`Now::deletion_ms`] is unknown.
-    fn expire(&mut self, now: Now, outcome: &mut Outcome) {
+    /// [`EventTime::deletion_ms`] is unknown.
+    fn expire(&mut self, now: EventTime, outcome: &mut GroupOutcome) {
         let retention_ms = self.config.offsets_retention_ms;
-        let mut fx = Effects::new(now, &self.config, &self.topics, &mut self.timers, outcome);
+        let mut fx = GroupEventContext::new(now, &self.config, &self.topics, &mut self.timers, outcome);
         for (id, entry) in &mut self.groups {
             let group = &entry.group;
             let expired = now.deletion_ms.map_or_else(Vec::new, |now_ms| {
@@ -356,9 +356,9 @@ impl GroupShard {
     }
 
     /// Deletes the offsets of deleted topics.
-    pub fn topics_deleted(&mut self, now: Now, topics: &[impl AsRef<str>]) -> Outcome {
-        let mut outcome = Outcome::default();
-        let mut fx = Effects::new(now, &self.config, &self.topics, &mut self.timers, &mut outcome);
+    pub fn topics_deleted(&mut self, now: EventTime, topics: &[impl AsRef<str>]) -> GroupOutcome {
+        let mut outcome = GroupOutcome::default();
+        let mut fx = GroupEventContext::new(now, &self.config, &self.topics, &mut self.timers, &mut outcome);
         for (id, entry) in &mut self.groups {
             let is_gone = |name: &str| topics.iter().any(|topic| topic.as_ref() == name);
             let deleted = entry.offsets.deletion(id, is_gone);
@@ -381,14 +381,14 @@ impl GroupShard {
     }
 
     /// Drops all state, and returns a NOT_COORDINATOR response for each parked request.
-    pub fn unload(mut self) -> Vec<Response> {
-        let mut outcome = Outcome::default();
-        let now = Now {
+    pub fn unload(mut self) -> Vec<AddressedGroupReply> {
+        let mut outcome = GroupOutcome::default();
+        let now = EventTime {
             instant_ms: 0,
             wall_ms: 0,
             deletion_ms: None,
         };
-        let mut fx = Effects::new(now, &self.config, &self.topics, &mut self.timers, &mut outcome);
+        let mut fx = GroupEventContext::new(now, &self.config, &self.topics, &mut self.timers, &mut outcome);
         for entry in self.groups.values_mut() {
             if let Group::Classic(group) = &mut entry.group {
                 group.reject_all_parked(ErrorCode::NotCoordinator, &mut fx);

@@ -28,13 +28,13 @@ pub(super) enum TimerKey {
 
 /// A queue of timers, earliest first. Timers with the same deadline fire in the order in which they were set.
 #[derive(Debug, Default)]
-pub(super) struct Timers {
+pub(super) struct TimerQueue {
     queue: BTreeMap<(u64, u64), TimerKey>,
     places: HashMap<TimerKey, (u64, u64)>,
     set: u64,
 }
 
-impl Timers {
+impl TimerQueue {
     /// Sets a timer, replacing any timer with the same key.
     pub(super) fn schedule(&mut self, key: TimerKey, at_ms: u64) {
         let place = (at_ms, self.set);
@@ -80,7 +80,7 @@ mod tests {
 
     #[test]
     fn timers_come_due_in_order_and_once() {
-        let mut timers = Timers::default();
+        let mut timers = TimerQueue::default();
         let session = |name: &str| TimerKey::Session("g".into(), name.into());
         timers.schedule(session("late"), 30);
         timers.schedule(session("moved"), 10);

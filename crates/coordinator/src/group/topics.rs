@@ -85,8 +85,8 @@ impl TopicsView {
     #[must_use]
     pub fn with(mut self, topic: TopicView) -> Self {
         self = self.without(topic.id);
-        if let Some(namesake) = self.by_name.insert(topic.name.clone(), topic.id) {
-            self.by_id.remove(&namesake);
+        if let Some(same_name) = self.by_name.insert(topic.name.clone(), topic.id) {
+            self.by_id.remove(&same_name);
         }
         self.by_id.insert(topic.id, Arc::new(topic));
         self

@@ -10,7 +10,7 @@ use protocol::{ErrorCode, Offset, ProducerId, batch::TransactionEnd};
 use super::{
     handling::GroupRequestHandler,
     offsets,
-    records::{Change, RecordError},
+    records::{GroupStateChange, RecordError},
     replies,
     shard::{Group, GroupShard},
 };
@@ -28,8 +28,8 @@ impl GroupShard {
         key: &[u8],
         value: Option<&[u8]>,
     ) -> Result<(), RecordError> {
-        match Change::decode(key, value)? {
-            Change::Offset(key, Some(value)) => {
+        match GroupStateChange::decode(key, value)? {
+            GroupStateChange::Offset(key, Some(value)) => {
                 let entry = self.entry(&key.group);
                 if entry.offsets.wait(&key, producer, offset, value) {
                     self.pending_offset_keys.entry(producer).or_default().push(key);
@@ -73,7 +73,7 @@ impl GroupRequestHandler<'_> {
             return fx.respond_now(token, replies::transactional_commit_error(body, error));
         }
         let (changes, reply) = offsets::commit_in_transaction(fx.config, now, body);
-        let records: Vec<_> = changes.iter().map(Change::encode).collect();
+        let records: Vec<_> = changes.iter().map(GroupStateChange::encode).collect();
         let size: usize = records.iter().map(CoordinatorRecord::framed_size).sum();
         if size > fx.config.max_records_bytes {
             let error = ErrorCode::InvalidCommitOffsetSize;

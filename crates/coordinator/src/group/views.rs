@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use protocol::{Offset, PartitionIndex, ProducerId};
 
 use super::{
-    consumer::ConsumerRecords,
+    consumer::ConsumerGroupRecords,
     embedded::{NamedPartitions, read_assignment},
     ids::GroupId,
     records::{GroupMetadata, OffsetValue},
@@ -72,7 +72,7 @@ pub struct GroupLag {
 
 /// A shard's persistent state, which replaying its records reproduces.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Snapshot(pub BTreeMap<GroupId, GroupSnapshot>);
+pub struct GroupShardSnapshot(pub BTreeMap<GroupId, GroupSnapshot>);
 
 /// The persistent state of one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -80,7 +80,7 @@ pub struct GroupSnapshot {
     /// A classic group's last record: a completed generation, or the empty group.
     pub group: Option<Arc<GroupMetadata>>,
     /// All records of a consumer group.
-    pub consumer: Option<ConsumerRecords>,
+    pub consumer: Option<ConsumerGroupRecords>,
     /// The committed offsets.
     pub offsets: BTreeMap<(Arc<str>, PartitionIndex), OffsetValue>,
     /// The pending transactional offsets, ordered by partition.
@@ -170,7 +170,7 @@ impl GroupShard {
     }
 
     /// Returns the state that replaying all records produced so far would rebuild.
-    pub fn snapshot(&self) -> Snapshot {
+    pub fn snapshot(&self) -> GroupShardSnapshot {
         let groups = self.groups.iter().filter_map(|(id, entry)| {
             let (group, consumer) = match &entry.group {
                 Group::Classic(group) => (group.recorded().cloned(), None),
@@ -188,6 +188,6 @@ impl GroupShard {
             };
             (snapshot != GroupSnapshot::default()).then(|| (id.clone(), snapshot))
         });
-        Snapshot(groups.collect())
+        GroupShardSnapshot(groups.collect())
     }
 }

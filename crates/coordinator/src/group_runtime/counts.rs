@@ -15,7 +15,7 @@ pub(super) fn appended(records: &[CoordinatorRecord]) {
 }
 
 /// Counts the rebalance or the offset commits that a response reports.
-pub(super) fn answered(reply: &GroupReply) {
+pub(super) fn responded(reply: &GroupReply) {
     match reply {
         // Only the leader of a new generation receives the member list.
         GroupReply::Join(joined) if !joined.members.is_empty() && !joined.skip_assignment => {
@@ -53,26 +53,26 @@ mod tests {
 
     use super::*;
     use crate::group::GroupEpoch;
-    use crate::group::records::{Change, ConsumerChange};
+    use crate::group::records::{ConsumerGroupChange, GroupStateChange};
 
     #[test]
     fn rebalances_are_counted_by_protocol() {
         let recorder = PrometheusBuilder::new().build_recorder();
         metrics::with_local_recorder(&recorder, || {
             let target = |epoch| {
-                let change = ConsumerChange::TargetEpoch(Some(GroupEpoch(epoch)));
-                Change::Consumer("g".into(), change).encode()
+                let change = ConsumerGroupChange::TargetEpoch(Some(GroupEpoch(epoch)));
+                GroupStateChange::Consumer("g".into(), change).encode()
             };
             appended(&[target(1), target(2)]);
             appended(&[]);
             let leader = JoinGroupResponse::default().with_members(vec![JoinGroupResponseMember::default()]);
-            answered(&GroupReply::Join(leader));
-            answered(&GroupReply::Join(JoinGroupResponse::default()));
+            responded(&GroupReply::Join(leader));
+            responded(&GroupReply::Join(JoinGroupResponse::default()));
             let partitions = [0, 0, 16]
                 .map(|error_code| OffsetCommitResponsePartition::default().with_error_code(error_code));
             let topic = OffsetCommitResponseTopic::default().with_partitions(partitions.to_vec());
             let committed = OffsetCommitResponse::default().with_topics(vec![topic]);
-            answered(&GroupReply::CommitOffsets(committed));
+            responded(&GroupReply::CommitOffsets(committed));
         });
         let page = recorder.handle().render();
         let has = |line: &str| assert!(page.lines().any(|other| other == line), "{line} in\n{page}");

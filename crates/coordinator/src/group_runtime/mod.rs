@@ -13,18 +13,19 @@ use protocol::{CONSUMER_OFFSETS, ProducerId};
 use tokio::sync::watch;
 
 use crate::group::{
-    Caller, GroupConfig, GroupReply, GroupRequest, GroupShard, Outcome, RecordError, TopicsView,
+    GroupClient, GroupConfig, GroupOutcome, GroupReply, GroupRequest, GroupShard, RecordError, TopicsView,
 };
 use crate::metric_names;
 use crate::runtime::{
-    ContextSource, CoordinatorRecord, LogRecord, Now, ReplyToken, Shard, TransactionWriter,
+    CoordinatorRecord, CoordinatorShard, EventTime, LogRecord, ReplyToken, ShardContextSource,
+    TransactionWriter,
 };
 
 /// A group request and its caller.
 #[derive(Clone, Debug)]
 pub struct GroupCall {
     /// The client that sent the request.
-    pub caller: Caller,
+    pub caller: GroupClient,
     /// The request.
     pub request: GroupRequest,
 }
@@ -52,7 +53,7 @@ impl GroupContextSource {
     }
 }
 
-impl ContextSource for GroupContextSource {
+impl ShardContextSource for GroupContextSource {
     type Context = GroupContext;
 
     fn subscribe(&self) -> watch::Receiver<GroupContext> {
@@ -73,7 +74,7 @@ impl ContextSource for GroupContextSource {
     }
 }
 
-impl Shard for GroupShard {
+impl CoordinatorShard for GroupShard {
     const TOPIC: &'static str = CONSUMER_OFFSETS;
     type Request = GroupCall;
     type Reply = GroupReply;
@@ -107,7 +108,7 @@ impl Shard for GroupShard {
         self.topics_changed(Arc::clone(&context.topics));
     }
 
-    fn loaded(&mut self, now: Now) {
+    fn loaded(&mut self, now: EventTime) {
         Self::loaded(self, now);
     }
 
@@ -119,7 +120,7 @@ impl Shard for GroupShard {
         call.request.writer()
     }
 
-    fn handle(&mut self, now: Now, token: ReplyToken, call: GroupCall) -> Outcome {
+    fn handle(&mut self, now: EventTime, token: ReplyToken, call: GroupCall) -> GroupOutcome {
         Self::handle(self, now, &call.caller, token, call.request)
     }
 
@@ -127,11 +128,11 @@ impl Shard for GroupShard {
         Self::next_deadline(self)
     }
 
-    fn tick(&mut self, now: Now) -> Outcome {
+    fn tick(&mut self, now: EventTime) -> GroupOutcome {
         Self::tick(self, now)
     }
 
-    fn topics_deleted(&mut self, now: Now, topics: &[String]) -> Outcome {
+    fn topics_deleted(&mut self, now: EventTime, topics: &[String]) -> GroupOutcome {
         Self::topics_deleted(self, now, topics)
     }
 
@@ -144,6 +145,6 @@ impl Shard for GroupShard {
     }
 
     fn report_response(reply: &GroupReply) {
-        counts::answered(reply);
+        counts::responded(reply);
     }
 }

@@ -8,7 +8,7 @@ use metadata::configs::GroupOverrides;
 use metadata::delta::ImageDelta;
 use metadata::{ClusterImage, ConfigResource};
 
-use crate::group::{ConsumerOverrides, GroupConfig, GroupId};
+use crate::group::{ConsumerGroupOverrides, GroupConfig, GroupId};
 
 /// Updates the configuration from a newer image. `delta` is the difference from the previous image. Returns whether the
 /// configuration changed.
@@ -24,7 +24,7 @@ pub(super) fn follow(config: &mut GroupConfig, newer: &ClusterImage, delta: &Ima
 }
 
 /// Collects the per-group overrides.
-fn overrides(image: &ClusterImage) -> BTreeMap<GroupId, ConsumerOverrides> {
+fn overrides(image: &ClusterImage) -> BTreeMap<GroupId, ConsumerGroupOverrides> {
     let groups = image.configs.iter().filter_map(|(resource, _)| match resource {
         ConfigResource::Group(group) => Some(group),
         ConfigResource::Topic(_) | ConfigResource::Broker(_) | ConfigResource::ClusterDefault => None,
@@ -37,7 +37,7 @@ fn overrides(image: &ClusterImage) -> BTreeMap<GroupId, ConsumerOverrides> {
             )
         })
         .map(|(group, set)| {
-            let own = ConsumerOverrides {
+            let own = ConsumerGroupOverrides {
                 session_timeout_ms: set.session_timeout_ms,
                 heartbeat_interval_ms: set.heartbeat_interval_ms,
             };
@@ -74,9 +74,9 @@ mod tests {
             GROUP_CONFIGS[0].name,
             "6000",
         ));
-        let own = ConsumerOverrides {
+        let own = ConsumerGroupOverrides {
             heartbeat_interval_ms: Some(6000),
-            ..ConsumerOverrides::default()
+            ..ConsumerGroupOverrides::default()
         };
         assert_eq!(
             overrides.as_deref(),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::shard::Now;
+use super::shard::EventTime;
 
 /// The source of wall-clock time for a coordinator.
 pub trait WallClock: Debug + Send + Sync {
@@ -19,7 +19,7 @@ pub trait WallClock: Debug + Send + Sync {
 /// A monotonic clock that can be paused. While the log is not writable, members are told to retry, and that time must
 /// not count towards their timeouts. A clone runs independently.
 #[derive(Clone, Debug)]
-pub(super) struct Clock {
+pub(super) struct PausableClock {
     /// The instant at which the clock read zero, shifted by the time spent paused.
     began: Instant,
     stopped: Option<Instant>,
@@ -27,7 +27,7 @@ pub(super) struct Clock {
     source: Arc<dyn WallClock>,
 }
 
-impl Clock {
+impl PausableClock {
     /// Creates a clock whose monotonic time starts now.
     pub(super) fn start(source: Arc<dyn WallClock>) -> Self {
         Self {
@@ -50,10 +50,10 @@ impl Clock {
     }
 
     /// Returns the current time.
-    pub(super) fn now(&self) -> Now {
+    pub(super) fn now(&self) -> EventTime {
         let moment = self.stopped.unwrap_or_else(Instant::now);
         let shows = moment.saturating_duration_since(self.began);
-        Now {
+        EventTime {
             instant_ms: u64::try_from(shows.as_millis()).unwrap_or(u64::MAX),
             wall_ms: self.source.stamp_ms(),
             deletion_ms: self.source.deletion_ms(),
@@ -91,8 +91,8 @@ pub(super) mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_stopped_clock_shows_one_time_and_goes_on_from_there() {
-        let mut clock = Clock::start(Arc::new(UnknownWallClock));
-        let shows = |clock: &Clock| clock.now().instant_ms;
+        let mut clock = PausableClock::start(Arc::new(UnknownWallClock));
+        let shows = |clock: &PausableClock| clock.now().instant_ms;
         tokio::time::advance(Duration::from_millis(100)).await;
         assert_eq!(shows(&clock), 100);
         clock.stop();

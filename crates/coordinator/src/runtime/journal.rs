@@ -7,10 +7,10 @@ use bytes::Bytes;
 use protocol::batch::{BatchBuilder, KeyValue};
 use protocol::{ErrorCode, LeaderEpoch, Offset};
 use replication::{
-    Acks, AppendTicket, EndTransaction, Origin, Partition, PartitionAppendError, ProduceAppend,
+    Acks, AppendOrigin, AppendTicket, EndTransaction, Partition, PartitionAppendError, ProduceAppend,
 };
 
-use super::{CoordinatorRecord, Outcome, TransactionWriter};
+use super::{CoordinatorRecord, CoordinatorResult, TransactionWriter};
 
 /// The maximum uncompressed batch size. With the header, it stays below the default `max.message.bytes`. An event with
 /// more records than this spans several batches. That is safe because the records of a commit, a group deletion or an
@@ -25,7 +25,7 @@ pub(super) async fn append<R, O>(
     partition: &Partition,
     epoch: LeaderEpoch,
     timestamp_ms: i64,
-    outcome: &Outcome<R, O>,
+    outcome: &CoordinatorResult<R, O>,
 ) -> Result<Offset, PartitionAppendError> {
     let (before, last) = batches(outcome);
     for batch in before {
@@ -36,7 +36,7 @@ pub(super) async fn append<R, O>(
 
 /// Splits the records into batches, and returns the last batch separately. Each batch has at least one record, whose
 /// size the shard has checked. An event that does not fit in the rest of a batch starts a new one.
-fn batches<R, O>(outcome: &Outcome<R, O>) -> (Vec<Range<usize>>, Range<usize>) {
+fn batches<R, O>(outcome: &CoordinatorResult<R, O>) -> (Vec<Range<usize>>, Range<usize>) {
     let records = &outcome.records;
     let mut full = Vec::new();
     let (mut begin, mut bytes) = (0, 0);
@@ -98,7 +98,7 @@ pub(super) fn append_in_transaction(
         ..BatchBuilder::default()
     };
     let append = for_all(epoch, batch(builder, records));
-    partition.append_from(Origin::Coordinator(writer.permit), append)
+    partition.append_from(AppendOrigin::Coordinator(writer.permit), append)
 }
 
 /// Queues a transaction marker. Like all of the shard's appends, it is valid only in this leader epoch.
@@ -106,7 +106,7 @@ pub(super) fn append_marker(partition: &Partition, epoch: LeaderEpoch, end: &End
     let marker = end
         .marker
         .batch(end.producer_id, end.producer_epoch, end.timestamp);
-    partition.append_from(Origin::Marker(end.version), for_all(epoch, marker.into()))
+    partition.append_from(AppendOrigin::Marker(end.version), for_all(epoch, marker.into()))
 }
 
 fn for_all(epoch: LeaderEpoch, batches: Bytes) -> ProduceAppend {
@@ -145,16 +145,16 @@ mod tests {
     use super::*;
 
     /// Builds the outcome of events whose records have values of these sizes.
-    fn outcome(events: &[&[usize]]) -> Outcome<()> {
+    fn outcome(events: &[&[usize]]) -> CoordinatorResult<()> {
         let record = |bytes: &usize| CoordinatorRecord {
             key: Bytes::from_static(b"k"),
             value: Some(vec![0; *bytes].into()),
         };
-        let mut round = Outcome::default();
+        let mut round = CoordinatorResult::default();
         for sizes in events {
-            round.append(Outcome {
+            round.append(CoordinatorResult {
                 records: sizes.iter().map(record).collect(),
-                ..Outcome::default()
+                ..CoordinatorResult::default()
             });
         }
         round

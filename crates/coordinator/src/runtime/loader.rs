@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use protocol::batch::{BatchError, BatchHeader, Batches, EndMarker, HEADER_LEN};
-use protocol::records::{Deltas, OpenBounds, RecordWalk, WalkError, open};
+use protocol::batch::{BatchError, BatchHeader, BatchIterator, EndMarker, HEADER_LEN};
+use protocol::records::{DecompressionLimits, OffsetDeltaOrder, RecordIterator, RecordIteratorError, open};
 use protocol::{LeaderEpoch, Offset};
-use replication::{FetchRead, Isolation, Partition, PartitionReadError};
+use replication::{ClientReadRequest, FetchIsolation, Partition, PartitionReadError};
 use tokio::sync::Notify;
 
-use super::clock::Clock;
-use super::shard::{LogRecord, Shard};
+use super::clock::PausableClock;
+use super::shard::{CoordinatorShard, LogRecord};
 
 /// The number of bytes per read. A larger batch is read whole.
 const READ_BYTES: usize = 4 << 20;
@@ -70,12 +70,12 @@ pub(super) struct LoadedShard<S> {
 ///
 /// Only damaged data is skipped, and it is logged with its offset. Any other failure fails the load. Damaged data is
 /// not skipped if another replica may have an intact copy.
-pub(super) async fn load<S: Shard>(
+pub(super) async fn load<S: CoordinatorShard>(
     partition: &Arc<Partition>,
     epoch: LeaderEpoch,
     moved: &Notify,
     context: &S::Context,
-    clock: &Clock,
+    clock: &PausableClock,
 ) -> Result<LoadedShard<S>, LoadError> {
     let settled = committed_end(partition, epoch, moved);
     let end = match tokio::time::timeout(COMMIT_WAIT_TIMEOUT, settled).await {
@@ -91,11 +91,11 @@ pub(super) async fn load<S: Shard>(
     let mut from = partition.offsets().log_start;
     let mut tries = ReadAttempts::default();
     while from < end {
-        let read = FetchRead {
+        let read = ClientReadRequest {
             from,
             max_bytes: READ_BYTES,
             min_one_batch: true,
-            isolation: Isolation::ReadUncommitted,
+            isolation: FetchIsolation::ReadUncommitted,
             current_leader_epoch: Some(epoch),
             last_fetched_epoch: None,
             from_follower_ok: false,
@@ -104,7 +104,7 @@ pub(super) async fn load<S: Shard>(
             Ok(read) if !read.records.is_empty() => read.records,
             // The data is corrupt, or the read returned nothing although batches exist before the end.
             Ok(_) | Err(PartitionReadError::Corrupt) => {
-                let next = behind_damage(partition, tries.asked(from)).await?;
+                let next = behind_damage(partition, tries.requested(from)).await?;
                 tries.found(from, next);
                 if next > from {
                     loaded.skipped += 1;
@@ -152,7 +152,7 @@ struct ReadAttempts(u32);
 
 impl ReadAttempts {
     /// Returns the offset from which to search for an intact batch after a read at `from` failed.
-    fn asked(&self, from: Offset) -> Offset {
+    fn requested(&self, from: Offset) -> Offset {
         if self.0 < MAX_READ_ATTEMPTS {
             from
         } else {
@@ -163,7 +163,7 @@ impl ReadAttempts {
     /// Records that the search found a batch at `next`, which is not below the offset searched from.
     fn found(&mut self, from: Offset, next: Offset) {
         // The offset after a skipped one may belong to the same batch.
-        if next > self.asked(from) {
+        if next > self.requested(from) {
             self.0 = 0;
         } else {
             self.0 = self.0.saturating_add(1);
@@ -210,7 +210,7 @@ async fn committed_end(
     }
 }
 
-impl<S: Shard> LoadedShard<S> {
+impl<S: CoordinatorShard> LoadedShard<S> {
     /// Replays batches that were read from `from` on; returns the offset after the last.
     fn replay(
         &mut self,
@@ -219,7 +219,7 @@ impl<S: Shard> LoadedShard<S> {
         batches: bytes::Bytes,
     ) -> Result<Offset, LoadError> {
         let mut next = from;
-        for batch in Batches::new(batches) {
+        for batch in BatchIterator::new(batches) {
             let (header, batch) = batch.map_err(|error| LoadError::Batches { after: next, error })?;
             next = header.next_offset();
             if !header.is_control() {
@@ -250,8 +250,9 @@ impl<S: Shard> LoadedShard<S> {
         batch: &[u8],
     ) -> Result<(), BatchUnreadable> {
         let stored = batch.get(HEADER_LEN..).unwrap_or_default();
-        let opened = open(header.compression()?, stored, OpenBounds::STORED).map_err(WalkError::from)?;
-        let mut walk = RecordWalk::keeping(opened, header, Deltas::Ascending);
+        let opened = open(header.compression()?, stored, DecompressionLimits::STORED)
+            .map_err(RecordIteratorError::from)?;
+        let mut walk = RecordIterator::keeping(opened, header, OffsetDeltaOrder::Ascending);
         let transaction_of = header.producer_id.filter(|_| header.is_transactional());
         while let Some(record) = walk.next_record()? {
             let bytes = walk.record();
@@ -283,7 +284,7 @@ enum BatchUnreadable {
     #[error(transparent)]
     Batch(#[from] BatchError),
     #[error(transparent)]
-    Records(#[from] WalkError),
+    Records(#[from] RecordIteratorError),
 }
 
 #[cfg(test)]

@@ -19,7 +19,9 @@ mod supervisor;
 mod task;
 
 pub use clock::WallClock;
-pub use outcome::{Barrier, Command, CoordinatorRecord, Outcome, ReplyToken, Response};
-pub use shard::{ContextSource, LogRecord, Now, Shard, TransactionWriter};
-pub use shards::Shards;
+pub use outcome::{
+    CoordinatorRecord, CoordinatorResult, DeferredCommand, DeferredResponse, ReleaseCondition, ReplyToken,
+};
+pub use shard::{CoordinatorShard, EventTime, LogRecord, ShardContextSource, TransactionWriter};
+pub use shards::ShardRegistry;
 pub use supervisor::{CoordinatorDeps, start};

@@ -34,32 +34,32 @@ pub struct ReplyToken(pub u64);
 
 /// When a response or a command may be sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Barrier {
+pub enum ReleaseCondition {
     /// Immediately, because it reveals nothing that a failover could undo.
     Now,
-    /// Once all records that the shard has produced so far, including those of this [`Outcome`], are below the high
+    /// Once all records that the shard has produced so far, including those of this [`CoordinatorResult`], are below the high
     /// watermark.
     Committed,
 }
 
 /// The response to one request.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Response<R> {
+pub struct DeferredResponse<R> {
     /// The request's token.
     pub token: ReplyToken,
     /// The response body.
     pub reply: R,
     /// When the response may be sent.
-    pub after: Barrier,
+    pub after: ReleaseCondition,
 }
 
 /// A command for another component, such as writing transaction markers. Its result comes back as a request.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Command<O> {
+pub struct DeferredCommand<O> {
     /// The command.
     pub command: O,
     /// When the command may be sent.
-    pub after: Barrier,
+    pub after: ReleaseCondition,
 }
 
 /// The records, responses and commands that an event produced.
@@ -68,19 +68,19 @@ pub struct Command<O> {
 /// batches otherwise.
 #[derive(Clone, Debug)]
 #[must_use = "dropping an outcome loses its records and leaves clients waiting forever"]
-pub struct Outcome<R, O = Infallible> {
+pub struct CoordinatorResult<R, O = Infallible> {
     /// The records to append, in this order, after those of earlier outcomes.
     pub records: Vec<CoordinatorRecord>,
     /// The indexes in [`records`](Self::records) at which a new event starts, in ascending order. They keep the records
     /// of one event in one batch if they fit.
     pub events: Vec<usize>,
     /// The responses to this request and to earlier parked requests.
-    pub replies: Vec<Response<R>>,
+    pub replies: Vec<DeferredResponse<R>>,
     /// The commands for other components.
-    pub commands: Vec<Command<O>>,
+    pub commands: Vec<DeferredCommand<O>>,
 }
 
-impl<R, O> Default for Outcome<R, O> {
+impl<R, O> Default for CoordinatorResult<R, O> {
     fn default() -> Self {
         Self {
             records: Vec::new(),
@@ -91,7 +91,7 @@ impl<R, O> Default for Outcome<R, O> {
     }
 }
 
-impl<R, O> Outcome<R, O> {
+impl<R, O> CoordinatorResult<R, O> {
     /// Marks the start of a new event's records.
     pub fn begin_event(&mut self) {
         self.events.push(self.records.len());

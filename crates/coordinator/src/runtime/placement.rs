@@ -6,14 +6,14 @@ use protocol::{BrokerId, CONSUMER_OFFSETS, PartitionIndex};
 
 /// How a key's hash is made non-negative.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Hash {
+pub enum KeyHashMode {
     /// The absolute value, or 0 for `i32::MIN`, as in all Kafka brokers and tools.
     Absolute,
     /// The hash with its sign bit cleared, as in clusters that were created with commit b4c8e7f.
     WithoutSign,
 }
 
-impl Hash {
+impl KeyHashMode {
     /// Returns the variant that this cluster uses for `topic`.
     fn of(image: &ClusterImage, topic: &str) -> Self {
         let level = image.features.get(COORDINATOR_PLACEMENT).copied().unwrap_or(0);
@@ -26,21 +26,25 @@ impl Hash {
 }
 
 /// The partition of a key among `partitions`, by Java's `String.hashCode`.
-pub fn partition_of(key: &str, partitions: usize, hash: Hash) -> Option<PartitionIndex> {
+pub fn partition_of(key: &str, partitions: usize, hash: KeyHashMode) -> Option<PartitionIndex> {
     let count = i32::try_from(partitions).ok().filter(|&count| count > 0)?;
     let code = key.encode_utf16().fold(0_i32, |code, unit| {
         code.wrapping_mul(31).wrapping_add(i32::from(unit))
     });
     let positive = match hash {
-        Hash::Absolute => code.checked_abs().unwrap_or(0),
-        Hash::WithoutSign => code & i32::MAX,
+        KeyHashMode::Absolute => code.checked_abs().unwrap_or(0),
+        KeyHashMode::WithoutSign => code & i32::MAX,
     };
     Some(PartitionIndex(positive % count))
 }
 
 /// Returns the partition of `topic` that stores `key`, or `None` if the topic does not exist.
 pub fn home_of(image: &ClusterImage, topic: &str, key: &str) -> Option<PartitionIndex> {
-    partition_of(key, image.topic(topic)?.partitions.len(), Hash::of(image, topic))
+    partition_of(
+        key,
+        image.topic(topic)?.partitions.len(),
+        KeyHashMode::of(image, topic),
+    )
 }
 
 /// Returns the unfenced broker that coordinates `key`, or `None` if there is none at the moment.
@@ -66,7 +70,7 @@ mod tests {
     #[test]
     fn keys_hash_as_java_strings_do() {
         let home = |key, partitions, hash| partition_of(key, partitions, hash).map(PartitionIndex::get);
-        for hash in [Hash::Absolute, Hash::WithoutSign] {
+        for hash in [KeyHashMode::Absolute, KeyHashMode::WithoutSign] {
             // "hello".hashCode() is 99162322; "polygenelubricants".hashCode() is Integer.MIN_VALUE.
             assert_eq!(home("hello", 50, hash), Some(99_162_322 % 50));
             assert_eq!(home("polygenelubricants", 50, hash), Some(0));
@@ -80,9 +84,9 @@ mod tests {
             code.wrapping_mul(31).wrapping_add(byte.into())
         });
         assert!(code < 0);
-        assert_eq!(home("consumer-1", 50, Hash::Absolute), Some(-code % 50));
+        assert_eq!(home("consumer-1", 50, KeyHashMode::Absolute), Some(-code % 50));
         assert_eq!(
-            home("consumer-1", 50, Hash::WithoutSign),
+            home("consumer-1", 50, KeyHashMode::WithoutSign),
             Some((code & i32::MAX) % 50)
         );
     }
@@ -90,9 +94,15 @@ mod tests {
     #[test]
     fn a_cluster_goes_on_as_it_was_born() {
         let mut image = ClusterImage::default();
-        assert_eq!(Hash::of(&image, CONSUMER_OFFSETS), Hash::WithoutSign);
-        assert_eq!(Hash::of(&image, "__transaction_state"), Hash::Absolute);
+        assert_eq!(
+            KeyHashMode::of(&image, CONSUMER_OFFSETS),
+            KeyHashMode::WithoutSign
+        );
+        assert_eq!(
+            KeyHashMode::of(&image, "__transaction_state"),
+            KeyHashMode::Absolute
+        );
         image.features.insert(COORDINATOR_PLACEMENT.to_owned(), 1);
-        assert_eq!(Hash::of(&image, CONSUMER_OFFSETS), Hash::Absolute);
+        assert_eq!(KeyHashMode::of(&image, CONSUMER_OFFSETS), KeyHashMode::Absolute);
     }
 }

@@ -6,14 +6,14 @@ use metadata::ClusterImage;
 use metadata::delta::ImageDelta;
 use protocol::batch::TransactionEnd;
 use protocol::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-use replication::Permit;
+use replication::TransactionPermit;
 use tokio::sync::watch;
 
-use super::{CoordinatorRecord, Outcome, ReplyToken};
+use super::{CoordinatorRecord, CoordinatorResult, ReplyToken};
 
 /// The time of an event, on each of the coordinator's clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Now {
+pub struct EventTime {
     /// Monotonic time in milliseconds since an arbitrary instant, for timers.
     pub instant_ms: u64,
     /// The timestamp for records, in milliseconds since 1970. It is not behind the majority of the cluster's clocks, so
@@ -46,7 +46,7 @@ pub struct TransactionWriter {
     /// The producer epoch.
     pub epoch: ProducerEpoch,
     /// The permit from [`join_transaction`](replication::Partition::join_transaction), obtained in this leader epoch.
-    pub permit: Permit,
+    pub permit: TransactionPermit,
 }
 
 /// A coordinator's state machine for one partition of an internal topic.
@@ -61,7 +61,7 @@ pub struct TransactionWriter {
 /// records. Handling them must not change the state. Their records are replayed once they are in the log.
 ///
 /// The methods run on an async worker thread, and must neither block nor read a clock.
-pub trait Shard: Debug + Send + Sized + 'static {
+pub trait CoordinatorShard: Debug + Send + Sized + 'static {
     /// The internal topic.
     const TOPIC: &'static str;
     /// The request type.
@@ -86,7 +86,7 @@ pub trait Shard: Debug + Send + Sized + 'static {
     /// Sets the partition's leader epoch. Requests that are sent on the shard's behalf may need to carry it.
     fn lead(&mut self, _epoch: LeaderEpoch) {}
     /// Finishes loading and starts the timers.
-    fn loaded(&mut self, now: Now);
+    fn loaded(&mut self, now: EventTime);
 
     /// Whether handling a request may append records. Such requests are rejected while the log is not writable.
     fn may_write(request: &Self::Request) -> bool;
@@ -97,16 +97,20 @@ pub trait Shard: Debug + Send + Sized + 'static {
     /// Handles one request. The response is in this outcome or in a later one.
     fn handle(
         &mut self,
-        now: Now,
+        now: EventTime,
         token: ReplyToken,
         request: Self::Request,
-    ) -> Outcome<Self::Reply, Self::Command>;
-    /// Returns when [`tick`](Self::tick) must next be called, on the clock of [`Now::instant_ms`].
+    ) -> CoordinatorResult<Self::Reply, Self::Command>;
+    /// Returns when [`tick`](Self::tick) must next be called, on the clock of [`EventTime::instant_ms`].
     fn next_deadline(&self) -> Option<u64>;
     /// Fires all timers that are due.
-    fn tick(&mut self, now: Now) -> Outcome<Self::Reply, Self::Command>;
+    fn tick(&mut self, now: EventTime) -> CoordinatorResult<Self::Reply, Self::Command>;
     /// Deletes the state that belongs to deleted topics.
-    fn topics_deleted(&mut self, now: Now, topics: &[String]) -> Outcome<Self::Reply, Self::Command>;
+    fn topics_deleted(
+        &mut self,
+        now: EventTime,
+        topics: &[String],
+    ) -> CoordinatorResult<Self::Reply, Self::Command>;
 
     /// Records the duration of a load in the metrics.
     fn report_load(seconds: f64);
@@ -117,7 +121,7 @@ pub trait Shard: Debug + Send + Sized + 'static {
 }
 
 /// Derives the context for all shards of a topic from the cluster images.
-pub trait ContextSource: Send + 'static {
+pub trait ShardContextSource: Send + 'static {
     /// The context that the shards receive.
     type Context;
 

@@ -12,18 +12,18 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
 use super::placement;
-use super::shard::Shard;
-use super::task::Job;
+use super::shard::CoordinatorShard;
+use super::task::ShardJob;
 
 /// A handle to one running shard.
 #[derive(Debug)]
-pub(super) struct ShardHandle<S: Shard> {
-    pub(super) queue: mpsc::Sender<Job<S>>,
+pub(super) struct ShardHandle<S: CoordinatorShard> {
+    pub(super) queue: mpsc::Sender<ShardJob<S>>,
     /// Whether the shard is loaded and accepts requests.
     pub(super) serving: Arc<AtomicBool>,
 }
 
-impl<S: Shard> Clone for ShardHandle<S> {
+impl<S: CoordinatorShard> Clone for ShardHandle<S> {
     fn clone(&self) -> Self {
         Self {
             queue: self.queue.clone(),
@@ -34,14 +34,14 @@ impl<S: Shard> Clone for ShardHandle<S> {
 
 /// The shards of one internal topic that run on this broker. Clones share the same shards.
 #[derive(Debug)]
-pub struct Shards<S: Shard> {
+pub struct ShardRegistry<S: CoordinatorShard> {
     pub(super) me: BrokerId,
     pub(super) running: Arc<RwLock<HashMap<PartitionIndex, ShardHandle<S>>>>,
     /// The offset of the last image that the supervisor has passed on to the shards.
     pub(super) followed: watch::Receiver<Option<Offset>>,
 }
 
-impl<S: Shard> Clone for Shards<S> {
+impl<S: CoordinatorShard> Clone for ShardRegistry<S> {
     fn clone(&self) -> Self {
         Self {
             me: self.me,
@@ -51,7 +51,7 @@ impl<S: Shard> Clone for Shards<S> {
     }
 }
 
-impl<S: Shard> Shards<S> {
+impl<S: CoordinatorShard> ShardRegistry<S> {
     /// Creates an empty set of shards for broker `me`.
     pub fn none(me: BrokerId) -> Self {
         Self {
@@ -94,7 +94,8 @@ impl<S: Shard> Shards<S> {
         let shard = shard.filter(|shard| shard.serving.load(Ordering::Acquire));
         let shard = shard.ok_or(ErrorCode::NotLeaderOrFollower)?;
         let (marked, told) = oneshot::channel();
-        submit(&shard, Job::EndTransaction { end, marked }).map_err(|_| ErrorCode::NotLeaderOrFollower)?;
+        submit(&shard, ShardJob::EndTransaction { end, marked })
+            .map_err(|_| ErrorCode::NotLeaderOrFollower)?;
         let told = timeout_at(deadline, told).await;
         let ticket = match told {
             Ok(Ok(marked)) => marked.map_err(PartitionAppendError::code)?,
@@ -126,14 +127,14 @@ impl<S: Shard> Shards<S> {
             let shards: Vec<ShardHandle<S>> = running.values().cloned().collect();
             (shards, all_begun)
         };
-        let asked = shards.iter().map(|shard| async {
+        let requested = shards.iter().map(|shard| async {
             if shard.serving.load(Ordering::Acquire) {
                 ask(shard, request.clone()).await
             } else {
                 Err(ErrorCode::CoordinatorLoadInProgress)
             }
         });
-        let mut replies = futures::future::join_all(asked).await;
+        let mut replies = futures::future::join_all(requested).await;
         if !all_begun {
             replies.push(Err(ErrorCode::CoordinatorLoadInProgress));
         }
@@ -179,28 +180,31 @@ impl<S: Shard> Shards<S> {
     }
 }
 
-async fn ask<S: Shard>(shard: &ShardHandle<S>, request: S::Request) -> Result<S::Reply, ErrorCode> {
-    let (reply, answer) = oneshot::channel();
+async fn ask<S: CoordinatorShard>(
+    shard: &ShardHandle<S>,
+    request: S::Request,
+) -> Result<S::Reply, ErrorCode> {
+    let (reply, response) = oneshot::channel();
     let request = Box::new(request);
-    submit(shard, Job::Request { request, reply })?;
+    submit(shard, ShardJob::Request { request, reply })?;
     // The sender was dropped with the shard, so this broker is no longer the leader.
-    answer.await.unwrap_or(Err(ErrorCode::NotCoordinator))
+    response.await.unwrap_or(Err(ErrorCode::NotCoordinator))
 }
 
-async fn look_at<S: Shard, T: Send + 'static>(
+async fn look_at<S: CoordinatorShard, T: Send + 'static>(
     shard: &ShardHandle<S>,
     look: impl FnOnce(&S) -> T + Send + 'static,
 ) -> Result<T, ErrorCode> {
-    let (reply, answer) = oneshot::channel();
-    let job = Job::Inspect(Box::new(move |shard| {
+    let (reply, response) = oneshot::channel();
+    let job = ShardJob::Inspect(Box::new(move |shard| {
         // The caller may have stopped waiting.
         let _ = reply.send(look(shard));
     }));
     submit(shard, job)?;
-    answer.await.map_err(|_| ErrorCode::NotCoordinator)
+    response.await.map_err(|_| ErrorCode::NotCoordinator)
 }
 
-fn submit<S: Shard>(shard: &ShardHandle<S>, job: Job<S>) -> Result<(), ErrorCode> {
+fn submit<S: CoordinatorShard>(shard: &ShardHandle<S>, job: ShardJob<S>) -> Result<(), ErrorCode> {
     shard.queue.try_send(job).map_err(|error| match error {
         // Clients retry this error after a short delay.
         mpsc::error::TrySendError::Full(_) => ErrorCode::CoordinatorLoadInProgress,
@@ -211,16 +215,16 @@ fn submit<S: Shard>(shard: &ShardHandle<S>, job: Job<S>) -> Result<(), ErrorCode
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::group::{Caller, GroupRequest, GroupShard, VisibleTopics};
+    use crate::group::{GroupClient, GroupRequest, GroupShard, VisibleTopics};
     use crate::group_runtime::GroupCall;
     use kafka_protocol::messages::ListGroupsRequest;
     use kafka_protocol::protocol::StrBytes;
 
     #[tokio::test]
     async fn shards_that_load_are_among_the_answers() {
-        let shards: Shards<GroupShard> = Shards::none(BrokerId(1));
+        let shards: ShardRegistry<GroupShard> = ShardRegistry::none(BrokerId(1));
         let call = GroupCall {
-            caller: Caller {
+            caller: GroupClient {
                 client_id: StrBytes::new(),
                 client_host: StrBytes::new(),
                 api_version: 4,

@@ -15,9 +15,9 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::clock::WallClock;
 use super::pauses::WritePause;
-use super::shard::{ContextSource, Shard};
-use super::shards::{ShardHandle, Shards};
-use super::task::{CommandExecutor, Job, QUEUE, ShardTask};
+use super::shard::{CoordinatorShard, ShardContextSource};
+use super::shards::{ShardHandle, ShardRegistry};
+use super::task::{CommandExecutor, QUEUE, ShardJob, ShardTask};
 
 /// The interval between checks for shard tasks that have exited.
 const TASK_CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -26,7 +26,7 @@ const TASK_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const NEW_LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The dependencies of a coordinator.
-pub struct CoordinatorDeps<S: Shard, C> {
+pub struct CoordinatorDeps<S: CoordinatorShard, C> {
     /// Images of the cluster.
     pub images: watch::Receiver<Arc<ClusterImage>>,
     /// The broker's replicas.
@@ -41,7 +41,7 @@ pub struct CoordinatorDeps<S: Shard, C> {
     pub commands: CommandExecutor<S>,
 }
 
-impl<S: Shard, C> std::fmt::Debug for CoordinatorDeps<S, C> {
+impl<S: CoordinatorShard, C> std::fmt::Debug for CoordinatorDeps<S, C> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Parts")
             .field("topic", &S::TOPIC)
@@ -50,17 +50,17 @@ impl<S: Shard, C> std::fmt::Debug for CoordinatorDeps<S, C> {
 }
 
 /// Runs a shard for each partition of the topic that this broker leads, until `stop` is cancelled.
-pub fn start<S, C>(parts: CoordinatorDeps<S, C>, stop: CancellationToken) -> Shards<S>
+pub fn start<S, C>(parts: CoordinatorDeps<S, C>, stop: CancellationToken) -> ShardRegistry<S>
 where
-    S: Shard,
-    C: ContextSource<Context = S::Context>,
+    S: CoordinatorShard,
+    C: ShardContextSource<Context = S::Context>,
 {
     let followed = watch::Sender::new(None);
-    let shards = Shards {
+    let shards = ShardRegistry {
         followed: followed.subscribe(),
-        ..Shards::none(parts.replicas.broker_id())
+        ..ShardRegistry::none(parts.replicas.broker_id())
     };
-    let supervisor = Supervisor {
+    let supervisor = ShardSupervisor {
         followed,
         shards: shards.clone(),
         parts,
@@ -71,26 +71,26 @@ where
 }
 
 /// A shard whose task has been started.
-struct RunningShard<S: Shard> {
+struct RunningShard<S: CoordinatorShard> {
     tp: TopicPartition,
     epoch: LeaderEpoch,
-    queue: mpsc::Sender<Job<S>>,
+    queue: mpsc::Sender<ShardJob<S>>,
     task: JoinHandle<()>,
     /// Ends the task when it is dropped.
     _stop: DropGuard,
 }
 
-struct Supervisor<S: Shard, C> {
-    shards: Shards<S>,
+struct ShardSupervisor<S: CoordinatorShard, C> {
+    shards: ShardRegistry<S>,
     followed: watch::Sender<Option<Offset>>,
     parts: CoordinatorDeps<S, C>,
     running: HashMap<PartitionIndex, RunningShard<S>>,
 }
 
-impl<S, C> Supervisor<S, C>
+impl<S, C> ShardSupervisor<S, C>
 where
-    S: Shard,
-    C: ContextSource<Context = S::Context>,
+    S: CoordinatorShard,
+    C: ShardContextSource<Context = S::Context>,
 {
     async fn run(mut self, stop: CancellationToken) {
         let mut images = self.parts.images.clone();
@@ -217,7 +217,7 @@ where
         }
         for shard in self.running.values() {
             // A shard that has stopped replays the remaining offsets when it is loaded again.
-            let told = shard.queue.try_send(Job::TopicsDeleted(gone.clone()));
+            let told = shard.queue.try_send(ShardJob::TopicsDeleted(gone.clone()));
             if matches!(told, Err(mpsc::error::TrySendError::Full(_))) {
                 tracing::warn!(
                     partition = %shard.tp.partition,

@@ -22,12 +22,14 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::clock::{Clock, WallClock};
+use super::clock::{PausableClock, WallClock};
 use super::journal;
 use super::loader::{self, LoadError, LoadedShard};
 use super::pauses::{Backoff, WritePause};
-use super::shard::Shard;
-use super::{Barrier, Command, CoordinatorRecord, Outcome, ReplyToken, Response};
+use super::shard::CoordinatorShard;
+use super::{
+    CoordinatorRecord, CoordinatorResult, DeferredCommand, DeferredResponse, ReleaseCondition, ReplyToken,
+};
 
 /// The capacity of a shard's queue. Further requests get a retriable error.
 pub(super) const QUEUE: usize = 8192;
@@ -42,19 +44,20 @@ const ROUND_TIME: Duration = Duration::from_millis(20);
 const WRITABLE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The channel for a request's response or error.
-pub(super) type Reply<S> = oneshot::Sender<Result<<S as Shard>::Reply, ErrorCode>>;
+pub(super) type ResponseSender<S> = oneshot::Sender<Result<<S as CoordinatorShard>::Reply, ErrorCode>>;
 
 /// The callback that executes the shards' commands.
-pub(super) type CommandExecutor<S> = Arc<dyn Fn(TopicPartition, <S as Shard>::Command) + Send + Sync>;
+pub(super) type CommandExecutor<S> =
+    Arc<dyn Fn(TopicPartition, <S as CoordinatorShard>::Command) + Send + Sync>;
 
 /// An item in a shard's queue.
-pub(super) enum Job<S: Shard> {
+pub(super) enum ShardJob<S: CoordinatorShard> {
     /// A client's request.
     Request {
         /// The request.
         request: Box<S::Request>,
         /// The channel for the response.
-        reply: Reply<S>,
+        reply: ResponseSender<S>,
     },
     /// A transaction marker to write to the partition.
     EndTransaction {
@@ -67,17 +70,17 @@ pub(super) enum Job<S: Shard> {
     /// Topics were deleted, and their state must be deleted too.
     TopicsDeleted(Vec<String>),
     /// A read-only inspection of the shard between two rounds.
-    Inspect(Inspect<S>),
+    Inspect(ShardInspector<S>),
 }
 
 /// A function that inspects a shard between two rounds. It must be fast.
-pub(super) type Inspect<S> = Box<dyn FnOnce(&S) + Send>;
+pub(super) type ShardInspector<S> = Box<dyn FnOnce(&S) + Send>;
 
 /// The task that loads and serves one shard.
-pub(super) struct ShardTask<S: Shard> {
+pub(super) struct ShardTask<S: CoordinatorShard> {
     pub(super) partition: Arc<Partition>,
     pub(super) epoch: LeaderEpoch,
-    pub(super) queue: mpsc::Receiver<Job<S>>,
+    pub(super) queue: mpsc::Receiver<ShardJob<S>>,
     /// Whether the shard is loaded and accepts requests. Callers reject requests while it is false.
     pub(super) serving: Arc<AtomicBool>,
     /// Deleted topics whose tombstones have not been written yet.
@@ -105,21 +108,21 @@ enum StopReason {
 }
 
 /// Wakes the task when its partition's high watermark advances.
-struct Waker(Arc<Notify>);
+struct HighWatermarkWaker(Arc<Notify>);
 
-impl ProgressListener for Waker {
+impl ProgressListener for HighWatermarkWaker {
     fn progressed(&self, _: TopicPartition) {
         self.0.notify_one();
     }
 }
 
-impl<S: Shard> ShardTask<S> {
+impl<S: CoordinatorShard> ShardTask<S> {
     /// Runs until the leadership is lost.
     pub(super) async fn run(mut self) {
         let moved = Arc::new(Notify::new());
-        let listener: Arc<dyn ProgressListener> = Arc::new(Waker(Arc::clone(&moved)));
+        let listener: Arc<dyn ProgressListener> = Arc::new(HighWatermarkWaker(Arc::clone(&moved)));
         let _subscription = self.partition.subscribe_high_watermark(listener);
-        let clock = Clock::start(Arc::clone(&self.wall_clock));
+        let clock = PausableClock::start(Arc::clone(&self.wall_clock));
         let stop = self.stop.clone();
         tokio::select! {
             () = stop.cancelled() => {}
@@ -137,7 +140,7 @@ impl<S: Shard> ShardTask<S> {
         self.partition.tp().partition
     }
 
-    async fn load_and_serve(&mut self, moved: &Arc<Notify>, clock: Clock) {
+    async fn load_and_serve(&mut self, moved: &Arc<Notify>, clock: PausableClock) {
         let mut load_again = Backoff::default();
         loop {
             let began = Instant::now();
@@ -188,22 +191,25 @@ impl<S: Shard> ShardTask<S> {
     }
 
     /// Rejects a request. Topic deletions are kept for the reloaded shard.
-    fn reject_job(&mut self, job: Job<S>, why: ErrorCode) {
+    fn reject_job(&mut self, job: ShardJob<S>, why: ErrorCode) {
         match job {
-            Job::Request { reply, .. } => reject::<S>(reply, why),
-            Job::TopicsDeleted(topics) => self.deleted_topics.extend(topics),
-            Job::EndTransaction { .. } | Job::Inspect(_) => {}
+            ShardJob::Request { reply, .. } => reject::<S>(reply, why),
+            ShardJob::TopicsDeleted(topics) => self.deleted_topics.extend(topics),
+            ShardJob::EndTransaction { .. } | ShardJob::Inspect(_) => {}
         }
     }
 }
 
 /// Rejects a request. It is not an error if the caller has stopped waiting.
-fn reject<S: Shard>(reply: Reply<S>, why: ErrorCode) {
+fn reject<S: CoordinatorShard>(reply: ResponseSender<S>, why: ErrorCode) {
     let _ = reply.send(Err(why));
 }
 
 /// Removes and returns the first job if it satisfies the predicate.
-fn pop_if<S: Shard>(jobs: &mut VecDeque<Job<S>>, is: impl FnOnce(&Job<S>) -> bool) -> Option<Job<S>> {
+fn pop_if<S: CoordinatorShard>(
+    jobs: &mut VecDeque<ShardJob<S>>,
+    is: impl FnOnce(&ShardJob<S>) -> bool,
+) -> Option<ShardJob<S>> {
     let first = jobs.front()?;
     if is(first) { jobs.pop_front() } else { None }
 }
@@ -217,15 +223,15 @@ struct PendingResponse<R> {
 }
 
 /// A loaded shard and the state of its request loop.
-struct ServingShard<'a, S: Shard> {
+struct ServingShard<'a, S: CoordinatorShard> {
     task: &'a mut ShardTask<S>,
-    clock: Clock,
+    clock: PausableClock,
     shard: S,
     /// The offset after the last record that the shard has appended.
     end: Offset,
     next_token: u64,
     /// The response channels of requests that are parked or waiting for the high watermark.
-    asked: HashMap<ReplyToken, Reply<S>>,
+    requested: HashMap<ReplyToken, ResponseSender<S>>,
     /// The responses that wait for the high watermark, ordered by offset and deadline.
     waiting: VecDeque<PendingResponse<S::Reply>>,
     /// The commands that wait for the high watermark. They have no deadline, because the next leader derives them from
@@ -233,15 +239,15 @@ struct ServingShard<'a, S: Shard> {
     pending_commands: VecDeque<(Offset, S::Command)>,
 }
 
-impl<'a, S: Shard> ServingShard<'a, S> {
-    fn new(task: &'a mut ShardTask<S>, loaded: LoadedShard<S>, clock: Clock) -> Self {
+impl<'a, S: CoordinatorShard> ServingShard<'a, S> {
+    fn new(task: &'a mut ShardTask<S>, loaded: LoadedShard<S>, clock: PausableClock) -> Self {
         Self {
             task,
             clock,
             shard: loaded.shard,
             end: loaded.end,
             next_token: 0,
-            asked: HashMap::new(),
+            requested: HashMap::new(),
             waiting: VecDeque::new(),
             pending_commands: VecDeque::new(),
         }
@@ -250,7 +256,7 @@ impl<'a, S: Shard> ServingShard<'a, S> {
     async fn serve(mut self, moved: &Notify) -> StopReason {
         let mut received = Vec::with_capacity(ROUND);
         // Jobs that were taken from the queue but have not been processed yet.
-        let mut jobs: VecDeque<Job<S>> = VecDeque::with_capacity(ROUND);
+        let mut jobs: VecDeque<ShardJob<S>> = VecDeque::with_capacity(ROUND);
         loop {
             if !self.release() {
                 return StopReason::Lost;
@@ -285,14 +291,14 @@ impl<'a, S: Shard> ServingShard<'a, S> {
             if decided.topics_forgotten {
                 self.task.deleted_topics.clear();
             }
-            self.answer(decided.outcome.replies);
+            self.response(decided.outcome.replies);
             self.dispatch_commands(decided.outcome.commands);
             self.write_in_transactions(&mut jobs).await;
         }
     }
 
     /// Fires due timers and processes jobs, until the round is full or the next job is transactional.
-    fn decide(&mut self, jobs: &mut VecDeque<Job<S>>) -> RoundOutput<S> {
+    fn decide(&mut self, jobs: &mut VecDeque<ShardJob<S>>) -> EventBatchOutput<S> {
         // While the log is not writable, process nothing that would produce records. The state would get ahead of the
         // log.
         let writable = self.writable();
@@ -302,7 +308,7 @@ impl<'a, S: Shard> ServingShard<'a, S> {
             self.clock.stop();
         }
         let now = self.clock.now();
-        let mut decided = RoundOutput::default();
+        let mut decided = EventBatchOutput::default();
         if writable.is_ok()
             && self
                 .shard
@@ -322,8 +328,8 @@ impl<'a, S: Shard> ServingShard<'a, S> {
             && let Some(job) = pop_if(jobs, |job| !job.is_transactional())
         {
             match (job, writable) {
-                (Job::Inspect(look), _) => look(&self.shard),
-                (Job::TopicsDeleted(topics), _) => {
+                (ShardJob::Inspect(look), _) => look(&self.shard),
+                (ShardJob::TopicsDeleted(topics), _) => {
                     if writable.is_ok() {
                         decided.add(self.shard.topics_deleted(now, &topics));
                         decided.topics_forgotten = true;
@@ -331,11 +337,11 @@ impl<'a, S: Shard> ServingShard<'a, S> {
                     // Remember the topics until their tombstones are written.
                     self.task.deleted_topics.extend(topics);
                 }
-                (Job::EndTransaction { .. }, _) => unreachable!("transactional jobs end the round"),
-                (Job::Request { request, reply }, Err(refused)) if S::may_write(&request) => {
+                (ShardJob::EndTransaction { .. }, _) => unreachable!("transactional jobs end the round"),
+                (ShardJob::Request { request, reply }, Err(refused)) if S::may_write(&request) => {
                     reject::<S>(reply, journal::code_of(refused));
                 }
-                (Job::Request { request, reply }, _) => {
+                (ShardJob::Request { request, reply }, _) => {
                     let token = self.token_for(reply);
                     decided.add(self.shard.handle(now, token, *request));
                 }
@@ -344,10 +350,10 @@ impl<'a, S: Shard> ServingShard<'a, S> {
         decided
     }
 
-    fn token_for(&mut self, reply: Reply<S>) -> ReplyToken {
+    fn token_for(&mut self, reply: ResponseSender<S>) -> ReplyToken {
         let token = ReplyToken(self.next_token);
         self.next_token += 1;
-        self.asked.insert(token, reply);
+        self.requested.insert(token, reply);
         token
     }
 
@@ -357,7 +363,10 @@ impl<'a, S: Shard> ServingShard<'a, S> {
         self.task.partition.check_produce(Acks::All)
     }
 
-    async fn write(&mut self, outcome: &Outcome<S::Reply, S::Command>) -> Result<(), PartitionAppendError> {
+    async fn write(
+        &mut self,
+        outcome: &CoordinatorResult<S::Reply, S::Command>,
+    ) -> Result<(), PartitionAppendError> {
         if !outcome.records.is_empty() {
             let (task, now) = (&*self.task, self.clock.now());
             self.end = journal::append(&task.partition, task.epoch, now.wall_ms, outcome).await?;
@@ -367,13 +376,13 @@ impl<'a, S: Shard> ServingShard<'a, S> {
         Ok(())
     }
 
-    fn answer(&mut self, answers: Vec<Response<S::Reply>>) {
+    fn response(&mut self, answers: Vec<DeferredResponse<S::Reply>>) {
         let expires_at = Instant::now() + self.task.commit_timeout;
-        for Response { token, reply, after } in answers {
+        for DeferredResponse { token, reply, after } in answers {
             S::report_response(&reply);
             match after {
-                Barrier::Now => self.send(token, Ok(reply)),
-                Barrier::Committed => self.waiting.push_back(PendingResponse {
+                ReleaseCondition::Now => self.send(token, Ok(reply)),
+                ReleaseCondition::Committed => self.waiting.push_back(PendingResponse {
                     until: self.end,
                     expires_at,
                     token,
@@ -383,19 +392,19 @@ impl<'a, S: Shard> ServingShard<'a, S> {
         }
     }
 
-    fn dispatch_commands(&mut self, commands: Vec<Command<S::Command>>) {
-        for Command { command, after } in commands {
+    fn dispatch_commands(&mut self, commands: Vec<DeferredCommand<S::Command>>) {
+        for DeferredCommand { command, after } in commands {
             match after {
-                Barrier::Now => (self.task.commands)(self.task.partition.tp(), command),
-                Barrier::Committed => self.pending_commands.push_back((self.end, command)),
+                ReleaseCondition::Now => (self.task.commands)(self.task.partition.tp(), command),
+                ReleaseCondition::Committed => self.pending_commands.push_back((self.end, command)),
             }
         }
     }
 
     fn send(&mut self, token: ReplyToken, reply: Result<S::Reply, ErrorCode>) {
-        if let Some(asker) = self.asked.remove(&token) {
+        if let Some(requester) = self.requested.remove(&token) {
             // The caller may have stopped waiting.
-            let _ = asker.send(reply);
+            let _ = requester.send(reply);
         }
     }
 
@@ -455,34 +464,34 @@ impl<'a, S: Shard> ServingShard<'a, S> {
 
     fn failed(mut self, refused: PartitionAppendError) -> StopReason {
         let why = journal::code_of(refused);
-        for (_, asker) in self.asked.drain() {
-            reject::<S>(asker, why);
+        for (_, requester) in self.requested.drain() {
+            reject::<S>(requester, why);
         }
         StopReason::Failed(refused)
     }
 }
 
 /// The output of one round.
-struct RoundOutput<S: Shard> {
-    outcome: Outcome<S::Reply, S::Command>,
+struct EventBatchOutput<S: CoordinatorShard> {
+    outcome: CoordinatorResult<S::Reply, S::Command>,
     /// The size of its records, in bytes.
     bytes: usize,
     /// Whether it includes the tombstones for deleted topics.
     topics_forgotten: bool,
 }
 
-impl<S: Shard> Default for RoundOutput<S> {
+impl<S: CoordinatorShard> Default for EventBatchOutput<S> {
     fn default() -> Self {
         Self {
-            outcome: Outcome::default(),
+            outcome: CoordinatorResult::default(),
             bytes: 0,
             topics_forgotten: false,
         }
     }
 }
 
-impl<S: Shard> RoundOutput<S> {
-    fn add(&mut self, outcome: Outcome<S::Reply, S::Command>) {
+impl<S: CoordinatorShard> EventBatchOutput<S> {
+    fn add(&mut self, outcome: CoordinatorResult<S::Reply, S::Command>) {
         let sizes = outcome.records.iter().map(CoordinatorRecord::size);
         self.bytes += sizes.sum::<usize>();
         self.outcome.append(outcome);

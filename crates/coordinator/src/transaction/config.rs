@@ -8,7 +8,7 @@ use protocol::batch::TransactionVersion;
 /// client requests, the request version determines the protocol, because clients learn of a new level at different
 /// times.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum FeatureLevel {
+pub enum TransactionFeatureLevel {
     /// Level 0: Kafka's original record format.
     #[default]
     Plain,
@@ -18,7 +18,7 @@ pub enum FeatureLevel {
     EpochPerTransaction,
 }
 
-impl FeatureLevel {
+impl TransactionFeatureLevel {
     /// Converts a level from the metadata. An unknown higher level is treated as the highest known one.
     pub fn new(level: i16) -> Self {
         match level {
@@ -41,7 +41,7 @@ impl FeatureLevel {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionConfig {
     /// `transaction.version`, as finalized.
-    pub level: FeatureLevel,
+    pub level: TransactionFeatureLevel,
     /// `transaction.max.timeout.ms`: the maximum transaction timeout that a client may request.
     pub max_timeout_ms: i32,
     /// `transactional.id.expiration.ms`: how long an unused transactional id is retained.
@@ -60,7 +60,7 @@ pub struct TransactionConfig {
 impl Default for TransactionConfig {
     fn default() -> Self {
         Self {
-            level: FeatureLevel::default(),
+            level: TransactionFeatureLevel::default(),
             max_timeout_ms: 900_000,
             id_expiration_ms: 7 * 24 * 60 * 60 * 1_000,
             timeout_check_interval_ms: 10_000,

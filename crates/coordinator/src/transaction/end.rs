@@ -3,13 +3,16 @@
 use protocol::ErrorCode;
 use protocol::batch::{TransactionEnd, TransactionVersion};
 
-use super::initialize::{InitRequester, next_instance};
+use super::initialize::{InitProducerIdCaller, next_instance};
 use super::shard::RequestEffect;
-use super::{EndTransaction, Producer, Status, Transaction, TransactionReply, TransactionShard};
-use crate::runtime::Now;
+use super::{
+    EndTransaction, ProducerIdAndEpoch, TransactionMetadata, TransactionReply, TransactionShard,
+    TransactionStatus,
+};
+use crate::runtime::EventTime;
 
 impl TransactionShard {
-    pub(super) fn end(&self, now: Now, request: &EndTransaction) -> Result<RequestEffect, ErrorCode> {
+    pub(super) fn end(&self, now: EventTime, request: &EndTransaction) -> Result<RequestEffect, ErrorCode> {
         let known = self
             .transactions
             .get(&request.transactional_id)
@@ -20,15 +23,15 @@ impl TransactionShard {
         }
     }
 
-    /// Aborts the open transaction because another producer instance is initializing or, with [`InitRequester::Current`], because
+    /// Aborts the open transaction because another producer instance is initializing or, with [`InitProducerIdCaller::Current`], because
     /// it timed out. Both protocols bump the epoch, so that the producer with the old epoch learns that its transaction
     /// is over.
     pub(super) fn abort_by_coordinator(
         &self,
-        known: &Transaction,
-        requester: InitRequester,
-        now: Now,
-    ) -> Transaction {
+        known: &TransactionMetadata,
+        requester: InitProducerIdCaller,
+        now: EventTime,
+    ) -> TransactionMetadata {
         let version = self.config.level.version();
         let mut aborted = known.prepared(TransactionEnd::Abort, version, now.wall_ms);
         // This may be the maximum epoch, which no client receives. The next request then supplies a new producer id.
@@ -41,8 +44,8 @@ impl TransactionShard {
 /// Ends a transaction under protocol V1. The epoch does not change, so a late or retried request cannot be
 /// distinguished from a request for the next transaction.
 fn end_keeping_epoch(
-    known: &Transaction,
-    now: Now,
+    known: &TransactionMetadata,
+    now: EventTime,
     request: &EndTransaction,
 ) -> Result<RequestEffect, ErrorCode> {
     if request.producer.id != known.producer.id {
@@ -52,30 +55,32 @@ fn end_keeping_epoch(
         return Err(ErrorCode::ProducerFenced);
     }
     match (known.status, request.end) {
-        (Status::PrepareCommit | Status::PrepareAbort, _) => Err(ErrorCode::ConcurrentTransactions),
-        (Status::Ongoing, end) => {
+        (TransactionStatus::PrepareCommit | TransactionStatus::PrepareAbort, _) => {
+            Err(ErrorCode::ConcurrentTransactions)
+        }
+        (TransactionStatus::Ongoing, end) => {
             let prepared = known.prepared(end, TransactionVersion::V1, now.wall_ms);
             Ok(RequestEffect::Write(
                 prepared,
                 Ok(TransactionReply::Producer(known.producer)),
             ))
         }
-        (Status::CompleteCommit, TransactionEnd::Commit) | (Status::CompleteAbort, TransactionEnd::Abort) => {
-            Ok(RequestEffect::Response(TransactionReply::Producer(
-                known.producer,
-            )))
-        }
-        (Status::Empty | Status::CompleteCommit | Status::CompleteAbort, _) => {
-            Err(ErrorCode::InvalidTxnState)
-        }
+        (TransactionStatus::CompleteCommit, TransactionEnd::Commit)
+        | (TransactionStatus::CompleteAbort, TransactionEnd::Abort) => Ok(RequestEffect::Response(
+            TransactionReply::Producer(known.producer),
+        )),
+        (
+            TransactionStatus::Empty | TransactionStatus::CompleteCommit | TransactionStatus::CompleteAbort,
+            _,
+        ) => Err(ErrorCode::InvalidTxnState),
     }
 }
 
 /// Ends a transaction under protocol V2 (KIP-890). The epoch is bumped, so a request with the previous epoch is a
 /// retry.
 fn end_raising_epoch(
-    known: &Transaction,
-    now: Now,
+    known: &TransactionMetadata,
+    now: EventTime,
     request: &EndTransaction,
 ) -> Result<RequestEffect, ErrorCode> {
     if known.status.ending().is_some() {
@@ -86,7 +91,7 @@ fn end_raising_epoch(
         return end_retried(known, now, request);
     }
     match (known.status, request.end) {
-        (Status::Ongoing, _) | (_, TransactionEnd::Abort) => {
+        (TransactionStatus::Ongoing, _) | (_, TransactionEnd::Abort) => {
             let mut prepared = known.prepared(request.end, TransactionVersion::V2, now.wall_ms);
             let goes_on_as = next_instance(known.producer, request.fresh_producer_id)?;
             // The markers fence the old epoch, even if the client continues with a new producer id.
@@ -104,7 +109,11 @@ fn end_raising_epoch(
 }
 
 /// Handles an EndTxn request from a producer that is not the current one, which may be a retry.
-fn end_retried(known: &Transaction, now: Now, request: &EndTransaction) -> Result<RequestEffect, ErrorCode> {
+fn end_retried(
+    known: &TransactionMetadata,
+    now: EventTime,
+    request: &EndTransaction,
+) -> Result<RequestEffect, ErrorCode> {
     if known.last() != Some(request.producer) {
         let foreign = request.producer.id != known.producer.id;
         return Err(if foreign {
@@ -114,8 +123,9 @@ fn end_retried(known: &Transaction, now: Now, request: &EndTransaction) -> Resul
         });
     }
     match (known.status, request.end) {
-        (Status::CompleteCommit, TransactionEnd::Commit) | (Status::CompleteAbort, TransactionEnd::Abort) => {
-            if known.producer.epoch <= Producer::LAST_EPOCH {
+        (TransactionStatus::CompleteCommit, TransactionEnd::Commit)
+        | (TransactionStatus::CompleteAbort, TransactionEnd::Abort) => {
+            if known.producer.epoch <= ProducerIdAndEpoch::LAST_EPOCH {
                 return Ok(RequestEffect::Response(TransactionReply::Producer(
                     known.producer,
                 )));
@@ -126,7 +136,7 @@ fn end_retried(known: &Transaction, now: Now, request: &EndTransaction) -> Resul
             let reply = TransactionReply::Producer(rotated.producer);
             Ok(RequestEffect::Write(rotated, Ok(reply)))
         }
-        (Status::CompleteCommit, TransactionEnd::Abort) => Err(ErrorCode::InvalidTxnState),
+        (TransactionStatus::CompleteCommit, TransactionEnd::Abort) => Err(ErrorCode::InvalidTxnState),
         // The transaction timed out before the commit.
         _ => Err(ErrorCode::ProducerFenced),
     }

@@ -44,14 +44,14 @@ impl fmt::Debug for TransactionalId {
 
 /// One instance of a producer: an id, and the epoch that fences earlier instances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Producer {
+pub struct ProducerIdAndEpoch {
     /// The producer id.
     pub id: ProducerId,
     /// The producer epoch.
     pub epoch: ProducerEpoch,
 }
 
-impl Producer {
+impl ProducerIdAndEpoch {
     /// The highest epoch that a client receives. The epoch above it is reserved for the coordinator to fence that
     /// client.
     pub const LAST_EPOCH: ProducerEpoch = ProducerEpoch(i16::MAX - 1);
@@ -76,7 +76,7 @@ impl Producer {
     }
 }
 
-impl fmt::Display for Producer {
+impl fmt::Display for ProducerIdAndEpoch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "producer {} in epoch {}", self.id, self.epoch)
     }

@@ -3,26 +3,33 @@
 use protocol::{ErrorCode, ProducerId};
 
 use super::shard::RequestEffect;
-use super::{InitializeProducer, Producer, Status, Transaction, TransactionReply, TransactionShard};
-use crate::runtime::Now;
+use super::{
+    InitializeProducer, ProducerIdAndEpoch, TransactionMetadata, TransactionReply, TransactionShard,
+    TransactionStatus,
+};
+use crate::runtime::EventTime;
 
 impl TransactionShard {
     pub(super) fn initialize(
         &self,
-        now: Now,
+        now: EventTime,
         request: &InitializeProducer,
     ) -> Result<RequestEffect, ErrorCode> {
         let fresh = request.fresh_producer_id;
         let timeout_ms = request.timeout_ms;
         let Some(known) = self.transactions.get(&request.transactional_id) else {
-            let producer = Producer::first(fresh.ok_or(ErrorCode::CoordinatorNotAvailable)?);
-            return Ok(answered(Transaction::new(producer, timeout_ms, now.wall_ms)));
+            let producer = ProducerIdAndEpoch::first(fresh.ok_or(ErrorCode::CoordinatorNotAvailable)?);
+            return Ok(responded(TransactionMetadata::new(
+                producer,
+                timeout_ms,
+                now.wall_ms,
+            )));
         };
         if known.status.ending().is_some() {
             return Err(ErrorCode::ConcurrentTransactions);
         }
-        let requester = InitRequester::of(request.current, known).ok_or(ErrorCode::ProducerFenced)?;
-        if known.status == Status::Ongoing {
+        let requester = InitProducerIdCaller::of(request.current, known).ok_or(ErrorCode::ProducerFenced)?;
+        if known.status == TransactionStatus::Ongoing {
             // The client retries, and receives its epoch once all markers are written.
             let aborted = self.abort_by_coordinator(known, requester, now);
             return Ok(RequestEffect::Write(
@@ -31,34 +38,37 @@ impl TransactionShard {
             ));
         }
         let producer = match requester {
-            InitRequester::Retrying if known.producer.epoch <= Producer::LAST_EPOCH => {
-                if known.status == Status::Empty {
+            InitProducerIdCaller::Retrying if known.producer.epoch <= ProducerIdAndEpoch::LAST_EPOCH => {
+                if known.status == TransactionStatus::Empty {
                     return Ok(RequestEffect::Response(TransactionReply::Producer(
                         known.producer,
                     )));
                 }
                 known.producer
             }
-            InitRequester::NewInstance | InitRequester::Current | InitRequester::Retrying => {
-                next_instance(known.producer, fresh)?
-            }
+            InitProducerIdCaller::NewInstance
+            | InitProducerIdCaller::Current
+            | InitProducerIdCaller::Retrying => next_instance(known.producer, fresh)?,
         };
         let mut initialized = known.initialized(producer, timeout_ms, now.wall_ms);
         initialized.previous_producer_id = requester.previous(known);
-        Ok(answered(initialized))
+        Ok(responded(initialized))
     }
 }
 
-fn answered(transaction: Transaction) -> RequestEffect {
+fn responded(transaction: TransactionMetadata) -> RequestEffect {
     let reply = TransactionReply::Producer(transaction.producer);
     RequestEffect::Write(transaction, Ok(reply))
 }
 
 /// Returns the producer with the next epoch, or the `fresh` producer id if the epochs are exhausted.
-pub(super) fn next_instance(producer: Producer, fresh: Option<ProducerId>) -> Result<Producer, ErrorCode> {
+pub(super) fn next_instance(
+    producer: ProducerIdAndEpoch,
+    fresh: Option<ProducerId>,
+) -> Result<ProducerIdAndEpoch, ErrorCode> {
     if producer.is_spent() {
         fresh
-            .map(Producer::first)
+            .map(ProducerIdAndEpoch::first)
             .ok_or(ErrorCode::CoordinatorNotAvailable)
     } else {
         Ok(producer.next())
@@ -67,7 +77,7 @@ pub(super) fn next_instance(producer: Producer, fresh: Option<ProducerId>) -> Re
 
 /// The kind of producer that requests a new epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum InitRequester {
+pub(super) enum InitProducerIdCaller {
     /// A client that has just started. It permanently fences all earlier instances.
     NewInstance,
     /// The instance that has the current epoch.
@@ -76,9 +86,9 @@ pub(super) enum InitRequester {
     Retrying,
 }
 
-impl InitRequester {
+impl InitProducerIdCaller {
     /// Classifies the request's producer. Returns `None` for a fenced instance.
-    fn of(current: Option<Producer>, known: &Transaction) -> Option<Self> {
+    fn of(current: Option<ProducerIdAndEpoch>, known: &TransactionMetadata) -> Option<Self> {
         match current {
             None => Some(Self::NewInstance),
             Some(producer) if known.is_written_by(producer) => Some(Self::Current),
@@ -88,7 +98,7 @@ impl InitRequester {
     }
 
     /// Returns the previous producer id to store, so that a retry is recognized.
-    pub(super) fn previous(self, known: &Transaction) -> Option<ProducerId> {
+    pub(super) fn previous(self, known: &TransactionMetadata) -> Option<ProducerId> {
         match self {
             Self::NewInstance => None,
             Self::Current => Some(known.producer.id),

@@ -1,9 +1,9 @@
 //! Timer-driven maintenance: aborting timed-out transactions, expiring unused ids and retrying markers.
 
-use super::initialize::InitRequester;
+use super::initialize::InitProducerIdCaller;
 use super::markers::PendingMarkers;
-use super::{Outcome, Status, TransactionShard, TransactionalId, record};
-use crate::runtime::Now;
+use super::{TransactionOutcome, TransactionShard, TransactionStatus, TransactionalId, record};
+use crate::runtime::EventTime;
 
 /// The maximum number of ids that expire in one tick. The rest expire in the following ticks.
 const MAX_EXPIRED_PER_TICK: usize = 10_000;
@@ -13,9 +13,9 @@ impl TransactionShard {
     ///
     /// An open transaction's timeout counts from its start. Clock skew between coordinators never aborts it early: if
     /// the cluster time is unknown, it gets its full timeout again.
-    pub fn loaded(&mut self, now: Now) {
+    pub fn loaded(&mut self, now: EventTime) {
         for (id, transaction) in &self.transactions {
-            if transaction.status == Status::Ongoing {
+            if transaction.status == TransactionStatus::Ongoing {
                 // A damaged record can hold a negative timeout.
                 let timeout_ms = i64::from(transaction.timeout_ms).max(0);
                 let begun = now.deletion_ms.zip(transaction.started_ms);
@@ -33,7 +33,7 @@ impl TransactionShard {
         self.next_expiration_check = Some(now.instant_ms + self.config.expiration_check_interval_ms);
     }
 
-    /// Returns when [`tick`](Self::tick) must next be called, on the clock of [`Now::instant_ms`].
+    /// Returns when [`tick`](Self::tick) must next be called, on the clock of [`EventTime::instant_ms`].
     pub fn next_deadline(&self) -> Option<u64> {
         let marker_retries = self.marker_retries.first().map(|(due, _)| *due);
         let checks = [self.next_timeout_check, self.next_expiration_check];
@@ -41,8 +41,8 @@ impl TransactionShard {
     }
 
     /// Fires all timers that are due.
-    pub fn tick(&mut self, now: Now) -> Outcome {
-        let mut outcome = Outcome::default();
+    pub fn tick(&mut self, now: EventTime) -> TransactionOutcome {
+        let mut outcome = TransactionOutcome::default();
         while self
             .marker_retries
             .first()
@@ -71,7 +71,7 @@ impl TransactionShard {
         outcome
     }
 
-    fn abort_timed_out(&mut self, now: Now, outcome: &mut Outcome) {
+    fn abort_timed_out(&mut self, now: EventTime, outcome: &mut TransactionOutcome) {
         let is_late = |(_, time_is_up): &(_, &u64)| **time_is_up < now.instant_ms;
         let late: Vec<TransactionalId> = self
             .open
@@ -86,20 +86,21 @@ impl TransactionShard {
             tracing::info!(transactional_id = %id, producer = %known.producer, "aborting a transaction that took too long and exceeded its timeout");
             outcome.begin_event();
             // The client may continue, because no other instance has fenced it.
-            let aborted = self.abort_by_coordinator(known, InitRequester::Current, now);
+            let aborted = self.abort_by_coordinator(known, InitProducerIdCaller::Current, now);
             self.write(now, &id, aborted, outcome);
         }
     }
 
-    /// Deletes expired transactional ids, and returns whether more may remain. No id expires while [`Now::deletion_ms`]
+    /// Deletes expired transactional ids, and returns whether more may remain. No id expires while [`EventTime::deletion_ms`]
     /// is unknown.
-    fn expire(&mut self, now: Now, outcome: &mut Outcome) -> bool {
+    fn expire(&mut self, now: EventTime, outcome: &mut TransactionOutcome) -> bool {
         let Some(now_ms) = now.deletion_ms else {
             return false;
         };
         let kept_since = now_ms.saturating_sub(self.config.id_expiration_ms);
         let unused = self.transactions.iter().filter(|(_, transaction)| {
-            let is_idle = transaction.status != Status::Ongoing && transaction.status.ending().is_none();
+            let is_idle =
+                transaction.status != TransactionStatus::Ongoing && transaction.status.ending().is_none();
             is_idle && transaction.updated_ms <= kept_since
         });
         let expired: Vec<TransactionalId> = unused

@@ -3,16 +3,16 @@
 use protocol::batch::EndMarker;
 
 use super::{
-    MarkerCommand, MarkerCommandId, MarkerReport, MarkerResult, Outcome, Partitions, TransactionShard,
-    TransactionalId,
+    MarkerCommand, MarkerCommandId, MarkerReport, MarkerResult, TransactionOutcome, TransactionPartitions,
+    TransactionShard, TransactionalId,
 };
-use crate::runtime::{Barrier, Command, Now};
+use crate::runtime::{DeferredCommand, EventTime, ReleaseCondition};
 
 /// The markers that an ending transaction still needs before it is complete.
 #[derive(Debug)]
 pub(super) struct PendingMarkers {
     /// The partitions whose markers have not been confirmed. It may be empty.
-    pub(super) partitions: Partitions,
+    pub(super) partitions: TransactionPartitions,
     /// The command in progress. Reports for an earlier command are ignored, because this command's markers may still be
     /// in flight to the same partitions and would end the next transaction.
     in_progress: Option<MarkerCommandId>,
@@ -20,7 +20,7 @@ pub(super) struct PendingMarkers {
 
 impl PendingMarkers {
     /// Creates the entry with no command in progress.
-    pub(super) fn new(partitions: Partitions) -> Self {
+    pub(super) fn new(partitions: TransactionPartitions) -> Self {
         let in_progress = None;
         Self {
             partitions,
@@ -32,7 +32,12 @@ impl PendingMarkers {
 impl TransactionShard {
     /// Emits a command to write a prepared transaction's missing markers once its prepare record is committed.
     /// Completes the transaction if no markers are missing.
-    pub(super) fn request_markers(&mut self, now: Now, id: &TransactionalId, outcome: &mut Outcome) {
+    pub(super) fn request_markers(
+        &mut self,
+        now: EventTime,
+        id: &TransactionalId,
+        outcome: &mut TransactionOutcome,
+    ) {
         let (Some(transaction), Some(pending_markers)) =
             (self.transactions.get(id), self.pending_markers.get_mut(id))
         else {
@@ -64,12 +69,17 @@ impl TransactionShard {
             version: transaction.version,
             partitions: pending_markers.partitions.clone(),
         };
-        let after = Barrier::Committed;
-        outcome.commands.push(Command { command, after });
+        let after = ReleaseCondition::Committed;
+        outcome.commands.push(DeferredCommand { command, after });
     }
 
     /// Handles a report about markers, and completes the transaction when the last one is confirmed.
-    pub(super) fn on_marker_report(&mut self, now: Now, report: MarkerReport, outcome: &mut Outcome) {
+    pub(super) fn on_marker_report(
+        &mut self,
+        now: EventTime,
+        report: MarkerReport,
+        outcome: &mut TransactionOutcome,
+    ) {
         let id = report.transactional_id;
         let Some(pending_markers) = self.pending_markers.get_mut(&id) else {
             return;

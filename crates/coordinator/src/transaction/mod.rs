@@ -3,7 +3,7 @@
 //!
 //! **Owns** each transactional id's current producer, its transaction's partitions and result, and the delivery of
 //! markers to those partitions. A [`TransactionShard`] takes a request and the current time, and returns an
-//! [`Outcome`]: records to append, responses, and commands to write markers. Responses and commands each have a
+//! [`TransactionOutcome`]: records to append, responses, and commands to write markers. Responses and commands each have a
 //! [`Barrier`](crate::runtime::Barrier) that they wait for.
 //!
 //! **Never** reads a clock, waits or does I/O. Such inputs (the time, a new producer id, the result of a marker write)
@@ -40,13 +40,14 @@ mod state;
 mod tests;
 mod views;
 
-pub use config::{FeatureLevel, TransactionConfig};
-pub use ids::{Producer, TransactionalId};
-pub use partitions::Partitions;
+pub use config::{TransactionConfig, TransactionFeatureLevel};
+pub use ids::{ProducerIdAndEpoch, TransactionalId};
+pub use partitions::TransactionPartitions;
 pub use request::{
     AddPartitions, EndTransaction, InitializeProducer, MarkerCommand, MarkerCommandId, MarkerReport,
-    MarkerResult, Outcome, Reply, TransactionReply, TransactionRequest, VerifyPartitions,
+    MarkerResult, TransactionOutcome, TransactionReply, TransactionRequest, TransactionResult,
+    VerifyPartitions,
 };
 pub use shard::TransactionShard;
-pub use state::{Status, Transaction};
+pub use state::{TransactionMetadata, TransactionStatus};
 pub use views::{ListFilter, ListedTransaction, TransactionStats, TransactionView};

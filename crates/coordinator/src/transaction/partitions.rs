@@ -7,9 +7,9 @@ use protocol::{PartitionIndex, TopicName};
 /// A set of partitions by topic name, because the records have no topic ids. A topic that is deleted and recreated with
 /// the same name counts as the same topic, as it does for the producer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Partitions(BTreeMap<TopicName, BTreeSet<PartitionIndex>>);
+pub struct TransactionPartitions(BTreeMap<TopicName, BTreeSet<PartitionIndex>>);
 
-impl Partitions {
+impl TransactionPartitions {
     /// Adds a partition.
     pub fn insert(&mut self, topic: TopicName, partition: PartitionIndex) {
         self.0.entry(topic).or_default().insert(partition);
@@ -58,7 +58,7 @@ impl Partitions {
     }
 }
 
-impl FromIterator<(TopicName, PartitionIndex)> for Partitions {
+impl FromIterator<(TopicName, PartitionIndex)> for TransactionPartitions {
     fn from_iter<I: IntoIterator<Item = (TopicName, PartitionIndex)>>(partitions: I) -> Self {
         let mut all = Self::default();
         for (topic, partition) in partitions {

@@ -12,9 +12,12 @@ use bytes::Bytes;
 use protocol::batch::TransactionVersion;
 use protocol::{InvalidTopicName, PartitionIndex, ProducerEpoch, ProducerId, TopicName};
 
-use super::{FeatureLevel, Partitions, Producer, Status, Transaction, TransactionalId};
+use super::{
+    ProducerIdAndEpoch, TransactionFeatureLevel, TransactionMetadata, TransactionPartitions,
+    TransactionStatus, TransactionalId,
+};
 use crate::runtime::CoordinatorRecord;
-use crate::wire::{Reader, WireError, Writer};
+use crate::wire::{WireError, WireReader, WireWriter};
 
 const KEY_VERSION: i16 = 0;
 const PREVIOUS_PRODUCER_ID: u32 = 0;
@@ -55,7 +58,7 @@ enum ValueEncoding {
 }
 
 /// Returns the maximum size in a batch of this transaction's record, in any of its later states.
-pub(super) fn largest_size(id: &TransactionalId, transaction: &Transaction) -> usize {
+pub(super) fn largest_size(id: &TransactionalId, transaction: &TransactionMetadata) -> usize {
     /// The maximum size of the three tagged fields.
     const TAGS: usize = 3 * 10;
     let value = encode_value(transaction, ValueEncoding::Plain);
@@ -72,11 +75,11 @@ pub(super) fn largest_size(id: &TransactionalId, transaction: &Transaction) -> u
 /// set, the record uses version 1 at any feature level. Every node that reads this topic supports both versions.
 pub fn encode(
     id: &TransactionalId,
-    transaction: Option<&Transaction>,
-    level: FeatureLevel,
+    transaction: Option<&TransactionMetadata>,
+    level: TransactionFeatureLevel,
 ) -> CoordinatorRecord {
     let value = transaction.map(|transaction| {
-        let form = if level > FeatureLevel::Plain || !tags(transaction).is_empty() {
+        let form = if level > TransactionFeatureLevel::Plain || !tags(transaction).is_empty() {
             ValueEncoding::Compact
         } else {
             ValueEncoding::Plain
@@ -90,21 +93,21 @@ pub fn encode(
 }
 
 fn encode_key(id: &TransactionalId) -> Bytes {
-    let mut key = Writer::default();
+    let mut key = WireWriter::default();
     key.i16(KEY_VERSION);
     key.string(id.as_str());
     key.finish()
 }
 
-fn encode_value(transaction: &Transaction, form: ValueEncoding) -> Bytes {
-    let mut value = Writer::default();
+fn encode_value(transaction: &TransactionMetadata, form: ValueEncoding) -> Bytes {
+    let mut value = WireWriter::default();
     value.i16(i16::from(form == ValueEncoding::Compact));
     value.flexible = form == ValueEncoding::Compact;
     value.i64(transaction.producer.id.0);
     value.i16(transaction.producer.epoch.0);
     value.i32(transaction.timeout_ms);
     value.i8(transaction.status as i8);
-    if transaction.status == Status::Empty {
+    if transaction.status == TransactionStatus::Empty {
         value.null_bytes();
     } else {
         put_partitions(&mut value, &transaction.partitions);
@@ -116,8 +119,8 @@ fn encode_value(transaction: &Transaction, form: ValueEncoding) -> Bytes {
         value.tagged_fields(tags.len() as u32);
         for (tag, content) in tags {
             value.next_tagged_field(tag, |field| match content {
-                Tag::Id(id) => field.i64(id.0),
-                Tag::Version(version) => field.i16(version),
+                TaggedFieldValue::Id(id) => field.i64(id.0),
+                TaggedFieldValue::Version(version) => field.i16(version),
             });
         }
     }
@@ -126,24 +129,24 @@ fn encode_value(transaction: &Transaction, form: ValueEncoding) -> Bytes {
 
 /// The value of a tagged field.
 #[derive(Clone, Copy)]
-enum Tag {
+enum TaggedFieldValue {
     Id(ProducerId),
     Version(i16),
 }
 
 /// Returns the tagged fields that have non-default values.
-fn tags(transaction: &Transaction) -> Vec<(u32, Tag)> {
-    let id = |tag, id: Option<ProducerId>| Some((tag, Tag::Id(id?)));
+fn tags(transaction: &TransactionMetadata) -> Vec<(u32, TaggedFieldValue)> {
+    let id = |tag, id: Option<ProducerId>| Some((tag, TaggedFieldValue::Id(id?)));
     let version = match transaction.version {
         TransactionVersion::V1 => None,
-        TransactionVersion::V2 => Some((CLIENT_VERSION, Tag::Version(2))),
+        TransactionVersion::V2 => Some((CLIENT_VERSION, TaggedFieldValue::Version(2))),
     };
     let previous = id(PREVIOUS_PRODUCER_ID, transaction.previous_producer_id);
     let next = id(NEXT_PRODUCER_ID, transaction.next_producer_id);
     [previous, next, version].into_iter().flatten().collect()
 }
 
-fn put_partitions(value: &mut Writer, partitions: &Partitions) {
+fn put_partitions(value: &mut WireWriter, partitions: &TransactionPartitions) {
     value.count(partitions.topics().len());
     for (topic, partitions) in partitions.topics() {
         value.string(topic.as_str());
@@ -161,8 +164,8 @@ fn put_partitions(value: &mut Writer, partitions: &Partitions) {
 pub fn decode(
     key: &[u8],
     value: Option<&[u8]>,
-) -> Result<(TransactionalId, Option<Transaction>), RecordError> {
-    let mut key = Reader::new(key);
+) -> Result<(TransactionalId, Option<TransactionMetadata>), RecordError> {
+    let mut key = WireReader::new(key);
     let version = key.i16()?;
     if version != KEY_VERSION {
         return Err(RecordError::Key(version));
@@ -173,20 +176,22 @@ pub fn decode(
 }
 
 /// Decodes only a record's status. Returns `None` for a tombstone or an unreadable record.
-pub fn status(record: &CoordinatorRecord) -> Option<Status> {
-    let mut value = Reader::new(record.value.as_ref()?);
+pub fn status(record: &CoordinatorRecord) -> Option<TransactionStatus> {
+    let mut value = WireReader::new(record.value.as_ref()?);
     let _version = value.i16().ok()?;
     let _producer = (value.i64().ok()?, value.i16().ok()?);
     let _timeout_ms = value.i32().ok()?;
     status_of(value.i8().ok()?)
 }
 
-fn status_of(number: i8) -> Option<Status> {
-    Status::ALL.into_iter().find(|status| *status as i8 == number)
+fn status_of(number: i8) -> Option<TransactionStatus> {
+    TransactionStatus::ALL
+        .into_iter()
+        .find(|status| *status as i8 == number)
 }
 
-fn decode_value(value: &[u8]) -> Result<Transaction, RecordError> {
-    let mut value = Reader::new(value);
+fn decode_value(value: &[u8]) -> Result<TransactionMetadata, RecordError> {
+    let mut value = WireReader::new(value);
     value.flexible = match value.i16()? {
         0 => false,
         1 => true,
@@ -197,7 +202,7 @@ fn decode_value(value: &[u8]) -> Result<Transaction, RecordError> {
     if epoch < 0 {
         return Err(RecordError::Epoch(epoch));
     }
-    let producer = Producer {
+    let producer = ProducerIdAndEpoch {
         id,
         epoch: ProducerEpoch(epoch),
     };
@@ -205,9 +210,9 @@ fn decode_value(value: &[u8]) -> Result<Transaction, RecordError> {
     let number = value.i8()?;
     let status = status_of(number).ok_or(RecordError::Status(number))?;
     let partitions = get_partitions(&mut value)?;
-    let mut transaction = Transaction::new(producer, timeout_ms, value.i64()?);
+    let mut transaction = TransactionMetadata::new(producer, timeout_ms, value.i64()?);
     transaction.status = status;
-    if status != Status::Empty {
+    if status != TransactionStatus::Empty {
         transaction.partitions = partitions;
     }
     transaction.started_ms = known(value.i64()?);
@@ -220,8 +225,8 @@ fn known(number: i64) -> Option<i64> {
     (number >= 0).then_some(number)
 }
 
-fn get_partitions(value: &mut Reader<'_>) -> Result<Partitions, RecordError> {
-    let mut read = Partitions::default();
+fn get_partitions(value: &mut WireReader<'_>) -> Result<TransactionPartitions, RecordError> {
+    let mut read = TransactionPartitions::default();
     // Here and below, each element consumes input, so a bogus count fails at the end of the record.
     for _ in 0..value.nullable_count()?.unwrap_or(0) {
         let topic = TopicName::new(value.string()?)?;
@@ -237,7 +242,7 @@ fn get_partitions(value: &mut Reader<'_>) -> Result<Partitions, RecordError> {
     Ok(read)
 }
 
-fn get_tags(value: &mut Reader<'_>, transaction: &mut Transaction) -> Result<(), WireError> {
+fn get_tags(value: &mut WireReader<'_>, transaction: &mut TransactionMetadata) -> Result<(), WireError> {
     value.known_tagged_fields(|tag, mut content| {
         match tag {
             PREVIOUS_PRODUCER_ID => {

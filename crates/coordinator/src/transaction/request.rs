@@ -6,14 +6,17 @@
 use protocol::batch::{EndMarker, TransactionEnd, TransactionVersion};
 use protocol::{CoordinatorEpoch, ErrorCode, ProducerId};
 
-use super::{ListFilter, ListedTransaction, Partitions, Producer, TransactionView, TransactionalId};
+use super::{
+    ListFilter, ListedTransaction, ProducerIdAndEpoch, TransactionPartitions, TransactionView,
+    TransactionalId,
+};
 use crate::runtime;
 
 /// The records, responses and marker commands that an event produced.
-pub type Outcome = runtime::Outcome<Reply, MarkerCommand>;
+pub type TransactionOutcome = runtime::CoordinatorResult<TransactionResult, MarkerCommand>;
 
 /// A response or an error. The error codes are those of the latest versions of Kafka's APIs.
-pub type Reply = Result<TransactionReply, ErrorCode>;
+pub type TransactionResult = Result<TransactionReply, ErrorCode>;
 
 /// A request to a [`TransactionShard`](super::TransactionShard).
 #[derive(Clone, Debug)]
@@ -44,7 +47,7 @@ pub struct InitializeProducer {
     /// The transaction timeout, in milliseconds.
     pub timeout_ms: i32,
     /// The client's current producer id and epoch (KIP-360). `None` for a new client, which fences all earlier ones.
-    pub current: Option<Producer>,
+    pub current: Option<ProducerIdAndEpoch>,
     /// An unused producer id, for a new transactional id or one whose epochs are exhausted. `None` if none could be
     /// allocated. A request that needs one then fails with COORDINATOR_NOT_AVAILABLE, and the client retries.
     pub fresh_producer_id: Option<ProducerId>,
@@ -56,9 +59,9 @@ pub struct AddPartitions {
     /// The transactional id.
     pub transactional_id: TransactionalId,
     /// The client's producer id and epoch.
-    pub producer: Producer,
+    pub producer: ProducerIdAndEpoch,
     /// The partitions to add, all of which exist. A group is represented by its `__consumer_offsets` partition.
-    pub partitions: Partitions,
+    pub partitions: TransactionPartitions,
     /// The client's protocol.
     pub version: TransactionVersion,
 }
@@ -69,9 +72,9 @@ pub struct VerifyPartitions {
     /// The transactional id.
     pub transactional_id: TransactionalId,
     /// The client's producer id and epoch.
-    pub producer: Producer,
+    pub producer: ProducerIdAndEpoch,
     /// The partitions to verify.
-    pub partitions: Partitions,
+    pub partitions: TransactionPartitions,
 }
 
 /// A request to commit or abort a transaction (EndTxn).
@@ -80,12 +83,12 @@ pub struct EndTransaction {
     /// The transactional id.
     pub transactional_id: TransactionalId,
     /// The client's producer id and epoch.
-    pub producer: Producer,
+    pub producer: ProducerIdAndEpoch,
     /// Whether to commit or abort.
     pub end: TransactionEnd,
     /// The client's protocol.
     pub version: TransactionVersion,
-    /// An unused producer id. It is only used if the version is V2 and [`Producer::is_spent`] is true for `producer`.
+    /// An unused producer id. It is only used if the version is V2 and [`ProducerIdAndEpoch::is_spent`] is true for `producer`.
     /// `None` if none could be allocated, as in [`InitializeProducer`].
     pub fresh_producer_id: Option<ProducerId>,
 }
@@ -116,13 +119,13 @@ pub struct MarkerCommand {
     /// The command's id, which its reports must carry.
     pub command_id: MarkerCommandId,
     /// The producer id and epoch for the markers.
-    pub producer: Producer,
+    pub producer: ProducerIdAndEpoch,
     /// The transaction's result and this coordinator's epoch.
     pub marker: EndMarker,
     /// The protocol by which the partition validates the producer epoch.
     pub version: TransactionVersion,
     /// The partitions that need a marker.
-    pub partitions: Partitions,
+    pub partitions: TransactionPartitions,
 }
 
 /// A progress report for a marker command.
@@ -141,7 +144,7 @@ pub struct MarkerReport {
 pub enum MarkerResult {
     /// The markers are committed in these partitions, or the partitions are deleted. A partition counts as deleted if
     /// it is missing from a cluster image that is at least as new as this coordinator's leadership.
-    Settled(Partitions),
+    Settled(TransactionPartitions),
     /// A partition returned TRANSACTION_COORDINATOR_FENCED or INVALID_PRODUCER_EPOCH, so a newer coordinator exists.
     /// The whole command is abandoned, and none of its markers are in flight. If this coordinator remains the leader,
     /// it retries the missing markers after a delay.
@@ -152,11 +155,11 @@ pub enum MarkerResult {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TransactionReply {
     /// The producer id and epoch that the client must use from now on.
-    Producer(Producer),
+    Producer(ProducerIdAndEpoch),
     /// The request succeeded.
     Done,
     /// The partitions that are not in the transaction. They get TRANSACTION_ABORTABLE.
-    Missing(Partitions),
+    Missing(TransactionPartitions),
     /// The description of one transactional id.
     Described(TransactionView),
     /// The transactional ids that match the filter.

@@ -8,10 +8,11 @@ use protocol::{CoordinatorEpoch, ErrorCode};
 use super::markers::PendingMarkers;
 use super::record::{self, RecordError};
 use super::{
-    AddPartitions, Outcome, Partitions, Producer, Reply, Status, Transaction, TransactionConfig,
-    TransactionReply, TransactionRequest, TransactionalId, VerifyPartitions,
+    AddPartitions, ProducerIdAndEpoch, TransactionConfig, TransactionMetadata, TransactionOutcome,
+    TransactionPartitions, TransactionReply, TransactionRequest, TransactionResult, TransactionStatus,
+    TransactionalId, VerifyPartitions,
 };
-use crate::runtime::{Barrier, Now, ReplyToken, Response};
+use crate::runtime::{DeferredResponse, EventTime, ReleaseCondition, ReplyToken};
 
 /// The effect of an accepted request.
 #[derive(Debug)]
@@ -19,7 +20,7 @@ pub(super) enum RequestEffect {
     /// Respond without changing any state.
     Response(TransactionReply),
     /// Write this new state, and then respond.
-    Write(Transaction, Reply),
+    Write(TransactionMetadata, TransactionResult),
 }
 
 /// The state of all transactional ids in one `__transaction_state` partition.
@@ -32,8 +33,8 @@ pub struct TransactionShard {
     pub(super) config: TransactionConfig,
     pub(super) epoch: CoordinatorEpoch,
     /// The persistent state. The fields below are derived from it and from marker reports.
-    pub(super) transactions: BTreeMap<TransactionalId, Transaction>,
-    /// The deadline of each open transaction, on the clock of [`Now::instant_ms`].
+    pub(super) transactions: BTreeMap<TransactionalId, TransactionMetadata>,
+    /// The deadline of each open transaction, on the clock of [`EventTime::instant_ms`].
     pub(super) open: BTreeMap<TransactionalId, u64>,
     /// The missing markers of each ending transaction.
     pub(super) pending_markers: BTreeMap<TransactionalId, PendingMarkers>,
@@ -86,10 +87,15 @@ impl TransactionShard {
     }
 
     /// Handles one request.
-    pub fn handle(&mut self, now: Now, token: ReplyToken, request: TransactionRequest) -> Outcome {
-        let mut outcome = Outcome::default();
+    pub fn handle(
+        &mut self,
+        now: EventTime,
+        token: ReplyToken,
+        request: TransactionRequest,
+    ) -> TransactionOutcome {
+        let mut outcome = TransactionOutcome::default();
         let (reply, after) = self.reply(now, request, &mut outcome);
-        outcome.replies.push(Response { token, reply, after });
+        outcome.replies.push(DeferredResponse { token, reply, after });
         outcome
     }
 
@@ -106,9 +112,14 @@ impl TransactionShard {
         }
     }
 
-    fn reply(&mut self, now: Now, request: TransactionRequest, outcome: &mut Outcome) -> (Reply, Barrier) {
+    fn reply(
+        &mut self,
+        now: EventTime,
+        request: TransactionRequest,
+        outcome: &mut TransactionOutcome,
+    ) -> (TransactionResult, ReleaseCondition) {
         if let Some(refused) = self.validation_error(&request) {
-            return (Err(refused), Barrier::Now);
+            return (Err(refused), ReleaseCondition::Now);
         }
         let (id, step) = match request {
             TransactionRequest::Initialize(request) => {
@@ -122,7 +133,7 @@ impl TransactionShard {
             }
             TransactionRequest::Report(report) => {
                 self.on_marker_report(now, report, outcome);
-                return (Ok(TransactionReply::Done), Barrier::Now);
+                return (Ok(TransactionReply::Done), ReleaseCondition::Now);
             }
             TransactionRequest::Verify(request) => {
                 let reply = self.verify(&request);
@@ -134,18 +145,18 @@ impl TransactionShard {
             }
             TransactionRequest::List(filter) => {
                 let listed = TransactionReply::Listed(self.list(&filter, now));
-                return (Ok(listed), Barrier::Committed);
+                return (Ok(listed), ReleaseCondition::Committed);
             }
         };
         match step {
             // The client retries, so it does not matter whether the pending records are committed.
-            Err(refused) if refused.is_retriable() => (Err(refused), Barrier::Now),
+            Err(refused) if refused.is_retriable() => (Err(refused), ReleaseCondition::Now),
             // Clients treat other errors as final, so they must not depend on state that a failover could undo.
-            Err(refused) => (Err(refused), Barrier::Committed),
-            Ok(RequestEffect::Response(reply)) => (Ok(reply), Barrier::Committed),
+            Err(refused) => (Err(refused), ReleaseCondition::Committed),
+            Ok(RequestEffect::Response(reply)) => (Ok(reply), ReleaseCondition::Committed),
             Ok(RequestEffect::Write(transaction, reply)) => {
                 self.write(now, &id, transaction, outcome);
-                (reply, Barrier::Committed)
+                (reply, ReleaseCondition::Committed)
             }
         }
     }
@@ -173,7 +184,11 @@ impl TransactionShard {
         }
     }
 
-    fn add(&self, now: Now, request: AddPartitions) -> (TransactionalId, Result<RequestEffect, ErrorCode>) {
+    fn add(
+        &self,
+        now: EventTime,
+        request: AddPartitions,
+    ) -> (TransactionalId, Result<RequestEffect, ErrorCode>) {
         let id = request.transactional_id;
         let step = self.joined(now, &id, request.producer, request.partitions, request.version);
         (id, step)
@@ -181,10 +196,10 @@ impl TransactionShard {
 
     fn joined(
         &self,
-        now: Now,
+        now: EventTime,
         id: &TransactionalId,
-        producer: Producer,
-        partitions: Partitions,
+        producer: ProducerIdAndEpoch,
+        partitions: TransactionPartitions,
         version: TransactionVersion,
     ) -> Result<RequestEffect, ErrorCode> {
         let known = self.transactions.get(id);
@@ -229,10 +244,10 @@ impl TransactionShard {
     /// ending.
     pub(super) fn write(
         &mut self,
-        now: Now,
+        now: EventTime,
         id: &TransactionalId,
-        transaction: Transaction,
-        outcome: &mut Outcome,
+        transaction: TransactionMetadata,
+        outcome: &mut TransactionOutcome,
     ) {
         if let Some(earlier) = self.transactions.get(id) {
             transaction.assert_follows(earlier);
@@ -241,7 +256,7 @@ impl TransactionShard {
         outcome
             .records
             .push(record::encode(id, Some(&transaction), level));
-        if transaction.status == Status::Ongoing {
+        if transaction.status == TransactionStatus::Ongoing {
             let time_is_up = now
                 .instant_ms
                 .saturating_add(transaction.timeout_ms.unsigned_abs().into());

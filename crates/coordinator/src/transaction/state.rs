@@ -3,12 +3,12 @@
 use protocol::batch::{TransactionEnd, TransactionVersion};
 use protocol::{ProducerEpoch, ProducerId};
 
-use super::{Partitions, Producer};
+use super::{ProducerIdAndEpoch, TransactionPartitions};
 
 /// The state of a transaction. The discriminants are the values in Kafka's records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i8)]
-pub enum Status {
+pub enum TransactionStatus {
     /// The producer is initialized and has not started a transaction.
     Empty = 0,
     /// Partitions have been added to the transaction.
@@ -23,7 +23,7 @@ pub enum Status {
     CompleteAbort = 5,
 }
 
-impl Status {
+impl TransactionStatus {
     /// All states, ordered by discriminant.
     pub const ALL: [Self; 6] = [
         Self::Empty,
@@ -63,9 +63,9 @@ impl Status {
 
 /// The full state of a transactional id, as stored in its latest record.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Transaction {
+pub struct TransactionMetadata {
     /// The current producer id and epoch. While markers are being written, this is the markers' epoch.
-    pub producer: Producer,
+    pub producer: ProducerIdAndEpoch,
     /// The producer id of the previous epoch, if the same client instance received the current epoch. That instance may
     /// retry because the response was lost. See [`last`](Self::last).
     pub previous_producer_id: Option<ProducerId>,
@@ -74,9 +74,9 @@ pub struct Transaction {
     /// The transaction timeout, in milliseconds.
     pub timeout_ms: i32,
     /// The transaction's state.
-    pub status: Status,
+    pub status: TransactionStatus,
     /// The transaction's partitions. While markers are being written, it still lists all partitions that get one.
-    pub partitions: Partitions,
+    pub partitions: TransactionPartitions,
     /// The time of the last change, in milliseconds since 1970. It increases strictly, so it also identifies the
     /// change.
     pub updated_ms: i64,
@@ -86,16 +86,16 @@ pub struct Transaction {
     pub version: TransactionVersion,
 }
 
-impl Transaction {
+impl TransactionMetadata {
     /// Creates the state of a new transactional id, with no transaction started.
-    pub(super) fn new(producer: Producer, timeout_ms: i32, now_ms: i64) -> Self {
+    pub(super) fn new(producer: ProducerIdAndEpoch, timeout_ms: i32, now_ms: i64) -> Self {
         Self {
             producer,
             previous_producer_id: None,
             next_producer_id: None,
             timeout_ms,
-            status: Status::Empty,
-            partitions: Partitions::default(),
+            status: TransactionStatus::Empty,
+            partitions: TransactionPartitions::default(),
             updated_ms: now_ms,
             started_ms: None,
             version: TransactionVersion::V1,
@@ -108,23 +108,23 @@ impl Transaction {
     ///
     /// Not every version of Kafka's record has a field for the previous epoch, so it is derived from the previous
     /// producer id.
-    pub fn last(&self) -> Option<Producer> {
+    pub fn last(&self) -> Option<ProducerIdAndEpoch> {
         let id = self.previous_producer_id?;
         let epoch = if id == self.producer.id {
             ProducerEpoch(self.producer.epoch.0.checked_sub(1).filter(|&epoch| epoch >= 0)?)
         } else {
-            Producer::LAST_EPOCH
+            ProducerIdAndEpoch::LAST_EPOCH
         };
-        Some(Producer { id, epoch })
+        Some(ProducerIdAndEpoch { id, epoch })
     }
 
     /// Whether `producer` is the current producer. The epoch that is reserved for fencing never matches.
-    pub fn is_written_by(&self, producer: Producer) -> bool {
-        producer == self.producer && producer.epoch <= Producer::LAST_EPOCH
+    pub fn is_written_by(&self, producer: ProducerIdAndEpoch) -> bool {
+        producer == self.producer && producer.epoch <= ProducerIdAndEpoch::LAST_EPOCH
     }
 
     /// Returns the `Empty` state for a new producer instance, or for a new epoch of the same instance.
-    pub(super) fn initialized(&self, producer: Producer, timeout_ms: i32, now_ms: i64) -> Self {
+    pub(super) fn initialized(&self, producer: ProducerIdAndEpoch, timeout_ms: i32, now_ms: i64) -> Self {
         Self {
             previous_producer_id: self.previous_producer_id,
             ..Self::new(producer, timeout_ms, self.later(now_ms))
@@ -133,9 +133,14 @@ impl Transaction {
 
     /// Returns the state with more partitions added, starting the transaction if necessary. The client has now used its
     /// epoch, so the previous producer id is cleared.
-    pub(super) fn joined(&self, more: Partitions, version: TransactionVersion, now_ms: i64) -> Self {
-        let mut joined = self.changed(Status::Ongoing, now_ms);
-        if self.status != Status::Ongoing {
+    pub(super) fn joined(
+        &self,
+        more: TransactionPartitions,
+        version: TransactionVersion,
+        now_ms: i64,
+    ) -> Self {
+        let mut joined = self.changed(TransactionStatus::Ongoing, now_ms);
+        if self.status != TransactionStatus::Ongoing {
             joined.started_ms = Some(joined.updated_ms);
         }
         joined.previous_producer_id = None;
@@ -147,11 +152,11 @@ impl Transaction {
     /// Returns the `PrepareCommit` or `PrepareAbort` state. The caller sets the next producer id and epoch.
     pub(super) fn prepared(&self, end: TransactionEnd, version: TransactionVersion, now_ms: i64) -> Self {
         let status = match end {
-            TransactionEnd::Commit => Status::PrepareCommit,
-            TransactionEnd::Abort => Status::PrepareAbort,
+            TransactionEnd::Commit => TransactionStatus::PrepareCommit,
+            TransactionEnd::Abort => TransactionStatus::PrepareAbort,
         };
         let mut prepared = self.changed(status, now_ms);
-        if self.status != Status::Ongoing {
+        if self.status != TransactionStatus::Ongoing {
             // No partition was added, so the transaction also starts now.
             prepared.started_ms = Some(prepared.updated_ms);
         }
@@ -162,18 +167,18 @@ impl Transaction {
     /// Returns the `CompleteCommit` or `CompleteAbort` state, for when all markers are written.
     pub(super) fn completed(&self, end: TransactionEnd, now_ms: i64) -> Self {
         let status = match end {
-            TransactionEnd::Commit => Status::CompleteCommit,
-            TransactionEnd::Abort => Status::CompleteAbort,
+            TransactionEnd::Commit => TransactionStatus::CompleteCommit,
+            TransactionEnd::Abort => TransactionStatus::CompleteAbort,
         };
         let mut completed = self.changed(status, now_ms);
-        completed.partitions = Partitions::default();
+        completed.partitions = TransactionPartitions::default();
         if let Some(next) = completed.next_producer_id.take() {
-            completed.producer = Producer::first(next);
+            completed.producer = ProducerIdAndEpoch::first(next);
         }
         completed
     }
 
-    fn changed(&self, status: Status, now_ms: i64) -> Self {
+    fn changed(&self, status: TransactionStatus, now_ms: i64) -> Self {
         Self {
             status,
             updated_ms: self.later(now_ms),
@@ -192,7 +197,7 @@ impl Transaction {
             if now.id == before.id {
                 now.epoch >= before.epoch
             } else {
-                now == Producer::first(now.id)
+                now == ProducerIdAndEpoch::first(now.id)
             },
             "the producer epoch must not decrease: {now} after {before}"
         );
@@ -201,14 +206,20 @@ impl Transaction {
             "each change must have a later timestamp than the previous one"
         );
         let may_follow = match self.status {
-            Status::Empty | Status::Ongoing => earlier.status.ending().is_none(),
-            Status::PrepareCommit => earlier.status == Status::Ongoing,
-            Status::PrepareAbort => earlier.status.ending().is_none(),
-            Status::CompleteCommit => {
-                matches!(earlier.status, Status::PrepareCommit | Status::CompleteCommit)
+            TransactionStatus::Empty | TransactionStatus::Ongoing => earlier.status.ending().is_none(),
+            TransactionStatus::PrepareCommit => earlier.status == TransactionStatus::Ongoing,
+            TransactionStatus::PrepareAbort => earlier.status.ending().is_none(),
+            TransactionStatus::CompleteCommit => {
+                matches!(
+                    earlier.status,
+                    TransactionStatus::PrepareCommit | TransactionStatus::CompleteCommit
+                )
             }
-            Status::CompleteAbort => {
-                matches!(earlier.status, Status::PrepareAbort | Status::CompleteAbort)
+            TransactionStatus::CompleteAbort => {
+                matches!(
+                    earlier.status,
+                    TransactionStatus::PrepareAbort | TransactionStatus::CompleteAbort
+                )
             }
         };
         assert!(may_follow, "{:?} after {:?}", self.status, earlier.status);

@@ -4,9 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::{ErrorCode, ProducerId};
 
-use super::{Partitions, Producer, Status, TransactionReply, TransactionShard, TransactionalId};
+use super::{
+    ProducerIdAndEpoch, TransactionPartitions, TransactionReply, TransactionShard, TransactionStatus,
+    TransactionalId,
+};
 use crate::group::TopicPattern;
-use crate::runtime::Now;
+use crate::runtime::EventTime;
 
 /// The description of one transactional id.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,16 +17,16 @@ pub struct TransactionView {
     /// The transactional id.
     pub transactional_id: TransactionalId,
     /// The transaction's state.
-    pub status: Status,
+    pub status: TransactionStatus,
     /// The current producer id and epoch.
-    pub producer: Producer,
+    pub producer: ProducerIdAndEpoch,
     /// The transaction timeout, in milliseconds.
     pub timeout_ms: i32,
     /// When the transaction began, in ms since 1970.
     pub started_ms: Option<i64>,
     /// The partitions in which the transaction is open. For an ending transaction, these are the partitions without a
     /// marker.
-    pub partitions: Partitions,
+    pub partitions: TransactionPartitions,
 }
 
 /// One entry of a ListTransactions response.
@@ -34,14 +37,14 @@ pub struct ListedTransaction {
     /// The producer id.
     pub producer_id: ProducerId,
     /// The transaction's state.
-    pub status: Status,
+    pub status: TransactionStatus,
 }
 
 /// The filters of a ListTransactions request. An id must match all filters that are set.
 #[derive(Clone, Debug, Default)]
 pub struct ListFilter {
     /// The states to match, or `None` for any state. The set is empty if the client named only unknown states.
-    pub statuses: Option<BTreeSet<Status>>,
+    pub statuses: Option<BTreeSet<TransactionStatus>>,
     /// The producer ids to match. An empty set matches any id.
     pub producer_ids: BTreeSet<ProducerId>,
     /// Matches transactions that started more than this many milliseconds ago. As in Kafka, ids that never started a
@@ -55,7 +58,7 @@ pub struct ListFilter {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TransactionStats {
     /// The number of ids in each state.
-    pub ids: BTreeMap<Status, usize>,
+    pub ids: BTreeMap<TransactionStatus, usize>,
     /// The start time of the oldest transaction that is still open in any partition, in milliseconds since 1970.
     /// `read_committed` consumers wait for it.
     pub oldest_open_ms: Option<i64>,
@@ -81,8 +84,8 @@ impl TransactionShard {
         }))
     }
 
-    pub(super) fn list(&self, filter: &ListFilter, now: Now) -> Vec<ListedTransaction> {
-        let passes = |id: &TransactionalId, known: &super::Transaction| {
+    pub(super) fn list(&self, filter: &ListFilter, now: EventTime) -> Vec<ListedTransaction> {
+        let passes = |id: &TransactionalId, known: &super::TransactionMetadata| {
             let is_longer = |than: i64| {
                 known
                     .started_ms
@@ -110,15 +113,15 @@ impl TransactionShard {
     }
 
     /// Returns the shard's statistics, for metrics.
-    pub fn census(&self) -> TransactionStats {
-        let mut census = TransactionStats {
+    pub fn counts(&self) -> TransactionStats {
+        let mut counts = TransactionStats {
             oldest_open_ms: self.oldest_open_ms(),
             ..TransactionStats::default()
         };
         for transaction in self.transactions.values() {
-            *census.ids.entry(transaction.status).or_default() += 1;
+            *counts.ids.entry(transaction.status).or_default() += 1;
         }
-        census
+        counts
     }
 
     fn oldest_open_ms(&self) -> Option<i64> {

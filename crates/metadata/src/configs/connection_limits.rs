@@ -2,7 +2,7 @@
 
 use security::quota::connection_rate;
 
-use super::def::Synonym;
+use super::def::BrokerSynonym;
 use super::listener_keys::listener_prefix;
 use super::resolve::{ConfigSource, NodeDefaults, node_setting, node_values};
 use crate::ClusterImage;
@@ -76,7 +76,7 @@ fn applies_dynamic_limits(image: &ClusterImage, node: &NodeDefaults) -> bool {
 /// The nearest value of a limit. A dynamic 0, which an earlier version may have stored, is skipped: no client could
 /// connect to remove it.
 fn limit(image: &ClusterImage, node: &NodeDefaults, key: &'static str) -> u32 {
-    let nearest = node_values(image, Synonym::of(key), node).find_map(|found| {
+    let nearest = node_values(image, BrokerSynonym::of(key), node).find_map(|found| {
         let value: u32 = found.value.trim().parse().ok()?;
         let is_static = found.source == ConfigSource::StaticBroker;
         (is_static || (value > 0 && applies_dynamic_limits(image, node))).then_some(value)

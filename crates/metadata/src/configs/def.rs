@@ -5,7 +5,7 @@ pub const HIDDEN: &str = "[hidden]";
 
 /// Kafka's type of a key; the discriminants are those of DescribeConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ConfigKind {
+pub enum ConfigType {
     /// `true` or `false`.
     Boolean = 1,
     /// A string.
@@ -24,7 +24,7 @@ pub enum ConfigKind {
 
 /// The values that a key accepts.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Valid {
+pub enum ValidValues {
     /// Any value of the key's type.
     Any,
     /// Any non-empty value.
@@ -64,7 +64,7 @@ pub enum UpdateMode {
 
 /// A node key that provides a topic key's default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Synonym {
+pub struct BrokerSynonym {
     /// The node's key.
     pub key: &'static str,
     /// The factor from the node key's unit to the topic key's, such as 3,600,000 from `log.retention.hours` to
@@ -72,7 +72,7 @@ pub struct Synonym {
     pub scale: i64,
 }
 
-impl Synonym {
+impl BrokerSynonym {
     /// A node's key in the topic key's own unit.
     pub const fn of(key: &'static str) -> Self {
         Self { key, scale: 1 }
@@ -98,15 +98,15 @@ pub struct ConfigDef {
     /// Kafka's name; Ottla's own begin with `ottla.`.
     pub name: &'static str,
     /// The type of its values.
-    pub kind: ConfigKind,
+    pub kind: ConfigType,
     /// The built-in default. `None` if there is none, or if it depends on something else that `doc` explains.
     pub default: Option<&'static str>,
     /// When a change takes effect. Topic keys always use `ClusterWide`.
     pub update: UpdateMode,
     /// For a topic key, the node keys that provide its default. The first one that is set applies.
-    pub synonyms: &'static [Synonym],
+    pub synonyms: &'static [BrokerSynonym],
     /// The accepted values.
-    pub valid: Valid,
+    pub valid: ValidValues,
     /// One or two sentences for users.
     pub doc: &'static str,
 }
@@ -172,35 +172,35 @@ impl ConfigDef {
     pub fn check(&self, value: &str) -> Result<(), ConfigError> {
         let value_trimmed = value.trim();
         let result = match self.kind {
-            _ if matches!(self.valid, Valid::Only(..)) => self.check_neutral(value_trimmed),
-            ConfigKind::Boolean => match value_trimmed.to_ascii_lowercase().as_str() {
+            _ if matches!(self.valid, ValidValues::Only(..)) => self.check_neutral(value_trimmed),
+            ConfigType::Boolean => match value_trimmed.to_ascii_lowercase().as_str() {
                 "true" | "false" => Ok(()),
                 _ => Err("expected true or false".to_owned()),
             },
-            ConfigKind::String | ConfigKind::Password => self.check_text(value_trimmed),
-            ConfigKind::Int => match value_trimmed.parse::<i32>() {
+            ConfigType::String | ConfigType::Password => self.check_text(value_trimmed),
+            ConfigType::Int => match value_trimmed.parse::<i32>() {
                 Ok(number) => self.check_number(number.into()),
-                Err(_) => Err("expected a whole number of 32 bits".to_owned()),
+                Err(_) => Err("expected a 32-bit integer".to_owned()),
             },
-            ConfigKind::Long => match value_trimmed.parse::<i64>() {
+            ConfigType::Long => match value_trimmed.parse::<i64>() {
                 Ok(number) => self.check_number(number),
-                Err(_) => Err("expected a whole number of 64 bits".to_owned()),
+                Err(_) => Err("expected a 64-bit integer".to_owned()),
             },
-            ConfigKind::Double => match value_trimmed.parse::<f64>() {
+            ConfigType::Double => match value_trimmed.parse::<f64>() {
                 Ok(number) if number.is_finite() => match self.valid {
-                    Valid::Ratio if !(0.0..=1.0).contains(&number) => {
+                    ValidValues::Ratio if !(0.0..=1.0).contains(&number) => {
                         Err("expected a number from 0 to 1".to_owned())
                     }
                     _ => Ok(()),
                 },
                 _ => Err("expected a number".to_owned()),
             },
-            ConfigKind::List => self.check_list(value_trimmed),
+            ConfigType::List => self.check_list(value_trimmed),
         };
         result.map_err(|why| ConfigError::InvalidValue {
             key: self.name.to_owned(),
             value: match self.kind {
-                ConfigKind::Password => HIDDEN.to_owned(),
+                ConfigType::Password => HIDDEN.to_owned(),
                 _ => value.chars().take(200).collect(),
             },
             why,
@@ -209,7 +209,7 @@ impl ConfigDef {
 
     fn check_neutral(&self, text: &str) -> Result<(), String> {
         match self.valid {
-            Valid::Only(neutral, why) if !neutral.iter().any(|one| one.eq_ignore_ascii_case(text)) => {
+            ValidValues::Only(neutral, why) if !neutral.iter().any(|one| one.eq_ignore_ascii_case(text)) => {
                 Err(format!("{why}; it can only be {:?}", neutral.join(", ")))
             }
             _ => Ok(()),
@@ -218,12 +218,12 @@ impl ConfigDef {
 
     fn check_number(&self, number: i64) -> Result<(), String> {
         match self.valid {
-            Valid::DefaultOr(least, most) if number != -1 && !(least..=most).contains(&number) => {
-                Err(format!("must be -1 or from {least} to {most}"))
+            ValidValues::DefaultOr(least, limit) if number != -1 && !(least..=limit).contains(&number) => {
+                Err(format!("must be -1 or from {least} to {limit}"))
             }
-            Valid::AtLeast(least) if number < least => Err(format!("must be at least {least}")),
-            Valid::Between(least, most) if !(least..=most).contains(&number) => {
-                Err(format!("must be from {least} to {most}"))
+            ValidValues::AtLeast(least) if number < least => Err(format!("must be at least {least}")),
+            ValidValues::Between(least, limit) if !(least..=limit).contains(&number) => {
+                Err(format!("must be from {least} to {limit}"))
             }
             _ => Ok(()),
         }
@@ -231,13 +231,15 @@ impl ConfigDef {
 
     fn check_text(&self, text: &str) -> Result<(), String> {
         match self.valid {
-            Valid::OneOf(allowed) if !allowed.contains(&text) => {
+            ValidValues::OneOf(allowed) if !allowed.contains(&text) => {
                 Err(format!("must be one of {}", allowed.join(", ")))
             }
-            Valid::OneOfAnyCase(allowed) if !allowed.iter().any(|one| one.eq_ignore_ascii_case(text)) => {
+            ValidValues::OneOfAnyCase(allowed)
+                if !allowed.iter().any(|one| one.eq_ignore_ascii_case(text)) =>
+            {
                 Err(format!("must be one of {}", allowed.join(", ")))
             }
-            Valid::NonEmpty if text.is_empty() => Err("must not be empty".to_owned()),
+            ValidValues::NonEmpty if text.is_empty() => Err("must not be empty".to_owned()),
             _ => Ok(()),
         }
     }
@@ -245,12 +247,12 @@ impl ConfigDef {
     fn check_list(&self, text: &str) -> Result<(), String> {
         let items = list_items(text);
         match self.valid {
-            Valid::NonEmpty if items.is_empty() => Err("must not be empty".to_owned()),
-            Valid::Replicas if !are_replicas(&items) => {
+            ValidValues::NonEmpty if items.is_empty() => Err("must not be empty".to_owned()),
+            ValidValues::Replicas if !are_replicas(&items) => {
                 Err("must be *, or a list of partition:broker".to_owned())
             }
-            Valid::OneOf(allowed) | Valid::AnyOf(allowed) => {
-                let none = items.is_empty() && matches!(self.valid, Valid::OneOf(_));
+            ValidValues::OneOf(allowed) | ValidValues::AnyOf(allowed) => {
+                let none = items.is_empty() && matches!(self.valid, ValidValues::OneOf(_));
                 if none || items.iter().any(|item| !allowed.contains(item)) {
                     return Err(format!("must be a list of {}", allowed.join(", ")));
                 }

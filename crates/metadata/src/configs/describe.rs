@@ -2,7 +2,7 @@
 
 use super::{
     GROUP_CONFIGS, IGNORED_CONFIGS, NODE_CONFIGS, TOPIC_CONFIGS,
-    def::{ConfigDef, ConfigKind, Synonym, UpdateMode},
+    def::{BrokerSynonym, ConfigDef, ConfigType, UpdateMode},
     resolve::{ConfigSource, NodeDefaults, SourcedValue, node_values, resource_values, topic_values},
     topic_settings::default_min_insync_replicas,
 };
@@ -22,7 +22,7 @@ pub struct DescribedConfig {
     /// All values of the key, in order of precedence.
     pub synonyms: Vec<ConfigSynonym>,
     /// The key's type.
-    pub kind: ConfigKind,
+    pub kind: ConfigType,
     /// The key's description.
     pub doc: &'static str,
     /// Whether the value must not be shown.
@@ -80,7 +80,7 @@ pub fn describe(
         ConfigResource::Broker(_) => NODE_CONFIGS
             .iter()
             .map(|def| {
-                let set = node_values(image, Synonym::of(def.name), node);
+                let set = node_values(image, BrokerSynonym::of(def.name), node);
                 let built_in = def.default.map(|value| SourcedValue {
                     source: ConfigSource::Default,
                     key: def.name,
@@ -89,7 +89,7 @@ pub fn describe(
                 described(def, set.chain(built_in).collect())
             })
             .chain(IGNORED_CONFIGS.iter().filter_map(|def| {
-                let set: Vec<_> = node_values(image, Synonym::of(def.name), node).collect();
+                let set: Vec<_> = node_values(image, BrokerSynonym::of(def.name), node).collect();
                 (!set.is_empty()).then(|| described(def, set))
             }))
             .collect(),
@@ -122,7 +122,7 @@ pub fn effective_value(
 
 fn described(def: &'static ConfigDef, found: Vec<SourcedValue>) -> DescribedConfig {
     let source = found.first().map_or(ConfigSource::Default, |found| found.source);
-    let sensitive = def.kind == ConfigKind::Password;
+    let sensitive = def.kind == ConfigType::Password;
     // A secret's synonyms are omitted too, because each contains a value.
     let found = if sensitive { Vec::new() } else { found };
     DescribedConfig {

@@ -1,21 +1,21 @@
 //! The consumer group keys that Ottla supports. Names, types and defaults are those of Kafka 4.x.
 
-use super::def::{ConfigDef, ConfigKind, Synonym, UpdateMode, Valid};
+use super::def::{BrokerSynonym, ConfigDef, ConfigType, UpdateMode, ValidValues};
 
 /// Defines a group key whose value is in milliseconds.
 const fn millis(
     name: &'static str,
     default: &'static str,
-    synonyms: &'static [Synonym],
+    synonyms: &'static [BrokerSynonym],
     doc: &'static str,
 ) -> ConfigDef {
     ConfigDef {
         name,
-        kind: ConfigKind::Int,
+        kind: ConfigType::Int,
         default: Some(default),
         update: UpdateMode::ClusterWide,
         synonyms,
-        valid: Valid::AtLeast(1),
+        valid: ValidValues::AtLeast(1),
         doc,
     }
 }
@@ -30,7 +30,7 @@ pub static GROUP_CONFIGS: &[ConfigDef] = &[
     millis(
         HEARTBEAT,
         "5000",
-        &[Synonym::of("group.consumer.heartbeat.interval.ms")],
+        &[BrokerSynonym::of("group.consumer.heartbeat.interval.ms")],
         "The heartbeat interval for members of this KIP-848 consumer group. It must be between \
          `group.consumer.min.heartbeat.interval.ms` and `group.consumer.max.heartbeat.interval.ms`, and less than \
          the session timeout.",
@@ -38,7 +38,7 @@ pub static GROUP_CONFIGS: &[ConfigDef] = &[
     millis(
         SESSION,
         "45000",
-        &[Synonym::of("group.consumer.session.timeout.ms")],
+        &[BrokerSynonym::of("group.consumer.session.timeout.ms")],
         "How long a member of this KIP-848 consumer group may go without a heartbeat before it is removed. It must \
          be between `group.consumer.min.session.timeout.ms` and `group.consumer.max.session.timeout.ms`.",
     ),

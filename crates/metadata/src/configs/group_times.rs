@@ -1,7 +1,7 @@
 //! A consumer group's overrides of the heartbeat interval and the session timeout.
 
 use super::{
-    def::{ConfigError, Synonym},
+    def::{BrokerSynonym, ConfigError},
     group_table::{HEARTBEAT, SESSION, group_def},
     resolve::{NodeDefaults, node_values},
 };
@@ -61,7 +61,7 @@ fn of_node(key: &str, image: &ClusterImage, node: &NodeDefaults) -> Option<i32> 
     let mut set = def
         .synonyms
         .iter()
-        .flat_map(|&synonym: &Synonym| node_values(image, synonym, node));
+        .flat_map(|&synonym: &BrokerSynonym| node_values(image, synonym, node));
     set.find_map(|found| found.value.trim().parse().ok())
         .or_else(|| def.default?.parse().ok())
 }

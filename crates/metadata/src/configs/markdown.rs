@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use super::{
     GROUP_CONFIGS, IGNORED_CONFIGS, KNOWN_BUT_ABSENT, NODE_CONFIGS, PREFIXES, TOPIC_CONFIGS,
-    def::{ConfigDef, ConfigKind, UpdateMode, Valid},
+    def::{ConfigDef, ConfigType, UpdateMode, ValidValues},
 };
 
 /// Every key, with type, default, bounds and meaning, as Markdown.
@@ -66,13 +66,13 @@ fn row(page: &mut String, def: &ConfigDef, fifth: &str) {
         .default
         .map_or_else(|| "—".to_owned(), |value| format!("`{value}`"));
     let kind = match def.kind {
-        ConfigKind::Boolean => "boolean",
-        ConfigKind::String => "string",
-        ConfigKind::Int => "int",
-        ConfigKind::Long => "long",
-        ConfigKind::Double => "double",
-        ConfigKind::List => "list",
-        ConfigKind::Password => "password",
+        ConfigType::Boolean => "boolean",
+        ConfigType::String => "string",
+        ConfigType::Int => "int",
+        ConfigType::Long => "long",
+        ConfigType::Double => "double",
+        ConfigType::List => "list",
+        ConfigType::Password => "password",
     };
     let valid = takes(def.valid);
     // Writing to a String cannot fail.
@@ -84,18 +84,18 @@ fn row(page: &mut String, def: &ConfigDef, fifth: &str) {
 }
 
 /// What a key takes, in words.
-fn takes(valid: Valid) -> String {
+fn takes(valid: ValidValues) -> String {
     match valid {
-        Valid::Any => String::new(),
-        Valid::NonEmpty => "not empty".to_owned(),
-        Valid::AtLeast(least) => format!("≥ {least}"),
-        Valid::Between(least, most) => format!("{least} to {most}"),
-        Valid::Ratio => "0 to 1".to_owned(),
-        Valid::DefaultOr(least, most) => format!("-1, {least} to {most}"),
-        Valid::OneOf(allowed) | Valid::OneOfAnyCase(allowed) => allowed.join(", "),
-        Valid::AnyOf(allowed) => format!("{}, or empty", allowed.join(", ")),
-        Valid::Only(neutral, _) => format!("only {}", neutral.join(", ")),
-        Valid::Replicas => "`*`, or `partition:broker,…`".to_owned(),
+        ValidValues::Any => String::new(),
+        ValidValues::NonEmpty => "not empty".to_owned(),
+        ValidValues::AtLeast(least) => format!("≥ {least}"),
+        ValidValues::Between(least, limit) => format!("{least} to {limit}"),
+        ValidValues::Ratio => "0 to 1".to_owned(),
+        ValidValues::DefaultOr(least, limit) => format!("-1, {least} to {limit}"),
+        ValidValues::OneOf(allowed) | ValidValues::OneOfAnyCase(allowed) => allowed.join(", "),
+        ValidValues::AnyOf(allowed) => format!("{}, or empty", allowed.join(", ")),
+        ValidValues::Only(neutral, _) => format!("only {}", neutral.join(", ")),
+        ValidValues::Replicas => "`*`, or `partition:broker,…`".to_owned(),
     }
 }
 

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, str::FromStr};
 use protocol::{BrokerId, TopicName};
 
 use super::{
-    def::{ConfigDef, Synonym, list_items},
+    def::{BrokerSynonym, ConfigDef, list_items},
     node_table::{node_def, node_default},
 };
 use crate::{ClusterImage, ConfigResource};
@@ -130,7 +130,7 @@ pub(crate) fn resource_values<'a>(
 /// All values of a node key in order of precedence, without its built-in default.
 pub(crate) fn node_values<'a>(
     image: &'a ClusterImage,
-    synonym: Synonym,
+    synonym: BrokerSynonym,
     node: &'a NodeDefaults,
 ) -> impl Iterator<Item = SourcedValue> + use<'a> {
     let agreed = synonym.key == "min.insync.replicas";
@@ -159,7 +159,7 @@ pub(crate) fn node_values<'a>(
 /// type `T`.
 pub(super) fn node_setting<T: FromStr>(image: &ClusterImage, node: &NodeDefaults, key: &'static str) -> T {
     let def = node_def(key).expect("a key that is looked up is in the table");
-    let set = node_values(image, Synonym::of(key), node)
+    let set = node_values(image, BrokerSynonym::of(key), node)
         .map(|found| found.value)
         .filter(|value| def.check(value).is_ok())
         .find_map(|value| value.trim().to_ascii_lowercase().parse().ok());

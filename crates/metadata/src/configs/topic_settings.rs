@@ -93,7 +93,7 @@ impl TopicSettings {
     /// Resolves the configuration of `topic` on the node at `image`. `min.insync.replicas` is resolved per partition,
     /// by [`min_insync_replicas`].
     pub fn resolve(image: &ClusterImage, topic: &TopicName, node: &NodeDefaults) -> Self {
-        let lookup = Lookup { image, topic, node };
+        let lookup = TopicConfigLookup { image, topic, node };
         let policy = lookup.text(CLEANUP_POLICY);
         let policy = list_items(&policy);
         let compression = match lookup.text("compression.type").as_str() {
@@ -127,13 +127,13 @@ impl TopicSettings {
             },
             min_cleanable_dirty_ratio: lookup.text("min.cleanable.dirty.ratio").parse().unwrap_or(0.5),
             min_compaction_lag: lookup.duration(MIN_COMPACTION_LAG),
-            preallocate: lookup.truth("preallocate"),
+            preallocate: lookup.actual("preallocate"),
             retention_bytes: u64::try_from(lookup.number("retention.bytes")).ok(),
             retention: lookup.limit("retention.ms"),
             segment_bytes: lookup.size("segment.bytes"),
             segment_index_bytes: lookup.size("segment.index.bytes"),
             segment_age: lookup.duration("segment.ms"),
-            unclean_leader_election: lookup.truth("unclean.leader.election.enable"),
+            unclean_leader_election: lookup.actual("unclean.leader.election.enable"),
         }
     }
 
@@ -162,12 +162,12 @@ impl TopicSettings {
         }
         let settings = Self::resolve(image, topic, node);
         let least = settings.min_compaction_lag;
-        match settings.max_compaction_lag.filter(|most| least > *most) {
+        match settings.max_compaction_lag.filter(|limit| least > *limit) {
             None => Ok(()),
-            Some(most) => Err(ConfigError::Conflict(format!(
+            Some(limit) => Err(ConfigError::Conflict(format!(
                 "conflict topic config setting {MIN_COMPACTION_LAG} ({}) > {MAX_COMPACTION_LAG} ({})",
                 least.as_millis(),
-                most.as_millis()
+                limit.as_millis()
             ))),
         }
     }
@@ -194,7 +194,7 @@ pub(super) fn default_min_insync_replicas(
     replication_factor: usize,
 ) -> usize {
     let nobody = NodeDefaults::default();
-    let lookup = Lookup {
+    let lookup = TopicConfigLookup {
         image,
         topic,
         node: &nobody,
@@ -208,23 +208,23 @@ pub(super) fn default_min_insync_replicas(
 
 /// `unclean.leader.election.enable` of a topic.
 pub fn unclean_leader_election(image: &ClusterImage, topic: &TopicName, node: &NodeDefaults) -> bool {
-    Lookup { image, topic, node }.truth("unclean.leader.election.enable")
+    TopicConfigLookup { image, topic, node }.actual("unclean.leader.election.enable")
 }
 
 /// `flush.messages` of a topic.
 pub fn flush_messages(image: &ClusterImage, topic: &TopicName, node: &NodeDefaults) -> u64 {
-    Lookup { image, topic, node }
+    TopicConfigLookup { image, topic, node }
         .number("flush.messages")
         .unsigned_abs()
 }
 
-struct Lookup<'a> {
+struct TopicConfigLookup<'a> {
     image: &'a ClusterImage,
     topic: &'a TopicName,
     node: &'a NodeDefaults,
 }
 
-impl Lookup<'_> {
+impl TopicConfigLookup<'_> {
     fn find(&self, key: &'static str) -> Option<String> {
         let def = topic_def(key)?;
         topic_values(self.image, self.topic, def, self.node)
@@ -259,7 +259,7 @@ impl Lookup<'_> {
         (level != codec_s_own).then_some(level)
     }
 
-    fn truth(&self, key: &'static str) -> bool {
+    fn actual(&self, key: &'static str) -> bool {
         self.text(key).eq_ignore_ascii_case("true")
     }
 

@@ -4,7 +4,7 @@ use super::{
     GROUP_CONFIGS, NODE_CONFIGS, TOPIC_CONFIGS,
     absent::is_known_but_absent,
     connection_limits::CONNECTION_LIMITS,
-    def::{ConfigDef, ConfigError, ConfigKind, UpdateMode, Valid, list_items},
+    def::{ConfigDef, ConfigError, ConfigType, UpdateMode, ValidValues, list_items},
     group_table::group_def,
     ignored_keys::ignored_def,
     listener_keys,
@@ -14,7 +14,7 @@ use super::{
 
 /// Where a key is set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scope {
+pub enum ConfigScope {
     /// For one topic.
     Topic,
     /// For one consumer group.
@@ -27,7 +27,7 @@ pub enum Scope {
     Node,
 }
 
-impl Scope {
+impl ConfigScope {
     fn name(self) -> &'static str {
         match self {
             Self::Topic => "a topic",
@@ -76,24 +76,26 @@ impl Scope {
 
 /// Validates setting `key` to `value` in `scope`. Keys that match [`is_known_but_absent`](super::is_known_but_absent)
 /// are allowed in a node's file, but this function reports them as unknown.
-pub fn validate(scope: Scope, key: &str, value: &str) -> Result<(), ConfigError> {
+pub fn validate(scope: ConfigScope, key: &str, value: &str) -> Result<(), ConfigError> {
     let def = scope.definition(key)?;
     match (scope, def.update) {
-        (Scope::Broker | Scope::ClusterDefault, UpdateMode::ReadOnly) => {
+        (ConfigScope::Broker | ConfigScope::ClusterDefault, UpdateMode::ReadOnly) => {
             Err(ConfigError::ReadOnly { key: key.to_owned() })
         }
-        (Scope::Broker, UpdateMode::ClusterWide) => Err(ConfigError::ClusterWideOnly { key: key.to_owned() }),
+        (ConfigScope::Broker, UpdateMode::ClusterWide) => {
+            Err(ConfigError::ClusterWideOnly { key: key.to_owned() })
+        }
         // An older broker would treat it as the default and delete data that should be kept.
-        (Scope::Broker | Scope::ClusterDefault, _)
-            if matches!(def.valid, Valid::AnyOf(_)) && list_items(value).is_empty() =>
+        (ConfigScope::Broker | ConfigScope::ClusterDefault, _)
+            if matches!(def.valid, ValidValues::AnyOf(_)) && list_items(value).is_empty() =>
         {
             Err(ConfigError::InvalidValue {
                 key: key.to_owned(),
                 value: value.to_owned(),
-                why: "nothing can be set for a topic or in a node's file, not here".to_owned(),
+                why: "an empty list can be set only for a topic or in a node's configuration file".to_owned(),
             })
         }
-        (Scope::Broker | Scope::ClusterDefault, _)
+        (ConfigScope::Broker | ConfigScope::ClusterDefault, _)
             if CONNECTION_LIMITS.contains(&key) && value.trim().parse() == Ok(0_i64) =>
         {
             Err(ConfigError::InvalidValue {
@@ -116,19 +118,19 @@ pub fn validate(scope: Scope, key: &str, value: &str) -> Result<(), ConfigError>
 }
 
 /// The type of a key, for list operations and listings.
-pub fn config_kind(scope: Scope, key: &str) -> Result<ConfigKind, ConfigError> {
+pub fn config_kind(scope: ConfigScope, key: &str) -> Result<ConfigType, ConfigError> {
     scope.definition(key).map(|def| def.kind)
 }
 
 /// The known key most similar to `key`, if any is similar enough.
 pub(super) fn nearest(key: &str, table: &[ConfigDef]) -> Option<String> {
     /// Below this, a suggestion would be a guess.
-    const LIKENESS: f64 = 0.8;
+    const MIN_SIMILARITY: f64 = 0.8;
     let key: String = key.chars().take(100).collect();
     table
         .iter()
         .map(|def| (strsim::jaro_winkler(def.name, &key), def.name))
-        .filter(|(likeness, _)| *likeness >= LIKENESS)
+        .filter(|(similarity, _)| *similarity >= MIN_SIMILARITY)
         .max_by(|(a, _), (b, _)| a.total_cmp(b))
         .map(|(_, name)| name.to_owned())
 }
@@ -181,57 +183,58 @@ mod tests {
     fn errors_name_value_and_nearest_key() {
         let error = |scope, key, value| validate(scope, key, value).expect_err("refused").to_string();
         assert_eq!(
-            error(Scope::Topic, "retension.ms", "1"),
+            error(ConfigScope::Topic, "retension.ms", "1"),
             "unknown configuration key \"retension.ms\" for a topic; did you mean retention.ms?"
         );
         assert_eq!(
-            error(Scope::Node, "zzz", "1"),
+            error(ConfigScope::Node, "zzz", "1"),
             "unknown configuration key \"zzz\" for a node"
         );
         assert_eq!(
-            error(Scope::Topic, "segment.bytes", "12"),
+            error(ConfigScope::Topic, "segment.bytes", "12"),
             "invalid value \"12\" for configuration segment.bytes: must be at least 1048576"
         );
         assert_eq!(
-            error(Scope::Topic, "cleanup.policy", "compact,remove"),
+            error(ConfigScope::Topic, "cleanup.policy", "compact,remove"),
             "invalid value \"compact,remove\" for configuration cleanup.policy: must be a list of compact, delete"
         );
         assert_eq!(
-            error(Scope::Node, "listener.name.out.ssl.client.auth", "maybe"),
+            error(ConfigScope::Node, "listener.name.out.ssl.client.auth", "maybe"),
             "invalid value \"maybe\" for configuration listener.name.out.ssl.client.auth: \
              must be one of required, requested, none"
         );
         assert!(
-            error(Scope::Node, "listener.name.out.ssl.client.atuh", "none")
+            error(ConfigScope::Node, "listener.name.out.ssl.client.atuh", "none")
                 .ends_with("did you mean listener.name.out.ssl.client.auth?")
         );
-        assert!(error(Scope::Broker, "node.id", "1").contains("restart"));
-        assert!(error(Scope::Broker, "listener.name.out.max.connections", "1").contains("restart"));
+        assert!(error(ConfigScope::Broker, "node.id", "1").contains("restart"));
+        assert!(error(ConfigScope::Broker, "listener.name.out.max.connections", "1").contains("restart"));
         assert_eq!(
-            error(Scope::Broker, "ssl.provider", "P"),
+            error(ConfigScope::Broker, "ssl.provider", "P"),
             "configuration ssl.provider is an Apache Kafka key that Ottla does not support"
         );
         assert_eq!(
-            error(Scope::Topic, "remote.storage.enable", "true"),
+            error(ConfigScope::Topic, "remote.storage.enable", "true"),
             "invalid value \"true\" for configuration remote.storage.enable: Ottla has no tiered storage; \
              it can only be \"false\""
         );
         assert!(
-            error(Scope::Topic, "leader.replication.throttled.replicas", "0-1").contains("partition:broker")
+            error(ConfigScope::Topic, "leader.replication.throttled.replicas", "0-1")
+                .contains("partition:broker")
         );
-        assert!(error(Scope::ClusterDefault, "log.cleanup.policy", "").contains("for a topic"));
-        assert!(error(Scope::Broker, "min.insync.replicas", "1").contains("cluster-wide"));
-        assert!(error(Scope::Topic, "preallocate", "yes").contains("true or false"));
-        assert!(error(Scope::Topic, "min.cleanable.dirty.ratio", "1.5").contains("from 0 to 1"));
+        assert!(error(ConfigScope::ClusterDefault, "log.cleanup.policy", "").contains("for a topic"));
+        assert!(error(ConfigScope::Broker, "min.insync.replicas", "1").contains("cluster-wide"));
+        assert!(error(ConfigScope::Topic, "preallocate", "yes").contains("true or false"));
+        assert!(error(ConfigScope::Topic, "min.cleanable.dirty.ratio", "1.5").contains("from 0 to 1"));
         assert_eq!(
-            validate(Scope::Topic, "cleanup.policy", "compact, delete"),
+            validate(ConfigScope::Topic, "cleanup.policy", "compact, delete"),
             Ok(())
         );
         assert_eq!(
-            validate(Scope::ClusterDefault, "min.insync.replicas", "2"),
+            validate(ConfigScope::ClusterDefault, "min.insync.replicas", "2"),
             Ok(())
         );
-        assert_eq!(validate(Scope::Broker, "log.retention.ms", "-1"), Ok(()));
+        assert_eq!(validate(ConfigScope::Broker, "log.retention.ms", "-1"), Ok(()));
         for (key, value) in [
             ("cleanup.policy", ""),
             ("remote.storage.enable", "False"),
@@ -239,7 +242,7 @@ mod tests {
             ("leader.replication.throttled.replicas", "*"),
             ("follower.replication.throttled.replicas", "0:1,12:3"),
         ] {
-            assert_eq!(validate(Scope::Topic, key, value), Ok(()), "{key}");
+            assert_eq!(validate(ConfigScope::Topic, key, value), Ok(()), "{key}");
         }
     }
 }

@@ -12,7 +12,7 @@ use std::{
 use anyhow::{Context, bail, ensure};
 use protocol::BrokerId;
 use security::Secret;
-use transport::{Authority, Certificate, Holder};
+use transport::{Certificate, CertificateAuthority, CertificateSubject};
 
 use cli::printable::print_line;
 
@@ -30,7 +30,7 @@ const AUTHORITY_DAYS: u32 = 3650;
 
 /// Make a certificate authority for a cluster, and certificates for its nodes and clients.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Certificates {
+pub(crate) struct CertificatesArgs {
     #[command(subcommand)]
     command: CertificatesCommand,
 }
@@ -79,7 +79,7 @@ enum CertificatesCommand {
     },
 }
 
-impl Certificates {
+impl CertificatesArgs {
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
         match self.command {
             CertificatesCommand::CreateAuthority { authority, days } => {
@@ -100,7 +100,7 @@ impl Certificates {
                 let authority = load_authority(&authority)?;
                 let holder = match (node, name) {
                     (Some(node), _) => node_holder(BrokerId(node), hosts)?,
-                    (None, Some(name)) => Holder {
+                    (None, Some(name)) => CertificateSubject {
                         name,
                         hosts,
                         node: None,
@@ -117,7 +117,7 @@ impl Certificates {
 }
 
 /// Makes an authority in a folder that has none.
-pub(super) fn create_authority(dir: &Path, name: &str, days: u32) -> anyhow::Result<Authority> {
+pub(super) fn create_authority(dir: &Path, name: &str, days: u32) -> anyhow::Result<CertificateAuthority> {
     let key = dir.join(AUTHORITY_KEY);
     ensure!(
         !key.exists(),
@@ -125,14 +125,14 @@ pub(super) fn create_authority(dir: &Path, name: &str, days: u32) -> anyhow::Res
         key.display()
     );
     fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
-    let authority = Authority::create(name, DAY * days)?;
+    let authority = CertificateAuthority::create(name, DAY * days)?;
     write(&dir.join(AUTHORITY), authority.certificate(), 0o644)?;
     write(&key, authority.key().expose(), 0o600)?;
     Ok(authority)
 }
 
 /// Loads the CA from a directory, or creates it if there is none.
-pub(super) fn authority_in(dir: &Path, name: &str) -> anyhow::Result<Authority> {
+pub(super) fn authority_in(dir: &Path, name: &str) -> anyhow::Result<CertificateAuthority> {
     if dir.join(AUTHORITY_KEY).exists() {
         load_authority(dir)
     } else {
@@ -140,22 +140,22 @@ pub(super) fn authority_in(dir: &Path, name: &str) -> anyhow::Result<Authority> 
     }
 }
 
-fn load_authority(dir: &Path) -> anyhow::Result<Authority> {
+fn load_authority(dir: &Path) -> anyhow::Result<CertificateAuthority> {
     let read = |name: &str| {
         let path = dir.join(name);
         fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))
     };
     let key = Secret::new(read(AUTHORITY_KEY)?);
-    Ok(Authority::from_pem(&read(AUTHORITY)?, &key)?)
+    Ok(CertificateAuthority::from_pem(&read(AUTHORITY)?, &key)?)
 }
 
 /// The subject of a node's certificate. Without hosts, it is valid only for the local machine.
-fn node_holder(node: BrokerId, mut hosts: Vec<String>) -> anyhow::Result<Holder> {
+fn node_holder(node: BrokerId, mut hosts: Vec<String>) -> anyhow::Result<CertificateSubject> {
     ensure!(node.get() >= 0, "{node} is not a node id");
     if hosts.is_empty() {
         hosts = LOCAL.map(str::to_owned).to_vec();
     }
-    Ok(Holder {
+    Ok(CertificateSubject {
         name: format!("node {node}"),
         hosts,
         node: Some(node),
@@ -164,7 +164,7 @@ fn node_holder(node: BrokerId, mut hosts: Vec<String>) -> anyhow::Result<Holder>
 
 /// Issues a node's certificate, unless it has one.
 pub(super) fn issue_once(
-    authority: &Authority,
+    authority: &CertificateAuthority,
     node: BrokerId,
     hosts: &[String],
     out: &Path,
@@ -175,7 +175,12 @@ pub(super) fn issue_once(
     issue(authority, &node_holder(node, hosts.to_vec())?, VALID_DAYS, out)
 }
 
-fn issue(authority: &Authority, holder: &Holder, days: u32, out: &Path) -> anyhow::Result<()> {
+fn issue(
+    authority: &CertificateAuthority,
+    holder: &CertificateSubject,
+    days: u32,
+    out: &Path,
+) -> anyhow::Result<()> {
     let issued = authority.issue(holder, DAY * days)?;
     write(out, issued.key_store().expose(), 0o600)
 }

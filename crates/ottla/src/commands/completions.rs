@@ -13,12 +13,12 @@ Examples:
   ottla completions bash > /etc/bash_completion.d/ottla
   ottla completions zsh > \"${fpath[1]}/_ottla\"
   ottla completions fish > ~/.config/fish/completions/ottla.fish")]
-pub(crate) struct Completions {
+pub(crate) struct CompletionsArgs {
     /// The shell to generate the script for.
     shell: Shell,
 }
 
-impl Completions {
+impl CompletionsArgs {
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
         // Into memory first: the generator panics where its output ends early, as in `| head`.
         let mut script = Vec::new();

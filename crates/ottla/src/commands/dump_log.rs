@@ -12,7 +12,7 @@ use storage::dump::{DumpOptions, dump_segment};
 /// Print segment files: `.log`, `.index`, `.timeindex`, `.txnindex` and `.snapshot`. Exit code 1 where something
 /// in them is not as it should be.
 #[derive(Debug, clap::Args)]
-pub(crate) struct DumpLog {
+pub(crate) struct DumpLogArgs {
     /// The segment or index files to print.
     #[arg(required = true)]
     files: Vec<PathBuf>,
@@ -30,7 +30,7 @@ pub(crate) struct DumpLog {
     max_bytes: Option<u64>,
 }
 
-impl DumpLog {
+impl DumpLogArgs {
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
         let options = DumpOptions {
             deep: self.deep_iteration,

@@ -20,7 +20,7 @@ use storage::format::meta_properties::MetaProperties;
 
 use super::{
     certificates,
-    first_users::{self, FirstUsers},
+    first_users::{self, InitialScramUsers},
 };
 use cli::printable::{eprint_line, print_line};
 
@@ -29,7 +29,7 @@ use cli::printable::{eprint_line, print_line};
 /// Does nothing where a controller has run already: a directory that is blank then has vanished, and
 /// its controller must refuse to start. Exit code 0: every controller that is formatted may start.
 #[derive(Debug, clap::Args)]
-pub(crate) struct FormatQuorum {
+pub(crate) struct FormatQuorumArgs {
     /// Every controller's node id and its directory, such as `101=/controllers/101`.
     #[arg(required = true, value_name = "NODE=DIRECTORY")]
     seats: Vec<ControllerDirectory>,
@@ -43,19 +43,19 @@ pub(crate) struct FormatQuorum {
     /// A node to issue a certificate for, with its host names, such as 1=broker-1,10.0.0.1. Certificates of controllers
     /// that are not listed are valid only for the local machine.
     #[arg(long = "member", value_name = "NODE=HOST[,HOST]", requires = "certificates")]
-    members: Vec<Member>,
+    members: Vec<QuorumMember>,
     #[command(flatten)]
-    first_users: FirstUsers,
+    first_users: InitialScramUsers,
 }
 
 /// A node and its host names.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Member {
+struct QuorumMember {
     node_id: BrokerId,
     hosts: Vec<String>,
 }
 
-impl FromStr for Member {
+impl FromStr for QuorumMember {
     type Err = anyhow::Error;
 
     fn from_str(text: &str) -> anyhow::Result<Self> {
@@ -114,25 +114,25 @@ enum DirectoryState {
 
 /// The action to take.
 #[derive(Debug, PartialEq, Eq)]
-enum Plan {
+enum FormatPlan {
     /// No controller has run: format those that are blank, for this cluster if one of them knows it.
     Format(Option<ClusterId>),
     /// The cluster has run, so nothing may be formatted.
     Leave,
 }
 
-impl FormatQuorum {
+impl FormatQuorumArgs {
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
         if let Some(dir) = &self.certificates {
             self.certify(dir)?;
         }
         let first_credentials = self.first_users.credentials()?;
-        let asked = self.cluster_id.map(ClusterId::new).transpose()?;
+        let requested = self.cluster_id.map(ClusterId::new).transpose()?;
         let mut found = Vec::with_capacity(self.seats.len());
         for seat in &self.seats {
             let state = look(&seat.dir)?;
             if let DirectoryState::Formatted { identity, .. } = &state {
-                identity.verify(&seat.dir, asked.as_ref(), seat.node_id)?;
+                identity.verify(&seat.dir, requested.as_ref(), seat.node_id)?;
                 if first_credentials.is_some() {
                     first_users::warn_not_added(&seat.dir);
                 }
@@ -145,8 +145,8 @@ impl FormatQuorum {
             .zip(&found)
             .filter(|(_, state)| **state == DirectoryState::Blank);
         match plan(&found)? {
-            Plan::Format(known) => {
-                let cluster_id = match known.or(asked) {
+            FormatPlan::Format(known) => {
+                let cluster_id = match known.or(requested) {
                     Some(id) => id,
                     None => ClusterId::new(DirectoryId::random().to_string())?,
                 };
@@ -168,7 +168,7 @@ impl FormatQuorum {
                     print_line!("formatted {seat} for cluster {cluster_id}");
                 }
             }
-            Plan::Leave => {
+            FormatPlan::Leave => {
                 for (seat, _) in blank {
                     eprint_line!(
                         "ottla: {seat} is blank, but this cluster has run before, so its data was lost. \
@@ -182,7 +182,7 @@ impl FormatQuorum {
     }
 }
 
-impl FormatQuorum {
+impl FormatQuorumArgs {
     /// Makes an authority, and the certificates of controllers and members, where they are not there yet.
     fn certify(&self, dir: &Path) -> anyhow::Result<()> {
         let authority = certificates::authority_in(dir, "Ottla cluster CA")?;
@@ -238,7 +238,7 @@ fn look(dir: &Path) -> anyhow::Result<DirectoryState> {
 }
 
 /// Decides from all directories together.
-fn plan(found: &[DirectoryState]) -> anyhow::Result<Plan> {
+fn plan(found: &[DirectoryState]) -> anyhow::Result<FormatPlan> {
     let mut known: Option<&ClusterId> = None;
     let mut lives = false;
     for state in found {
@@ -254,9 +254,9 @@ fn plan(found: &[DirectoryState]) -> anyhow::Result<Plan> {
         }
     }
     Ok(if lives {
-        Plan::Leave
+        FormatPlan::Leave
     } else {
-        Plan::Format(known.cloned())
+        FormatPlan::Format(known.cloned())
     })
 }
 
@@ -282,8 +282,8 @@ mod tests {
         ]));
     }
 
-    fn quorum(root: &Path) -> FormatQuorum {
-        FormatQuorum {
+    fn quorum(root: &Path) -> FormatQuorumArgs {
+        FormatQuorumArgs {
             seats: [101, 102, 103]
                 .map(|id| ControllerDirectory {
                     node_id: BrokerId(id),
@@ -293,7 +293,7 @@ mod tests {
             cluster_id: None,
             certificates: None,
             members: Vec::new(),
-            first_users: FirstUsers::of(["SCRAM-SHA-256=[name=admin,password=secret]"]),
+            first_users: InitialScramUsers::of(["SCRAM-SHA-256=[name=admin,password=secret]"]),
         }
     }
 
@@ -332,7 +332,7 @@ mod tests {
         let first = files();
         quorum.certify(&dir).expect("there already");
         assert_eq!(files(), first);
-        assert!("1=".parse::<Member>().is_err());
+        assert!("1=".parse::<QuorumMember>().is_err());
     }
 
     #[test]
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_belong_together_is_refused() {
+    fn what_does_not_belong_together_is_rejected() {
         let root = tempfile::tempdir().expect("temp dir");
         let root = root.path();
         quorum(root).run().expect("blank directories");
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn seats_are_read_and_mistakes_refused() {
+    fn seats_are_read_and_mistakes_rejected() {
         let seat: ControllerDirectory = "101=/a=b".parse().expect("well formed");
         assert_eq!((seat.node_id, seat.dir), (BrokerId(101), PathBuf::from("/a=b")));
         for bad in ["", "101", "101=", "x=/a", "-1=/a"] {

@@ -7,12 +7,12 @@ use clap::CommandFactory;
 
 /// Arguments of `ottla man-pages`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct ManPages {
+pub(crate) struct ManPagesArgs {
     /// The output directory, such as /usr/local/share/man/man1. It is created if missing.
     directory: PathBuf,
 }
 
-impl ManPages {
+impl ManPagesArgs {
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
         fs::create_dir_all(&self.directory)
             .and_then(|()| clap_mangen::generate_to(crate::Arguments::command(), &self.directory))
@@ -30,7 +30,7 @@ mod tests {
         let parent = tempfile::tempdir().unwrap();
         let directory = parent.path().join("man1");
         let page = directory.join("ottla-topics-create.1");
-        ManPages { directory }.run().unwrap();
+        ManPagesArgs { directory }.run().unwrap();
         let page = fs::read_to_string(page).unwrap();
         assert!(page.contains(r"\-\-replication\-factor"), "{page}");
     }

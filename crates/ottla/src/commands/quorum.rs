@@ -2,35 +2,35 @@
 
 use std::process::ExitCode;
 
-use cli::admin::{QuorumCommand, Target};
+use cli::admin::{ConnectionArgs, QuorumCommand};
 
-use super::quorum_recover::Recover;
+use super::quorum_recover::RecoverQuorumArgs;
 
 /// Show the controllers, and add, remove and replace them while the cluster runs.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Quorum {
+pub(crate) struct QuorumArgs {
     #[command(subcommand)]
-    action: Action,
+    action: QuorumSubcommand,
     #[command(flatten)]
-    target: Target,
+    target: ConnectionArgs,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Action {
+enum QuorumSubcommand {
     #[command(flatten)]
     Online(QuorumCommand),
     /// Form a new quorum from one controller after a majority of the controllers is permanently lost. Run it on that
     /// controller's machine, with the controller stopped and the brokers running. It shows the possible data loss and
     /// asks for confirmation.
     #[command(after_help = "Example:\n  ottla quorum recover --config controller.properties")]
-    Recover(Recover),
+    Recover(RecoverQuorumArgs),
 }
 
-impl Quorum {
+impl QuorumArgs {
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
         match self.action {
-            Action::Online(command) => command.run(&self.target),
-            Action::Recover(command) => command.run(),
+            QuorumSubcommand::Online(command) => command.run(&self.target),
+            QuorumSubcommand::Recover(command) => command.run(),
         }
     }
 }

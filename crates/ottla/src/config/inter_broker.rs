@@ -14,7 +14,7 @@ use protocol::BrokerId;
 use security::tls::ClientAuth;
 
 use super::listeners::{Listener, ProtocolMap};
-use super::reader::Reader;
+use super::reader::ConfigReader;
 use super::security::client_listener;
 
 /// The default name of the inter-broker listener.
@@ -37,7 +37,7 @@ pub(super) struct BrokerListeners {
 
 /// The protocol of the inter-broker listener with this name.
 pub(super) fn protocol(
-    reader: &Reader<'_>,
+    reader: &ConfigReader<'_>,
     protocols: &ProtocolMap,
     name: &str,
 ) -> anyhow::Result<SecurityProtocol> {
@@ -53,7 +53,7 @@ pub(super) fn protocol(
 }
 
 /// `security.inter.broker.protocol`.
-pub(super) fn wanted_protocol(reader: &Reader<'_>) -> SecurityProtocol {
+pub(super) fn wanted_protocol(reader: &ConfigReader<'_>) -> SecurityProtocol {
     let named = reader.text(PROTOCOL_KEY);
     named
         .and_then(|name| SecurityProtocol::from_name(name.trim()))
@@ -62,7 +62,7 @@ pub(super) fn wanted_protocol(reader: &Reader<'_>) -> SecurityProtocol {
 
 /// Sorts the `listeners` of broker `node_id`, which exclude the controller's.
 pub(super) fn sort_listeners(
-    reader: &Reader<'_>,
+    reader: &ConfigReader<'_>,
     (node_id, controllers): (BrokerId, &[ControllerVoter]),
     protocols: &ProtocolMap,
     mut listeners: Vec<Listener>,
@@ -170,7 +170,7 @@ fn trusts_alike(other: &ListenerConfig, listener: &ListenerConfig) -> bool {
 }
 
 /// The port for nodes if no listener serves them.
-fn loopback_port(reader: &Reader<'_>, first: &Listener) -> anyhow::Result<u16> {
+fn loopback_port(reader: &ConfigReader<'_>, first: &Listener) -> anyhow::Result<u16> {
     let client = first.address.port;
     let is_free = |port: &u16| {
         !reader
@@ -185,7 +185,7 @@ fn loopback_port(reader: &Reader<'_>, first: &Listener) -> anyhow::Result<u16> {
 
 /// Whether Kafka's default, the listener named after the protocol, is used instead of a loopback port.
 fn replaces_loopback(
-    reader: &Reader<'_>,
+    reader: &ConfigReader<'_>,
     (node_id, controllers): (BrokerId, &[ControllerVoter]),
     listeners: &[ListenerConfig],
 ) -> bool {
@@ -226,7 +226,7 @@ mod tests {
             .filter_map(|setting| setting.split_once('='))
             .collect();
         let properties = properties(&[&settings[..], &[("sasl.enabled.mechanisms", "PLAIN")]].concat());
-        let reader = Reader::new(&properties);
+        let reader = ConfigReader::new(&properties);
         let protocols = ProtocolMap::parse(
             reader
                 .text("listener.security.protocol.map")

@@ -12,13 +12,13 @@ use security::jaas::module_for;
 use super::{
     Properties,
     listeners::{ProtocolMap, parse_list},
-    reader::Reader,
+    reader::ConfigReader,
 };
 
 /// Adds the values that the JAAS file supplies. `jvm_options` is the text of `KAFKA_OPTS` and similar variables. The file is
 /// read only if a SASL listener lacks a value.
 pub(super) fn apply(properties: &mut Properties, jvm_options: &str) -> anyhow::Result<()> {
-    let reader = Reader::new(properties);
+    let reader = ConfigReader::new(properties);
     let Some(source) = JaasSource::find(reader.text(JAAS_FILE_KEY).map(String::as_str), jvm_options) else {
         return Ok(());
     };
@@ -56,7 +56,7 @@ pub(super) fn apply(properties: &mut Properties, jvm_options: &str) -> anyhow::R
 }
 
 /// The SASL listeners with each mechanism that they may use and that has no `sasl.jaas.config`.
-fn unset_logins(reader: &Reader<'_>) -> anyhow::Result<BTreeSet<(String, String)>> {
+fn unset_logins(reader: &ConfigReader<'_>) -> anyhow::Result<BTreeSet<(String, String)>> {
     let protocols = ProtocolMap::parse(
         reader
             .text("listener.security.protocol.map")

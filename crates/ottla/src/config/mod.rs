@@ -22,7 +22,7 @@ mod tls;
 mod unapplied;
 mod unknown_keys;
 
-pub(crate) use layers::Layers;
+pub(crate) use layers::ConfigLayers;
 pub(crate) use load::{layers, load};
 pub(crate) use node::{ControllerSettings, NodeConfig};
 pub(crate) use properties::{AutoFormat, Ignored, InitialUser, Properties};

@@ -4,8 +4,8 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::{Context, bail, ensure};
 use broker::config::{
-    BrokerConfig, ConnectionLimits, ConsumerGroupSettings, ControllerVoter, GroupSettings, HostPort,
-    JoinBackoff, ListenerConfig, ReplicaSelector, TransactionSettings,
+    AddPartitionsBackoff, BrokerConfig, ConnectionLimits, ConsumerGroupSettings, ControllerVoter,
+    GroupSettings, HostPort, ListenerConfig, ReplicaSelector, TransactionSettings,
 };
 use broker::config::{ConsoleAccess, ConsoleSettings};
 use cli::address::parse_address;
@@ -23,7 +23,7 @@ use super::{
     listeners::{Listener, ProtocolMap, parse_list},
     node_security::{NodeListeners, node_security},
     own_host::own_host,
-    reader::Reader,
+    reader::ConfigReader,
     security::authorizer,
 };
 
@@ -62,7 +62,7 @@ pub(crate) struct NodeConfig {
 impl NodeConfig {
     /// Reads the node's keys. Values have been validated one by one; here they must fit each other.
     pub(crate) fn from_properties(properties: Properties) -> anyhow::Result<Self> {
-        let reader = Reader::new(&properties);
+        let reader = ConfigReader::new(&properties);
         let node_id = BrokerId(reader.number("node.id")?);
         let roles = roles(&reader)?;
         let voters = voters(&reader)?;
@@ -122,7 +122,7 @@ impl NodeConfig {
     }
 }
 
-fn roles(reader: &Reader<'_>) -> anyhow::Result<RoleSet> {
+fn roles(reader: &ConfigReader<'_>) -> anyhow::Result<RoleSet> {
     let names = reader.list("process.roles");
     let has = |role: &str| names.iter().any(|name| name == role);
     let roles = RoleSet {
@@ -136,7 +136,7 @@ fn roles(reader: &Reader<'_>) -> anyhow::Result<RoleSet> {
     Ok(roles)
 }
 
-fn voters(reader: &Reader<'_>) -> anyhow::Result<Vec<ControllerVoter>> {
+fn voters(reader: &ConfigReader<'_>) -> anyhow::Result<Vec<ControllerVoter>> {
     let key = "controller.quorum.voters";
     let mut voters: Vec<ControllerVoter> = Vec::new();
     for entry in reader.list(key) {
@@ -163,7 +163,7 @@ fn voters(reader: &Reader<'_>) -> anyhow::Result<Vec<ControllerVoter>> {
 }
 
 /// Controllers whose ids are not known here.
-fn bootstrap_servers(reader: &Reader<'_>) -> anyhow::Result<Vec<ControllerVoter>> {
+fn bootstrap_servers(reader: &ConfigReader<'_>) -> anyhow::Result<Vec<ControllerVoter>> {
     let key = "controller.quorum.bootstrap.servers";
     let server = |entry: &String| {
         let address = parse_address(entry).with_context(|| format!("{key}: {entry:?}"))?;
@@ -175,7 +175,7 @@ fn bootstrap_servers(reader: &Reader<'_>) -> anyhow::Result<Vec<ControllerVoter>
     reader.list(key).iter().map(server).collect()
 }
 
-fn log_dirs(reader: &Reader<'_>) -> anyhow::Result<Vec<PathBuf>> {
+fn log_dirs(reader: &ConfigReader<'_>) -> anyhow::Result<Vec<PathBuf>> {
     let mut dirs = reader.list("log.dirs");
     if dirs.is_empty() {
         dirs = reader.list("log.dir");
@@ -187,7 +187,7 @@ fn log_dirs(reader: &Reader<'_>) -> anyhow::Result<Vec<PathBuf>> {
     Ok(dirs.into_iter().map(PathBuf::from).collect())
 }
 
-fn controller_listener_names(reader: &Reader<'_>) -> Vec<String> {
+fn controller_listener_names(reader: &ConfigReader<'_>) -> Vec<String> {
     let names = reader.list("controller.listener.names");
     let names = if names.is_empty() {
         vec!["CONTROLLER".to_owned()]
@@ -198,7 +198,7 @@ fn controller_listener_names(reader: &Reader<'_>) -> Vec<String> {
 }
 
 fn controller(
-    reader: &Reader<'_>,
+    reader: &ConfigReader<'_>,
     node_id: BrokerId,
     voters: &[ControllerVoter],
     listeners: &[Listener],
@@ -236,7 +236,7 @@ fn controller(
 }
 
 fn broker(
-    reader: &Reader<'_>,
+    reader: &ConfigReader<'_>,
     node_id: BrokerId,
     voters: &[ControllerVoter],
     listeners: BrokerListeners,
@@ -326,7 +326,7 @@ fn broker(
     })
 }
 
-fn groups(reader: &Reader<'_>) -> anyhow::Result<GroupSettings> {
+fn groups(reader: &ConfigReader<'_>) -> anyhow::Result<GroupSettings> {
     let settings = GroupSettings {
         topic_partitions: reader.number("offsets.topic.num.partitions")?,
         topic_replication_factor: reader.number("offsets.topic.replication.factor")?,
@@ -348,7 +348,7 @@ fn groups(reader: &Reader<'_>) -> anyhow::Result<GroupSettings> {
     Ok(settings)
 }
 
-fn console(reader: &Reader<'_>) -> anyhow::Result<ConsoleSettings> {
+fn console(reader: &ConfigReader<'_>) -> anyhow::Result<ConsoleSettings> {
     let access = reader.or_default("ottla.console.access")?;
     Ok(ConsoleSettings {
         access: ConsoleAccess::by_name(&access)
@@ -357,7 +357,7 @@ fn console(reader: &Reader<'_>) -> anyhow::Result<ConsoleSettings> {
     })
 }
 
-fn replica_selector(reader: &Reader<'_>) -> anyhow::Result<ReplicaSelector> {
+fn replica_selector(reader: &ConfigReader<'_>) -> anyhow::Result<ReplicaSelector> {
     let key = "replica.selector.class";
     let Some(class) = reader.text(key).map(|class| class.trim()) else {
         return Ok(ReplicaSelector::Leader);
@@ -372,7 +372,7 @@ fn replica_selector(reader: &Reader<'_>) -> anyhow::Result<ReplicaSelector> {
     }
 }
 
-fn transactions(reader: &Reader<'_>) -> anyhow::Result<TransactionSettings> {
+fn transactions(reader: &ConfigReader<'_>) -> anyhow::Result<TransactionSettings> {
     Ok(TransactionSettings {
         topic_partitions: reader.number("transaction.state.log.num.partitions")?,
         topic_replication_factor: reader.number("transaction.state.log.replication.factor")?,
@@ -382,14 +382,14 @@ fn transactions(reader: &Reader<'_>) -> anyhow::Result<TransactionSettings> {
         id_expiration: reader.millis("transactional.id.expiration.ms")?,
         timeout_check: reader.millis("transaction.abort.timed.out.transaction.cleanup.interval.ms")?,
         expiration_check: reader.millis("transaction.remove.expired.transaction.cleanup.interval.ms")?,
-        join_backoff: JoinBackoff {
+        join_backoff: AddPartitionsBackoff {
             pause: reader.millis("add.partitions.to.txn.retry.backoff.ms")?,
-            most: reader.millis("add.partitions.to.txn.retry.backoff.max.ms")?,
+            limit: reader.millis("add.partitions.to.txn.retry.backoff.max.ms")?,
         },
     })
 }
 
-fn consumer_groups(reader: &Reader<'_>) -> anyhow::Result<ConsumerGroupSettings> {
+fn consumer_groups(reader: &ConfigReader<'_>) -> anyhow::Result<ConsumerGroupSettings> {
     let assignors = reader.or_default("group.consumer.assignors")?;
     let migration = reader.or_default("group.consumer.migration.policy")?;
     let settings = ConsumerGroupSettings {
@@ -408,9 +408,9 @@ fn consumer_groups(reader: &Reader<'_>) -> anyhow::Result<ConsumerGroupSettings>
         ("heartbeat.interval.ms", settings.heartbeat_interval),
     ] {
         let least = reader.millis(&format!("group.consumer.min.{kind}"))?;
-        let most = reader.millis(&format!("group.consumer.max.{kind}"))?;
+        let limit = reader.millis(&format!("group.consumer.max.{kind}"))?;
         ensure!(
-            (least..=most).contains(&time),
+            (least..=limit).contains(&time),
             "group.consumer.{kind} must lie between group.consumer.min.{kind} and group.consumer.max.{kind}"
         );
     }
@@ -436,10 +436,10 @@ fn names_no_host(address: &HostPort) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use security::tls::TlsStep;
+    use security::tls::TlsMigrationStage;
 
     use super::*;
-    use crate::config::Layers;
+    use crate::config::ConfigLayers;
 
     fn node(extra: &[(&str, &str)]) -> anyhow::Result<NodeConfig> {
         let mut settings = vec![
@@ -450,7 +450,7 @@ mod tests {
             "listeners=PLAINTEXT://127.0.0.1:9092,INTERNAL://127.0.0.1:19092".to_owned(),
         ];
         settings.extend(extra.iter().map(|(key, value)| format!("{key}={value}")));
-        NodeConfig::from_properties(Layers::default().with_settings(&settings)?.resolve()?)
+        NodeConfig::from_properties(ConfigLayers::default().with_settings(&settings)?.resolve()?)
     }
 
     #[test]
@@ -554,7 +554,10 @@ mod tests {
         let plain = ("listener.security.protocol.map", "INTERNAL:PLAINTEXT");
         assert_eq!(with(&[plain]).expect("valid").brokers.tls, None);
         assert_eq!(with(&[map]).expect("valid").step, None);
-        assert_eq!([step("accept"), step("dial")], [TlsStep::Accept, TlsStep::Dial]);
+        assert_eq!(
+            [step("accept"), step("dial")],
+            [TlsMigrationStage::Accept, TlsMigrationStage::Dial]
+        );
         let contradiction = [
             ("security.inter.broker.protocol", "SSL"),
             (

@@ -7,11 +7,11 @@ use broker::config::SecurityProtocol;
 use protocol::BrokerId;
 use security::jaas::LoginModule;
 use security::node::{NodeListenerSettings, NodeLogin, NodeMechanism, NodeSecuritySettings};
-use security::tls::TlsStep;
+use security::tls::TlsMigrationStage;
 
 use super::inter_broker::{self, INTERNAL, NAME_KEY, PROTOCOL_KEY};
 use super::listeners::ProtocolMap;
-use super::reader::Reader;
+use super::reader::ConfigReader;
 use super::sasl::node_sasl;
 use super::security::listener_tls;
 
@@ -35,7 +35,7 @@ pub(super) struct NodeListeners<'a> {
 
 /// Reads the settings of both listeners.
 pub(super) fn node_security(
-    reader: &Reader<'_>,
+    reader: &ConfigReader<'_>,
     protocols: &ProtocolMap,
     node: NodeListeners<'_>,
 ) -> anyhow::Result<NodeSecuritySettings> {
@@ -84,9 +84,9 @@ pub(super) fn node_security(
         }
     };
     let step = reader.text(STEP_KEY).map(|step| match step.trim() {
-        "accept" => TlsStep::Accept,
-        "dial" => TlsStep::Dial,
-        _ => TlsStep::Require,
+        "accept" => TlsMigrationStage::Accept,
+        "dial" => TlsMigrationStage::Dial,
+        _ => TlsMigrationStage::Require,
     });
     let is_ssl = |listener: &NodeListenerSettings| {
         listener.is_local && listener.tls.is_some() && listener.sasl.is_none()
@@ -108,7 +108,7 @@ pub(super) fn node_security(
 /// How a dedicated controller connects to brokers. Kafka's never do, so any of these settings may be missing. The
 /// controller listener's settings then stand in.
 fn brokers_of_controller(
-    reader: &Reader<'_>,
+    reader: &ConfigReader<'_>,
     protocols: &ProtocolMap,
     own: &NodeListenerSettings,
 ) -> NodeListenerSettings {
@@ -136,7 +136,7 @@ fn with_stores_of(own: &NodeListenerSettings, name: &str) -> NodeListenerSetting
 }
 
 fn listener(
-    reader: &Reader<'_>,
+    reader: &ConfigReader<'_>,
     name: &str,
     protocol: SecurityProtocol,
     mechanism_key: &str,
@@ -157,7 +157,7 @@ fn listener(
 
 /// The login with which this node connects to `reader`'s listener.
 fn login(
-    reader: &Reader<'_>,
+    reader: &ConfigReader<'_>,
     listener: &str,
     mechanism_key: &str,
     is_standalone: bool,
@@ -209,7 +209,7 @@ mod tests {
 
     fn read(roles: &str, settings: &[(&str, &str)]) -> anyhow::Result<NodeSecuritySettings> {
         let properties = properties(settings);
-        let reader = Reader::new(&properties);
+        let reader = ConfigReader::new(&properties);
         let node = NodeListeners {
             node_id: BrokerId(1),
             hosts: Vec::new(),

@@ -9,13 +9,13 @@ use security::Secret;
 use super::Properties;
 
 /// Reads a node's keys, or a listener's keys. A listener's own values take precedence over the node's.
-pub(super) struct Reader<'a> {
+pub(super) struct ConfigReader<'a> {
     properties: &'a Properties,
     /// The key prefixes to try, most specific first.
     prefixes: Vec<String>,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> ConfigReader<'a> {
     /// Reads the node's keys.
     pub(super) fn new(properties: &'a Properties) -> Self {
         let prefixes = vec![String::new()];
@@ -75,6 +75,15 @@ impl<'a> Reader<'a> {
         self.found(key).map(|(_, value)| value)
     }
 
+    /// Whether the nearest key is set to an empty value, which the other methods treat as not set.
+    pub(super) fn is_blank(&self, key: &str) -> bool {
+        let mut values = self
+            .prefixes
+            .iter()
+            .filter_map(|prefix| self.properties.values.get(&format!("{prefix}{key}")));
+        values.next().is_some_and(|value| value.trim().is_empty())
+    }
+
     /// A password, private key or other secret value.
     pub(super) fn secret(&self, key: &str) -> Option<&'a Secret> {
         let (key, _) = self.found(key)?;
@@ -127,7 +136,7 @@ impl<'a> Reader<'a> {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::config::Layers;
+    use crate::config::ConfigLayers;
 
     /// Validated properties with these keys.
     pub(in crate::config) fn properties(settings: &[(&str, &str)]) -> Properties {
@@ -135,7 +144,9 @@ pub(super) mod tests {
             .iter()
             .map(|(key, value)| format!("{key}={value}"))
             .collect();
-        let layers = Layers::default().with_settings(&settings).expect("well formed");
+        let layers = ConfigLayers::default()
+            .with_settings(&settings)
+            .expect("well formed");
         layers.resolve().expect("valid")
     }
 
@@ -146,9 +157,9 @@ pub(super) mod tests {
             ("listener.name.out.connections.max.reauth.ms", "2"),
             ("listener.name.out.plain.connections.max.reauth.ms", "3"),
         ]);
-        let node = Reader::new(&properties);
+        let node = ConfigReader::new(&properties);
         let (out, other) = (node.of_listener("OUT"), node.of_listener("OTHER"));
-        let read = |reader: &Reader<'_>| {
+        let read = |reader: &ConfigReader<'_>| {
             reader
                 .number::<u64>("connections.max.reauth.ms")
                 .expect("a number")

@@ -7,21 +7,21 @@ use security::{
     Secret,
     jaas::LoginModule,
     node::{NodeMechanism, listener_settings},
-    sasl::{Mechanism, OAuthBearerSettings, SaslSettings},
+    sasl::{OAuthBearerSettings, SaslMechanism, SaslSettings},
 };
 
-use super::reader::Reader;
+use super::reader::ConfigReader;
 
 /// Reads the SASL settings of `reader`'s listener.
-pub(super) fn sasl(reader: &Reader<'_>) -> anyhow::Result<SaslSettings> {
+pub(super) fn sasl(reader: &ConfigReader<'_>) -> anyhow::Result<SaslSettings> {
     let mechanisms = mechanisms(reader)?;
-    let plain_users = if mechanisms.contains(&Mechanism::Plain) {
+    let plain_users = if mechanisms.contains(&SaslMechanism::Plain) {
         plain_users(reader)?
     } else {
         None
     };
-    let oauth = if mechanisms.contains(&Mechanism::OAuthBearer) {
-        Some(oauth(&reader.of_mechanism(Mechanism::OAuthBearer.name()))?)
+    let oauth = if mechanisms.contains(&SaslMechanism::OAuthBearer) {
+        Some(oauth(&reader.of_mechanism(SaslMechanism::OAuthBearer.name()))?)
     } else {
         None
     };
@@ -36,12 +36,12 @@ pub(super) fn sasl(reader: &Reader<'_>) -> anyhow::Result<SaslSettings> {
 }
 
 /// Reads the SASL settings of `reader`'s listener as they apply to nodes, which log in only with passwords.
-pub(super) fn node_sasl(reader: &Reader<'_>) -> anyhow::Result<SaslSettings> {
+pub(super) fn node_sasl(reader: &ConfigReader<'_>) -> anyhow::Result<SaslSettings> {
     let enabled = reader.list("sasl.enabled.mechanisms");
     let mechanisms = enabled.iter().filter_map(|name| NodeMechanism::from_name(name));
-    let mechanisms: Vec<Mechanism> = mechanisms.map(Mechanism::from).collect();
+    let mechanisms: Vec<SaslMechanism> = mechanisms.map(SaslMechanism::from).collect();
     let users = mechanisms
-        .contains(&Mechanism::Plain)
+        .contains(&SaslMechanism::Plain)
         .then(|| plain_users(reader));
     let failure_delay = reader.millis("connection.failed.authentication.delay.ms")?;
     Ok(listener_settings(
@@ -51,12 +51,12 @@ pub(super) fn node_sasl(reader: &Reader<'_>) -> anyhow::Result<SaslSettings> {
     ))
 }
 
-fn mechanisms(reader: &Reader<'_>) -> anyhow::Result<Vec<Mechanism>> {
+fn mechanisms(reader: &ConfigReader<'_>) -> anyhow::Result<Vec<SaslMechanism>> {
     let key = "sasl.enabled.mechanisms";
     let mut mechanisms = Vec::new();
     for name in reader.list_or_default(key)? {
-        let mechanism = Mechanism::from_name(&name).with_context(|| {
-            let all = Mechanism::ALL.map(Mechanism::name).join(", ");
+        let mechanism = SaslMechanism::from_name(&name).with_context(|| {
+            let all = SaslMechanism::ALL.map(SaslMechanism::name).join(", ");
             format!(
                 "{}={name}: unsupported SASL mechanism; expected one of {all}",
                 reader.called(key)
@@ -71,8 +71,8 @@ fn mechanisms(reader: &Reader<'_>) -> anyhow::Result<Vec<Mechanism>> {
 }
 
 /// The users configured for PLAIN. As in Kafka, only a key with the mechanism prefix is read.
-fn plain_users(reader: &Reader<'_>) -> anyhow::Result<Option<BTreeMap<String, Secret>>> {
-    let reader = reader.only_of_mechanism(Mechanism::Plain.name());
+fn plain_users(reader: &ConfigReader<'_>) -> anyhow::Result<Option<BTreeMap<String, Secret>>> {
+    let reader = reader.only_of_mechanism(SaslMechanism::Plain.name());
     let key = "sasl.jaas.config";
     let Some(text) = reader.secret(key) else {
         return Ok(None);
@@ -88,9 +88,9 @@ fn plain_users(reader: &Reader<'_>) -> anyhow::Result<Option<BTreeMap<String, Se
 }
 
 /// A listener has a single reauthentication interval, so all its mechanisms must agree on it.
-fn max_reauth(reader: &Reader<'_>, mechanisms: &[Mechanism]) -> anyhow::Result<Option<Duration>> {
+fn max_reauth(reader: &ConfigReader<'_>, mechanisms: &[SaslMechanism]) -> anyhow::Result<Option<Duration>> {
     let key = "connections.max.reauth.ms";
-    let of = |mechanism: &Mechanism| reader.of_mechanism(mechanism.name()).millis(key);
+    let of = |mechanism: &SaslMechanism| reader.of_mechanism(mechanism.name()).millis(key);
     let times: Vec<Duration> = mechanisms.iter().map(of).collect::<anyhow::Result<_>>()?;
     ensure!(
         times.windows(2).all(|pair| pair[0] == pair[1]),
@@ -99,7 +99,7 @@ fn max_reauth(reader: &Reader<'_>, mechanisms: &[Mechanism]) -> anyhow::Result<O
     Ok(times.first().copied().filter(|time| !time.is_zero()))
 }
 
-fn oauth(reader: &Reader<'_>) -> anyhow::Result<OAuthBearerSettings> {
+fn oauth(reader: &ConfigReader<'_>) -> anyhow::Result<OAuthBearerSettings> {
     let url = "sasl.oauthbearer.jwks.endpoint.url";
     let jwks_url = reader.text(url).with_context(|| {
         format!("OAUTHBEARER needs {url}: without the identity provider's keys any token would pass")
@@ -138,7 +138,7 @@ mod tests {
     use crate::config::reader::tests::properties;
 
     fn read(settings: &[(&str, &str)]) -> anyhow::Result<SaslSettings> {
-        sasl(&Reader::new(&properties(settings)).of_listener("OUT"))
+        sasl(&ConfigReader::new(&properties(settings)).of_listener("OUT"))
     }
 
     #[test]
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn kafka_s_default_is_refused_by_name() {
+    fn kafka_s_default_is_rejected_by_name() {
         let error = read(&[]).expect_err("GSSAPI").to_string();
         assert!(
             error.contains("GSSAPI") && error.contains("SCRAM-SHA-256"),

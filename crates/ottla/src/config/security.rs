@@ -4,11 +4,11 @@ use anyhow::{Context, ensure};
 use broker::config::{ListenerConfig, SecurityProtocol};
 use security::{
     Principal,
-    acl::{Authorizer, WithoutAcl},
+    acl::{Authorizer, NoAclPolicy},
     tls::TlsSettings,
 };
 
-use super::{listeners::Listener, reader::Reader, sasl::sasl, tls};
+use super::{listeners::Listener, reader::ConfigReader, sasl::sasl, tls};
 
 /// The Java class name of the Kafka authorizer whose rules Ottla implements.
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
@@ -20,7 +20,7 @@ const OLDER_AUTHORIZERS: [&str; 2] = [
 
 /// One client port, with the keys that its protocol needs.
 pub(super) fn client_listener(
-    reader: &Reader<'_>,
+    reader: &ConfigReader<'_>,
     listener: Listener,
     protocol: SecurityProtocol,
 ) -> anyhow::Result<ListenerConfig> {
@@ -43,7 +43,7 @@ pub(super) fn client_listener(
 
 /// The TLS settings of `reader`'s listener, if its protocol has TLS.
 pub(super) fn listener_tls(
-    reader: &Reader<'_>,
+    reader: &ConfigReader<'_>,
     protocol: SecurityProtocol,
 ) -> anyhow::Result<Option<TlsSettings>> {
     if !protocol.has_tls() {
@@ -60,7 +60,7 @@ pub(super) fn listener_tls(
 }
 
 /// The authorizer's settings, or `None` if authorization is disabled.
-pub(super) fn authorizer(reader: &Reader<'_>) -> anyhow::Result<Option<Authorizer>> {
+pub(super) fn authorizer(reader: &ConfigReader<'_>) -> anyhow::Result<Option<Authorizer>> {
     let key = "authorizer.class.name";
     let Some(class) = reader.text(key).map(|class| class.trim()) else {
         return Ok(None);
@@ -79,9 +79,9 @@ pub(super) fn authorizer(reader: &Reader<'_>) -> anyhow::Result<Option<Authorize
     Ok(Some(Authorizer {
         super_users: super_users.collect::<anyhow::Result<_>>()?,
         without_acl: if everyone {
-            WithoutAcl::Allow
+            NoAclPolicy::Allow
         } else {
-            WithoutAcl::Refuse
+            NoAclPolicy::Reject
         },
     }))
 }
@@ -93,18 +93,18 @@ mod tests {
 
     #[test]
     fn the_standard_authorizer_is_told_who_may_do_everything() {
-        let read = |settings: &[(&str, &str)]| authorizer(&Reader::new(&properties(settings)));
+        let read = |settings: &[(&str, &str)]| authorizer(&ConfigReader::new(&properties(settings)));
         let class = ("authorizer.class.name", STANDARD_AUTHORIZER);
         assert_eq!(read(&[("super.users", "User:a")]).expect("valid"), None);
         let told = [class, ("super.users", "User:CN=a,O=b;User:c; ")];
         let told = read(&told).expect("valid").expect("an authorizer");
         let users: Vec<_> = told.super_users.iter().map(Principal::as_str).collect();
         assert_eq!(users, ["User:CN=a,O=b", "User:c"]);
-        assert_eq!(told.without_acl, WithoutAcl::Refuse);
+        assert_eq!(told.without_acl, NoAclPolicy::Reject);
         let open = read(&[class, ("allow.everyone.if.no.acl.found", "true")]);
         assert_eq!(
             open.expect("valid").expect("there").without_acl,
-            WithoutAcl::Allow
+            NoAclPolicy::Allow
         );
         read(&[class, ("super.users", "alice")]).expect_err("no kind");
         for older in OLDER_AUTHORIZERS {

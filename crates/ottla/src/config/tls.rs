@@ -6,12 +6,14 @@ use anyhow::{Context, bail, ensure};
 use metadata::configs::list_items;
 use security::{
     PrincipalMapping, Secret,
-    tls::{ClientAuth, KeyStore, Renewal, StorePasswords, TlsSettings, TlsVersion, TrustStore},
+    tls::{
+        CertificateRenewalPolicy, ClientAuth, KeyStore, StorePasswords, TlsSettings, TlsVersion, TrustStore,
+    },
 };
 
 use transport::cipher_suite_names;
 
-use super::{Properties, reader::Reader};
+use super::{Properties, reader::ConfigReader};
 
 const PROTOCOLS: &str = "ssl.enabled.protocols";
 const CIPHER_SUITES: &str = "ssl.cipher.suites";
@@ -19,7 +21,7 @@ const CIPHER_SUITES: &str = "ssl.cipher.suites";
 const OBSOLETE_PROTOCOLS: [&str; 5] = ["SSLv2Hello", "SSLv2", "SSLv3", "TLSv1", "TLSv1.1"];
 
 /// Reads the TLS settings of `reader`'s listener. `own` reads only the keys set for that listener.
-pub(super) fn tls(reader: &Reader<'_>, client_auth: ClientAuth) -> anyhow::Result<TlsSettings> {
+pub(super) fn tls(reader: &ConfigReader<'_>, client_auth: ClientAuth) -> anyhow::Result<TlsSettings> {
     let trust = trust_store(reader)?;
     ensure!(
         client_auth == ClientAuth::None || trust.is_some(),
@@ -41,7 +43,7 @@ pub(super) fn tls(reader: &Reader<'_>, client_auth: ClientAuth) -> anyhow::Resul
         cipher_suites: cipher_suites(reader, &versions)?,
         versions,
         principal_rules: principal_rules(reader)?,
-        renewal: Renewal {
+        renewal: CertificateRenewalPolicy {
             may_change_name: reader.flag("ssl.allow.dn.changes")?,
             may_drop_names: reader.flag("ssl.allow.san.changes")?,
         },
@@ -49,7 +51,7 @@ pub(super) fn tls(reader: &Reader<'_>, client_auth: ClientAuth) -> anyhow::Resul
 }
 
 /// `ssl.client.auth`.
-pub(super) fn client_auth(reader: &Reader<'_>) -> anyhow::Result<ClientAuth> {
+pub(super) fn client_auth(reader: &ConfigReader<'_>) -> anyhow::Result<ClientAuth> {
     Ok(match reader.or_default("ssl.client.auth")?.trim() {
         "required" => ClientAuth::Required,
         "requested" => ClientAuth::Requested,
@@ -57,14 +59,14 @@ pub(super) fn client_auth(reader: &Reader<'_>) -> anyhow::Result<ClientAuth> {
     })
 }
 
-fn principal_rules(reader: &Reader<'_>) -> anyhow::Result<String> {
+fn principal_rules(reader: &ConfigReader<'_>) -> anyhow::Result<String> {
     let key = "ssl.principal.mapping.rules";
     let rules = reader.or_default(key)?;
     PrincipalMapping::parse(&rules).with_context(|| reader.called(key))?;
     Ok(rules)
 }
 
-fn versions(reader: &Reader<'_>) -> anyhow::Result<Vec<TlsVersion>> {
+fn versions(reader: &ConfigReader<'_>) -> anyhow::Result<Vec<TlsVersion>> {
     let (key, names) = (reader.called(PROTOCOLS), reader.list_or_default(PROTOCOLS)?);
     let mut versions = Vec::new();
     for name in names
@@ -85,7 +87,7 @@ fn versions(reader: &Reader<'_>) -> anyhow::Result<Vec<TlsVersion>> {
 }
 
 /// The configured suites that are supported. Empty only if none are configured.
-fn cipher_suites(reader: &Reader<'_>, versions: &[TlsVersion]) -> anyhow::Result<Vec<String>> {
+fn cipher_suites(reader: &ConfigReader<'_>, versions: &[TlsVersion]) -> anyhow::Result<Vec<String>> {
     let supported: Vec<String> = versions.iter().copied().flat_map(cipher_suite_names).collect();
     let (usable, others): (Vec<_>, Vec<_>) = reader
         .list(CIPHER_SUITES)
@@ -120,7 +122,7 @@ pub(super) fn warnings(properties: &Properties) -> Vec<String> {
     properties.values.iter().filter_map(warning).collect()
 }
 
-fn key_store(reader: &Reader<'_>) -> anyhow::Result<KeyStore> {
+fn key_store(reader: &ConfigReader<'_>) -> anyhow::Result<KeyStore> {
     let inline = (
         reader.secret("ssl.keystore.key"),
         reader.secret("ssl.keystore.certificate.chain"),
@@ -141,7 +143,7 @@ fn key_store(reader: &Reader<'_>) -> anyhow::Result<KeyStore> {
     }
 }
 
-fn trust_store(reader: &Reader<'_>) -> anyhow::Result<Option<TrustStore>> {
+fn trust_store(reader: &ConfigReader<'_>) -> anyhow::Result<Option<TrustStore>> {
     let location = reader.text("ssl.truststore.location").map(PathBuf::from);
     let inline: Option<&Secret> = reader.secret("ssl.truststore.certificates");
     if location.is_none() && inline.is_none() {
@@ -158,7 +160,7 @@ fn trust_store(reader: &Reader<'_>) -> anyhow::Result<Option<TrustStore>> {
 }
 
 /// A store's format is detected from its content, so the type only has to be one that a file can have.
-fn check_type(reader: &Reader<'_>, key: &str) -> anyhow::Result<()> {
+fn check_type(reader: &ConfigReader<'_>, key: &str) -> anyhow::Result<()> {
     let given = reader.or_default(key)?;
     ensure!(
         ["JKS", "JCEKS", "PKCS12", "PEM"]
@@ -177,7 +179,7 @@ mod tests {
 
     fn read(settings: &[(&str, &str)]) -> anyhow::Result<TlsSettings> {
         let properties = properties(settings);
-        let reader = Reader::new(&properties);
+        let reader = ConfigReader::new(&properties);
         tls(&reader, client_auth(&reader)?)
     }
 
@@ -234,13 +236,17 @@ mod tests {
             (vec![(node, "https"), (own, "")], false),
         ] {
             let properties = properties(&[&settings[..], &[("ssl.keystore.location", "/k.jks")]].concat());
-            let tls = tls(&Reader::new(&properties).of_listener("IN"), ClientAuth::None).expect("valid");
+            let tls = tls(
+                &ConfigReader::new(&properties).of_listener("IN"),
+                ClientAuth::None,
+            )
+            .expect("valid");
             assert_eq!(tls.verify_host_name, expected, "{settings:?}");
         }
     }
 
     #[test]
-    fn what_cannot_be_read_is_refused_with_what_to_do() {
+    fn what_cannot_be_read_is_rejected_with_what_to_do() {
         let pem = ("ssl.keystore.type", "PEM");
         let file = ("ssl.keystore.location", "/store.jks");
         for (settings, needle) in [

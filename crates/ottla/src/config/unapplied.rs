@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::ensure;
 use broker::config::SecurityProtocol;
 use metadata::configs::{listener_prefix, node_default};
-use security::sasl::Mechanism;
+use security::sasl::SaslMechanism;
 
 const LISTENER_PREFIX: &str = "listener.name.";
 const PROTOCOL_MAP: &str = "listener.security.protocol.map";
@@ -28,10 +28,10 @@ const PLUGINS: [(&str, &[&str]); 4] = [
     ("ssl.engine.factory.class", &["DefaultSslEngineFactory"]),
 ];
 
-type Values = BTreeMap<String, String>;
+type ConfigValues = BTreeMap<String, String>;
 
 /// Rejects a plugin that Ottla cannot load. Without it, clients would be authenticated by other rules than the operator's.
-pub(super) fn reject_plugins(values: &Values) -> anyhow::Result<()> {
+pub(super) fn reject_plugins(values: &ConfigValues) -> anyhow::Result<()> {
     for (key, class) in values {
         let class = class.trim();
         if let Some((_, built_in)) = PLUGINS.iter().find(|(plugin, _)| key.ends_with(plugin)) {
@@ -49,7 +49,7 @@ pub(super) fn reject_plugins(values: &Values) -> anyhow::Result<()> {
 }
 
 /// The names that begin the items of a list such as `A://host:1,B://host:2` or `A:SSL,B:SSL`, in upper case.
-fn names_in(values: &Values, key: &str) -> BTreeSet<String> {
+fn names_in(values: &ConfigValues, key: &str) -> BTreeSet<String> {
     let list = values
         .get(key)
         .map(String::as_str)
@@ -75,7 +75,8 @@ fn respelled(key: &str, listeners: &BTreeSet<String>) -> Option<String> {
         .filter(|prefix| loose(key).starts_with(&loose(prefix)))
         .max_by_key(String::len)?;
     let rest = key.get(prefix.len()..)?;
-    let mechanisms = Mechanism::ALL.map(|mechanism| format!("{}.", mechanism.name().to_ascii_lowercase()));
+    let mechanisms =
+        SaslMechanism::ALL.map(|mechanism| format!("{}.", mechanism.name().to_ascii_lowercase()));
     let mechanism = mechanisms
         .into_iter()
         .find(|mechanism| loose(rest).starts_with(&loose(mechanism)));
@@ -87,7 +88,7 @@ fn respelled(key: &str, listeners: &BTreeSet<String>) -> Option<String> {
 }
 
 /// Gives each listener's keys the spelling under which they are read. Returns the keys that belong to no listener.
-pub(super) fn match_listener_keys(values: &mut Values, overrides: &Values) -> Vec<String> {
+pub(super) fn match_listener_keys(values: &mut ConfigValues, overrides: &ConfigValues) -> Vec<String> {
     let lists = [
         "listeners",
         "controller.listener.names",
@@ -116,7 +117,7 @@ pub(super) fn match_listener_keys(values: &mut Values, overrides: &Values) -> Ve
 }
 
 /// Rejects a listener that would be PLAINTEXT only because the protocol map misses it, on a node that is meant to be protected.
-pub(super) fn reject_unmapped_listeners(values: &Values) -> anyhow::Result<()> {
+pub(super) fn reject_unmapped_listeners(values: &ConfigValues) -> anyhow::Result<()> {
     let (mapped, listeners) = (names_in(values, PROTOCOL_MAP), names_in(values, "listeners"));
     let mut internal = names_in(values, "controller.listener.names");
     internal.extend(names_in(values, "inter.broker.listener.name"));
@@ -166,7 +167,7 @@ pub(super) fn reject_unmapped_listeners(values: &Values) -> anyhow::Result<()> {
 mod tests {
     use super::*;
 
-    fn values(pairs: &[(&str, &str)]) -> Values {
+    fn values(pairs: &[(&str, &str)]) -> ConfigValues {
         pairs
             .iter()
             .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
@@ -194,7 +195,7 @@ mod tests {
             ("listener.name.OUT.ssl.client.auth", "4"),
             ("listener.name.out_2.ssl.client.auth", "5"),
         ]);
-        let unmatched = match_listener_keys(&mut values, &Values::new());
+        let unmatched = match_listener_keys(&mut values, &ConfigValues::new());
         assert_eq!(unmatched, ["listener.name.out_2.ssl.client.auth"]);
         assert_eq!(values["listener.name.out.plain.connections.max.reauth.ms"], "1");
         assert_eq!(values["listener.name.my-app.ssl.client.auth"], "2");

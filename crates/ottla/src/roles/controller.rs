@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use controller::first_credentials::FirstCredentials;
 use controller::{Controller, ControllerConfig, ControllerHandle, RaftSettings};
 use metadata::configs::{NodeDefaults, node_default};
 use metrics_exporter_prometheus::PrometheusHandle;
 use protocol::IncarnationId;
 use server::http::Readiness;
-use server::listener::{NodeServices, PeerPolicy, Services, warn_of_exposure};
+use server::listener::{ListenerServices, NodeServices, PeerPolicy, warn_of_exposure};
 use server::{http, listener};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -37,10 +36,6 @@ pub(super) async fn start(
     let socket = listener::bind(&settings.listen).await?;
     let address = socket.local_addr().context("the internal port has no address")?;
     warn_of_exposure(&security.controllers, address);
-    // Read first, because the controller deletes the file once the cluster has metadata. It also reports a damaged file.
-    let first_users = FirstCredentials::load(&settings.log_dir)
-        .unwrap_or_default()
-        .by_user();
     let value = |key: &str| {
         node.properties
             .values
@@ -114,13 +109,16 @@ pub(super) async fn start(
         tokio::spawn(async move { stopping.run_until_cancelled(joining).await });
     }
     tokio::spawn(quorum_watch::watch(&handle, node.voters.clone(), stopping));
+    let users = handle.startup_users();
     let policy = PeerPolicy::new(security.controllers.clone(), node.authorizer.clone());
-    let services = Services::for_nodes(NodeServices {
+    let services = ListenerServices::for_nodes(NodeServices {
         web: http::router(metrics.clone(), readiness, handle.routes()),
-        policy: policy.following(handle.images()).with_first_users(first_users),
+        policy: policy
+            .following(handle.images())
+            .with_startup_users(users.credentials, users.offset),
     });
     let stop_port = CancellationToken::new();
-    tokio::spawn(http::keep_up(metrics.clone(), stop_port.clone()));
+    tokio::spawn(http::run_maintenance(metrics.clone(), stop_port.clone()));
     let port = tokio::spawn(listener::serve(socket, services, stop_port.clone()));
     tracing::info!(%address, node = %node.node_id, "controller listening");
     Ok(RunningController {

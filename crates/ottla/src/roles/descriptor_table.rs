@@ -4,11 +4,11 @@
 //! period: each time, a burst of connections holds up a worker and its clients for tens of milliseconds. The table never shrinks.
 
 /// The largest table to reserve, which takes one MiB of kernel memory.
-const MOST: u64 = 1 << 17;
+const LIMIT: u64 = 1 << 17;
 
 /// Makes room for `limit` descriptors, by opening the last of them for a moment. Before the first thread it does not wait.
 pub(super) fn reserve(limit: Option<u64>) {
-    let last = limit.unwrap_or(MOST).clamp(1, MOST) - 1;
+    let last = limit.unwrap_or(LIMIT).clamp(1, LIMIT) - 1;
     if let Err(error) = rustix::io::fcntl_dupfd_cloexec(std::io::stderr(), last as i32) {
         tracing::debug!(%error, "cannot preallocate the file descriptor table; it will grow on demand");
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker::config::ControllerVoter;
-use controller::{ActiveView, ControllerHandle};
+use controller::{ActiveControllerView, ControllerHandle};
 use protocol::grpc::v1::QuorumVoter;
 use tokio::{
     sync::watch,
@@ -21,16 +21,16 @@ pub(super) fn watch(
     configured: Vec<ControllerVoter>,
     stop: CancellationToken,
 ) -> impl Future<Output = ()> + use<> {
-    complain(
+    should_log(
         (controller.active(), controller.waits(), controller.voters()),
         configured,
         stop,
     )
 }
 
-async fn complain(
+async fn should_log(
     (mut active, waits, voters): (
-        watch::Receiver<ActiveView>,
+        watch::Receiver<ActiveControllerView>,
         watch::Receiver<Option<String>>,
         watch::Receiver<Vec<QuorumVoter>>,
     ),
@@ -50,13 +50,13 @@ async fn complain(
         logged.chain(configured).collect::<Vec<_>>().join(",")
     };
     // `None` while there is an active controller.
-    let mut complain_at = None;
+    let mut next_log_at = None;
     let mut complained = false;
     loop {
         if active.borrow_and_update().active.is_none() {
-            complain_at.get_or_insert_with(|| Instant::now() + WARNING_INTERVAL);
+            next_log_at.get_or_insert_with(|| Instant::now() + WARNING_INTERVAL);
         } else {
-            complain_at = None;
+            next_log_at = None;
             if complained {
                 complained = false;
                 tracing::info!("the controller quorum is available");
@@ -65,9 +65,9 @@ async fn complain(
         tokio::select! {
             () = stop.cancelled() => return,
             changed = active.changed() => if changed.is_err() { return },
-            () = sleep_until(complain_at.unwrap_or_else(Instant::now)), if complain_at.is_some() => {
+            () = sleep_until(next_log_at.unwrap_or_else(Instant::now)), if next_log_at.is_some() => {
                 complained = true;
-                complain_at = None;
+                next_log_at = None;
                 let why = waits.borrow().clone();
                 tracing::warn!(
                     voters = names(),

@@ -11,8 +11,8 @@ use crate::{
     ground::{Topic, only_partition, produce, produce_request},
     reads::fetch_from,
     scene::Scene,
-    support::{Client, batch, batch_with, text},
 };
+use harness::{Client, batch, batch_with, text};
 
 const MAGIC_AT: usize = 16;
 const CRC_AT: usize = 17;
@@ -60,14 +60,14 @@ fn record(fields: &[u8]) -> Vec<u8> {
 
 /// Sends the batch; what is answered, by name. Nothing of it may be in the log afterwards.
 fn refused(client: &mut Client, topic: &Topic, batch: Bytes, expected: ErrorCode, row: &str) {
-    let answer = only_partition(client.call(13, &produce_request(13, topic, -1, batch)));
+    let response = only_partition(client.call(13, &produce_request(13, topic, -1, batch)));
     assert_eq!(
-        ErrorCode::from_code(answer.error_code),
+        ErrorCode::from_code(response.error_code),
         Some(expected),
         "{row}: {:?}",
-        answer.error_message
+        response.error_message
     );
-    assert_eq!(answer.base_offset, -1, "{row}");
+    assert_eq!(response.base_offset, -1, "{row}");
     assert_eq!(
         fetch_from(client, topic, 0).high_watermark,
         0,
@@ -240,8 +240,8 @@ fn too_large_and_wrongly_acknowledged() {
     );
     let mut client = scene.client();
     for acks in [7, 2, -2, i16::MIN, i16::MAX] {
-        let answer = only_partition(client.call(13, &produce_request(13, &topic, acks, three())));
-        assert_eq!(answer.error_code, ErrorCode::InvalidRequiredAcks.code());
+        let response = only_partition(client.call(13, &produce_request(13, &topic, acks, three())));
+        assert_eq!(response.error_code, ErrorCode::InvalidRequiredAcks.code());
         assert_eq!(fetch_from(&mut client, &topic, 0).high_watermark, 0);
         scene.after(&format!("acks={acks}"), "INVALID_REQUIRED_ACKS");
     }
@@ -255,12 +255,12 @@ fn too_large_and_wrongly_acknowledged() {
     let records = batch_with(&in_transaction, &[b"one"]);
     let transactional =
         produce_request(13, &topic, -1, records).with_transactional_id(Some(TransactionalId(text("nobody"))));
-    let answer = only_partition(client.call(13, &transactional));
-    assert_ne!(answer.error_code, 0);
+    let response = only_partition(client.call(13, &transactional));
+    assert_ne!(response.error_code, 0);
     assert_eq!(fetch_from(&mut client, &topic, 0).high_watermark, 0);
     scene.after(
         "a transactional id that was never registered",
-        ErrorCode::from_code(answer.error_code).map_or("?", ErrorCode::name),
+        ErrorCode::from_code(response.error_code).map_or("?", ErrorCode::name),
     );
 }
 
@@ -291,17 +291,17 @@ fn the_order_of_requests_is_the_order_of_appends() {
     }
     let mut expected = 0;
     for (at, correlation_id) in sent.into_iter().enumerate() {
-        let answer = client.receive::<kafka_protocol::messages::ProduceRequest>(13, correlation_id);
-        let answer = only_partition(answer);
-        assert_eq!((answer.error_code, answer.base_offset), (0, expected));
+        let response = client.receive::<kafka_protocol::messages::ProduceRequest>(13, correlation_id);
+        let response = only_partition(response);
+        assert_eq!((response.error_code, response.base_offset), (0, expected));
         expected += [1, 3, 1][at % 3];
     }
     scene.after("12 requests in a row, large and small", "appended in their order");
 
     // A client that sends without acknowledgement and leaves: what it sent is appended.
-    let mut hasty = scene.client();
-    hasty.send(13, &produce_request(13, &topic, 0, large));
-    drop(hasty);
+    let mut quota_policy = scene.client();
+    quota_policy.send(13, &produce_request(13, &topic, 0, large));
+    drop(quota_policy);
     let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
     while fetch_from(&mut client, &topic, expected).high_watermark == expected {
         assert!(std::time::Instant::now() < deadline, "its record is lost");

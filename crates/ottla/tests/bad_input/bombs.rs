@@ -90,12 +90,12 @@ fn bombs_are_put_out() {
         let before = scene.resident_mib();
         let cpu = scene.cpu_time();
         let mut client = scene.client();
-        let answer = only_partition(client.call(13, &produce_request(13, &topic, -1, batch)));
-        let code = ErrorCode::from_code(answer.error_code).unwrap();
+        let response = only_partition(client.call(13, &produce_request(13, &topic, -1, batch)));
+        let code = ErrorCode::from_code(response.error_code).unwrap();
         assert!(
             expected.contains(&code),
             "{row}: {code}: {:?}",
-            answer.error_message
+            response.error_message
         );
         let took = scene.cpu_time().saturating_sub(cpu);
         assert!(took < PUT_OUT, "{row}: {took:?}");
@@ -117,8 +117,9 @@ fn bombs_in_a_crowd_disturb_nobody() {
         for _ in 0..8 {
             threads.spawn(|| {
                 let mut client = scene.client();
-                let answer = only_partition(client.call(13, &produce_request(13, &topic, -1, batch.clone())));
-                assert_eq!(answer.error_code, ErrorCode::MessageTooLarge.code());
+                let response =
+                    only_partition(client.call(13, &produce_request(13, &topic, -1, batch.clone())));
+                assert_eq!(response.error_code, ErrorCode::MessageTooLarge.code());
             });
         }
     });

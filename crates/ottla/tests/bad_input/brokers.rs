@@ -20,11 +20,11 @@ use crate::{
     internal::replicate_in,
     reads::{fetch_from, fetch_request, list_offsets, offset_for_epoch},
     scene::Scene,
-    support::{
-        Client, batch, free_port, records_of,
-        server_node::{ServerNode, broker_properties, client, loopback},
-        text, topic_name,
-    },
+};
+use harness::{
+    Client, batch, free_port, records_of,
+    server_node::{ServerNode, broker_properties, client, loopback},
+    text, topic_name,
 };
 
 /// A change in the cluster has reached everybody within this, however busy the machine is.
@@ -151,10 +151,10 @@ fn too_few_in_sync_replicas_and_epochs_that_are_over() {
     let mut others = 0;
     eventually("the record that waits is appended", ErrorCode::None, || {
         let request = produce_request(13, &topic, 1, batch(&[b"other"]));
-        let answer = only_partition(other.call(13, &request));
-        assert_eq!(answer.error_code, 0, "acks=1 waits for nobody");
+        let response = only_partition(other.call(13, &request));
+        assert_eq!(response.error_code, 0, "acks=1 waits for nobody");
         others += 1;
-        let behind = answer.base_offset == last + others + 1;
+        let behind = response.base_offset == last + others + 1;
         if behind {
             ErrorCode::None
         } else {
@@ -163,9 +163,13 @@ fn too_few_in_sync_replicas_and_epochs_that_are_over() {
         .code()
     });
     two.second.kill();
-    let answer = only_partition(first.receive::<ProduceRequest>(13, waiting));
+    let response = only_partition(first.receive::<ProduceRequest>(13, waiting));
     let after = ErrorCode::NotEnoughReplicasAfterAppend;
-    assert_eq!(ErrorCode::from_code(answer.error_code), Some(after), "{answer:?}");
+    assert_eq!(
+        ErrorCode::from_code(response.error_code),
+        Some(after),
+        "{response:?}"
+    );
     two.scene
         .after("ISR < min.insync.replicas, after the append", after.name());
 
@@ -217,8 +221,8 @@ fn fetch_by_name(client: &mut Client, name: &str) -> (i16, i64, usize) {
             .with_topic(topic_name(name))
             .with_partitions(vec![FetchPartition::default().with_partition_max_bytes(1 << 20)]),
     ]);
-    let mut answer = client.call(12, &request);
-    let partition = answer.responses.remove(0).partitions.remove(0);
+    let mut response = client.call(12, &request);
+    let partition = response.responses.remove(0).partitions.remove(0);
     let bytes = partition.records.map_or(0, |records| records.len());
     (partition.error_code, partition.high_watermark, bytes)
 }
@@ -255,9 +259,9 @@ fn a_topic_deleted_and_recreated_behind_a_broker_s_back() {
     let (mut first, mut second) = (two.scene.client(), two.to_second());
     // By the old ids there is nothing.
     for topic in [&moved, &stays] {
-        let answer = fetch_from(&mut second, topic, 0);
-        assert_eq!(answer.error_code, ErrorCode::UnknownTopicId.code());
-        assert!(answer.records.is_none_or(|records| records.is_empty()));
+        let response = fetch_from(&mut second, topic, 0);
+        assert_eq!(response.error_code, ErrorCode::UnknownTopicId.code());
+        assert!(response.records.is_none_or(|records| records.is_empty()));
     }
     two.scene.after("the old topic by its id", "UNKNOWN_TOPIC_ID");
     // By name, broker 2 sends whoever asks to the new leader.

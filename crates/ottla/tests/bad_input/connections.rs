@@ -8,13 +8,8 @@ use std::{
 
 use kafka_protocol::messages::ApiVersionsRequest;
 
-use crate::{
-    ground::produce,
-    reads::fetch_request,
-    scene::Scene,
-    strangers::most_lines,
-    support::{Client, batch, text},
-};
+use crate::{ground::produce, reads::fetch_request, scene::Scene, strangers::max_lines};
+use harness::{Client, batch, text};
 
 /// Everything that waits for the server to lose its patience ends within this.
 const LONG: Duration = Duration::from_secs(60);
@@ -102,8 +97,8 @@ fn those_who_take_their_time() {
         loris.send_bytes(&[0]);
         thread::sleep(5 * MOMENT);
     }
-    let answer = format!("closed after {:.1?}", dripping.elapsed());
-    scene.after("slow-loris, a byte every 100 ms", &answer);
+    let response = format!("closed after {:.1?}", dripping.elapsed());
+    scene.after("slow-loris, a byte every 100 ms", &response);
 
     for (what, client) in waiting {
         // Some protocols say goodbye: what matters is that it ends.
@@ -112,8 +107,8 @@ fn those_who_take_their_time() {
         scene.after(what, "closed");
     }
 
-    let answer = poller.receive::<kafka_protocol::messages::FetchRequest>(16, long_poll);
-    assert_eq!(answer.responses[0].partitions[0].error_code, 0);
+    let response = poller.receive::<kafka_protocol::messages::FetchRequest>(16, long_poll);
+    assert_eq!(response.responses[0].partitions[0].error_code, 0);
     scene.after("a fetch that waits twice the idle limit", "answered");
 }
 
@@ -139,15 +134,15 @@ fn those_who_never_read() {
             client
         })
         .collect();
-    let mut most = 0;
+    let mut limit = 0;
     let began = Instant::now();
     while open(&scene) > 1 {
-        most = most.max(scene.resident_mib());
+        limit = limit.max(scene.resident_mib());
         assert!(began.elapsed() < LONG, "unread answers hold their connections");
         thread::sleep(MOMENT);
     }
     let took = began.elapsed();
-    let grown = most.saturating_sub(before);
+    let grown = limit.saturating_sub(before);
     assert!(grown < 250, "{grown} MiB for ten connections of 8 MiB an answer");
     for client in clients {
         let got = client.read_to_end().unwrap().len();
@@ -188,14 +183,14 @@ fn a_crowd_that_never_reads() {
             client
         })
         .collect();
-    let mut most = 0;
+    let mut limit = 0;
     // A few may stay for half a minute: they leave others enough.
     while open(&scene) > 1 + 4 {
-        most = most.max(scene.resident_mib());
+        limit = limit.max(scene.resident_mib());
         assert!(began.elapsed() < LONG, "unread answers hold their connections");
         thread::sleep(MOMENT);
     }
-    let (took, grown) = (began.elapsed(), most.saturating_sub(before));
+    let (took, grown) = (began.elapsed(), limit.saturating_sub(before));
     // Beside the budget: 40 connections' own buffers, and what the allocator keeps.
     assert!(grown < 120, "{grown} MiB for a budget of 32 MiB");
     drop(clients);
@@ -245,7 +240,7 @@ fn those_who_are_too_many() {
     expect_open(&scene, 1, "all have left");
     let lines = scene.node.log().matches("connection refused").count();
     assert!(
-        lines <= most_lines(began.elapsed()),
+        lines <= max_lines(began.elapsed()),
         "{lines} lines about refused connections"
     );
 }

@@ -4,7 +4,8 @@ use std::collections::HashSet;
 
 use bytes::{BufMut, BytesMut};
 
-use crate::{scene::Scene, support::Client};
+use crate::scene::Scene;
+use harness::Client;
 
 /// Streams that one connection may have open, as the server's SETTINGS say.
 const MAX_STREAMS: usize = 128;
@@ -99,7 +100,7 @@ fn streams_that_end_as_they_begin() {
     let scene = Scene::start(&[]);
     let before = scene.resident_mib();
     let mut client = begun(&scene, STREAMS, true);
-    let answer = loop {
+    let response = loop {
         match frame(&mut client) {
             Some((PING, ACK, ..)) => break "answered to the end".to_owned(),
             Some((GOAWAY, _, _, payload)) => {
@@ -112,5 +113,5 @@ fn streams_that_end_as_they_begin() {
         }
     };
     scene.expect_given_back(before, 64, "streams that end as they begin");
-    scene.after("20,000 gRPC calls, each given up at once", &answer);
+    scene.after("20,000 gRPC calls, each given up at once", &response);
 }

@@ -9,10 +9,8 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::Decodable;
 use protocol::ErrorCode;
 
-use crate::{
-    scene::Scene,
-    support::{Client, frame, text, topic_name},
-};
+use crate::scene::Scene;
+use harness::{Client, frame, text, topic_name};
 
 const CLOSED: &str = "closed without a word";
 /// `socket.request.max.bytes`
@@ -74,13 +72,13 @@ fn what_came_is_given_back() {
     let before = scene.resident_mib();
     // A record batch that is refused: 30 MiB where the topic allows one.
     let topic = scene.topic("given-back");
-    let large = crate::support::batch(&[&vec![b'x'; 30 << 20]]);
+    let large = harness::batch(&[&vec![b'x'; 30 << 20]]);
     let clients: Vec<Client> = (0..8)
         .map(|_| {
             let mut client = scene.client();
             let request = crate::ground::produce_request(13, &topic, -1, large.clone());
-            let answer = crate::ground::only_partition(client.call(13, &request));
-            assert_eq!(answer.error_code, ErrorCode::MessageTooLarge.code());
+            let response = crate::ground::only_partition(client.call(13, &request));
+            assert_eq!(response.error_code, ErrorCode::MessageTooLarge.code());
             client
         })
         .collect();
@@ -184,7 +182,7 @@ fn apis_and_versions_that_are_not_served() {
 }
 
 #[test]
-fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
+fn an_unknown_version_of_api_versions_is_responded_in_version_0() {
     let scene = Scene::shared();
     for version in [5, 99, i16::MAX, -1] {
         let mut client = scene.client();
@@ -192,10 +190,10 @@ fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
         client.send_frame(&request(18, version, &[0xff; 9]));
         let mut bytes = client.receive_frame().unwrap();
         assert_eq!(ResponseHeader::decode(&mut bytes, 0).unwrap().correlation_id, 77);
-        let answer = ApiVersionsResponse::decode(&mut bytes, 0).unwrap();
+        let response = ApiVersionsResponse::decode(&mut bytes, 0).unwrap();
         assert!(bytes.is_empty());
-        assert_eq!(answer.error_code, ErrorCode::UnsupportedVersion.code());
-        let keys: Vec<_> = answer
+        assert_eq!(response.error_code, ErrorCode::UnsupportedVersion.code());
+        let keys: Vec<_> = response
             .api_keys
             .iter()
             .map(|api| (api.api_key, api.min_version, api.max_version))

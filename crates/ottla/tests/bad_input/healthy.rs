@@ -16,8 +16,8 @@ use bytes::Bytes;
 use crate::{
     ground::{Topic, produce},
     reads::fetch_from,
-    support::{Client, batch, records_of},
 };
+use harness::{Client, batch, records_of};
 
 /// Between two rounds: it shall see every moment, not take the machine.
 const BREATH: Duration = Duration::from_millis(3);
@@ -100,9 +100,9 @@ fn run(address: SocketAddr, topic: &Topic, rested: Duration, progress: &Progress
         let value = progress.rounds.load(Ordering::SeqCst).to_be_bytes();
         let sent: Bytes = batch(&[&value]);
         let offset = produce(&mut client, topic, sent.clone());
-        let answer = fetch_from(&mut client, topic, offset);
-        assert_eq!(answer.error_code, 0);
-        let records = records_of(&answer.records.unwrap());
+        let response = fetch_from(&mut client, topic, offset);
+        assert_eq!(response.error_code, 0);
+        let records = records_of(&response.records.unwrap());
         assert_eq!(records.len(), 1, "what was just written, and nothing else");
         assert_eq!(records[0].0.base_offset.get(), offset);
         assert_eq!(records[0].1[16..], sent[16..], "the very bytes");

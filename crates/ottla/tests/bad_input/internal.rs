@@ -7,7 +7,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::MetadataRequest;
 use protocol::{
     DirectoryId, ErrorCode, IncarnationId, LOWEST_INTERNAL_VERSION,
-    features::{SUPPORTED, Supported},
+    features::{SUPPORTED, SupportedFeatureRange},
     grpc::v1::{
         AlterPartition, AlterPartitionsReply, AlterPartitionsRequest, FollowerMessage, InternalHello,
         IsrMember, KafkaError, ListBrokersRequest, PartitionFetch, ProbeRequest, RaftAppendRequest,
@@ -68,7 +68,7 @@ impl Talk {
             incarnation_id: IncarnationId::random().to_vec().into(),
             protocol_version: LOWEST_INTERNAL_VERSION,
             expected_node_id: 1,
-            features: SUPPORTED.iter().map(Supported::to_wire).collect(),
+            features: SUPPORTED.iter().map(SupportedFeatureRange::to_wire).collect(),
             ..InternalHello::default()
         }
     }
@@ -137,8 +137,8 @@ impl Talk {
                 .await?
                 .into_inner();
             loop {
-                let answer = answers.message().await?.expect("the leader goes on");
-                if let Some(data) = answer.data.first() {
+                let response = answers.message().await?.expect("the leader goes on");
+                if let Some(data) = response.data.first() {
                     return Ok(data.error);
                 }
             }
@@ -172,7 +172,7 @@ fn nodes_of_another_cluster() {
                 protocol_version: 99,
                 ..talk.hello()
             },
-            "speaks versions 99 to 99",
+            "supports versions 99 to 99",
         ),
         (
             "a node that wants another one",
@@ -339,11 +339,11 @@ fn forged_in_sync_sets() {
     let topic = scene.topic("forged-isr");
     let epoch = talk.broker_epoch();
     let mut controller = ControllerClient::new(talk.channel(CONTROLLER));
-    let mut alter = |broker_id, broker_epoch, wish: AlterPartition| -> AlterPartitionsReply {
+    let mut alter = |broker_id, broker_epoch, requested_change: AlterPartition| -> AlterPartitionsReply {
         let request = AlterPartitionsRequest {
             broker_id,
             broker_epoch,
-            partitions: vec![wish],
+            partitions: vec![requested_change],
         };
         let altered = controller.alter_partitions(request);
         talk.runtime.block_on(altered).unwrap().into_inner()
@@ -352,66 +352,66 @@ fn forged_in_sync_sets() {
         broker_id,
         broker_epoch,
     };
-    let wish = |change: &dyn Fn(&mut AlterPartition)| {
-        let mut wish = sound(&topic, epoch);
-        change(&mut wish);
-        wish
+    let requested_change = |change: &dyn Fn(&mut AlterPartition)| {
+        let mut requested_change = sound(&topic, epoch);
+        change(&mut requested_change);
+        requested_change
     };
     for (what, forged, expected) in [
         (
             "leader epoch −1",
-            wish(&|w| w.leader_epoch = -1),
+            requested_change(&|w| w.leader_epoch = -1),
             ErrorCode::FencedLeaderEpoch,
         ),
         // Kafka's answer too: a controller that knows less than the leader is not the active one.
         (
             "leader epoch 7",
-            wish(&|w| w.leader_epoch = 7),
+            requested_change(&|w| w.leader_epoch = 7),
             ErrorCode::NotController,
         ),
         (
             "partition epoch −1",
-            wish(&|w| w.partition_epoch = -1),
+            requested_change(&|w| w.partition_epoch = -1),
             ErrorCode::InvalidUpdateVersion,
         ),
         (
             "partition epoch 7",
-            wish(&|w| w.partition_epoch = 7),
+            requested_change(&|w| w.partition_epoch = 7),
             ErrorCode::NotController,
         ),
         (
             "an empty ISR",
-            wish(&|w| w.new_isr.clear()),
+            requested_change(&|w| w.new_isr.clear()),
             ErrorCode::InvalidRequest,
         ),
         (
             "a member that is no replica",
-            wish(&|w| w.new_isr.push(member(9, 1))),
+            requested_change(&|w| w.new_isr.push(member(9, 1))),
             ErrorCode::InvalidRequest,
         ),
         (
             "a member twice",
-            wish(&|w| w.new_isr.push(member(1, epoch))),
+            requested_change(&|w| w.new_isr.push(member(1, epoch))),
             ErrorCode::InvalidRequest,
         ),
         (
             "a member's earlier run",
-            wish(&|w| w.new_isr = vec![member(1, epoch - 1)]),
+            requested_change(&|w| w.new_isr = vec![member(1, epoch - 1)]),
             ErrorCode::IneligibleReplica,
         ),
         (
             "a topic that is not there",
-            wish(&|w| w.topic_id = vec![7; 16].into()),
+            requested_change(&|w| w.topic_id = vec![7; 16].into()),
             ErrorCode::UnknownTopicId,
         ),
         (
             "a topic id of 3 bytes",
-            wish(&|w| w.topic_id = vec![7; 3].into()),
+            requested_change(&|w| w.topic_id = vec![7; 3].into()),
             ErrorCode::UnknownTopicId,
         ),
         (
             "partition −1",
-            wish(&|w| w.partition = -1),
+            requested_change(&|w| w.partition = -1),
             ErrorCode::UnknownTopicOrPartition,
         ),
     ] {

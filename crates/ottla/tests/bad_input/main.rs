@@ -20,7 +20,5 @@ mod reads;
 mod scene;
 mod small_things;
 mod strangers;
-#[path = "../support/mod.rs"]
-mod support;
 mod topics;
 mod web_pages;

@@ -12,8 +12,8 @@ use protocol::ErrorCode;
 use crate::{
     ground::{Topic, produce},
     scene::Scene,
-    support::{Client, batch, topic_name},
 };
+use harness::{Client, batch, topic_name};
 
 pub(crate) fn fetch_request(topic: &Topic, from: i64) -> FetchRequest {
     FetchRequest::default()
@@ -36,9 +36,9 @@ pub(crate) fn fetch_from(client: &mut Client, topic: &Topic, from: i64) -> Parti
 }
 
 fn only(client: &mut Client, request: &FetchRequest) -> PartitionData {
-    let mut answer = client.call(16, request);
-    assert_eq!((answer.error_code, answer.responses.len()), (0, 1));
-    answer.responses.remove(0).partitions.remove(0)
+    let mut response = client.call(16, request);
+    assert_eq!((response.error_code, response.responses.len()), (0, 1));
+    response.responses.remove(0).partitions.remove(0)
 }
 
 fn name(code: i16) -> &'static str {
@@ -54,10 +54,10 @@ fn offsets_outside_the_log() {
         produce(&mut client, &topic, batch(&[b"a"]));
     }
     for from in [-1, -2, i64::MIN, 4, i64::MAX] {
-        let answer = fetch_from(&mut client, &topic, from);
-        assert_eq!(answer.error_code, ErrorCode::OffsetOutOfRange.code(), "{from}");
-        assert_eq!(answer.records.as_deref(), Some(&[][..]));
-        scene.after(&format!("fetch from {from}, log 0–3"), name(answer.error_code));
+        let response = fetch_from(&mut client, &topic, from);
+        assert_eq!(response.error_code, ErrorCode::OffsetOutOfRange.code(), "{from}");
+        assert_eq!(response.records.as_deref(), Some(&[][..]));
+        scene.after(&format!("fetch from {from}, log 0–3"), name(response.error_code));
     }
     assert_eq!(
         fetch_from(&mut client, &topic, 3).error_code,

@@ -11,8 +11,8 @@ use std::{
 use crate::{
     ground::{Topic, topic},
     healthy::Healthy,
-    support::{Client, DevNode},
 };
+use harness::{Client, DevNode};
 
 /// What a node may ever have had resident, in bytes: an idle one has some 60 MiB. No row may come near a
 /// frame of 100 MiB for each of its connections, nor a bomb's contents.
@@ -20,7 +20,7 @@ const PEAK: u64 = 600 << 20;
 const MIB: u64 = 1 << 20;
 /// What passes by itself has passed within this, however busy the machine is.
 const SETTLED: Duration = Duration::from_secs(60);
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Where a test takes place.
 pub(crate) struct Scene {
@@ -83,7 +83,7 @@ impl Scene {
                 return;
             }
             assert!(Instant::now() < deadline, "{what}: {grown} MiB are held");
-            thread::sleep(LOOK_AGAIN);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -92,8 +92,8 @@ impl Scene {
         self.node.cpu_time().unwrap_or_default()
     }
 
-    /// What holds after each row of the table; `answer` is what the row got.
-    pub(crate) fn after(&self, row: &str, answer: &str) {
+    /// What holds after each row of the table; `response` is what the row got.
+    pub(crate) fn after(&self, row: &str, response: &str) {
         let deadline = Instant::now() + SETTLED;
         loop {
             // Where a test has taken every place, they are given back in a moment.
@@ -106,13 +106,13 @@ impl Scene {
                 Instant::now() < deadline,
                 "{row}: the node is gone: {alive}\n{log}"
             );
-            thread::sleep(LOOK_AGAIN);
+            thread::sleep(POLL_INTERVAL);
         }
         let slowest = self.healthy.expect_progress(row);
         let peak = self.node.peak_memory().unwrap_or(0);
         assert!(peak < PEAK, "{row}: {} MiB were resident", peak / MIB);
         println!(
-            "{row} | {answer} | {} MiB, peak {} | {:.0} ms",
+            "{row} | {response} | {} MiB, peak {} | {:.0} ms",
             self.resident_mib(),
             peak / MIB,
             slowest.as_secs_f64() * 1000.0

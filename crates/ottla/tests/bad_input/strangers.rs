@@ -13,10 +13,8 @@ use protocol::{
 };
 use tonic::{Code, transport::Endpoint};
 
-use crate::{
-    scene::Scene,
-    support::{Client, text},
-};
+use crate::scene::Scene;
+use harness::{Client, text};
 
 /// A line that was swallowed for the sake of an earlier one comes within this.
 const SPOKEN: Duration = Duration::from_secs(60);
@@ -24,7 +22,7 @@ const SPOKEN: Duration = Duration::from_secs(60);
 const EVERY: Duration = Duration::from_secs(10);
 
 /// The most lines of a kind that are in a log which is so old.
-pub(crate) fn most_lines(age: Duration) -> usize {
+pub(crate) fn max_lines(age: Duration) -> usize {
     1 + age.as_secs().div_ceil(EVERY.as_secs()) as usize
 }
 
@@ -41,12 +39,12 @@ fn one_line(scene: &Scene, what: &str, line: &str, stranger: impl Fn()) {
         thread::sleep(EVERY / 100);
     }
     let lines = scene.node.log().matches(line).count();
-    assert!(lines <= most_lines(began.elapsed()), "{what}: {lines} lines");
+    assert!(lines <= max_lines(began.elapsed()), "{what}: {lines} lines");
     let log = scene.node.log();
-    let said = log.lines().find(|entry| entry.contains(line)).unwrap_or_default();
+    let output = log.lines().find(|entry| entry.contains(line)).unwrap_or_default();
     scene.after(
         what,
-        &format!("closed; log: {}", said.split("  ").last().unwrap_or(said)),
+        &format!("closed; log: {}", output.split("  ").last().unwrap_or(output)),
     );
 }
 
@@ -69,18 +67,13 @@ fn tls_sasl_and_ancient_clients() {
     let handshake = SaslHandshakeRequest::default().with_mechanism(text("PLAIN"));
     let refused = scene.client().call(1, &handshake);
     assert_eq!(refused.error_code, ErrorCode::IllegalSaslState.code());
-    one_line(
-        &scene,
-        "50 × Produce 0",
-        "Produce is not served in version",
-        || {
-            let mut client = scene.client();
-            client.send_frame(&[
-                0, 0, 0, 0, 0, 0, 0, 1, 0xff, 0xff, 0, 1, 0, 0, 3, 0xe8, 0, 0, 0, 0,
-            ]);
-            client.expect_silent_close("Produce version 0");
-        },
-    );
+    one_line(&scene, "50 × Produce 0", "is not supported", || {
+        let mut client = scene.client();
+        client.send_frame(&[
+            0, 0, 0, 0, 0, 0, 0, 1, 0xff, 0xff, 0, 1, 0, 0, 3, 0xe8, 0, 0, 0, 0,
+        ]);
+        client.expect_silent_close("Produce version 0");
+    });
 }
 
 #[test]
@@ -94,9 +87,9 @@ fn http_is_served_on_the_same_port() {
         ("/nothing", "404"),
         ("/../../etc/passwd", "404"),
     ] {
-        let answer = scene.node.http_get(path).unwrap();
+        let response = scene.node.http_get(path).unwrap();
         let expected = format!("HTTP/1.1 {status}");
-        assert!(answer.starts_with(&expected), "{path}: {answer}");
+        assert!(response.starts_with(&expected), "{path}: {response}");
         scene.after(&format!("GET {path}"), &expected);
     }
     let mut http2 = scene.client();
@@ -107,18 +100,18 @@ fn http_is_served_on_the_same_port() {
 
     let mut nonsense = scene.client();
     nonsense.send_bytes(b"GET nonsense\r\n\r\n");
-    let answer = nonsense.read_to_end().unwrap();
-    assert!(answer.starts_with(b"HTTP/1.1 400"), "{answer:?}");
+    let response = nonsense.read_to_end().unwrap();
+    assert!(response.starts_with(b"HTTP/1.1 400"), "{response:?}");
     scene.after("GET nonsense", "HTTP/1.1 400");
 
     let mut endless = scene.client();
     endless.send_bytes(b"GET / HTTP/1.1\r\n");
     endless.send_bytes(&vec![b'a'; 2 << 20]);
-    let answer = endless.read_to_end().unwrap();
+    let response = endless.read_to_end().unwrap();
     assert!(
-        answer.starts_with(b"HTTP/1.1 4"),
+        response.starts_with(b"HTTP/1.1 4"),
         "{:?}",
-        &answer[..answer.len().min(50)]
+        &response[..response.len().min(50)]
     );
     scene.after("a head of 2 MiB", "HTTP/1.1 4xx");
 }
@@ -164,8 +157,8 @@ fn the_cluster_s_own_services_are_not_on_the_client_port() {
         "/ottla.v1.Node/Probe",
         "/ottla.v1.Nobody/Nothing",
     ] {
-        let answer = call(scene.client(), path, &[]);
-        assert!(answer.contains("grpc-status: 12"), "{path}: {answer}");
+        let response = call(scene.client(), path, &[]);
+        assert!(response.contains("grpc-status: 12"), "{path}: {response}");
         scene.after(path, "UNIMPLEMENTED");
     }
     // What the port does have answers otherwise, and so does the internal port.
@@ -214,10 +207,10 @@ fn a_grpc_message_above_the_cap() {
     let head = "POST /ottla.v1.Admin/ListBrokers HTTP/1.1\r\nHost: x\r\nContent-Type: application/grpc\r\n\
                 Connection: close\r\nContent-Length: 5\r\n\r\n";
     client.send_bytes(&Bytes::from([head.as_bytes(), &body].concat()));
-    let answer = String::from_utf8_lossy(&client.read_to_end().unwrap()).to_lowercase();
+    let response = String::from_utf8_lossy(&client.read_to_end().unwrap()).to_lowercase();
     assert!(
-        answer.contains("grpc-status: 11") || answer.contains("grpc-status: 8"),
-        "{answer}"
+        response.contains("grpc-status: 11") || response.contains("grpc-status: 8"),
+        "{response}"
     );
     scene.after("a gRPC message that claims 4 GiB", "OUT_OF_RANGE");
 }

@@ -14,19 +14,19 @@ use uuid::Uuid;
 use crate::{
     ground::{TIMEOUT_MS, Topic, only_partition, produce, produce_request},
     scene::Scene,
-    support::{Client, batch, text, topic_name},
 };
+use harness::{Client, batch, text, topic_name};
 
 fn create(client: &mut Client, topic: CreatableTopic) -> ErrorCode {
     let request = CreateTopicsRequest::default()
         .with_timeout_ms(TIMEOUT_MS)
         .with_topics(vec![topic]);
-    let answer = client.call(7, &request).topics.remove(0);
+    let response = client.call(7, &request).topics.remove(0);
     assert!(
-        answer.error_code == 0 || answer.error_message.is_some_and(|text| !text.is_empty()),
+        response.error_code == 0 || response.error_message.is_some_and(|text| !text.is_empty()),
         "an error says why"
     );
-    ErrorCode::from_code(answer.error_code).unwrap()
+    ErrorCode::from_code(response.error_code).unwrap()
 }
 
 fn wished(name: &str, partitions: i32, replication_factor: i16) -> CreatableTopic {
@@ -55,21 +55,21 @@ fn names_that_are_none() {
     ] {
         let invalid = ErrorCode::InvalidTopicException;
         assert_eq!(create(&mut client, wished(name, 1, 1)), invalid, "{what}");
-        let asked = MetadataRequest::default()
+        let requested = MetadataRequest::default()
             .with_allow_auto_topic_creation(true)
             .with_topics(Some(vec![
                 MetadataRequestTopic::default().with_name(Some(topic_name(name))),
             ]));
-        let answer = client.call(12, &asked).topics.remove(0);
-        assert_eq!(answer.error_code, invalid.code(), "{what}: Metadata");
+        let response = client.call(12, &requested).topics.remove(0);
+        assert_eq!(response.error_code, invalid.code(), "{what}: Metadata");
         let topic = Topic {
             name: name.to_owned(),
             id: Uuid::nil(),
         };
-        let answer = only_partition(client.call(9, &produce_request(9, &topic, -1, batch(&[b"x"]))));
+        let response = only_partition(client.call(9, &produce_request(9, &topic, -1, batch(&[b"x"]))));
         // A real broker looks for the topic and does not judge its name.
         let unknown = ErrorCode::UnknownTopicOrPartition;
-        assert_eq!(answer.error_code, unknown.code(), "{what}: Produce");
+        assert_eq!(response.error_code, unknown.code(), "{what}: Produce");
         scene.after(
             &format!("topic named {what}: CreateTopics, Metadata; Produce"),
             &format!("{}; {}", invalid.name(), unknown.name()),
@@ -122,8 +122,12 @@ fn numbers_that_are_none() {
                     .with_name(topic_name("grows"))
                     .with_count(count),
             ]);
-        let answer = client.call(3, &request).results.remove(0);
-        assert_eq!(answer.error_code, ErrorCode::InvalidPartitions.code(), "{count}");
+        let response = client.call(3, &request).results.remove(0);
+        assert_eq!(
+            response.error_code,
+            ErrorCode::InvalidPartitions.code(),
+            "{count}"
+        );
         scene.after(&format!("CreatePartitions, {count}"), "INVALID_PARTITIONS");
     }
     // Other tests have the same node, and what they needed for a while.

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 
 use prost_reflect::DescriptorPool;
 
-use crate::support::DevNode;
+use harness::DevNode;
 
 /// The status code of an HTTP/1.1 request with an empty gRPC message as its body.
 fn status(address: SocketAddr, line: &str, headers: &str) -> u16 {

@@ -17,10 +17,8 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use tonic::transport::{Channel, Endpoint};
 
-use super::{
-    PATIENCE, consume,
-    support::{DevNode, server_node::ServerNode},
-};
+use super::{TIMEOUT, consume};
+use harness::{DevNode, server_node::ServerNode};
 
 /// Divisible by all numbers of members that there are: everybody gets as much.
 const PARTITIONS: usize = 6;
@@ -28,7 +26,7 @@ const PARTITIONS: usize = 6;
 const BURST: usize = 2 * PARTITIONS;
 /// Lines of each member that show that it reads.
 const SOME: usize = 20;
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A topic that is written to while the members of its group change. Record `n` is in partition
 /// `n % PARTITIONS`, at offset `n / PARTITIONS`.
@@ -46,7 +44,7 @@ struct Topic<'a> {
 
 struct Member {
     process: ServerNode,
-    complaints: PathBuf,
+    log_limiter: PathBuf,
 }
 
 impl Member {
@@ -63,10 +61,12 @@ impl Member {
     /// Tells it to end, which it does in order.
     fn end(mut self, signal: &str) -> Vec<usize> {
         self.process.signal(signal);
-        let (status, _) = self.process.expect_end(PATIENCE, "a member that was told to end");
-        let complaints = fs::read_to_string(&self.complaints).unwrap();
-        assert!(status.success(), "{complaints}");
-        assert!(!complaints.contains("not committed"), "{complaints}");
+        let (status, _) = self
+            .process
+            .wait_for_exit(TIMEOUT, "a member that was told to end");
+        let log_limiter = fs::read_to_string(&self.log_limiter).unwrap();
+        assert!(status.success(), "{log_limiter}");
+        assert!(!log_limiter.contains("not committed"), "{log_limiter}");
         self.printed()
     }
 }
@@ -118,11 +118,11 @@ impl<'a> Topic<'a> {
     fn member_with(&self, name: &str, settings: &[&str]) -> Member {
         let mut command = consume(self.node, self.name, self.arguments);
         command.args(settings).arg(self.name);
-        let complaints = self.dir.path().join(format!("{name}.err"));
+        let log_limiter = self.dir.path().join(format!("{name}.err"));
         let log = self.dir.path().join(format!("{name}.log"));
         Member {
-            process: ServerNode::spawn_apart(command, log, &complaints),
-            complaints,
+            process: ServerNode::spawn_apart(command, log, &log_limiter),
+            log_limiter,
         }
     }
 
@@ -137,8 +137,8 @@ impl<'a> Topic<'a> {
             records: (self.written..self.written + BURST).map(record).collect(),
             ..ProduceRequest::default()
         };
-        let answer = self.runtime.block_on(self.records.produce(request)).unwrap();
-        assert_eq!(answer.into_inner().failed, 0);
+        let response = self.runtime.block_on(self.records.produce(request)).unwrap();
+        assert_eq!(response.into_inner().failed, 0);
         self.written += BURST;
     }
 
@@ -157,7 +157,7 @@ impl<'a> Topic<'a> {
         members: &[&Member],
         holds: impl Fn(&DescribeGroupResponse, &[Vec<usize>]) -> bool,
     ) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let group = self.group();
             let printed: Vec<_> = members.iter().map(|member| member.printed()).collect();
@@ -166,7 +166,7 @@ impl<'a> Topic<'a> {
             }
             if Instant::now() >= deadline {
                 for member in members {
-                    eprintln!("{}", fs::read_to_string(&member.complaints).unwrap_or_default());
+                    eprintln!("{}", fs::read_to_string(&member.log_limiter).unwrap_or_default());
                 }
                 let counts: Vec<_> = printed.iter().map(Vec::len).collect();
                 panic!(
@@ -175,7 +175,7 @@ impl<'a> Topic<'a> {
                 );
             }
             self.write();
-            thread::sleep(LOOK_AGAIN);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 

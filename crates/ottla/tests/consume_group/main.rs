@@ -4,8 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
 mod handover;
-#[path = "../support/mod.rs"]
-mod support;
+mod kafka_tools;
 
 use std::{
     path::Path,
@@ -14,17 +13,17 @@ use std::{
     time::{Duration, Instant},
 };
 
+use harness::{
+    DevNode,
+    server_node::{ServerNode, ottla},
+};
 use protocol::grpc::v1::{
     Compression, DescribeGroupRequest, DescribeGroupResponse, NewRecord, ProduceRequest, RecordHeader,
     admin_client::AdminClient, records_client::RecordsClient,
 };
-use support::{
-    DevNode,
-    server_node::{ServerNode, ottla},
-};
 
 /// No step takes longer, however busy the machine is.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Writes these lines to a topic, in their order.
 fn produce(node: &DevNode, topic: &str, lines: &[String]) {
@@ -63,7 +62,7 @@ fn consume(node: &DevNode, group: &str, arguments: &[&str]) -> Command {
 /// What a member printed that ends by itself.
 fn output(dir: &Path, command: Command) -> Vec<String> {
     let mut member = ServerNode::spawn(command, dir.join("member.log"));
-    let (status, said) = member.expect_end(PATIENCE, "the member");
+    let (status, said) = member.wait_for_exit(TIMEOUT, "the member");
     assert!(status.success(), "{said}");
     // What goes to standard error is beside the point here.
     let printed = said.lines().filter(|line| line.starts_with("line "));
@@ -114,12 +113,12 @@ fn a_member_that_is_told_to_end_commits_and_leaves() {
         produce(&node, "told", &lines(from, upto));
         let log = dir.path().join(format!("{signal}.log"));
         let mut member = ServerNode::spawn(consume(&node, "tells", &["told"]), log);
-        member.expect_log(PATIENCE, "the lines", |said| {
-            said.lines().any(|line| line == format!("line {}", upto - 1))
+        member.expect_log(TIMEOUT, "the lines", |output| {
+            output.lines().any(|line| line == format!("line {}", upto - 1))
         });
         member.signal(signal);
-        let (status, said) = member.expect_end(PATIENCE, "the member");
-        assert!(status.success(), "{said}");
+        let (status, output) = member.wait_for_exit(TIMEOUT, "the member");
+        assert!(status.success(), "{output}");
         assert_eq!(committed(&node, "tells", "told"), Some(upto as i64));
         assert_eq!(describe(&node, "tells").state, "Empty", "it left");
     }
@@ -169,8 +168,8 @@ fn offsets_are_committed_while_a_member_reads() {
         "session.timeout.ms=6000",
     ];
     let mut member = ServerNode::spawn(consume(&node, "reads", arguments), dir.path().join("member.log"));
-    member.expect_log(PATIENCE, "the lines", |said| said.contains("line 19"));
-    let deadline = Instant::now() + PATIENCE;
+    member.expect_log(TIMEOUT, "the lines", |said| said.contains("line 19"));
+    let deadline = Instant::now() + TIMEOUT;
     while committed(&node, "reads", "meanwhile") != Some(20) {
         assert!(Instant::now() < deadline, "{:?}", describe(&node, "reads"));
         thread::sleep(Duration::from_millis(50));
@@ -218,16 +217,16 @@ fn a_stock_client_reads_what_came_over_grpc() {
                 compression: codec.into(),
                 ..ProduceRequest::default()
             };
-            let answer = records.produce(request).await.unwrap().into_inner();
-            assert_eq!(answer.failed, 0);
+            let response = records.produce(request).await.unwrap().into_inner();
+            assert_eq!(response.failed, 0);
         }
     });
     let arguments = &["over-grpc", "--exit", "--headers", "--key-separator", ":"];
     let command = consume(&node, "of-grpc", arguments);
     let mut member = ServerNode::spawn(command, dir.path().join("member.log"));
-    let (status, said) = member.expect_end(PATIENCE, "the member");
-    assert!(status.success(), "{said}");
+    let (status, output) = member.wait_for_exit(TIMEOUT, "the member");
+    assert!(status.success(), "{output}");
     let expected: Vec<String> = (0..500).map(|n| format!("h=1,h=2\tkey {n}:value {n}")).collect();
-    let found: Vec<&str> = said.lines().filter(|line| line.starts_with("h=")).collect();
+    let found: Vec<&str> = output.lines().filter(|line| line.starts_with("h=")).collect();
     assert_eq!(found, expected);
 }

@@ -1,15 +1,15 @@
 //! Addresses that lead nowhere, or to the wrong node.
 
-use crate::cluster::Cluster;
+use crate::cluster::DoctorCluster;
 use crate::run::{doctor, expect};
-use crate::support::{free_port, server_node::loopback};
+use harness::{free_port, server_node::loopback};
 
 /// No query can be made of a name with an empty label, so none leaves the machine.
 const NO_SUCH_HOST: &str = "kafka-4..invalid";
 
 #[test]
 fn wrong_advertised_addresses() {
-    let cluster = Cluster::with_controllers(1);
+    let cluster = DoctorCluster::with_controllers(1);
     let (port, closed) = (free_port(), free_port());
     let advertising = |id, address: String| {
         cluster.broker(
@@ -46,7 +46,7 @@ fn wrong_advertised_addresses() {
 
 #[test]
 fn wrong_internal_addresses() {
-    let cluster = Cluster::with_controllers(1);
+    let cluster = DoctorCluster::with_controllers(1);
     let (port, closed) = (free_port(), free_port());
     let advertising = |id, address: String| {
         cluster.broker(
@@ -69,8 +69,8 @@ fn wrong_internal_addresses() {
             &format!(
                 "internal-port: Brokers 1 and 4 cannot reach broker 2 at 127.0.0.1:{closed}: the connection is refused."
             ),
-            "unchecked: the disks of broker 2: it does not answer at its internal port",
-            "unchecked: the disks of broker 4: it does not answer at its internal port",
+            "unchecked: the disks of broker 2: the broker does not respond on its internal port",
+            "unchecked: the disks of broker 4: the broker does not respond on its internal port",
         ],
     );
 }

@@ -1,60 +1,33 @@
 //! Controllers, and brokers that a test adds with the settings that it wants.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
 
-use tempfile::TempDir;
+use crate::run::WAIT_TIMEOUT;
+use harness::Cluster;
+use harness::server_node::{ServerNode, broker_properties, loopback, ottla, properties};
 
-use crate::run::A_WHILE;
-use crate::support::free_port;
-use crate::support::server_node::{
-    ServerNode, broker_properties, controller_properties, loopback, ottla, properties,
-};
-
-pub(crate) struct Cluster {
-    /// Nodes 101 and up.
-    pub(crate) controllers: Vec<ServerNode>,
-    voters: String,
-    dir: TempDir,
+/// Running controllers, to which a test adds brokers that it owns.
+pub(crate) struct DoctorCluster {
+    pub(crate) controllers: Cluster,
 }
 
-impl Cluster {
+impl DoctorCluster {
     pub(crate) fn with_controllers(count: i32) -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let seats = (101..101 + count).map(|id| (id, free_port(), dir.path().join(id.to_string())));
-        let seats: Vec<_> = seats.collect();
-        let mut format = ottla(&["format-quorum"]);
-        let mut voters = Vec::new();
-        for (id, port, data) in &seats {
-            fs::create_dir(data).unwrap();
-            format.arg(format!("{id}={}", data.display()));
-            voters.push(format!("{id}@127.0.0.1:{port}"));
-        }
-        let formatted = format.output().unwrap();
-        assert!(formatted.status.success(), "{formatted:?}");
-        let voters = voters.join(",");
-        let controllers = seats.iter().map(|(id, port, data)| {
-            let mut entries = controller_properties(*id, *port, &voters, data);
-            entries.push(long_session());
-            ServerNode::start(dir.path(), &id.to_string(), &entries)
-        });
+        let ids: Vec<i32> = (101..101 + count).collect();
+        let (key, value) = long_session();
         Self {
-            controllers: controllers.collect(),
-            voters,
-            dir,
+            controllers: Cluster::new(&ids).with(&[(key, &value)]).started(),
         }
     }
 
     pub(crate) fn dir(&self) -> &Path {
-        self.dir.path()
+        self.controllers.dir()
     }
 
     pub(crate) fn write(&self, name: &str, text: &str) -> PathBuf {
-        let path = self.dir().join(name);
-        fs::write(&path, text).unwrap();
-        path
+        self.controllers.write(name, text).into()
     }
 
     /// Starts a broker and waits until it is ready. `settings` are `key=value`.
@@ -65,7 +38,7 @@ impl Cluster {
     /// The same, by a command that ends in `ottla server`.
     pub(crate) fn broker_by(&self, server: Command, id: i32, port: u16, settings: &[&str]) -> ServerNode {
         let mut node = self.spawn_broker(server, id, port, settings);
-        node.expect_ready(loopback(port), A_WHILE);
+        node.expect_ready(loopback(port), WAIT_TIMEOUT);
         node
     }
 
@@ -77,7 +50,12 @@ impl Cluster {
         port: u16,
         settings: &[&str],
     ) -> ServerNode {
-        let mut entries = broker_properties(id, port, &self.voters, &self.dir().join(id.to_string()));
+        let mut entries = broker_properties(
+            id,
+            port,
+            self.controllers.voters(),
+            &self.dir().join(id.to_string()),
+        );
         entries.push(long_session());
         server
             .arg("--config")
@@ -100,7 +78,7 @@ pub(crate) fn create_topic(port: u16, name: &str, replicas: u8) {
         format!("--config=min.insync.replicas={replicas}"),
         format!("--bootstrap-server={}", loopback(port)),
     ]);
-    let deadline = Instant::now() + A_WHILE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     // An election of controllers may come in between.
     loop {
         let output = create.output().unwrap();

@@ -1,7 +1,7 @@
 //! The report as text, and arguments that cannot be used.
 
-use crate::support::free_port;
-use crate::support::server_node::{loopback, ottla};
+use harness::free_port;
+use harness::server_node::{loopback, ottla};
 
 #[test]
 fn a_report_has_the_problem_the_next_step_and_what_was_not_checked() {

@@ -39,11 +39,11 @@ fn versions_differ_and_old_nodes_could_not_be_checked() {
         &mut doctor(address),
         &[
             "version: Broker 3 runs 0.1.0, the others 0.2.0.",
-            &format!("unchecked: the listener at {address}: the node is of an earlier release…"),
-            "unchecked: partitions and disks: the node is of an earlier release…",
-            "unchecked: broker 1: the node is of an earlier release…",
-            "unchecked: broker 2: the node is of an earlier release…",
-            "unchecked: broker 3: the node is of an earlier release…",
+            &format!("unchecked: the listener at {address}: the node runs an older release…"),
+            "unchecked: partitions and disks: the node runs an older release…",
+            "unchecked: broker 1: the node runs an older release…",
+            "unchecked: broker 2: the node runs an older release…",
+            "unchecked: broker 3: the node runs an older release…",
         ],
     );
 }

@@ -3,9 +3,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
-#[path = "../support/mod.rs"]
-mod support;
-
 mod addresses;
 mod cluster;
 mod command_line;

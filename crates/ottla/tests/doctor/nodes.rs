@@ -5,14 +5,14 @@ use std::{fs, net::TcpStream, path::PathBuf, process::Command, thread, time::Ins
 use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 
-use crate::cluster::{Cluster, create_topic};
-use crate::run::{A_WHILE, doctor, expect};
-use crate::support::server_node::{Descriptors, client, loopback, ottla};
-use crate::support::{batch, free_port, topic_name};
+use crate::cluster::{DoctorCluster, create_topic};
+use crate::run::{WAIT_TIMEOUT, doctor, expect};
+use harness::server_node::{Descriptors, client, loopback, ottla};
+use harness::{batch, free_port, topic_name};
 
 #[test]
 fn a_healthy_cluster_and_then_too_few_replicas() {
-    let (cluster, port) = (Cluster::with_controllers(1), free_port());
+    let (cluster, port) = (DoctorCluster::with_controllers(1), free_port());
     let mut brokers = [cluster.broker(1, port, &[]), cluster.broker(2, free_port(), &[])];
     create_topic(port, "orders", 2);
     expect(&mut doctor(loopback(port)), &[]);
@@ -23,7 +23,7 @@ fn a_healthy_cluster_and_then_too_few_replicas() {
         &[
             "min-isr: orders-0 refuses acks=all: 1 in sync, 2 needed; broker 2 is missing.",
             "broker: Broker 2 is down.",
-            "unchecked: broker 2: it is fenced and does not answer",
+            "unchecked: broker 2: the broker is fenced and does not respond",
         ],
     );
 }
@@ -38,7 +38,7 @@ fn follow(advice: &str, port: u16, more: &[&str]) {
 }
 
 fn run_until_it_succeeds(port: u16, arguments: &[&str]) {
-    let deadline = Instant::now() + A_WHILE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
         let mut command = ottla(arguments);
         let output = command
@@ -54,7 +54,7 @@ fn run_until_it_succeeds(port: u16, arguments: &[&str]) {
 
 #[test]
 fn the_recommended_command_recovers_a_partition_whose_only_broker_is_gone() {
-    let (cluster, first, port) = (Cluster::with_controllers(1), free_port(), free_port());
+    let (cluster, first, port) = (DoctorCluster::with_controllers(1), free_port(), free_port());
     let mut gone = cluster.broker(1, first, &[]);
     create_topic(first, "orders", 1);
     let _other = cluster.broker(2, port, &[]);
@@ -71,7 +71,7 @@ fn the_recommended_command_recovers_a_partition_whose_only_broker_is_gone() {
 
 #[test]
 fn the_recommended_command_removes_a_throttle_that_holds_a_replica_back() {
-    let (cluster, port) = (Cluster::with_controllers(1), free_port());
+    let (cluster, port) = (DoctorCluster::with_controllers(1), free_port());
     let _leader = cluster.broker(1, port, &[]);
     let mut follower = cluster.broker(2, free_port(), &[]);
     create_topic(port, "orders", 2);
@@ -92,7 +92,7 @@ fn the_recommended_command_removes_a_throttle_that_holds_a_replica_back() {
     );
     // More than the follower fetches before the throttle applies.
     let (mut producer, request) = (client(port), produce_request("orders", &vec![0; 900_000]));
-    let (mut appended, deadline) = (0, Instant::now() + A_WHILE);
+    let (mut appended, deadline) = (0, Instant::now() + WAIT_TIMEOUT);
     while appended < 40 {
         let response = producer.call(12, &request);
         appended += i32::from(response.responses[0].partition_responses[0].error_code == 0);
@@ -110,7 +110,7 @@ fn the_recommended_command_removes_a_throttle_that_holds_a_replica_back() {
 
 #[test]
 fn two_voters_are_reported() {
-    let (cluster, port) = (Cluster::with_controllers(2), free_port());
+    let (cluster, port) = (DoctorCluster::with_controllers(2), free_port());
     let _broker = cluster.broker(1, port, &[]);
     let even =
         "quorum: The controller quorum has an even number of voters (101, 102) and tolerates no failure.";
@@ -119,9 +119,9 @@ fn two_voters_are_reported() {
 
 #[test]
 fn a_lost_quorum() {
-    let (mut cluster, port) = (Cluster::with_controllers(3), free_port());
+    let (mut cluster, port) = (DoctorCluster::with_controllers(3), free_port());
     let _broker = cluster.broker(1, port, &[]);
-    cluster.controllers.truncate(1);
+    cluster.controllers.kill(&[102, 103]);
     let next_steps = expect(
         &mut doctor(loopback(port)),
         &["quorum: 1 of 3 controllers answers, 2 needed."],
@@ -144,7 +144,7 @@ fn faketime() -> PathBuf {
 
 #[test]
 fn a_full_disk_many_open_files_and_a_wrong_clock() {
-    let (cluster, port) = (Cluster::with_controllers(1), free_port());
+    let (cluster, port) = (DoctorCluster::with_controllers(1), free_port());
     let crowded = cluster.broker(1, port, &[]);
     crowded.limit_descriptors(Descriptors::AtMost(600));
     let _connections: Vec<_> = (0..480)
@@ -164,7 +164,7 @@ fn a_full_disk_many_open_files_and_a_wrong_clock() {
     expect(
         &mut doctor(loopback(port)),
         &[
-            "disk: Broker 2 refuses records for … is full: … bytes are free, and ottla.disk.reserve.bytes keeps ….",
+            "disk: Broker 2 rejects writes to … is full: … bytes are free, and ottla.disk.reserve.bytes reserves ….",
             "file-limit: Broker 1 has … of 600 files open.",
             "clock: The clock of broker 3 is 10 min ahead of the cluster's.",
         ],
@@ -173,7 +173,7 @@ fn a_full_disk_many_open_files_and_a_wrong_clock() {
 
 #[test]
 fn a_disk_that_fills_up() {
-    let (cluster, port) = (Cluster::with_controllers(1), free_port());
+    let (cluster, port) = (DoctorCluster::with_controllers(1), free_port());
     let disk = cluster.dir().join("1");
     fs::create_dir(&disk).unwrap();
     let on_small_disk = |arguments: &[&str]| {

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use regex::Regex;
 use serde_json::Value;
 
-use crate::support::server_node::ottla;
+use harness::server_node::ottla;
 
 /// However busy the machine is.
-pub(crate) const A_WHILE: Duration = Duration::from_secs(120);
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) fn doctor(bootstrap: impl ToString) -> Command {
     let mut command = ottla(&["doctor", "--json", "--interval", "1"]);
@@ -25,7 +25,7 @@ pub(crate) fn doctor(bootstrap: impl ToString) -> Command {
 pub(crate) fn expect(doctor: &mut Command, expected: &[&str]) -> String {
     let pattern = regex::escape(&expected.join("\n")).replace('…', ".+");
     let pattern = Regex::new(&format!("^{pattern}$")).unwrap();
-    let deadline = Instant::now() + A_WHILE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
         let (lines, next_steps) = run(doctor);
         println!("{lines}\n");

@@ -2,24 +2,24 @@
 
 use std::{process::Command, thread, time::Duration};
 
-use transport::{Authority, Holder};
+use transport::{CertificateAuthority, CertificateSubject};
 
-use crate::cluster::Cluster;
+use crate::cluster::DoctorCluster;
 use crate::run::{doctor, expect};
-use crate::support::free_port;
-use crate::support::server_node::{ServerNode, loopback};
+use harness::free_port;
+use harness::server_node::{ServerNode, loopback};
 
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
 
 /// Broker 1, with a PLAINTEXT listener at `port`, and these too.
-fn broker(cluster: &Cluster, port: u16, listeners: &str, settings: &[&str]) -> ServerNode {
+fn broker(cluster: &DoctorCluster, port: u16, listeners: &str, settings: &[&str]) -> ServerNode {
     let internal = port + 10_000;
     let listeners =
         format!("listeners=PLAINTEXT://127.0.0.1:{port},INTERNAL://127.0.0.1:{internal},{listeners}");
     cluster.broker(1, port, &[&[listeners.as_str()], settings].concat())
 }
 
-fn doctor_with(cluster: &Cluster, port: u16, config: &str) -> Command {
+fn doctor_with(cluster: &DoctorCluster, port: u16, config: &str) -> Command {
     let mut command = doctor(loopback(port));
     command
         .arg("--command-config")
@@ -28,7 +28,7 @@ fn doctor_with(cluster: &Cluster, port: u16, config: &str) -> Command {
 }
 
 /// Each client is turned away at its port, with this check and reason. They wait for their second look together.
-fn expect_turned_away(cluster: &Cluster, cases: &[(u16, &str, &str, &str)]) {
+fn expect_turned_away(cluster: &DoctorCluster, cases: &[(u16, &str, &str, &str)]) {
     thread::scope(|scope| {
         for &(port, config, check, reason) in cases {
             let problem = format!("{check}: Cannot use the bootstrap server 127.0.0.1:{port}: {reason}.");
@@ -40,16 +40,16 @@ fn expect_turned_away(cluster: &Cluster, cases: &[(u16, &str, &str, &str)]) {
 
 #[test]
 fn protocols_and_certificates() {
-    let cluster = Cluster::with_controllers(1);
-    let [ours, theirs] = ["ours", "theirs"].map(|name| Authority::create(name, YEAR).unwrap());
-    let trust = |name, ca: &Authority| {
+    let cluster = DoctorCluster::with_controllers(1);
+    let [ours, theirs] = ["ours", "theirs"].map(|name| CertificateAuthority::create(name, YEAR).unwrap());
+    let trust = |name, ca: &CertificateAuthority| {
         format!(
             "ssl.truststore.location={}",
             cluster.write(name, ca.certificate()).display()
         )
     };
     let keys = |name: &str, host: &str, valid| {
-        let holder = Holder {
+        let holder = CertificateSubject {
             name: name.to_owned(),
             hosts: vec![host.to_owned()],
             node: None,
@@ -124,7 +124,7 @@ fn protocols_and_certificates() {
 
 #[test]
 fn logins_and_rights() {
-    let (cluster, port) = (Cluster::with_controllers(1), free_port());
+    let (cluster, port) = (DoctorCluster::with_controllers(1), free_port());
     let module = "sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required";
     let _broker = broker(
         &cluster,
@@ -150,9 +150,9 @@ fn logins_and_rights() {
     expect(
         &mut doctor_with(&cluster, port, &login("PLAIN", "alice")),
         &[
-            "unchecked: versions: it needs the ACL DESCRIBE on the cluster",
-            "unchecked: partitions and disks: it needs the ACL DESCRIBE on the cluster",
-            "unchecked: broker 1: it needs the ACL DESCRIBE on the cluster",
+            "unchecked: versions: the DESCRIBE permission on the cluster is required",
+            "unchecked: partitions and disks: the DESCRIBE permission on the cluster is required",
+            "unchecked: broker 1: the DESCRIBE permission on the cluster is required",
         ],
     );
     expect_turned_away(

@@ -45,9 +45,9 @@ fn records_come_back_from_every_broker_as_they_were_given() {
         for broker in 1..=3 {
             let records = (0..3).map(record).collect();
             let mut client = cluster.records(broker);
-            let answer = client.produce(to("given", records)).await.unwrap().into_inner();
-            assert_eq!(answer.failed, 0);
-            for (partition, written) in answer.records.iter().enumerate() {
+            let response = client.produce(to("given", records)).await.unwrap().into_inner();
+            assert_eq!(response.failed, 0);
+            for (partition, written) in response.records.iter().enumerate() {
                 let expected = (partition as i32, broker as i64 - 1, 1_700_000_000_000);
                 let found = (written.partition, written.offset, written.timestamp_ms);
                 assert_eq!((found, &written.error), (expected, &None));
@@ -94,8 +94,8 @@ fn every_acks_and_codec_is_taken() {
                     compression: codec.into(),
                     ..to("manners", vec![value(&"x".repeat(1000)); 100])
                 };
-                let answer = cluster.records(1).produce(request).await.unwrap().into_inner();
-                for written in answer.records {
+                let response = cluster.records(1).produce(request).await.unwrap().into_inner();
+                for written in response.records {
                     assert_eq!(
                         (written.offset, written.error),
                         (expected, None),
@@ -135,14 +135,14 @@ fn keys_decide_as_in_kafka_and_keyless_records_take_turns() {
         };
         // Kafka's Java client: toPositive(murmur2(key)) % 5.
         let records = vec![keyed("21"), keyed("foobar"), keyed("abc")];
-        let answer = cluster
+        let response = cluster
             .records(2)
             .produce(to("keys", records))
             .await
             .unwrap()
             .into_inner();
         let positive = |hash: i32| (hash & 0x7fff_ffff) % 5;
-        let partitions: Vec<i32> = answer.records.iter().map(|written| written.partition).collect();
+        let partitions: Vec<i32> = response.records.iter().map(|written| written.partition).collect();
         assert_eq!(
             partitions,
             [
@@ -157,9 +157,9 @@ fn keys_decide_as_in_kafka_and_keyless_records_take_turns() {
         // Other tests take turns at the same broker.
         for _ in 0..200 {
             let request = to("keys", vec![value("a"), value("b")]);
-            let answer = client.produce(request).await.unwrap().into_inner();
-            assert_eq!(answer.records[0].partition, answer.records[1].partition);
-            seen.insert(answer.records[0].partition);
+            let response = client.produce(request).await.unwrap().into_inner();
+            assert_eq!(response.records[0].partition, response.records[1].partition);
+            seen.insert(response.records[0].partition);
             if seen.len() == 5 {
                 return;
             }
@@ -229,14 +229,14 @@ fn offsets_are_committed_and_found_by_every_broker() {
                 group_id: "by-hand".to_owned(),
                 offsets: vec![offset(broker - 1, i64::from(broker) * 10), offset(99, 1)],
             };
-            let answer = cluster
+            let response = cluster
                 .records(broker as usize)
                 .commit(request)
                 .await
                 .unwrap()
                 .into_inner();
-            assert_eq!(answer.offsets[0].error, None);
-            let error = answer.offsets[1].error.as_ref().expect("no such partition");
+            assert_eq!(response.offsets[0].error, None);
+            let error = response.offsets[1].error.as_ref().expect("no such partition");
             assert_eq!(error.code, 3);
         }
         for broker in 1..=3 {
@@ -245,8 +245,8 @@ fn offsets_are_committed_and_found_by_every_broker() {
                 group_id: "by-hand".to_owned(),
                 topics: Vec::new(),
             };
-            let answer = client.committed(request).await.unwrap().into_inner();
-            let found: Vec<_> = answer
+            let response = client.committed(request).await.unwrap().into_inner();
+            let found: Vec<_> = response
                 .offsets
                 .iter()
                 .map(|found| (found.partition, found.offset, found.metadata.as_str()))
@@ -264,8 +264,8 @@ fn offsets_are_committed_and_found_by_every_broker() {
                     partitions: vec![1, 7],
                 }],
             };
-            let answer = client.committed(request).await.unwrap().into_inner();
-            let found: Vec<_> = answer
+            let response = client.committed(request).await.unwrap().into_inner();
+            let found: Vec<_> = response
                 .offsets
                 .iter()
                 .map(|found| (found.partition, found.offset))
@@ -290,19 +290,19 @@ fn the_service_is_listed_healthy_and_counted() {
             message_request: Some(MessageRequest::ListServices(String::new())),
         };
         let mut reflection = ServerReflectionClient::new(cluster.channel(1));
-        let asked = tokio_stream::once(request);
+        let requested = tokio_stream::once(request);
         let mut answers = reflection
-            .server_reflection_info(asked)
+            .server_reflection_info(requested)
             .await
             .unwrap()
             .into_inner();
-        let answer = answers
+        let response = answers
             .message()
             .await
             .unwrap()
-            .and_then(|answer| answer.message_response);
-        let Some(MessageResponse::ListServicesResponse(listed)) = answer else {
-            panic!("{answer:?}");
+            .and_then(|response| response.message_response);
+        let Some(MessageResponse::ListServicesResponse(listed)) = response else {
+            panic!("{response:?}");
         };
         assert!(
             listed

@@ -15,27 +15,20 @@ use protocol::grpc::v1::{
     FetchRequest, FetchResponse, KafkaError, NewRecord, ProduceRequest, admin_client::AdminClient,
     fetch_request::Start, records_client::RecordsClient,
 };
-use tempfile::TempDir;
 use tonic::{
     Status, Streaming,
     transport::{Channel, Endpoint},
 };
 
-use crate::support::{
-    Client, DevNode, free_port,
-    server_node::{ServerNode, broker_properties, loopback},
-};
+use harness::{Client, DevNode};
 
 /// No step takes longer, however busy the machine is.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(180);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Broker 1, which is the controller too, and brokers 2 and 3 beside it.
 pub(crate) struct Cluster {
-    /// By broker, from 1 on.
-    ports: Vec<u16>,
-    others: Vec<ServerNode>,
+    others: harness::Cluster,
     first: DevNode,
-    _dir: TempDir,
 }
 
 impl Cluster {
@@ -52,36 +45,21 @@ impl Cluster {
 
     pub(crate) fn start() -> Self {
         let first = DevNode::start(&[]);
-        let dir = tempfile::tempdir().unwrap();
         let voters = format!("1@127.0.0.1:{}", first.address().port() + 10_100);
-        let mut ports = vec![first.address().port()];
-        let mut others = Vec::new();
-        for id in [2, 3] {
-            let port = free_port();
-            let logs = dir.path().join(format!("logs-{id}"));
-            let entries = broker_properties(id, port, &voters, &logs);
-            others.push(ServerNode::start(dir.path(), &format!("broker-{id}"), &entries));
-            ports.push(port);
-        }
-        for (node, &port) in others.iter_mut().zip(&ports[1..]) {
-            node.expect_ready(loopback(port), PATIENCE);
-        }
-        Self {
-            ports,
-            others,
-            first,
-            _dir: dir,
-        }
+        let others = harness::Cluster::new(&[2, 3])
+            .with(&[("controller.quorum.voters", &voters)])
+            .started();
+        Self { others, first }
     }
 
     /// Ends broker 2 or 3 as a crash would.
     pub(crate) fn kill(&mut self, broker: usize) {
-        self.others[broker - 2].kill();
+        self.others.kill(&[broker as i32]);
     }
 
     /// Sends broker 2 or 3 a signal by its name.
     pub(crate) fn signal(&self, broker: usize, name: &str) {
-        self.others[broker - 2].signal(name);
+        self.others.signal(broker as i32, name);
     }
 
     pub(crate) fn http_get(&self, path: &str) -> String {
@@ -90,19 +68,22 @@ impl Cluster {
 
     /// Where clients reach a broker, by its number from 1 on.
     pub(crate) fn address(&self, broker: usize) -> SocketAddr {
-        loopback(self.ports[broker - 1])
+        match broker {
+            1 => self.first.address(),
+            _ => self.others.address(broker as i32),
+        }
     }
 
     /// A channel to a broker, by its number from 1 on.
     pub(crate) fn channel(&self, broker: usize) -> Channel {
-        Endpoint::from_shared(format!("http://{}", loopback(self.ports[broker - 1])))
+        Endpoint::from_shared(format!("http://{}", self.address(broker)))
             .unwrap()
             .connect_lazy()
     }
 
     /// A connection of a Kafka client to a broker.
     pub(crate) fn kafka(&self, broker: usize) -> Client {
-        Client::connect(loopback(self.ports[broker - 1]))
+        Client::connect(self.address(broker))
     }
 
     pub(crate) fn records(&self, broker: usize) -> RecordsClient<Channel> {
@@ -165,7 +146,7 @@ pub(crate) fn run(test: impl Future<Output = ()>) {
         .build()
         .unwrap()
         .block_on(async {
-            tokio::time::timeout(2 * PATIENCE, test)
+            tokio::time::timeout(2 * TIMEOUT, test)
                 .await
                 .expect("the test comes to an end");
         });
@@ -197,7 +178,7 @@ pub(crate) fn from_earliest(topic: &str) -> FetchRequest {
 
 /// The next message of a stream, which must come.
 pub(crate) async fn next(stream: &mut Streaming<FetchResponse>) -> Result<Option<FetchResponse>, Status> {
-    let message = tokio::time::timeout(PATIENCE, stream.message()).await;
+    let message = tokio::time::timeout(TIMEOUT, stream.message()).await;
     message.expect("a message, or the stream's end")
 }
 

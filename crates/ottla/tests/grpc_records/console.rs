@@ -9,7 +9,7 @@ use bytes::Bytes;
 use protocol::grpc::v1::{NewRecord, RecordHeader};
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, PATIENCE, run, to, value};
+use crate::cluster::{Cluster, TIMEOUT, run, to, value};
 
 /// What a page of the console sends along.
 const OWN: [(&str, &str); 3] = [
@@ -18,13 +18,13 @@ const OWN: [(&str, &str); 3] = [
     ("Content-Type", "application/json"),
 ];
 
-struct Answer {
+struct Response {
     status: u16,
     head: String,
     body: Vec<u8>,
 }
 
-impl Answer {
+impl Response {
     fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error}: {}", self.text()))
     }
@@ -43,35 +43,35 @@ impl Answer {
 }
 
 /// A request of HTTP/1.0, whose answer ends with the connection.
-fn ask(cluster: &Cluster, broker: usize, line: &str, headers: &[(&str, &str)], body: &str) -> Answer {
+fn ask(cluster: &Cluster, broker: usize, line: &str, headers: &[(&str, &str)], body: &str) -> Response {
     let mut request = format!("{line} HTTP/1.0\r\nContent-Length: {}\r\n", body.len());
     for (name, value) in headers {
         write!(request, "{name}: {value}\r\n").unwrap();
     }
     let mut stream = TcpStream::connect(cluster.address(broker)).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     stream
         .write_all(format!("{request}\r\n{body}").as_bytes())
         .unwrap();
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).unwrap();
-    let end = answer
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).unwrap();
+    let end = response
         .windows(4)
         .position(|bytes| bytes == b"\r\n\r\n")
         .expect("a head");
-    let head = String::from_utf8(answer[..end].to_vec()).unwrap();
-    Answer {
+    let head = String::from_utf8(response[..end].to_vec()).unwrap();
+    Response {
         status: head
             .split(' ')
             .nth(1)
             .and_then(|status| status.parse().ok())
             .expect("a status"),
         head: head.to_ascii_lowercase(),
-        body: answer.split_off(end + 4),
+        body: response.split_off(end + 4),
     }
 }
 
-fn call(cluster: &Cluster, broker: usize, method: &str, request: &Value) -> Answer {
+fn call(cluster: &Cluster, broker: usize, method: &str, request: &Value) -> Response {
     ask(
         cluster,
         broker,
@@ -288,7 +288,7 @@ fn the_overview_says_how_the_cluster_is() {
     );
     let list = json!({"includeFigures": true});
     // Another test may have asked a moment before the topic was there: answers are shared for a second.
-    let deadline = std::time::Instant::now() + PATIENCE;
+    let deadline = std::time::Instant::now() + TIMEOUT;
     let size = loop {
         let topics = call(&cluster, 2, "Admin/ListTopics", &list).json();
         let topics = topics["topics"].as_array().unwrap().clone();

@@ -90,13 +90,13 @@ async fn lose_the_leader(cluster: &mut Cluster, lose: impl FnOnce(&mut Cluster))
     // And single calls find the new leader, from both that are left.
     for broker in [1, 3] {
         let request = to("outlives", vec![value("afterwards")]);
-        let answer = cluster
+        let response = cluster
             .records(broker)
             .produce(request)
             .await
             .unwrap()
             .into_inner();
-        assert_eq!(answer.failed, 0);
+        assert_eq!(response.failed, 0);
     }
 }
 

@@ -14,10 +14,8 @@ use kafka_protocol::messages::{
 };
 use protocol::ErrorCode;
 
-use crate::{
-    cluster::{Cluster, PATIENCE, run},
-    support::{Client, text, topic_name},
-};
+use crate::cluster::{Cluster, TIMEOUT, run};
+use harness::{Client, text, topic_name};
 
 const BROKERS: [usize; 3] = [1, 2, 3];
 /// Between two questions.
@@ -25,7 +23,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 /// Asks again until there is an answer.
 fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(found) = ask() {
             return found;
@@ -72,8 +70,8 @@ fn commit(cluster: &Cluster, group: &str, topic: &str, offset: i64) {
             .with_group_id(text(group).into())
             .with_generation_id_or_member_epoch(-1)
             .with_topics(vec![topic]);
-        let answer = at_coordinator.call(8, &request);
-        (answer.topics[0].partitions[0].error_code == 0).then_some(())
+        let response = at_coordinator.call(8, &request);
+        (response.topics[0].partitions[0].error_code == 0).then_some(())
     });
 }
 
@@ -98,20 +96,20 @@ fn question(version: i16, group: &str, wanted: Option<(&str, &[i32])>) -> Offset
                 .with_partition_indexes(partitions.to_vec()),
         ]
     });
-    let asked = OffsetFetchRequestGroup::default()
+    let requested = OffsetFetchRequestGroup::default()
         .with_group_id(text(group).into())
         .with_topics(topics);
-    OffsetFetchRequest::default().with_groups(vec![asked])
+    OffsetFetchRequest::default().with_groups(vec![requested])
 }
 
 /// Error of the group, and offset and error of the first partition.
-fn found(version: i16, answer: &OffsetFetchResponse) -> (i16, Option<(i64, i16)>) {
+fn found(version: i16, response: &OffsetFetchResponse) -> (i16, Option<(i64, i16)>) {
     if version < 8 {
-        let first = answer.topics.first().and_then(|topic| topic.partitions.first());
+        let first = response.topics.first().and_then(|topic| topic.partitions.first());
         let first = first.map(|partition| (partition.committed_offset, partition.error_code));
-        return (answer.error_code, first);
+        return (response.error_code, first);
     }
-    let group = &answer.groups[0];
+    let group = &response.groups[0];
     let first = group.topics.first().and_then(|topic| topic.partitions.first());
     let first = first.map(|partition| (partition.committed_offset, partition.error_code));
     (group.error_code, first)
@@ -127,13 +125,13 @@ fn told(
     let again = ErrorCode::CoordinatorLoadInProgress.code();
     let mut client = cluster.kafka(broker);
     until("it is always to be asked again", || {
-        let answer = client.call(version, question);
-        let of_partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+        let response = client.call(version, question);
+        let of_partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         let mut errors = of_partitions
             .map(|partition| partition.error_code)
-            .chain(answer.groups.iter().map(|group| group.error_code))
-            .chain([answer.error_code]);
-        (!errors.any(|error| error == again)).then_some(answer)
+            .chain(response.groups.iter().map(|group| group.error_code))
+            .chain([response.error_code]);
+        (!errors.any(|error| error == again)).then_some(response)
     })
 }
 
@@ -169,14 +167,14 @@ fn every_broker_tells_what_a_group_has_committed() {
                 );
             }
         }
-        let answer = told(&cluster, 3, version, &questions[0]);
-        assert_eq!(found(version, &answer), (0, Some((41, 0))), "version {version}");
+        let response = told(&cluster, 3, version, &questions[0]);
+        assert_eq!(found(version, &response), (0, Some((41, 0))), "version {version}");
     }
     run(async { cluster.delete("asked").await });
 }
 
 #[test]
-fn what_is_asked_while_the_coordinator_moves_is_answered_or_to_be_asked_again() {
+fn what_is_asked_while_the_coordinator_moves_is_responded_or_to_be_asked_again() {
     let mut cluster = Cluster::start();
     run(async { cluster.topic("asked", &[&[1, 2, 3]], &[]).await });
     let group = group_of(&cluster, 2);
@@ -187,8 +185,8 @@ fn what_is_asked_while_the_coordinator_moves_is_answered_or_to_be_asked_again() 
     until("the offset is not found again", || {
         for (broker, client) in &mut clients {
             for version in [3, 9] {
-                let answer = client.call(version, &question(version, &group, Some(("asked", &[0]))));
-                let (error, first) = found(version, &answer);
+                let response = client.call(version, &question(version, &group, Some(("asked", &[0]))));
+                let (error, first) = found(version, &response);
                 if error == 0 {
                     assert_eq!(first, Some((41, 0)), "version {version} at broker {broker}");
                     right.insert((*broker, version));

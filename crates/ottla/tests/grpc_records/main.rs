@@ -12,6 +12,4 @@ mod kafka_offsets;
 mod quotas;
 mod refusals;
 mod streams;
-#[path = "../support/mod.rs"]
-mod support;
 mod transactions;

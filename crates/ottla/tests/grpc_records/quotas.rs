@@ -34,11 +34,11 @@ fn a_client_over_its_quota_waits_until_that_is_lifted() {
         alter(&cluster, tiny).await;
 
         records.produce(record()).await.expect("nothing was used so far");
-        let hasty = ProduceRequest {
+        let quota_policy = ProduceRequest {
             timeout_ms: Some(200),
             ..record()
         };
-        let refused = records.produce(hasty).await.expect_err("over the quota");
+        let refused = records.produce(quota_policy).await.expect_err("over the quota");
         assert_eq!(
             (refused.code(), kafka_code(&refused)),
             (Code::ResourceExhausted, 89)

@@ -169,19 +169,19 @@ fn offsets_that_would_cost_more_than_they_say() {
     run(async {
         for broker in 1..=3 {
             let mut client = cluster.records(broker);
-            let asked = |topic: String, partitions: i32| CommittedRequest {
+            let requested = |topic: String, partitions: i32| CommittedRequest {
                 group_id: "bounded".to_owned(),
                 topics: vec![AssignedTopic {
                     topic,
                     partitions: (0..partitions).collect(),
                 }],
             };
-            let named = client.committed(asked("n".repeat(1 << 20), 100_000)).await;
+            let named = client.committed(requested("n".repeat(1 << 20), 100_000)).await;
             assert_eq!(
                 told(&named.expect_err("too many, of no topic")),
                 (Code::InvalidArgument, 42)
             );
-            let named = client.committed(asked("n".repeat(1 << 20), 10)).await;
+            let named = client.committed(requested("n".repeat(1 << 20), 10)).await;
             assert_eq!(told(&named.expect_err("no name")), (Code::InvalidArgument, 17));
             let offset = OffsetToCommit {
                 topic: "n".repeat(1000),

@@ -18,7 +18,7 @@ use protocol::{ErrorCode, LOWEST_INTERNAL_VERSION, TopicId};
 use tokio::time::sleep;
 
 use crate::cluster::{Cluster, next, run};
-use crate::support::{batch_with, text, topic_name};
+use harness::{batch_with, text, topic_name};
 
 /// Repeats a request until it has no retriable error; returns its response.
 async fn retried<T>(mut attempt: impl FnMut() -> (i16, T)) -> T {

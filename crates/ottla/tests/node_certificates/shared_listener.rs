@@ -9,7 +9,7 @@ use protocol::grpc::v1::{ProbeRequest, node_client::NodeClient};
 use security::Secret;
 use security::node::{NodeLogin, NodeMechanism};
 use security::scram::ScramMechanism;
-use transport::{Authority, Holder};
+use transport::{CertificateAuthority, CertificateSubject};
 
 use super::*;
 use harness::server_node::client;
@@ -105,17 +105,17 @@ impl SharedCluster {
             } else {
                 controller_port
             };
-            node.expect_ready(loopback(*port), PATIENCE);
+            node.expect_ready(loopback(*port), TIMEOUT);
         }
     }
 
     /// Issues `NAME.pem` for each name, without node URIs, and `ca.pem`.
     fn issue(&self, names: &[&str]) {
         let valid = Duration::from_secs(86_400);
-        let authority = Authority::create("Example CA", valid).unwrap();
+        let authority = CertificateAuthority::create("Example CA", valid).unwrap();
         self.write("ca.pem", authority.certificate());
         for name in names {
-            let holder = Holder {
+            let holder = CertificateSubject {
                 name: (*name).to_owned(),
                 hosts: vec!["127.0.0.1".to_owned()],
                 node: None,
@@ -212,7 +212,7 @@ fn a_single_plaintext_listener_serves_clients_and_nodes_beyond_the_client_limits
     assert_eq!(advertised, [(1, port), (2, cluster.nodes[1].1)]);
 
     // Clients get every slot, although nodes are connected.
-    let (mut clients, deadline) = (Vec::new(), Instant::now() + PATIENCE);
+    let (mut clients, deadline) = (Vec::new(), Instant::now() + TIMEOUT);
     while clients.len() < 12 {
         clients.extend(kafka_connection(port));
         assert!(
@@ -230,12 +230,12 @@ fn a_single_plaintext_listener_serves_clients_and_nodes_beyond_the_client_limits
     cluster.running[1].signal("TERM");
     assert!(
         cluster.running[1]
-            .expect_end(PATIENCE, "a clean shutdown")
+            .wait_for_exit(TIMEOUT, "a clean shutdown")
             .0
             .success()
     );
     cluster.running[1] = cluster.spawn(1);
-    cluster.running[1].expect_ready(loopback(cluster.nodes[1].1), PATIENCE);
+    cluster.running[1].expect_ready(loopback(cluster.nodes[1].1), TIMEOUT);
 }
 
 #[test]
@@ -397,9 +397,12 @@ fn a_listener_with_node_certificates_admits_no_anonymous_client() {
         Code::Unauthenticated
     );
 
+    let brokers = run(&["brokers", "--bootstrap-server", &cluster.bootstrap(), "list"]);
+    assert!(!brokers.contains(&loopback(internal).to_string()), "{brokers}");
+
     // A node that is given the wrong file does not fall back to the rules for ordinary certificates.
     cluster.running[1].kill();
     fs::copy(guest, certificates.join("node-1.pem")).unwrap();
-    let (status, log) = cluster.spawn(1).expect_end(PATIENCE, "a rejected certificate");
+    let (status, log) = cluster.spawn(1).wait_for_exit(TIMEOUT, "a rejected certificate");
     assert!(!status.success() && log.contains("ottla://node/1"), "{log}");
 }

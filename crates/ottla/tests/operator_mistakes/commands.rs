@@ -2,12 +2,10 @@
 
 use std::{fs, process::Command, thread, time::Instant};
 
-use super::{
-    Scene, TOPIC, WITHIN, stop,
-    support::{
-        free_port,
-        server_node::{ServerNode, broker_properties, loopback, ottla, properties},
-    },
+use super::{Scene, TOPIC, WITHIN, stop};
+use harness::{
+    free_port,
+    server_node::{ServerNode, broker_properties, loopback, ottla, properties},
 };
 
 /// Whether the command succeeded, and everything that it printed.
@@ -67,7 +65,7 @@ fn combined_nodes_are_not_stopped_at_the_cost_of_the_quorum() {
 
     // One of three may stop. A voter that is slow to respond delays that.
     wait_until("node 1 may stop", || run(&mut at(port, "brokers shutdown 1")).0);
-    nodes[0].expect_end(WITHIN, "node 1 stops");
+    nodes[0].wait_for_exit(WITHIN, "node 1 stops");
     let (is_done, text) = run(&mut at(port, "brokers shutdown 3"));
     assert!(!is_done && text.contains("also a controller"), "{text}");
     wait_until("the quorum rejects the removal of a running voter", || {

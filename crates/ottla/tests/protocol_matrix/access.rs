@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
 };
 use protocol::ErrorCode;
 
-use crate::support::{Client, DevNode, text};
+use harness::{Client, DevNode, text};
 
 const SHA_256: i8 = 1;
 
@@ -19,15 +19,15 @@ pub(crate) fn sasl_handshake(node: &DevNode, version: i16) {
     let mut client = node.client();
     let request = SaslHandshakeRequest::default().with_mechanism(text("PLAIN"));
     for _ in 0..2 {
-        let answer = client.call(version, &request);
-        assert_eq!(answer.error_code, ErrorCode::IllegalSaslState.code());
+        let response = client.call(version, &request);
+        assert_eq!(response.error_code, ErrorCode::IllegalSaslState.code());
     }
 }
 
 pub(crate) fn sasl_authenticate(node: &DevNode, version: i16) {
     let request = SaslAuthenticateRequest::default().with_auth_bytes(b"\0alice\0secret".as_slice().into());
-    let answer = node.client().call(version, &request);
-    assert_eq!(answer.error_code, ErrorCode::IllegalSaslState.code());
+    let response = node.client().call(version, &request);
+    assert_eq!(response.error_code, ErrorCode::IllegalSaslState.code());
 }
 
 fn upsertion(user: &str) -> ScramCredentialUpsertion {
@@ -74,9 +74,9 @@ pub(crate) fn describe_user_scram_credentials(node: &DevNode, version: i16) {
     let mut ask = |users: &[&str]| {
         let users = users.iter().map(|user| UserName::default().with_name(text(user)));
         let request = DescribeUserScramCredentialsRequest::default().with_users(Some(users.collect()));
-        let answer = client.call(version, &request);
-        assert_eq!(answer.error_code, 0);
-        answer.results
+        let response = client.call(version, &request);
+        assert_eq!(response.error_code, 0);
+        response.results
     };
     let known = ask(&["described"]).remove(0);
     let info = &known.credential_infos[0];
@@ -102,9 +102,9 @@ fn alter_quota(client: &mut Client, version: i16, user: Option<&str>, value: Opt
         .with_remove(value.is_none());
     let entry = EntryData::default().with_entity(vec![entity]).with_ops(vec![op]);
     let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
-    let answer = client.call(version, &request).entries.remove(0);
-    assert_eq!(answer.entity[0].entity_name, user.map(text));
-    answer.error_code
+    let response = client.call(version, &request).entries.remove(0);
+    assert_eq!(response.entity[0].entity_name, user.map(text));
+    response.error_code
 }
 
 pub(crate) fn alter_client_quotas(node: &DevNode, version: i16) {

@@ -13,10 +13,8 @@ use kafka_protocol::messages::{
 use protocol::ErrorCode;
 use uuid::Uuid;
 
-use crate::{
-    ground::{TIMEOUT_MS, topic},
-    support::{Client, DevNode, text, topic_name},
-};
+use crate::ground::{TIMEOUT_MS, topic};
+use harness::{Client, DevNode, text, topic_name};
 
 pub(crate) fn create_topics(node: &DevNode, version: i16) {
     let mut client = node.client();
@@ -69,27 +67,27 @@ pub(crate) fn create_topics(node: &DevNode, version: i16) {
         assert_eq!(created.topic_id, described.topic_id);
     }
 
-    let mut refusal = |topic: CreatableTopic| {
-        let answer = client.call(version, &request(topic, false)).topics.remove(0);
-        let has_message = answer.error_message.is_some_and(|message| !message.is_empty());
+    let mut rejection = |topic: CreatableTopic| {
+        let response = client.call(version, &request(topic, false)).topics.remove(0);
+        let has_message = response.error_message.is_some_and(|message| !message.is_empty());
         assert!(has_message, "a refusal says why");
-        answer.error_code
+        response.error_code
     };
     let other = || wanted.clone().with_name(topic_name("create-topics-refused"));
-    assert_eq!(refusal(wanted.clone()), ErrorCode::TopicAlreadyExists.code());
+    assert_eq!(rejection(wanted.clone()), ErrorCode::TopicAlreadyExists.code());
     assert_eq!(
-        refusal(other().with_replication_factor(3)),
+        rejection(other().with_replication_factor(3)),
         ErrorCode::InvalidReplicationFactor.code()
     );
     assert_eq!(
-        refusal(other().with_num_partitions(0)),
+        rejection(other().with_num_partitions(0)),
         ErrorCode::InvalidPartitions.code()
     );
     let nonsense = CreatableTopicConfig::default()
         .with_name(text("retention.ms"))
         .with_value(Some(text("soon")));
     assert_eq!(
-        refusal(other().with_configs(vec![nonsense])),
+        rejection(other().with_configs(vec![nonsense])),
         ErrorCode::InvalidConfig.code()
     );
 
@@ -186,9 +184,9 @@ pub(crate) fn elect_leaders(node: &DevNode, version: i16) {
             ]))
     };
     let mut code = |request: &ElectLeadersRequest| {
-        let answer = client.call(version, request);
-        assert_eq!(answer.error_code, 0);
-        answer.replica_election_results[0].partition_result[0].error_code
+        let response = client.call(version, request);
+        assert_eq!(response.error_code, 0);
+        response.replica_election_results[0].partition_result[0].error_code
     };
     assert_eq!(code(&of(&topic.name, 0)), ErrorCode::ElectionNotNeeded.code());
     assert_eq!(
@@ -200,8 +198,11 @@ pub(crate) fn elect_leaders(node: &DevNode, version: i16) {
         assert_eq!(code(&unclean), ErrorCode::ElectionNotNeeded.code());
     }
     let everywhere = of(&topic.name, 0).with_topic_partitions(None);
-    let answer = client.call(version, &everywhere);
-    assert_eq!((answer.error_code, answer.replica_election_results.len()), (0, 0));
+    let response = client.call(version, &everywhere);
+    assert_eq!(
+        (response.error_code, response.replica_election_results.len()),
+        (0, 0)
+    );
 }
 
 /// The topic as Metadata describes it.

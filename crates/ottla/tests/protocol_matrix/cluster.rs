@@ -10,12 +10,8 @@ use kafka_protocol::messages::{
 use protocol::ErrorCode;
 use uuid::Uuid;
 
-use crate::{
-    ADVERTISED,
-    ground::topic,
-    support::{DevNode, text, topic_name},
-    transactions,
-};
+use crate::{ADVERTISED, ground::topic, transactions};
+use harness::{DevNode, text, topic_name};
 
 pub(crate) fn metadata(node: &DevNode, version: i16) {
     let topic = topic(node, &format!("metadata-{version}"));
@@ -26,13 +22,13 @@ pub(crate) fn metadata(node: &DevNode, version: i16) {
         .with_include_topic_authorized_operations(version >= 8)
         .with_include_cluster_authorized_operations((8..=10).contains(&version));
 
-    let answer = client.call(
+    let response = client.call(
         version,
         &request.clone().with_topics(Some(vec![by_name(&topic.name)])),
     );
-    about_the_cluster(node, version, &answer);
-    assert_eq!(answer.topics.len(), 1);
-    let described = &answer.topics[0];
+    about_the_cluster(node, version, &response);
+    assert_eq!(response.topics.len(), 1);
+    let described = &response.topics[0];
     assert_eq!(described.error_code, 0);
     assert_eq!(described.name.as_ref().unwrap().as_str(), topic.name);
     assert!(!described.is_internal);
@@ -53,17 +49,17 @@ pub(crate) fn metadata(node: &DevNode, version: i16) {
 
     // All topics: an empty list in version 0, null from then on; then an empty list is none.
     let all = if version == 0 { Some(Vec::new()) } else { None };
-    let answer = client.call(version, &request.clone().with_topics(all));
-    let names: Vec<_> = answer
+    let response = client.call(version, &request.clone().with_topics(all));
+    let names: Vec<_> = response
         .topics
         .iter()
         .filter_map(|topic| topic.name.clone())
         .collect();
     assert!(names.contains(&topic_name(&topic.name)), "{names:?}");
     if version > 0 {
-        let answer = client.call(version, &request.clone().with_topics(Some(Vec::new())));
-        assert!(answer.topics.is_empty());
-        about_the_cluster(node, version, &answer);
+        let response = client.call(version, &request.clone().with_topics(Some(Vec::new())));
+        assert!(response.topics.is_empty());
+        about_the_cluster(node, version, &response);
     }
 
     if version >= 4 {
@@ -71,16 +67,16 @@ pub(crate) fn metadata(node: &DevNode, version: i16) {
             .clone()
             .with_allow_auto_topic_creation(false)
             .with_topics(Some(vec![by_name("not-there")]));
-        let answer = client.call(version, &request);
+        let response = client.call(version, &request);
         assert_eq!(
-            answer.topics[0].error_code,
+            response.topics[0].error_code,
             ErrorCode::UnknownTopicOrPartition.code()
         );
-        assert_eq!(answer.topics[0].name, Some(topic_name("not-there")));
+        assert_eq!(response.topics[0].name, Some(topic_name("not-there")));
     }
-    let answer = client.call(version, &request.clone().with_topics(Some(vec![by_name("a/b")])));
+    let response = client.call(version, &request.clone().with_topics(Some(vec![by_name("a/b")])));
     assert_eq!(
-        answer.topics[0].error_code,
+        response.topics[0].error_code,
         ErrorCode::InvalidTopicException.code()
     );
 
@@ -88,8 +84,8 @@ pub(crate) fn metadata(node: &DevNode, version: i16) {
     if version >= 12 {
         let by_id = |id| MetadataRequestTopic::default().with_name(None).with_topic_id(id);
         let ids = vec![by_id(topic.id), by_id(Uuid::from_u128(5))];
-        let answer = client.call(version, &request.clone().with_topics(Some(ids)));
-        let of = |id| answer.topics.iter().find(|topic| topic.topic_id == id).unwrap();
+        let response = client.call(version, &request.clone().with_topics(Some(ids)));
+        let of = |id| response.topics.iter().find(|topic| topic.topic_id == id).unwrap();
         assert_eq!(of(topic.id).name, Some(topic_name(&topic.name)));
         let unknown = of(Uuid::from_u128(5));
         assert_eq!(
@@ -105,22 +101,22 @@ pub(crate) fn metadata(node: &DevNode, version: i16) {
     assert!(created, "the topic was not created");
 }
 
-fn about_the_cluster(node: &DevNode, version: i16, answer: &MetadataResponse) {
-    assert_eq!(answer.error_code, 0);
-    assert_eq!(answer.brokers.len(), 1);
-    let broker = &answer.brokers[0];
+fn about_the_cluster(node: &DevNode, version: i16, response: &MetadataResponse) {
+    assert_eq!(response.error_code, 0);
+    assert_eq!(response.brokers.len(), 1);
+    let broker = &response.brokers[0];
     assert_eq!(broker.node_id.0, 1);
     assert_eq!(broker.port, i32::from(node.address().port()));
     assert_eq!(broker.rack, None);
     if version >= 1 {
-        assert_eq!(answer.controller_id.0, 1);
+        assert_eq!(response.controller_id.0, 1);
     }
     assert_eq!(
-        answer.cluster_id.as_ref().is_some_and(|id| !id.is_empty()),
+        response.cluster_id.as_ref().is_some_and(|id| !id.is_empty()),
         version >= 2
     );
     assert_eq!(
-        answer.cluster_authorized_operations != i32::MIN,
+        response.cluster_authorized_operations != i32::MIN,
         (8..=10).contains(&version)
     );
 }
@@ -133,8 +129,11 @@ pub(crate) fn api_versions(node: &DevNode, version: i16) {
             .with_client_software_name(text("test"))
             .with_client_software_version(text("1.0"));
     }
-    let answer = client.call(version, &request);
-    assert_eq!((answer.error_code, answer.api_keys.len()), (0, ADVERTISED.len()));
+    let response = client.call(version, &request);
+    assert_eq!(
+        (response.error_code, response.api_keys.len()),
+        (0, ADVERTISED.len())
+    );
     if version >= 3 {
         let nameless = client.call(version, &ApiVersionsRequest::default());
         assert_eq!(nameless.error_code, ErrorCode::InvalidRequest.code());
@@ -145,7 +144,7 @@ pub(crate) fn api_versions(node: &DevNode, version: i16) {
 
 /// A newer client than the broker is told what to ask with, in a version that every client reads.
 #[test]
-fn an_unknown_api_versions_version_is_answered_in_version_0() {
+fn an_unknown_api_versions_version_is_responded_in_version_0() {
     let node = DevNode::shared();
     let mut client = node.client();
     for version in [5, 99, i16::MAX, -1] {
@@ -155,19 +154,22 @@ fn an_unknown_api_versions_version_is_answered_in_version_0() {
         request.put_i32(77);
         request.put_slice(b"\xff\xffwhatever a later version may say");
         client.send_frame(&request);
-        let mut answer = client.receive_frame().unwrap();
-        assert_eq!(answer.get_i32(), 77);
-        assert_eq!(answer.get_i16(), ErrorCode::UnsupportedVersion.code());
-        assert_eq!(answer.get_i32(), 1, "exactly one key");
-        assert_eq!((answer.get_i16(), answer.get_i16(), answer.get_i16()), (18, 0, 4));
-        assert!(answer.is_empty());
+        let mut response = client.receive_frame().unwrap();
+        assert_eq!(response.get_i32(), 77);
+        assert_eq!(response.get_i16(), ErrorCode::UnsupportedVersion.code());
+        assert_eq!(response.get_i32(), 1, "exactly one key");
+        assert_eq!(
+            (response.get_i16(), response.get_i16(), response.get_i16()),
+            (18, 0, 4)
+        );
+        assert!(response.is_empty());
     }
     assert_eq!(client.call(0, &ApiVersionsRequest::default()).error_code, 0);
 }
 
 /// Requests that were sent together are answered one after the other, whatever they are.
 #[test]
-fn pipelined_requests_are_answered_in_order() {
+fn pipelined_requests_are_responded_in_order() {
     let node = DevNode::shared();
     let mut client = node.client();
     let metadata = MetadataRequest::default().with_topics(None);
@@ -207,20 +209,20 @@ pub(crate) fn init_producer_id(node: &DevNode, version: i16) {
 pub(crate) fn describe_cluster(node: &DevNode, version: i16) {
     let mut client = node.client();
     let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
-    let answer = client.call(
+    let response = client.call(
         version,
         &request.clone().with_include_fenced_brokers(version >= 2),
     );
-    assert_eq!((answer.error_code, &answer.error_message), (0, &None));
-    assert!(!answer.cluster_id.is_empty());
-    assert_eq!((answer.controller_id.0, answer.endpoint_type), (1, 1));
-    assert_ne!(answer.cluster_authorized_operations, i32::MIN);
-    assert_eq!(answer.brokers.len(), 1);
-    assert_eq!(answer.brokers[0].port, i32::from(node.address().port()));
-    assert!(!answer.brokers[0].is_fenced);
+    assert_eq!((response.error_code, &response.error_message), (0, &None));
+    assert!(!response.cluster_id.is_empty());
+    assert_eq!((response.controller_id.0, response.endpoint_type), (1, 1));
+    assert_ne!(response.cluster_authorized_operations, i32::MIN);
+    assert_eq!(response.brokers.len(), 1);
+    assert_eq!(response.brokers[0].port, i32::from(node.address().port()));
+    assert!(!response.brokers[0].is_fenced);
     if version >= 1 {
-        let answer = client.call(version, &request.with_endpoint_type(2));
-        assert_eq!(answer.error_code, ErrorCode::MismatchedEndpointType.code());
+        let response = client.call(version, &request.with_endpoint_type(2));
+        assert_eq!(response.error_code, ErrorCode::MismatchedEndpointType.code());
     }
 }
 
@@ -231,10 +233,10 @@ pub(crate) fn describe_topic_partitions(node: &DevNode, version: i16) {
         .with_topics(vec![named(&topic.name), named("described-nowhere")])
         .with_response_partition_limit(2000);
     let mut client = node.client();
-    let answer = client.call(version, &request);
-    assert_eq!(answer.next_cursor, None);
-    let [described, missing] = &answer.topics[..] else {
-        panic!("two topics were asked for: {answer:?}");
+    let response = client.call(version, &request);
+    assert_eq!(response.next_cursor, None);
+    let [described, missing] = &response.topics[..] else {
+        panic!("two topics were asked for: {response:?}");
     };
     assert_eq!(missing.error_code, ErrorCode::UnknownTopicOrPartition.code());
     assert_eq!((described.error_code, described.topic_id), (0, topic.id));

@@ -7,10 +7,8 @@ use kafka_protocol::messages::{
 };
 use protocol::ErrorCode;
 
-use crate::{
-    ground::topic,
-    support::{Client, DevNode, text},
-};
+use crate::ground::topic;
+use harness::{Client, DevNode, text};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
@@ -99,12 +97,12 @@ pub(crate) fn alter_configs(node: &DevNode, version: i16) {
         let request = AlterConfigsRequest::default()
             .with_resources(vec![resource])
             .with_validate_only(validate_only);
-        let answer = client.call(version, &request).responses.remove(0);
+        let response = client.call(version, &request).responses.remove(0);
         assert_eq!(
-            (answer.resource_type, answer.resource_name.as_str()),
+            (response.resource_type, response.resource_name.as_str()),
             (TOPIC, topic.name.as_str())
         );
-        answer.error_code
+        response.error_code
     };
     assert_eq!(alter(&mut client, "retention.ms", Some("5000"), true), 0);
     assert_eq!(
@@ -148,12 +146,12 @@ pub(crate) fn incremental_alter_configs(node: &DevNode, version: i16) {
                     .with_value(value.map(text)),
             ]);
         let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-        let answer = client.call(version, &request).responses.remove(0);
+        let response = client.call(version, &request).responses.remove(0);
         assert_eq!(
-            (answer.resource_type, answer.resource_name.as_str()),
+            (response.resource_type, response.resource_name.as_str()),
             (TOPIC, topic.name.as_str())
         );
-        answer.error_code
+        response.error_code
     };
     assert_eq!(alter(&mut client, "retention.ms", SET, Some("5000")), 0);
     assert_eq!(alter(&mut client, "segment.bytes", SET, Some("2000000")), 0);

@@ -9,8 +9,8 @@ use uuid::Uuid;
 use crate::{
     ground::{Topic, topic, wait_for},
     groups::{coordinator, group_id},
-    support::{Client, DevNode, text, topic_name},
 };
+use harness::{Client, DevNode, text, topic_name};
 
 /// The epoch of a member that goes.
 pub(crate) const LEAVES: i32 = -1;
@@ -67,26 +67,30 @@ impl Member {
     /// Comes, and has the topic's one partition, if not at once: a topic can be used a moment before the
     /// coordinator of a group has heard of it. Its epoch.
     pub(crate) fn join(&mut self, client: &mut Client) -> i32 {
-        let mut answer = self.send(client, &self.first());
-        assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
-        assert!(answer.member_epoch > 0 && answer.heartbeat_interval_ms > 0);
-        assert!(answer.assignment.is_some(), "who comes is told what is its own");
-        self.id = answer.member_id.as_ref().expect("a member has an id").to_string();
+        let mut response = self.send(client, &self.first());
+        assert_eq!(response.error_code, 0, "{:?}", response.error_message);
+        assert!(response.member_epoch > 0 && response.heartbeat_interval_ms > 0);
+        assert!(response.assignment.is_some(), "who comes is told what is its own");
+        self.id = response
+            .member_id
+            .as_ref()
+            .expect("a member has an id")
+            .to_string();
         wait_for("the topic's partition", || {
-            if assigned(&answer).is_empty() {
-                answer = self.send(client, &self.beat(answer.member_epoch));
-                assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
+            if assigned(&response).is_empty() {
+                response = self.send(client, &self.beat(response.member_epoch));
+                assert_eq!(response.error_code, 0, "{:?}", response.error_message);
             }
-            !assigned(&answer).is_empty()
+            !assigned(&response).is_empty()
         });
-        assert_eq!(assigned(&answer), [(self.topic.id, vec![0])]);
-        answer.member_epoch
+        assert_eq!(assigned(&response), [(self.topic.id, vec![0])]);
+        response.member_epoch
     }
 }
 
 /// What an answer assigns: partitions by topic.
-fn assigned(answer: &ConsumerGroupHeartbeatResponse) -> Vec<(Uuid, Vec<i32>)> {
-    let topics = answer
+fn assigned(response: &ConsumerGroupHeartbeatResponse) -> Vec<(Uuid, Vec<i32>)> {
+    let topics = response
         .assignment
         .iter()
         .flat_map(|assignment| &assignment.topic_partitions);
@@ -122,10 +126,10 @@ pub(crate) fn heartbeat(node: &DevNode, version: i16) {
         refused.push((member.first().with_member_id(text("")), ErrorCode::InvalidRequest));
     }
     for (request, expected) in refused {
-        let answer = member.send(&mut client, &request);
-        assert_eq!(answer.error_code, expected.code(), "{request:?}");
+        let response = member.send(&mut client, &request);
+        assert_eq!(response.error_code, expected.code(), "{request:?}");
         assert!(
-            answer.error_message.is_some_and(|message| !message.is_empty()),
+            response.error_message.is_some_and(|message| !message.is_empty()),
             "{request:?}"
         );
     }

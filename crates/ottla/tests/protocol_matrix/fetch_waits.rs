@@ -9,23 +9,23 @@ use crate::{
     configs::set,
     ground::{produce, topic},
     records::fetch_request,
-    support::{DevNode, batch, records_of},
 };
+use harness::{DevNode, batch, records_of};
 
 const VERSION: i16 = 12;
 
 /// A fetch that waited for it would end the test.
 const LONG_MS: i32 = 300_000;
 
-fn bytes(answer: &FetchResponse) -> usize {
-    let partition = &answer.responses[0].partitions[0];
+fn bytes(response: &FetchResponse) -> usize {
+    let partition = &response.responses[0].partitions[0];
     assert_eq!(partition.error_code, 0);
     partition.records.as_ref().map_or(0, bytes::Bytes::len)
 }
 
 /// Epochs 0 and −1 ask for everything, whatever session they name (KIP-227); kafka-go names −1.
 #[test]
-fn a_full_fetch_is_answered_whatever_session_it_names() {
+fn a_full_fetch_is_responded_whatever_session_it_names() {
     let node = DevNode::shared();
     let topic = topic(&node, "fetch-full");
     let mut client = node.client();
@@ -34,13 +34,13 @@ fn a_full_fetch_is_answered_whatever_session_it_names() {
         let request = fetch_request(VERSION, &topic, 0)
             .with_session_id(session)
             .with_session_epoch(epoch);
-        let answer = client.call(VERSION, &request);
+        let response = client.call(VERSION, &request);
         assert_eq!(
-            (answer.error_code, answer.session_id),
+            (response.error_code, response.session_id),
             (0, 0),
             "{session} {epoch}"
         );
-        assert!(bytes(&answer) > 0);
+        assert!(bytes(&response) > 0);
     }
     let further = fetch_request(VERSION, &topic, 0).with_session_epoch(1);
     let refused = client.call(VERSION, &further);
@@ -72,14 +72,14 @@ fn a_partition_that_has_more_than_its_limit_is_ready() {
         .with_min_bytes(limit)
         .with_max_wait_ms(LONG_MS);
     request.topics[0].partitions[0].partition_max_bytes = limit;
-    let answer = client.call(VERSION, &request);
-    assert!(bytes(&answer) < limit as usize);
-    let records = answer.responses[0].partitions[0].records.clone().unwrap();
+    let response = client.call(VERSION, &request);
+    assert!(bytes(&response) < limit as usize);
+    let records = response.responses[0].partitions[0].records.clone().unwrap();
     assert_eq!(records_of(&records).len(), 3);
     // The same where the answer as a whole has the limit.
     request.topics[0].partitions[0].partition_max_bytes = 1 << 20;
-    let answer = client.call(VERSION, &request.with_max_bytes(limit));
-    assert!(bytes(&answer) < limit as usize);
+    let response = client.call(VERSION, &request.with_max_bytes(limit));
+    assert!(bytes(&response) < limit as usize);
 }
 
 /// What is there already is not read again at each append: that would cost the square of what is waited for.
@@ -102,8 +102,8 @@ fn waiting_for_many_bytes_reads_them_about_twice() {
     for _ in 0..BATCHES {
         produce(&mut producer, &topic, batch(&[&value]));
     }
-    let answer = consumer.receive::<FetchRequest>(VERSION, waiting);
-    assert!(bytes(&answer) >= wanted as usize);
+    let response = consumer.receive::<FetchRequest>(VERSION, waiting);
+    assert!(bytes(&response) >= wanted as usize);
     let read = node.bytes_read().unwrap() - before;
     // From the producer's socket once, and from the log once to count and once to answer.
     assert!(read < 8 * wanted as u64, "{read} bytes were read for {wanted}");
@@ -119,8 +119,8 @@ fn old_clients_are_told_that_they_cannot_read_a_topic_of_zstandard() {
     set(&mut client, &topic.name, "compression.type", "zstd");
     for (version, expected) in [(9, ErrorCode::UnsupportedCompressionType), (10, ErrorCode::None)] {
         let began = Instant::now();
-        let answer = client.call(version, &fetch_request(version, &topic, 0));
-        let partition = &answer.responses[0].partitions[0];
+        let response = client.call(version, &fetch_request(version, &topic, 0));
+        let partition = &response.responses[0].partitions[0];
         assert_eq!(partition.error_code, expected.code(), "version {version}");
         assert!(began.elapsed() < Duration::from_secs(50));
     }

@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
 use protocol::ErrorCode;
 use uuid::Uuid;
 
-use crate::support::{Client, DevNode, topic_name};
+use harness::{Client, DevNode, topic_name};
 
 /// Less than a client's patience, so that an answer says what took too long.
 pub(crate) const TIMEOUT_MS: i32 = 50_000;
@@ -62,8 +62,8 @@ fn earliest(client: &mut Client, name: &str) -> ErrorCode {
             .with_name(topic_name(name))
             .with_partitions(vec![ListOffsetsPartition::default().with_timestamp(-2)]),
     ]);
-    let answer = client.call(1, &ask);
-    ErrorCode::from_code(answer.topics[0].partitions[0].error_code).unwrap()
+    let response = client.call(1, &ask);
+    ErrorCode::from_code(response.topics[0].partitions[0].error_code).unwrap()
 }
 
 /// A produce request to the topic's one partition, as `version` names topics.
@@ -91,7 +91,7 @@ pub(crate) fn only_partition(mut response: ProduceResponse) -> PartitionProduceR
 
 /// Produces with acks=all; returns the first offset.
 pub(crate) fn produce(client: &mut Client, topic: &Topic, batch: Bytes) -> i64 {
-    let answer = only_partition(client.call(13, &produce_request(13, topic, -1, batch)));
-    assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
-    answer.base_offset
+    let response = only_partition(client.call(13, &produce_request(13, topic, -1, batch)));
+    assert_eq!(response.error_code, 0, "{:?}", response.error_message);
+    response.base_offset
 }

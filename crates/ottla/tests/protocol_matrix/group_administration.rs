@@ -8,8 +8,8 @@ use crate::{
     ground::topic,
     group_offsets::commit,
     groups::{coordinator, stable},
-    support::DevNode,
 };
+use harness::DevNode;
 
 /// Calls `ottla groups`.
 fn ottla_groups(node: &DevNode, arguments: &[&str]) -> Output {

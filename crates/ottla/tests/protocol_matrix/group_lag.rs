@@ -7,9 +7,9 @@ use crate::{
     group_administration::rows,
     group_offsets::commit,
     groups::{coordinator, join, sync_request},
-    support::{DevNode, batch},
     transactions::{Writer, stable},
 };
+use harness::{DevNode, batch};
 
 /// A series of one partition, as long as it is shown.
 fn shown(node: &DevNode, metric: &str, group: &str, topic: &str) -> Option<f64> {

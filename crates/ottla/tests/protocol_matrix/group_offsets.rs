@@ -11,8 +11,8 @@ use protocol::ErrorCode;
 use crate::{
     ground::topic,
     groups::{coordinator, group_id},
-    support::{Client, DevNode, text, topic_name},
 };
+use harness::{Client, DevNode, text, topic_name};
 
 /// Commits as a consumer without membership; the errors of the topic's partitions 0 and 9.
 pub(crate) fn commit(client: &mut Client, version: i16, group: &str, topic: &str, offset: i64) -> (i16, i16) {
@@ -35,9 +35,9 @@ pub(crate) fn commit(client: &mut Client, version: i16, group: &str, topic: &str
                 .with_name(topic_name(topic))
                 .with_partitions(vec![partition(0), partition(9)]),
         ]);
-    let answer = client.call(version, &request);
-    assert_eq!(answer.topics[0].name, topic_name(topic));
-    let codes = &answer.topics[0].partitions;
+    let response = client.call(version, &request);
+    assert_eq!(response.topics[0].name, topic_name(topic));
+    let codes = &response.topics[0].partitions;
     (codes[0].error_code, codes[1].error_code)
 }
 
@@ -56,15 +56,15 @@ pub(crate) fn committed(
                     .with_partition_indexes(vec![0]),
             ]
         });
-        let asked = |name: &str| {
+        let requested = |name: &str| {
             OffsetFetchRequestGroup::default()
                 .with_group_id(group_id(name))
                 .with_topics(topics.clone())
         };
-        let request = OffsetFetchRequest::default().with_groups(vec![asked(group), asked("another")]);
-        let answer = client.call(version, &request);
-        assert_eq!(answer.groups.len(), 2);
-        let found = &answer.groups[0];
+        let request = OffsetFetchRequest::default().with_groups(vec![requested(group), requested("another")]);
+        let response = client.call(version, &request);
+        assert_eq!(response.groups.len(), 2);
+        let found = &response.groups[0];
         assert_eq!((&*found.group_id, found.error_code), (&group_id(group).0, 0));
         let partition = found.topics.first()?.partitions.first()?;
         let metadata = partition
@@ -87,9 +87,9 @@ pub(crate) fn committed(
     let request = OffsetFetchRequest::default()
         .with_group_id(group_id(group))
         .with_topics(topics);
-    let answer = client.call(version, &request);
-    assert_eq!(answer.error_code, 0);
-    let partition = answer.topics.first()?.partitions.first()?;
+    let response = client.call(version, &request);
+    assert_eq!(response.error_code, 0);
+    let partition = response.topics.first()?.partitions.first()?;
     assert_eq!(partition.error_code, 0);
     let metadata = partition
         .metadata
@@ -161,9 +161,9 @@ pub(crate) fn offset_delete(node: &DevNode, version: i16) {
                 .with_name(topic_name(&topic))
                 .with_partitions(vec![partition(0), partition(9)]),
         ]);
-    let answer = client.call(version, &request);
-    assert_eq!(answer.error_code, 0);
-    let mut codes: Vec<_> = answer.topics[0]
+    let response = client.call(version, &request);
+    assert_eq!(response.error_code, 0);
+    let mut codes: Vec<_> = response.topics[0]
         .partitions
         .iter()
         .map(|partition| (partition.partition_index, partition.error_code))

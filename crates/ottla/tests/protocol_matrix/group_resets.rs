@@ -14,8 +14,8 @@ use crate::{
     group_offsets::{commit, committed},
     groups::{coordinator, group_id, stable},
     offsets::delete_records_request,
-    support::{Client, DevNode, batch_with, text},
 };
+use harness::{Client, DevNode, batch_with, text};
 
 /// Every record is an hour younger than the one before; the last is an hour old.
 const RECORDS: i64 = 10;
@@ -125,7 +125,7 @@ impl Group<'_> {
     }
 
     /// Is refused, said or done, whatever is reset. `lives` keeps the member alive.
-    fn is_refused(&mut self, mut lives: impl FnMut(&mut Client)) {
+    fn is_rejected(&mut self, mut lives: impl FnMut(&mut Client)) {
         let topic = self.topic.clone();
         for (to, _) in TARGETS {
             for (only, execute) in [(false, false), (false, true), (true, false), (true, true)] {
@@ -133,10 +133,10 @@ impl Group<'_> {
                 more.extend(only.then_some(["--topic", topic.as_str()]).into_iter().flatten());
                 more.extend(execute.then_some("--execute"));
                 lives(&mut self.client);
-                let said = refused(self.node, &self.arguments(&more));
+                let output = refused(self.node, &self.arguments(&more));
                 assert!(
-                    said.contains("NON_EMPTY_GROUP") && said.contains("has members"),
-                    "{more:?}: {said}"
+                    output.contains("NON_EMPTY_GROUP") && output.contains("has members"),
+                    "{more:?}: {output}"
                 );
                 assert_eq!(self.committed(), BEFORE, "{more:?}");
             }
@@ -162,7 +162,7 @@ fn a_classic_group_is_reset_once_its_members_are_gone() {
         .with_group_id(group_id(name))
         .with_generation_id(1)
         .with_member_id(text(&member));
-    group.is_refused(|client| assert_eq!(client.call(4, &beat).error_code, 0));
+    group.is_rejected(|client| assert_eq!(client.call(4, &beat).error_code, 0));
 
     let leave = LeaveGroupRequest::default()
         .with_group_id(group_id(name))
@@ -186,7 +186,7 @@ fn a_group_of_kip_848_is_reset_once_its_members_are_gone() {
         name,
         topic: member.topic.name.clone(),
     };
-    group.is_refused(|client| assert_eq!(member.send(client, &member.beat(epoch)).error_code, 0));
+    group.is_rejected(|client| assert_eq!(member.send(client, &member.beat(epoch)).error_code, 0));
 
     let left = member.send(&mut group.client, &member.beat(LEAVES));
     assert_eq!(left.error_code, 0);
@@ -208,14 +208,14 @@ fn what_is_not_there_is_not_reset() {
         name,
         topic: topic.name.clone(),
     };
-    let said = refused(&node, &group.arguments(&["--to-earliest", "--execute"]));
-    assert!(said.contains("GROUP_ID_NOT_FOUND"), "{said}");
+    let output = refused(&node, &group.arguments(&["--to-earliest", "--execute"]));
+    assert!(output.contains("GROUP_ID_NOT_FOUND"), "{output}");
     let shift = ["--shift-by", "1", "--topic", &topic.name, "--execute"];
-    let said = refused(&node, &group.arguments(&shift));
-    assert!(said.contains("nothing to shift"), "{said}");
+    let output = refused(&node, &group.arguments(&shift));
+    assert!(output.contains("no committed offset to shift"), "{output}");
     let elsewhere = ["--to-latest", "--topic", "no-such-topic", "--execute"];
-    let said = refused(&node, &group.arguments(&elsewhere));
-    assert!(said.contains("UNKNOWN_TOPIC_OR_PARTITION"), "{said}");
+    let output = refused(&node, &group.arguments(&elsewhere));
+    assert!(output.contains("UNKNOWN_TOPIC_OR_PARTITION"), "{output}");
     assert_eq!(group.committed(), -1);
 
     // A group that is yet to come can be told where to begin.

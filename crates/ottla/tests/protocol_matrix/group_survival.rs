@@ -9,8 +9,8 @@ use crate::{
     ground::topic,
     group_offsets::committed,
     groups::{coordinator, group_id, stable},
-    support::{Client, DevNode, text, topic_name},
 };
+use harness::{Client, DevNode, text, topic_name};
 
 /// Commits as a member of generation 1; the error of partition 0.
 fn commit(client: &mut Client, group: &str, member: &str, topic: &str, offset: i64) -> i16 {

@@ -9,10 +9,8 @@ use kafka_protocol::messages::{
 };
 use protocol::ErrorCode;
 
-use crate::{
-    ground::wait_for,
-    support::{Client, DevNode, text},
-};
+use crate::ground::wait_for;
+use harness::{Client, DevNode, text};
 
 const METADATA: &[u8] = b"what the member says";
 const ASSIGNMENT: &[u8] = b"what the leader gives it";
@@ -56,15 +54,15 @@ pub(crate) fn find_coordinator(node: &DevNode, version: i16) {
         let expected = (error.code(), broker, port);
         let request = FindCoordinatorRequest::default().with_key_type(key_type);
         if version < 4 {
-            let answer = client.call(version, &request.with_key(text("found")));
-            assert_eq!((answer.error_code, answer.node_id.0, answer.port), expected);
+            let response = client.call(version, &request.with_key(text("found")));
+            assert_eq!((response.error_code, response.node_id.0, response.port), expected);
             continue;
         }
         let keys = vec![text("found"), text("other")];
-        let answer = client.call(version, &request.with_coordinator_keys(keys.clone()));
-        let found: Vec<_> = answer.coordinators.iter().map(|one| one.key.clone()).collect();
+        let response = client.call(version, &request.with_coordinator_keys(keys.clone()));
+        let found: Vec<_> = response.coordinators.iter().map(|one| one.key.clone()).collect();
         assert_eq!(found, keys);
-        for one in answer.coordinators {
+        for one in response.coordinators {
             assert_eq!((one.error_code, one.node_id.0, one.port), expected);
         }
     }
@@ -200,14 +198,14 @@ pub(crate) fn leave_group(node: &DevNode, version: i16) {
     ] {
         let leave = LeaveGroupRequest::default().with_group_id(group_id(&group));
         if version < 3 {
-            let answer = client.call(version, &leave.with_member_id(text(member)));
-            assert_eq!(answer.error_code, expected.code());
+            let response = client.call(version, &leave.with_member_id(text(member)));
+            assert_eq!(response.error_code, expected.code());
         } else {
             let leaving = MemberIdentity::default().with_member_id(text(member));
-            let answer = client.call(version, &leave.with_members(vec![leaving]));
-            assert_eq!(answer.error_code, 0);
-            let code = answer.members[0].error_code;
-            assert_eq!((&*answer.members[0].member_id, code), (member, expected.code()));
+            let response = client.call(version, &leave.with_members(vec![leaving]));
+            assert_eq!(response.error_code, 0);
+            let code = response.members[0].error_code;
+            assert_eq!((&*response.members[0].member_id, code), (member, expected.code()));
         }
     }
 }
@@ -219,8 +217,8 @@ pub(crate) fn describe_groups(node: &DevNode, version: i16) {
     let request = DescribeGroupsRequest::default()
         .with_groups(vec![group_id(&group), group_id("not-there")])
         .with_include_authorized_operations(version >= 3);
-    let answer = client.call(version, &request);
-    let described = &answer.groups[0];
+    let response = client.call(version, &request);
+    let described = &response.groups[0];
     assert_eq!((described.error_code, &*described.group_state), (0, "Stable"));
     assert_eq!(
         (&*described.protocol_type, &*described.protocol_data),
@@ -235,7 +233,7 @@ pub(crate) fn describe_groups(node: &DevNode, version: i16) {
         (&found.member_metadata[..], &found.member_assignment[..]),
         (METADATA, ASSIGNMENT)
     );
-    let unknown = &answer.groups[1];
+    let unknown = &response.groups[1];
     let expected = if version >= 6 {
         ErrorCode::GroupIdNotFound
     } else {
@@ -254,9 +252,12 @@ pub(crate) fn list_groups(node: &DevNode, version: i16) {
         client.call(version, &ListGroupsRequest::default()).error_code == 0
     });
     let mut list = |request: ListGroupsRequest| {
-        let answer = client.call(version, &request);
-        assert_eq!(answer.error_code, 0);
-        answer.groups.into_iter().find(|found| *found.group_id == *group)
+        let response = client.call(version, &request);
+        assert_eq!(response.error_code, 0);
+        response
+            .groups
+            .into_iter()
+            .find(|found| *found.group_id == *group)
     };
     let found = list(ListGroupsRequest::default()).expect("the group is listed");
     assert_eq!(&*found.protocol_type, "consumer");

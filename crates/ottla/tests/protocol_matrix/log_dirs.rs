@@ -8,10 +8,8 @@ use kafka_protocol::messages::{
 };
 use protocol::ErrorCode;
 
-use crate::{
-    ground::{produce, topic},
-    support::{Client, DevNode, batch, text, topic_name},
-};
+use crate::ground::{produce, topic};
+use harness::{Client, DevNode, batch, text, topic_name};
 
 /// The node's only directory, as far as the topic goes; `None`: everything.
 fn describe(client: &mut Client, version: i16, topic: Option<(&str, i32)>) -> DescribeLogDirsResult {
@@ -22,9 +20,9 @@ fn describe(client: &mut Client, version: i16, topic: Option<(&str, i32)>) -> De
                 .with_partitions(vec![partition]),
         ]
     });
-    let mut answer = client.call(version, &DescribeLogDirsRequest::default().with_topics(topics));
-    assert_eq!((answer.error_code, answer.results.len()), (0, 1));
-    answer.results.remove(0)
+    let mut response = client.call(version, &DescribeLogDirsRequest::default().with_topics(topics));
+    assert_eq!((response.error_code, response.results.len()), (0, 1));
+    response.results.remove(0)
 }
 
 pub(crate) fn describe_log_dirs(node: &DevNode, version: i16) {
@@ -69,16 +67,16 @@ pub(crate) fn alter_replica_log_dirs(node: &DevNode, version: i16) {
     let mut client = node.client();
     let here = describe(&mut client, 4, None).log_dir;
     let mut alter = |path: &str, topic: &str, partition| {
-        let wish = AlterReplicaLogDirTopic::default()
+        let requested_change = AlterReplicaLogDirTopic::default()
             .with_name(topic_name(topic))
             .with_partitions(vec![partition]);
         let directory = AlterReplicaLogDir::default()
             .with_path(text(path))
-            .with_topics(vec![wish]);
+            .with_topics(vec![requested_change]);
         let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![directory]);
-        let mut answer = client.call(version, &request);
-        assert_eq!(answer.results.len(), 1);
-        let result = answer.results.remove(0);
+        let mut response = client.call(version, &request);
+        assert_eq!(response.results.len(), 1);
+        let result = response.results.remove(0);
         assert_eq!(result.topic_name, topic_name(topic));
         assert_eq!(result.partitions[0].partition_index, partition);
         ErrorCode::from_code(result.partitions[0].error_code).unwrap()

@@ -20,15 +20,13 @@ mod log_dirs;
 mod offsets;
 mod operators;
 mod records;
-#[path = "../support/mod.rs"]
-mod support;
 mod transactions;
 mod transactions_by_hand;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use harness::{DevNode, text};
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest};
-use support::{DevNode, text};
 
 /// What must be advertised, no more and no less.
 const ADVERTISED: [(ApiKey, i16, i16); 57] = [
@@ -158,7 +156,7 @@ fn case_of(key: ApiKey) -> Option<Case> {
 }
 
 #[test]
-fn every_advertised_version_is_answered() {
+fn every_advertised_version_is_responded() {
     let node = DevNode::shared();
     let request = ApiVersionsRequest::default()
         .with_client_software_name(text("test"))

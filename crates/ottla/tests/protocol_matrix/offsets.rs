@@ -9,10 +9,8 @@ use kafka_protocol::messages::{
 };
 use protocol::{ErrorCode, batch::BatchBuilder};
 
-use crate::{
-    ground::{TIMEOUT_MS, Topic, produce, topic},
-    support::{Client, DevNode, batch, batch_with, topic_name},
-};
+use crate::ground::{TIMEOUT_MS, Topic, produce, topic};
+use harness::{Client, DevNode, batch, batch_with, topic_name};
 
 const EARLY: i64 = 1_700_000_000_000;
 const LATE: i64 = EARLY + 1000;
@@ -30,8 +28,8 @@ pub(crate) fn list_offsets(node: &DevNode, version: i16) {
     }
 
     let unsupported = (ErrorCode::UnsupportedVersion, -1, -1);
-    let from = |first: i16, answer| if version >= first { answer } else { unsupported };
-    for (asked, expected) in [
+    let from = |first: i16, response| if version >= first { response } else { unsupported };
+    for (requested, expected) in [
         (-1, (ErrorCode::None, 3, -1)),
         (-2, (ErrorCode::None, 0, -1)),
         (-3, from(7, (ErrorCode::None, 2, LATE))),
@@ -43,18 +41,18 @@ pub(crate) fn list_offsets(node: &DevNode, version: i16) {
         (LATE + 1, (ErrorCode::None, -1, -1)),
         (-99, unsupported),
     ] {
-        let answer = ask(&mut client, version, &topic.name, asked);
-        let got = (answer.error_code, answer.offset, answer.timestamp);
+        let response = ask(&mut client, version, &topic.name, requested);
+        let got = (response.error_code, response.offset, response.timestamp);
         assert_eq!(
             got,
             (expected.0.code(), expected.1, expected.2),
-            "timestamp {asked}"
+            "timestamp {requested}"
         );
-        let has_epoch = version >= 4 && answer.offset >= 0;
+        let has_epoch = version >= 4 && response.offset >= 0;
         assert_eq!(
-            answer.leader_epoch,
+            response.leader_epoch,
             if has_epoch { 0 } else { -1 },
-            "timestamp {asked}"
+            "timestamp {requested}"
         );
     }
     let unknown = ask(&mut client, version, "not-there", -1);
@@ -69,9 +67,9 @@ fn ask(client: &mut Client, version: i16, topic: &str, timestamp: i64) -> ListOf
                 .with_name(topic_name(topic))
                 .with_partitions(vec![ListOffsetsPartition::default().with_timestamp(timestamp)]),
         ]);
-    let mut answer = client.call(version, &request);
-    assert_eq!(answer.topics[0].name.as_str(), topic);
-    answer.topics[0].partitions.remove(0)
+    let mut response = client.call(version, &request);
+    assert_eq!(response.topics[0].name.as_str(), topic);
+    response.topics[0].partitions.remove(0)
 }
 
 pub(crate) fn offset_for_leader_epoch(node: &DevNode, version: i16) {
@@ -95,14 +93,14 @@ pub(crate) fn offset_for_leader_epoch(node: &DevNode, version: i16) {
                             .with_leader_epoch(epoch),
                     ]),
             ]);
-        let answer = client
+        let response = client
             .call(version, &request)
             .topics
             .remove(0)
             .partitions
             .remove(0);
         assert_eq!(
-            (answer.error_code, answer.leader_epoch, answer.end_offset),
+            (response.error_code, response.leader_epoch, response.end_offset),
             (expected.0.code(), expected.1, expected.2),
             "epoch {epoch}, current {current}"
         );
@@ -117,8 +115,8 @@ pub(crate) fn delete_records(node: &DevNode, version: i16) {
     }
     let mut delete = |offset| {
         let request = delete_records_request(&topic, offset);
-        let mut answer = client.call(version, &request);
-        let partition = answer.topics[0].partitions.remove(0);
+        let mut response = client.call(version, &request);
+        let partition = response.topics[0].partitions.remove(0);
         (partition.error_code, partition.low_watermark)
     };
     assert_eq!(delete(2), (0, 2));
@@ -126,8 +124,8 @@ pub(crate) fn delete_records(node: &DevNode, version: i16) {
     assert_eq!(delete(99), (ErrorCode::OffsetOutOfRange.code(), -1));
     assert_eq!(delete(-7), (ErrorCode::OffsetOutOfRange.code(), -1));
     assert_eq!(delete(-1), (0, 3));
-    let answer = ask(&mut client, 1, &topic.name, -2);
-    assert_eq!(answer.offset, 3);
+    let response = ask(&mut client, 1, &topic.name, -2);
+    assert_eq!(response.offset, 3);
 }
 
 /// Removes everything before `offset`.

@@ -15,15 +15,13 @@ use kafka_protocol::messages::{
 };
 use protocol::ErrorCode;
 
-use crate::{
-    ground::topic,
-    support::{DevNode, free_port, text, topic_name},
-};
+use crate::ground::topic;
+use harness::{DevNode, free_port, text, topic_name};
 
 pub(crate) fn describe_acls(node: &DevNode, version: i16) {
-    let answer = node.client().call(version, &DescribeAclsRequest::default());
-    assert_eq!(answer.error_code, ErrorCode::SecurityDisabled.code());
-    assert!(answer.resources.is_empty());
+    let response = node.client().call(version, &DescribeAclsRequest::default());
+    assert_eq!(response.error_code, ErrorCode::SecurityDisabled.code());
+    assert!(response.resources.is_empty());
 }
 
 pub(crate) fn create_acls(node: &DevNode, version: i16) {
@@ -42,10 +40,10 @@ pub(crate) fn create_acls(node: &DevNode, version: i16) {
 
 pub(crate) fn delete_acls(node: &DevNode, version: i16) {
     let request = DeleteAclsRequest::default().with_filters(vec![DeleteAclsFilter::default()]);
-    let answer = node.client().call(version, &request);
-    assert_eq!(answer.filter_results.len(), 1);
+    let response = node.client().call(version, &request);
+    assert_eq!(response.filter_results.len(), 1);
     assert_eq!(
-        answer.filter_results[0].error_code,
+        response.filter_results[0].error_code,
         ErrorCode::SecurityDisabled.code()
     );
 }
@@ -59,9 +57,9 @@ fn reassign(node: &DevNode, version: i16, topic: TopicName, replicas: Option<&[i
             .with_name(topic)
             .with_partitions(vec![partition]),
     ]);
-    let answer = node.client().call(version, &request);
-    assert_eq!(answer.error_code, 0);
-    ErrorCode::from_code(answer.responses[0].partitions[0].error_code).unwrap()
+    let response = node.client().call(version, &request);
+    assert_eq!(response.error_code, 0);
+    ErrorCode::from_code(response.responses[0].partitions[0].error_code).unwrap()
 }
 
 pub(crate) fn alter_partition_reassignments(node: &DevNode, version: i16) {
@@ -78,11 +76,11 @@ pub(crate) fn alter_partition_reassignments(node: &DevNode, version: i16) {
 }
 
 pub(crate) fn list_partition_reassignments(node: &DevNode, version: i16) {
-    let answer = node.client().call(
+    let response = node.client().call(
         version,
         &ListPartitionReassignmentsRequest::default().with_topics(None),
     );
-    assert_eq!((answer.error_code, answer.topics.len()), (0, 0));
+    assert_eq!((response.error_code, response.topics.len()), (0, 0));
 }
 
 pub(crate) fn describe_quorum(node: &DevNode, version: i16) {
@@ -91,13 +89,13 @@ pub(crate) fn describe_quorum(node: &DevNode, version: i16) {
             .with_topic_name(topic_name("__cluster_metadata"))
             .with_partitions(vec![PartitionData::default()]),
     ]);
-    let answer = node.client().call(version, &request);
-    assert_eq!(answer.error_code, 0);
-    let log = &answer.topics[0].partitions[0];
+    let response = node.client().call(version, &request);
+    assert_eq!(response.error_code, 0);
+    let log = &response.topics[0].partitions[0];
     assert_eq!((log.error_code, log.current_voters.len()), (0, 1));
     assert_eq!(log.leader_id, log.current_voters[0].replica_id);
     assert!(log.high_watermark > 0 && log.leader_epoch > 0);
-    assert_eq!(answer.nodes.len(), usize::from(version >= 2));
+    assert_eq!(response.nodes.len(), usize::from(version >= 2));
 }
 
 pub(crate) fn update_features(node: &DevNode, version: i16) {
@@ -110,15 +108,15 @@ pub(crate) fn update_features(node: &DevNode, version: i16) {
         update
     };
     let request = UpdateFeaturesRequest::default().with_feature_updates(vec![update]);
-    let answer = node.client().call(version, &request);
-    let refused = answer.error_code != 0 || answer.results.iter().any(|result| result.error_code != 0);
-    assert!(refused, "{answer:?}");
+    let response = node.client().call(version, &request);
+    let refused = response.error_code != 0 || response.results.iter().any(|result| result.error_code != 0);
+    assert!(refused, "{response:?}");
 }
 
 pub(crate) fn unregister_broker(node: &DevNode, version: i16) {
     let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(77));
-    let answer = node.client().call(version, &request);
-    assert_eq!(answer.error_code, ErrorCode::BrokerIdNotRegistered.code());
+    let response = node.client().call(version, &request);
+    assert_eq!(response.error_code, ErrorCode::BrokerIdNotRegistered.code());
 }
 
 /// Nobody answers at the address; and a cluster of that name is not this one.
@@ -132,19 +130,27 @@ pub(crate) fn add_raft_voter(node: &DevNode, version: i16) {
         .with_voter_id(77)
         .with_timeout_ms(1_000)
         .with_listeners(vec![listener]);
-    let answer = node.client().call(version, &request);
-    assert_eq!(answer.error_code, ErrorCode::RequestTimedOut.code(), "{answer:?}");
+    let response = node.client().call(version, &request);
+    assert_eq!(
+        response.error_code,
+        ErrorCode::RequestTimedOut.code(),
+        "{response:?}"
+    );
     let elsewhere = request.with_cluster_id(Some(text("another")));
-    let answer = node.client().call(version, &elsewhere);
-    assert_eq!(answer.error_code, ErrorCode::InconsistentClusterId.code());
+    let response = node.client().call(version, &elsewhere);
+    assert_eq!(response.error_code, ErrorCode::InconsistentClusterId.code());
 }
 
 pub(crate) fn remove_raft_voter(node: &DevNode, version: i16) {
     let request = RemoveRaftVoterRequest::default()
         .with_cluster_id(None)
         .with_voter_id(77);
-    let answer = node.client().call(version, &request);
-    assert_eq!(answer.error_code, ErrorCode::VoterNotFound.code(), "{answer:?}");
+    let response = node.client().call(version, &request);
+    assert_eq!(
+        response.error_code,
+        ErrorCode::VoterNotFound.code(),
+        "{response:?}"
+    );
 }
 
 pub(crate) fn list_config_resources(node: &DevNode, version: i16) {
@@ -154,12 +160,12 @@ pub(crate) fn list_config_resources(node: &DevNode, version: i16) {
     let mut client = node.client();
     let mut ask = |kinds: &[i8]| {
         let request = ListConfigResourcesRequest::default().with_resource_types(kinds.to_vec());
-        let answer = client.call(version, &request);
-        let listed = answer.config_resources.iter();
+        let response = client.call(version, &request);
+        let listed = response.config_resources.iter();
         let listed: Vec<_> = listed
             .map(|resource| (resource.resource_type, resource.resource_name.to_string()))
             .collect();
-        (answer.error_code, listed)
+        (response.error_code, listed)
     };
     let (error, all) = ask(&[]);
     assert_eq!(error, 0);

@@ -14,9 +14,9 @@ use uuid::Uuid;
 
 use crate::{
     ground::{Topic, only_partition, produce as produce_batch, produce_request, topic},
-    support::{Client, DevNode, batch, batch_with, records_of, topic_name},
     transactions,
 };
+use harness::{Client, DevNode, batch, batch_with, records_of, topic_name};
 
 /// Versions 0–2 are advertised for old librdkafka's sake, and close the connection.
 const FIRST_SERVED: i16 = 3;
@@ -65,8 +65,8 @@ pub(crate) fn produce(node: &DevNode, version: i16) {
         .map(|_| client.send(version, &produce_request(version, &topic, -1, batch(&[b"p"]))))
         .collect();
     for (position, correlation_id) in sent.into_iter().enumerate() {
-        let answer = client.receive::<ProduceRequest>(version, correlation_id);
-        assert_eq!(only_partition(answer).base_offset, 5 + position as i64);
+        let response = client.receive::<ProduceRequest>(version, correlation_id);
+        assert_eq!(only_partition(response).base_offset, 5 + position as i64);
     }
 
     let nowhere = Topic {
@@ -110,9 +110,9 @@ fn idempotent(version: i16, node: &DevNode, client: &mut Client) {
         (7, ErrorCode::OutOfOrderSequenceNumber, -1),
         (2, ErrorCode::None, 2),
     ] {
-        let answer = only_partition(client.call(version, &with_sequence(sequence)));
+        let response = only_partition(client.call(version, &with_sequence(sequence)));
         assert_eq!(
-            (answer.error_code, answer.base_offset),
+            (response.error_code, response.base_offset),
             (expected.code(), offset),
             "sequence {sequence}"
         );
@@ -121,7 +121,7 @@ fn idempotent(version: i16, node: &DevNode, client: &mut Client) {
 
 /// The second batch is on its way when the first is refused. Taken, it would shut the first one out for ever.
 #[test]
-fn a_batch_does_not_overtake_a_refused_one() {
+fn a_batch_does_not_overtake_a_rejected_one() {
     const VERSION: i16 = 10;
     let node = DevNode::shared();
     let mut client = node.client();
@@ -139,8 +139,8 @@ fn a_batch_does_not_overtake_a_refused_one() {
             ..BatchBuilder::default()
         };
         let request = produce_request(VERSION, &named, -1, batch_with(&header, &[b"once"]));
-        let answer = only_partition(client.call(VERSION, &request));
-        (answer.error_code, answer.base_offset)
+        let response = only_partition(client.call(VERSION, &request));
+        (response.error_code, response.base_offset)
     };
     let refused = (ErrorCode::UnknownTopicOrPartition.code(), -1);
     assert_eq!(send(0), refused);
@@ -174,12 +174,12 @@ pub(crate) fn fetch(node: &DevNode, version: i16) {
     for from in [0, 1] {
         for isolation in [0, 1] {
             let request = fetch_request(version, &topic, from).with_isolation_level(isolation);
-            let answer = partition(version, &topic, client.call(version, &request));
-            assert_eq!(answer.error_code, 0);
-            assert_eq!((answer.high_watermark, answer.last_stable_offset), (3, 3));
-            assert_eq!(answer.log_start_offset, if version >= 5 { 0 } else { -1 });
-            assert_eq!(answer.preferred_read_replica.0, -1);
-            let got = records_of(&answer.records.expect("records are never null"));
+            let response = partition(version, &topic, client.call(version, &request));
+            assert_eq!(response.error_code, 0);
+            assert_eq!((response.high_watermark, response.last_stable_offset), (3, 3));
+            assert_eq!(response.log_start_offset, if version >= 5 { 0 } else { -1 });
+            assert_eq!(response.preferred_read_replica.0, -1);
+            let got = records_of(&response.records.expect("records are never null"));
             assert_eq!(got.len(), 2);
             for ((header, bytes), (sent, offset)) in got.iter().zip(sent.iter().zip([0, 2])) {
                 assert_eq!(header.base_offset, Offset(offset));
@@ -188,37 +188,40 @@ pub(crate) fn fetch(node: &DevNode, version: i16) {
             }
         }
     }
-    let answer = partition(
+    let response = partition(
         version,
         &topic,
         client.call(version, &fetch_request(version, &topic, 2)),
     );
-    assert_eq!(records_of(&answer.records.unwrap())[0].0.base_offset, Offset(2));
+    assert_eq!(records_of(&response.records.unwrap())[0].0.base_offset, Offset(2));
 
     // A first batch beyond every limit comes all the same, and nothing after it.
     let mut tight = fetch_request(version, &topic, 0).with_max_bytes(1);
     tight.topics[0].partitions[0].partition_max_bytes = 1;
-    let answer = partition(version, &topic, client.call(version, &tight));
-    assert_eq!(records_of(&answer.records.unwrap()).len(), 1);
+    let response = partition(version, &topic, client.call(version, &tight));
+    assert_eq!(records_of(&response.records.unwrap()).len(), 1);
 
     // At the end there is nothing: empty, not null.
-    let answer = partition(
+    let response = partition(
         version,
         &topic,
         client.call(version, &fetch_request(version, &topic, 3)),
     );
-    assert_eq!((answer.error_code, answer.records.as_deref()), (0, Some(&[][..])));
+    assert_eq!(
+        (response.error_code, response.records.as_deref()),
+        (0, Some(&[][..]))
+    );
 
     // A fetch that waits is woken by what is produced: it would wait for longer than the client.
     let waiting = fetch_request(version, &topic, 3).with_max_wait_ms(300_000);
     let correlation_id = client.send(version, &waiting);
     produce_batch(&mut node.client(), &topic, batch(&[b"d"]));
-    let answer = partition(
+    let response = partition(
         version,
         &topic,
         client.receive::<FetchRequest>(version, correlation_id),
     );
-    assert_eq!(records_of(&answer.records.unwrap())[0].0.base_offset, Offset(3));
+    assert_eq!(records_of(&response.records.unwrap())[0].0.base_offset, Offset(3));
 
     let beyond = partition(
         version,
@@ -245,20 +248,20 @@ pub(crate) fn fetch(node: &DevNode, version: i16) {
 
     if version >= 7 {
         // A session is declined when asked for, and unknown when used.
-        let answer = client.call(version, &fetch_request(version, &topic, 0).with_session_epoch(0));
-        assert_eq!((answer.error_code, answer.session_id), (0, 0));
+        let response = client.call(version, &fetch_request(version, &topic, 0).with_session_epoch(0));
+        assert_eq!((response.error_code, response.session_id), (0, 0));
         let unknown = fetch_request(version, &topic, 0)
             .with_session_id(77)
             .with_session_epoch(3);
-        let answer = client.call(version, &unknown);
-        assert_eq!(answer.error_code, ErrorCode::FetchSessionIdNotFound.code());
+        let response = client.call(version, &unknown);
+        assert_eq!(response.error_code, ErrorCode::FetchSessionIdNotFound.code());
     }
     if version >= 9 {
         // A client that knows of a newer leader than this broker does.
         let mut early = fetch_request(version, &topic, 0);
         early.topics[0].partitions[0].current_leader_epoch = 1000;
-        let answer = partition(version, &topic, client.call(version, &early));
-        assert_eq!(answer.error_code, ErrorCode::UnknownLeaderEpoch.code());
+        let response = partition(version, &topic, client.call(version, &early));
+        assert_eq!(response.error_code, ErrorCode::UnknownLeaderEpoch.code());
     }
     transactions::fetch(node, version);
 }
@@ -284,12 +287,12 @@ pub(crate) fn fetch_request(version: i16, topic: &Topic, from: i64) -> FetchRequ
 fn partition(version: i16, topic: &Topic, mut response: FetchResponse) -> PartitionData {
     assert_eq!((response.error_code, response.session_id), (0, 0));
     assert_eq!(response.responses.len(), 1);
-    let mut answered = response.responses.remove(0);
+    let mut responded = response.responses.remove(0);
     if version >= 13 {
-        assert_eq!(answered.topic_id, topic.id);
+        assert_eq!(responded.topic_id, topic.id);
     } else {
-        assert_eq!(answered.topic.as_str(), topic.name);
+        assert_eq!(responded.topic.as_str(), topic.name);
     }
-    assert_eq!(answered.partitions.len(), 1);
-    answered.partitions.remove(0)
+    assert_eq!(responded.partitions.len(), 1);
+    responded.partitions.remove(0)
 }

@@ -18,8 +18,8 @@ use crate::{
     group_offsets::committed,
     groups::{coordinator, group_id},
     records::fetch_request,
-    support::{Client, DevNode, batch_with, text, topic_name},
 };
+use harness::{Client, DevNode, batch_with, text, topic_name};
 
 /// Set on batches that belong to a transaction.
 const TRANSACTIONAL: i16 = 0x10;
@@ -51,19 +51,19 @@ impl Writer {
         let init = InitProducerIdRequest::default()
             .with_transactional_id(Some(id.clone()))
             .with_transaction_timeout_ms(60_000);
-        let mut answer = client.call(version, &init);
+        let mut response = client.call(version, &init);
         wait_for("an identity", || {
-            let loads = answer.error_code != 0;
+            let loads = response.error_code != 0;
             if loads {
-                answer = client.call(version, &init);
+                response = client.call(version, &init);
             }
             !loads
         });
         Self {
             client,
             id,
-            producer_id: answer.producer_id,
-            epoch: answer.producer_epoch,
+            producer_id: response.producer_id,
+            epoch: response.producer_epoch,
             next_sequence: 0,
         }
     }
@@ -79,8 +79,8 @@ impl Writer {
             .with_v3_and_below_producer_id(self.producer_id)
             .with_v3_and_below_producer_epoch(self.epoch)
             .with_v3_and_below_topics(topics.collect());
-        let answer = self.client.call(version, &request);
-        let topics = answer.results_by_topic_v3_and_below.into_iter();
+        let response = self.client.call(version, &request);
+        let topics = response.results_by_topic_v3_and_below.into_iter();
         topics
             .flat_map(|topic| topic.results_by_partition)
             .map(|partition| partition.partition_error_code)
@@ -98,9 +98,9 @@ impl Writer {
         };
         let request = produce_request(version, topic, -1, batch_with(&header, &[b"x"]))
             .with_transactional_id(Some(self.id.clone()));
-        let answer = only_partition(self.client.call(version, &request));
-        self.next_sequence += i32::from(answer.error_code == 0);
-        (answer.error_code, answer.base_offset)
+        let response = only_partition(self.client.call(version, &request));
+        self.next_sequence += i32::from(response.error_code == 0);
+        (response.error_code, response.base_offset)
     }
 
     /// Commits or aborts, and goes on as the answer says.
@@ -110,21 +110,21 @@ impl Writer {
             .with_producer_id(self.producer_id)
             .with_producer_epoch(self.epoch)
             .with_committed(committed);
-        let answer = self.client.call(version, &request);
-        if version >= 5 && answer.error_code == 0 {
-            assert_eq!(answer.producer_id, self.producer_id);
-            assert_eq!(answer.producer_epoch, self.epoch + 1);
-            (self.epoch, self.next_sequence) = (answer.producer_epoch, 0);
+        let response = self.client.call(version, &request);
+        if version >= 5 && response.error_code == 0 {
+            assert_eq!(response.producer_id, self.producer_id);
+            assert_eq!(response.producer_epoch, self.epoch + 1);
+            (self.epoch, self.next_sequence) = (response.producer_epoch, 0);
         }
-        answer.error_code
+        response.error_code
     }
 }
 
 /// The last stable offset and the first offsets of aborted transactions, as a reader of committed records is told.
 pub(crate) fn stable(node: &DevNode, version: i16, topic: &Topic) -> (i64, Option<Vec<i64>>) {
     let request = fetch_request(version, topic, 0).with_isolation_level(1);
-    let answer = node.client().call::<FetchRequest>(version, &request);
-    let partition = &answer.responses[0].partitions[0];
+    let response = node.client().call::<FetchRequest>(version, &request);
+    let partition = &response.responses[0].partitions[0];
     assert_eq!(partition.error_code, 0);
     let aborted = partition.aborted_transactions.as_deref();
     let first_offsets = |aborted: &[AbortedTransaction]| aborted.iter().map(|one| one.first_offset).collect();
@@ -165,8 +165,8 @@ pub(crate) fn fetch(node: &DevNode, version: i16) {
         stable(node, version, &topic) == (4, Some(vec![2]))
     });
     let request = fetch_request(version, &topic, 0);
-    let answer = node.client().call::<FetchRequest>(version, &request);
-    assert_eq!(answer.responses[0].partitions[0].aborted_transactions, None);
+    let response = node.client().call::<FetchRequest>(version, &request);
+    assert_eq!(response.responses[0].partitions[0].aborted_transactions, None);
 }
 
 pub(crate) fn add_partitions(node: &DevNode, version: i16) {
@@ -257,8 +257,8 @@ pub(crate) fn offset_commit(node: &DevNode, version: i16) {
                         .with_committed_metadata(Some(text("note"))),
                 ]),
         ]);
-    let answer = writer.client.call(version, &request);
-    assert_eq!(answer.topics[0].partitions[0].error_code, 0);
+    let response = writer.client.call(version, &request);
+    assert_eq!(response.topics[0].partitions[0].error_code, 0);
     let mut offset = || committed(&mut reader, 6, &group, Some(&topic)).map(|(offset, ..)| offset);
     assert_eq!(offset(), Some(-1));
     assert_eq!(writer.end(if version < 5 { 4 } else { 5 }, true), 0);
@@ -277,8 +277,8 @@ pub(crate) fn write_markers(node: &DevNode, version: i16) {
         .with_producer_id(ProducerId(1 << 40))
         .with_topics(vec![to(&topic.name), to("not-there")]);
     let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
-    let answer = node.client().call(version, &request);
-    let topics = answer.markers[0].topics.iter();
+    let response = node.client().call(version, &request);
+    let topics = response.markers[0].topics.iter();
     let codes: Vec<i16> = topics.map(|topic| topic.partitions[0].error_code).collect();
     assert_eq!(codes, [0, ErrorCode::UnknownTopicOrPartition.code()]);
     assert_eq!(stable(node, 17, &topic), (1, Some(vec![])));
@@ -294,8 +294,8 @@ pub(crate) fn describe_producers(node: &DevNode, version: i16) {
                 .with_name(topic_name(name))
                 .with_partition_indexes(vec![0]),
         ]);
-        let mut answer = node.client().call(version, &request);
-        answer.topics.remove(0).partitions.remove(0)
+        let mut response = node.client().call(version, &request);
+        response.topics.remove(0).partitions.remove(0)
     };
     let open = ask(&topic.name);
     assert_eq!((open.error_code, open.active_producers.len()), (0, 1));
@@ -320,9 +320,9 @@ pub(crate) fn describe(node: &DevNode, version: i16) {
     assert_eq!(writer.write(13, &topic), (0, 0));
     let ids = [writer.id.clone(), TransactionalId(text("nobody"))];
     let request = DescribeTransactionsRequest::default().with_transactional_ids(ids.to_vec());
-    let answer = node.client().call(version, &request);
-    let [open, nobody] = &answer.transaction_states[..] else {
-        panic!("{answer:?}");
+    let response = node.client().call(version, &request);
+    let [open, nobody] = &response.transaction_states[..] else {
+        panic!("{response:?}");
     };
     assert_eq!((open.error_code, open.transaction_state.as_str()), (0, "Ongoing"));
     assert_eq!(
@@ -344,11 +344,11 @@ pub(crate) fn list(node: &DevNode, version: i16) {
     assert_eq!(writer.write(13, &topic), (0, 0));
     let request = ListTransactionsRequest::default().with_producer_id_filters(vec![writer.producer_id]);
     let ask = |request: &ListTransactionsRequest| {
-        let answer = node.client().call(version, request);
-        assert_eq!(answer.error_code, 0);
-        let ids = answer.transaction_states.into_iter();
+        let response = node.client().call(version, request);
+        assert_eq!(response.error_code, 0);
+        let ids = response.transaction_states.into_iter();
         let ids: Vec<String> = ids.map(|state| state.transactional_id.to_string()).collect();
-        (ids, answer.unknown_state_filters)
+        (ids, response.unknown_state_filters)
     };
     let listed = vec![name];
     assert_eq!(ask(&request), (listed.clone(), vec![]));

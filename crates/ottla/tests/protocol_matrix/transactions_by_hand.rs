@@ -11,9 +11,9 @@ use serde_json::Value;
 
 use crate::{
     ground::{topic, wait_for},
-    support::DevNode,
     transactions::{FIRST_PROTOCOL, Writer},
 };
+use harness::DevNode;
 
 fn ottla_transactions(node: &DevNode, arguments: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
@@ -24,7 +24,7 @@ fn ottla_transactions(node: &DevNode, arguments: &[&str]) -> Output {
 }
 
 /// What a call prints that must succeed.
-fn said(node: &DevNode, arguments: &[&str]) -> String {
+fn output(node: &DevNode, arguments: &[&str]) -> String {
     let output = ottla_transactions(node, arguments);
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{arguments:?}: {errors}");
@@ -32,7 +32,7 @@ fn said(node: &DevNode, arguments: &[&str]) -> String {
 }
 
 fn rows(node: &DevNode, arguments: &[&str]) -> Vec<Value> {
-    serde_json::from_str(&said(node, arguments)).expect("JSON")
+    serde_json::from_str(&output(node, arguments)).expect("JSON")
 }
 
 fn refused(node: &DevNode, arguments: &[&str]) -> String {
@@ -93,7 +93,7 @@ fn what_hangs_is_found_and_ended() {
     };
     let why = refused(&node, &abort("1"));
     assert!(why.contains("transactional id alive"), "{why}");
-    assert_eq!(said(&node, &abort("0")), "aborted\n");
+    assert_eq!(output(&node, &abort("0")), "aborted\n");
     assert!(refused(&node, &abort("0")).contains("no open transaction"));
     assert!(rows(&node, &hanging).is_empty());
 
@@ -107,7 +107,7 @@ fn what_hangs_is_found_and_ended() {
     assert!(offsets(&node, "hangs", IsolationLevel::ReadCommitted).is_empty());
 
     assert_eq!(
-        said(&node, &["abort", "--transactional-id", "alive"]),
+        output(&node, &["abort", "--transactional-id", "alive"]),
         "aborted\n"
     );
     assert!(refused(&node, &["abort", "--transactional-id", "alive"]).contains("CompleteAbort"));

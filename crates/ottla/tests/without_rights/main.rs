@@ -7,14 +7,13 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
 mod requests;
-#[path = "../support/mod.rs"]
-mod support;
 mod topic_names;
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::Bytes;
+use harness::{Client, DevNode, text, topic_name};
 use kafka_protocol::messages::{
     ApiKey, ApiVersionsRequest, CreateAclsRequest, CreateTopicsRequest, FindCoordinatorRequest,
     InitProducerIdRequest, MetadataRequest, OffsetCommitRequest, TransactionalId,
@@ -24,7 +23,6 @@ use kafka_protocol::messages::{
 };
 use protocol::ErrorCode;
 use requests::{Answered, EXISTS, MISSING, about};
-use support::{Client, DevNode, text, topic_name};
 
 const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 /// Until there are ACLs everybody may do everything: whoever comes first gives itself the rights.
@@ -110,10 +108,10 @@ fn ask(address: SocketAddr, request: &Bytes) -> Vec<u8> {
 }
 
 /// The answer with one name in the place of another, which is as long.
-fn renamed(answer: &[u8], from: &str, to: &str) -> Vec<u8> {
-    let mut renamed = answer.to_vec();
-    for at in 0..answer.len().saturating_sub(from.len() - 1) {
-        if answer[at..].starts_with(from.as_bytes()) {
+fn renamed(response: &[u8], from: &str, to: &str) -> Vec<u8> {
+    let mut renamed = response.to_vec();
+    for at in 0..response.len().saturating_sub(from.len() - 1) {
+        if response[at..].starts_with(from.as_bytes()) {
             renamed[at..at + to.len()].copy_from_slice(to.as_bytes());
         }
     }
@@ -121,7 +119,7 @@ fn renamed(answer: &[u8], from: &str, to: &str) -> Vec<u8> {
 }
 
 fn check(address: SocketAddr, key: ApiKey, version: i16) {
-    let Some((request, answered)) = about(key, version, EXISTS) else {
+    let Some((request, responded)) = about(key, version, EXISTS) else {
         return;
     };
     let (other, _) = about(key, version, MISSING).expect("the same API");
@@ -133,7 +131,7 @@ fn check(address: SocketAddr, key: ApiKey, version: i16) {
         differs_by_itself || renamed(&exists, EXISTS, MISSING) == missing,
         "the answer tells what exists: {exists:?}, {missing:?}"
     );
-    match answered {
+    match responded {
         Answered::With(error) => {
             let code = error.code().to_be_bytes();
             let told = exists.windows(2).any(|bytes| bytes == code);
@@ -148,13 +146,13 @@ fn check(address: SocketAddr, key: ApiKey, version: i16) {
 
 #[test]
 fn who_may_do_nothing_learns_nothing() {
-    let judge = std::env::var("OTTLA_JUDGE").ok();
-    let node = judge
+    let validate = std::env::var("OTTLA_JUDGE").ok();
+    let node = validate
         .is_none()
         .then(|| DevNode::start(&[AUTHORIZER, OPEN_AT_FIRST]));
-    let address = match (&node, judge) {
+    let address = match (&node, validate) {
         (Some(node), _) => node.address(),
-        (None, judge) => judge.unwrap().parse().expect("host:port"),
+        (None, validate) => validate.unwrap().parse().expect("host:port"),
     };
     let mut admin = Client::connect(address);
     make_what_exists(&mut admin);

@@ -8,7 +8,7 @@ use protocol::ErrorCode::{
     TopicAuthorizationFailed as OfTopic, TransactionalIdAuthorizationFailed as OfId,
 };
 
-use crate::support::{batch, frame, text, topic_name};
+use harness::{batch, frame, text, topic_name};
 
 /// A topic, a group and a transactional id that are there.
 pub(crate) const EXISTS: &str = "hidden-things-a";
@@ -36,7 +36,7 @@ fn group(name: &str) -> GroupId {
 
 /// The request, and how it is answered. `None`: the API is for everybody, or names things by ids alone in this version.
 pub(crate) fn about(key: ApiKey, version: i16, name: &str) -> Option<(Bytes, Answered)> {
-    let asked = match key {
+    let requested = match key {
         ApiKey::Produce | ApiKey::Fetch | ApiKey::ListOffsets | ApiKey::OffsetForLeaderEpoch => {
             return records(key, version, name);
         }
@@ -73,7 +73,7 @@ pub(crate) fn about(key: ApiKey, version: i16, name: &str) -> Option<(Bytes, Ans
         }
         _ => cluster(key, version, name),
     };
-    Some(asked)
+    Some(requested)
 }
 
 type Asked = (Bytes, Answered);
@@ -343,13 +343,13 @@ fn offsets(key: ApiKey, version: i16, name: &str) -> Asked {
             frame(version, 1, &request)
         }
         ApiKey::OffsetFetch => {
-            let asked = offset_fetch_request::OffsetFetchRequestGroup::default()
+            let requested = offset_fetch_request::OffsetFetchRequestGroup::default()
                 .with_group_id(group(name))
                 .with_topics(None);
             frame(
                 version,
                 1,
-                &OffsetFetchRequest::default().with_groups(vec![asked]),
+                &OffsetFetchRequest::default().with_groups(vec![requested]),
             )
         }
         _ => frame(
@@ -497,12 +497,12 @@ fn cluster(key: ApiKey, version: i16, name: &str) -> Asked {
         ApiKey::DescribeLogDirs => {
             let request = frame(version, 1, &DescribeLogDirsRequest::default().with_topics(None));
             // The oldest have no field for an error of the whole.
-            let answered = if version >= 3 {
+            let responded = if version >= 3 {
                 With(OfCluster)
             } else {
                 WithNothing
             };
-            return (request, answered);
+            return (request, responded);
         }
         ApiKey::ElectLeaders => {
             let topic = elect_leaders_request::TopicPartitions::default()

@@ -22,11 +22,11 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
-use crate::support::{Client, DevNode, text, topic_name};
 use crate::{
     ALL, ALLOW, AUTHORIZER, GROUP, LITERAL, OPEN_AT_FIRST, STRANGER, TRANSACTIONAL_ID, close,
     make_what_exists,
 };
+use harness::{Client, DevNode, text, topic_name};
 
 const SECRET: &str = "merger-plans";
 /// Groups with a classic member, with a KIP-848 member, and with committed offsets only; then a transactional id.

@@ -9,7 +9,7 @@ use tonic::Status;
 use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder};
 use tonic_prost::{ProstDecoder, ProstEncoder};
 
-use super::footprint::{Bounded, footprint};
+use super::footprint::{BoundedMessage, footprint};
 
 /// The memory limit for the decoded elements of a `Records` request, in addition to the request's own bytes. It is
 /// twelve times the maximum message size of 4 MiB, and more than a produce request with the maximum number of records
@@ -33,7 +33,7 @@ impl<T, U> Default for BoundedCodec<T, U> {
 impl<T, U> Codec for BoundedCodec<T, U>
 where
     T: Message + Send + 'static,
-    U: Message + Default + Bounded + Send + 'static,
+    U: Message + Default + BoundedMessage + Send + 'static,
 {
     type Encode = T;
     type Decode = U;
@@ -57,7 +57,7 @@ pub struct BoundedDecoder<U> {
     decoder: ProstDecoder<U>,
 }
 
-impl<U: Message + Default + Bounded> Decoder for BoundedDecoder<U> {
+impl<U: Message + Default + BoundedMessage> Decoder for BoundedDecoder<U> {
     type Item = U;
     type Error = Status;
 
@@ -69,7 +69,7 @@ impl<U: Message + Default + Bounded> Decoder for BoundedDecoder<U> {
             let taken = footprint(bytes, U::PARTS);
             if taken > bound {
                 return Err(Status::resource_exhausted(format!(
-                    "a request of too many small things: its {} bytes would take {} MiB of memory, and {} is the most",
+                    "the request has too many elements: its {} bytes would need {} MiB of memory, and the limit is {}",
                     bytes.len(),
                     taken >> 20,
                     bound >> 20,

@@ -5,16 +5,16 @@
 //! nothing.
 
 /// A message whose decoded size can be estimated. The build script implements it for every message.
-pub trait Bounded {
+pub trait BoundedMessage {
     /// The memory limit for the message's elements, in bytes. `None` for messages that come from cluster nodes.
     const BOUND: Option<usize>;
     /// The fields that are repeated or contain repeated fields.
-    const PARTS: &'static [Part];
+    const PARTS: &'static [MessageField];
 }
 
 /// A repeated field or a nested message.
 #[derive(Clone, Copy, Debug)]
-pub struct Part {
+pub struct MessageField {
     /// The field's number.
     pub number: u32,
     /// The size of one element in memory. It is 0 for a singular message, which is stored inline in its parent.
@@ -25,18 +25,18 @@ pub struct Part {
     pub parts: &'static [Self],
 }
 
-/// The maximum number of [`Part`]s in one message.
-const MOST_PARTS: usize = 16;
+/// The maximum number of [`MessageField`]s in one message.
+const MAX_PARTS: usize = 16;
 
 /// The memory that the elements of `message` use once it is decoded, including spare vector capacity. For malformed
 /// input it counts the fields before the error, which the decoder also allocates.
-pub fn footprint(mut message: &[u8], parts: &[Part]) -> usize {
+pub fn footprint(mut message: &[u8], parts: &[MessageField]) -> usize {
     // The parts are generated at build time, so input cannot trigger this.
     assert!(
-        parts.len() <= MOST_PARTS,
-        "a message has more than {MOST_PARTS} parts"
+        parts.len() <= MAX_PARTS,
+        "a message has more than {MAX_PARTS} parts"
     );
-    let mut elements = [0_usize; MOST_PARTS];
+    let mut elements = [0_usize; MAX_PARTS];
     let mut inside = 0_usize;
     while let Some((number, value)) = next_field(&mut message) {
         let Some(at) = parts.iter().position(|part| part.number == number) else {
@@ -117,7 +117,7 @@ mod tests {
     };
 
     /// The memory that a decoded message's elements actually use.
-    trait Taken: Message + Default + Bounded + std::fmt::Debug {
+    trait Taken: Message + Default + BoundedMessage + std::fmt::Debug {
         fn taken(&self) -> usize;
     }
 
@@ -162,7 +162,7 @@ mod tests {
         }
     }
 
-    fn told<M: Bounded>(bytes: &[u8]) -> usize {
+    fn told<M: BoundedMessage>(bytes: &[u8]) -> usize {
         footprint(bytes, M::PARTS)
     }
 

@@ -6,7 +6,7 @@
 /// Kafka closes the connection on any of these errors, except that it responds to an `ApiVersions` request with an
 /// unsupported version (KIP-511).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum GuardError {
+pub enum RequestValidationError {
     /// No API has this key.
     #[error("unknown API key {0}")]
     UnknownApi(i16),
@@ -29,7 +29,7 @@ pub enum GuardError {
         left: usize,
     },
     /// A length or count below −1 (which is null).
-    #[error("byte {at}: impossible length {length}")]
+    #[error("byte {at}: invalid length {length}")]
     Length {
         /// The position of the length.
         at: usize,

@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::ApiKey;
 
-use super::{GuardError, walk::Walker};
+use super::{RequestValidationError, walk::RequestCursor};
 
 /// The header of a Kafka request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,12 +20,12 @@ pub struct RequestHeader {
 
 /// Parses the header of a request frame without its length prefix. Returns the header and its size, which is the
 /// position of the body.
-pub fn parse_header(frame: &[u8]) -> Result<(RequestHeader, usize), GuardError> {
-    let mut walker = Walker::new(frame);
+pub fn parse_header(frame: &[u8]) -> Result<(RequestHeader, usize), RequestValidationError> {
+    let mut walker = RequestCursor::new(frame);
     let key = i16::from_be_bytes(walker.array()?);
     let api_version = i16::from_be_bytes(walker.array()?);
     let correlation_id = i32::from_be_bytes(walker.array()?);
-    let api_key = ApiKey::try_from(key).map_err(|()| GuardError::UnknownApi(key))?;
+    let api_key = ApiKey::try_from(key).map_err(|()| RequestValidationError::UnknownApi(key))?;
     // The client id keeps its i16 length in both versions, so that a broker can read it before it
     // knows the version.
     let client_id = walker

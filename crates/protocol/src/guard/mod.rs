@@ -22,17 +22,17 @@ mod tables;
 mod tests;
 mod walk;
 
-pub use error::GuardError;
+pub use error::RequestValidationError;
 pub use header::{RequestHeader, parse_header};
 use kafka_protocol::messages::ApiKey;
 pub use walk::MAX_ELEMENTS;
 
 /// Checks that `body` holds one whole request of `api` in `version`, so that it can be decoded.
 /// Bytes after it are ignored, as Kafka ignores them.
-pub fn check_body(api: ApiKey, version: i16, body: &[u8]) -> Result<(), GuardError> {
+pub fn check_body(api: ApiKey, version: i16, body: &[u8]) -> Result<(), RequestValidationError> {
     match tables::find(api) {
         Some(schema) if schema.has(version) => walk::check(schema, version, body).map(|_| ()),
-        _ => Err(GuardError::UnsupportedVersion {
+        _ => Err(RequestValidationError::UnsupportedVersion {
             api_key: api as i16,
             version,
         }),

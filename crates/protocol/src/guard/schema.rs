@@ -9,7 +9,7 @@ pub(super) const NEVER: i16 = i16::MAX;
 
 /// A request's schema in all its versions.
 #[derive(Debug)]
-pub(super) struct Api {
+pub(super) struct RequestSchema {
     /// The API key.
     pub(super) key: ApiKey,
     /// Oldest version with a schema.
@@ -19,15 +19,15 @@ pub(super) struct Api {
     /// First version with compact lengths and tagged fields (KIP-482), or [`NEVER`].
     pub(super) flexible: i16,
     /// The body, in wire order.
-    pub(super) fields: &'static [Field],
+    pub(super) fields: &'static [SchemaField],
 }
 
-impl Api {
+impl RequestSchema {
     pub(super) const fn new(
         key: ApiKey,
         versions: RangeInclusive<i16>,
         flexible: i16,
-        fields: &'static [Field],
+        fields: &'static [SchemaField],
     ) -> Self {
         Self {
             key,
@@ -46,7 +46,7 @@ impl Api {
 
 /// One field, with the versions that have it.
 #[derive(Debug)]
-pub(super) struct Field {
+pub(super) struct SchemaField {
     /// First version that has it.
     pub(super) from: i16,
     /// Last version that has it.
@@ -54,12 +54,12 @@ pub(super) struct Field {
     /// The tag number, if it is a tagged field.
     pub(super) tag: Option<u32>,
     /// The field's type.
-    pub(super) kind: Kind,
+    pub(super) kind: FieldType,
 }
 
 /// The wire type of a field.
 #[derive(Debug)]
-pub(super) enum Kind {
+pub(super) enum FieldType {
     /// A fixed number of bytes, as for integers, booleans and UUIDs.
     Fixed(usize),
     /// A string.
@@ -69,9 +69,9 @@ pub(super) enum Kind {
     /// A count followed by that many elements.
     Array(Nullable, &'static Self),
     /// A sequence of fields followed, in flexible versions, by a tagged section.
-    Struct(&'static [Field]),
+    Struct(&'static [SchemaField]),
     /// A nullable struct. Its first byte is 1 if the struct is present, and any other value for null.
-    OptionalStruct(&'static [Field]),
+    OptionalStruct(&'static [SchemaField]),
 }
 
 /// Whether a length of −1 (0 in compact form) is allowed and means null.
@@ -83,48 +83,48 @@ pub(super) enum Nullable {
     No,
 }
 
-pub(super) const BOOL: Kind = Kind::Fixed(1);
-pub(super) const I8: Kind = Kind::Fixed(1);
-pub(super) const I16: Kind = Kind::Fixed(2);
-pub(super) const U16: Kind = Kind::Fixed(2);
-pub(super) const I32: Kind = Kind::Fixed(4);
-pub(super) const I64: Kind = Kind::Fixed(8);
-pub(super) const UUID: Kind = Kind::Fixed(16);
-pub(super) const STR: Kind = Kind::Str(Nullable::No);
-pub(super) const NULL_STR: Kind = Kind::Str(Nullable::Yes);
-pub(super) const BYTES: Kind = Kind::Bytes(Nullable::No);
-pub(super) const NULL_BYTES: Kind = Kind::Bytes(Nullable::Yes);
-pub(super) const I32S: Kind = array(&I32);
-pub(super) const STRS: Kind = array(&STR);
+pub(super) const BOOL: FieldType = FieldType::Fixed(1);
+pub(super) const I8: FieldType = FieldType::Fixed(1);
+pub(super) const I16: FieldType = FieldType::Fixed(2);
+pub(super) const U16: FieldType = FieldType::Fixed(2);
+pub(super) const I32: FieldType = FieldType::Fixed(4);
+pub(super) const I64: FieldType = FieldType::Fixed(8);
+pub(super) const UUID: FieldType = FieldType::Fixed(16);
+pub(super) const STR: FieldType = FieldType::Str(Nullable::No);
+pub(super) const NULL_STR: FieldType = FieldType::Str(Nullable::Yes);
+pub(super) const BYTES: FieldType = FieldType::Bytes(Nullable::No);
+pub(super) const NULL_BYTES: FieldType = FieldType::Bytes(Nullable::Yes);
+pub(super) const I32S: FieldType = array(&I32);
+pub(super) const STRS: FieldType = array(&STR);
 
 /// An array that cannot be null.
-pub(super) const fn array(of: &'static Kind) -> Kind {
-    Kind::Array(Nullable::No, of)
+pub(super) const fn array(of: &'static FieldType) -> FieldType {
+    FieldType::Array(Nullable::No, of)
 }
 
 /// An array that may be null.
-pub(super) const fn null_array(of: &'static Kind) -> Kind {
-    Kind::Array(Nullable::Yes, of)
+pub(super) const fn null_array(of: &'static FieldType) -> FieldType {
+    FieldType::Array(Nullable::Yes, of)
 }
 
 /// A field of every version.
-pub(super) const fn all(kind: Kind) -> Field {
+pub(super) const fn all(kind: FieldType) -> SchemaField {
     between(0, NEVER, kind)
 }
 
 /// A field from version `from` on.
-pub(super) const fn since(from: i16, kind: Kind) -> Field {
+pub(super) const fn since(from: i16, kind: FieldType) -> SchemaField {
     between(from, NEVER, kind)
 }
 
 /// A field up to and including version `to`.
-pub(super) const fn until(to: i16, kind: Kind) -> Field {
+pub(super) const fn until(to: i16, kind: FieldType) -> SchemaField {
     between(0, to, kind)
 }
 
 /// A field of the versions `from` to `to`, both included.
-pub(super) const fn between(from: i16, to: i16, kind: Kind) -> Field {
-    Field {
+pub(super) const fn between(from: i16, to: i16, kind: FieldType) -> SchemaField {
+    SchemaField {
         from,
         to,
         tag: None,
@@ -133,8 +133,8 @@ pub(super) const fn between(from: i16, to: i16, kind: Kind) -> Field {
 }
 
 /// A tagged field from version `from` on.
-pub(super) const fn tagged(tag: u32, from: i16, kind: Kind) -> Field {
-    Field {
+pub(super) const fn tagged(tag: u32, from: i16, kind: FieldType) -> SchemaField {
+    SchemaField {
         from,
         to: NEVER,
         tag: Some(tag),

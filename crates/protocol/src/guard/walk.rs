@@ -1,8 +1,8 @@
 //! Walks a request by its schema, checking every length and count against the bytes left.
 
 use super::{
-    GuardError,
-    schema::{Api, Field, Kind, Nullable},
+    RequestValidationError,
+    schema::{FieldType, Nullable, RequestSchema, SchemaField},
 };
 
 /// The maximum number of elements in all arrays of one request. Fixed-size elements are not counted, because they are
@@ -15,9 +15,9 @@ pub const MAX_ELEMENTS: usize = 1 << 18;
 const TAG_COST: usize = 4;
 
 /// Checks that `body` starts with a valid request, and returns its size. `api` must have a schema for `version`.
-pub(super) fn check(api: &Api, version: i16, body: &[u8]) -> Result<usize, GuardError> {
-    let mut walker = Walker::new(body);
-    let dialect = Dialect {
+pub(super) fn check(api: &RequestSchema, version: i16, body: &[u8]) -> Result<usize, RequestValidationError> {
+    let mut walker = RequestCursor::new(body);
+    let dialect = VersionEncoding {
         version,
         flexible: version >= api.flexible,
     };
@@ -27,20 +27,20 @@ pub(super) fn check(api: &Api, version: i16, body: &[u8]) -> Result<usize, Guard
 
 /// The properties of the request's version that determine how fields are read.
 #[derive(Clone, Copy)]
-struct Dialect {
+struct VersionEncoding {
     version: i16,
     flexible: bool,
 }
 
 /// A bounds-checked cursor over untrusted bytes.
-pub(super) struct Walker<'a> {
+pub(super) struct RequestCursor<'a> {
     bytes: &'a [u8],
     at: usize,
     /// The remaining element budget.
     budget: usize,
 }
 
-impl<'a> Walker<'a> {
+impl<'a> RequestCursor<'a> {
     pub(super) fn new(bytes: &'a [u8]) -> Self {
         Self {
             bytes,
@@ -58,10 +58,10 @@ impl<'a> Walker<'a> {
         self.bytes.len() - self.at
     }
 
-    fn take(&mut self, needed: usize) -> Result<&'a [u8], GuardError> {
+    fn take(&mut self, needed: usize) -> Result<&'a [u8], RequestValidationError> {
         let left = self.left();
         if needed > left {
-            return Err(GuardError::Truncated {
+            return Err(RequestValidationError::Truncated {
                 at: self.at,
                 needed,
                 left,
@@ -73,30 +73,31 @@ impl<'a> Walker<'a> {
     }
 
     /// The next `N` bytes.
-    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], GuardError> {
+    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], RequestValidationError> {
         let mut out = [0; N];
         out.copy_from_slice(self.take(N)?);
         Ok(out)
     }
 
     /// A nullable string or bytes after a big-endian i16 length.
-    pub(super) fn short_bytes(&mut self) -> Result<Option<&'a [u8]>, GuardError> {
+    pub(super) fn short_bytes(&mut self) -> Result<Option<&'a [u8]>, RequestValidationError> {
         let at = self.at;
         let length = i32::from(i16::from_be_bytes(self.array()?));
         self.sized(at, length)
     }
 
-    fn sized(&mut self, at: usize, length: i32) -> Result<Option<&'a [u8]>, GuardError> {
+    fn sized(&mut self, at: usize, length: i32) -> Result<Option<&'a [u8]>, RequestValidationError> {
         match length {
             -1 => Ok(None),
             length => {
-                let length = usize::try_from(length).map_err(|_| GuardError::Length { at, length })?;
+                let length =
+                    usize::try_from(length).map_err(|_| RequestValidationError::Length { at, length })?;
                 self.take(length).map(Some)
             }
         }
     }
 
-    fn unsigned_varint(&mut self) -> Result<u32, GuardError> {
+    fn unsigned_varint(&mut self) -> Result<u32, RequestValidationError> {
         let at = self.at;
         let mut value = 0_u32;
         for shift in (0..35).step_by(7) {
@@ -109,15 +110,15 @@ impl<'a> Walker<'a> {
                 return Ok(value);
             }
         }
-        Err(GuardError::Varint { at })
+        Err(RequestValidationError::Varint { at })
     }
 
     /// Reads a compact length or count, which is encoded as the value plus one, or 0 for null.
-    fn compact_length(&mut self) -> Result<Option<usize>, GuardError> {
+    fn compact_length(&mut self) -> Result<Option<usize>, RequestValidationError> {
         Ok(self.unsigned_varint()?.checked_sub(1).map(|n| n as usize))
     }
 
-    fn compact_bytes(&mut self) -> Result<Option<&'a [u8]>, GuardError> {
+    fn compact_bytes(&mut self) -> Result<Option<&'a [u8]>, RequestValidationError> {
         match self.compact_length()? {
             None => Ok(None),
             Some(length) => self.take(length).map(Some),
@@ -125,18 +126,20 @@ impl<'a> Walker<'a> {
     }
 
     /// A count of elements, each of which takes at least a byte.
-    fn count(&mut self, flexible: bool) -> Result<Option<usize>, GuardError> {
+    fn count(&mut self, flexible: bool) -> Result<Option<usize>, RequestValidationError> {
         let at = self.at;
         let count = if flexible {
             self.compact_length()?
         } else {
             match i32::from_be_bytes(self.array()?) {
                 -1 => None,
-                length => Some(usize::try_from(length).map_err(|_| GuardError::Length { at, length })?),
+                length => {
+                    Some(usize::try_from(length).map_err(|_| RequestValidationError::Length { at, length })?)
+                }
             }
         };
         match count {
-            Some(needed) if needed > self.left() => Err(GuardError::Truncated {
+            Some(needed) if needed > self.left() => Err(RequestValidationError::Truncated {
                 at: self.at,
                 needed,
                 left: self.left(),
@@ -145,17 +148,21 @@ impl<'a> Walker<'a> {
         }
     }
 
-    fn spend(&mut self, elements: usize) -> Result<(), GuardError> {
+    fn spend(&mut self, elements: usize) -> Result<(), RequestValidationError> {
         match self.budget.checked_sub(elements) {
             Some(rest) => {
                 self.budget = rest;
                 Ok(())
             }
-            None => Err(GuardError::TooManyElements { at: self.at }),
+            None => Err(RequestValidationError::TooManyElements { at: self.at }),
         }
     }
 
-    fn fields(&mut self, fields: &[Field], dialect: Dialect) -> Result<(), GuardError> {
+    fn fields(
+        &mut self,
+        fields: &[SchemaField],
+        dialect: VersionEncoding,
+    ) -> Result<(), RequestValidationError> {
         for field in fields {
             if field.tag.is_none() && (field.from..=field.to).contains(&dialect.version) {
                 self.kind(&field.kind, dialect)?;
@@ -167,29 +174,29 @@ impl<'a> Walker<'a> {
         Ok(())
     }
 
-    fn kind(&mut self, kind: &Kind, dialect: Dialect) -> Result<(), GuardError> {
+    fn kind(&mut self, kind: &FieldType, dialect: VersionEncoding) -> Result<(), RequestValidationError> {
         let at = self.at;
         match *kind {
-            Kind::Fixed(size) => {
+            FieldType::Fixed(size) => {
                 self.take(size)?;
             }
-            Kind::Str(nullable) => {
+            FieldType::Str(nullable) => {
                 let bytes = if dialect.flexible {
                     self.compact_bytes()?
                 } else {
                     self.short_bytes()?
                 };
                 match bytes {
-                    None => refuse_null(nullable, at)?,
+                    None => reject_null(nullable, at)?,
                     Some(bytes) if std::str::from_utf8(bytes).is_err() => {
-                        return Err(GuardError::Utf8 {
+                        return Err(RequestValidationError::Utf8 {
                             at: self.at - bytes.len(),
                         });
                     }
                     Some(_) => {}
                 }
             }
-            Kind::Bytes(nullable) => {
+            FieldType::Bytes(nullable) => {
                 let bytes = if dialect.flexible {
                     self.compact_bytes()?
                 } else {
@@ -197,12 +204,12 @@ impl<'a> Walker<'a> {
                     self.sized(at, length)?
                 };
                 if bytes.is_none() {
-                    refuse_null(nullable, at)?;
+                    reject_null(nullable, at)?;
                 }
             }
-            Kind::Array(nullable, element) => match (self.count(dialect.flexible)?, element) {
-                (None, _) => refuse_null(nullable, at)?,
-                (Some(count), Kind::Fixed(size)) => {
+            FieldType::Array(nullable, element) => match (self.count(dialect.flexible)?, element) {
+                (None, _) => reject_null(nullable, at)?,
+                (Some(count), FieldType::Fixed(size)) => {
                     self.take(count.saturating_mul(*size))?;
                 }
                 (Some(count), _) => {
@@ -212,8 +219,8 @@ impl<'a> Walker<'a> {
                     }
                 }
             },
-            Kind::Struct(fields) => self.fields(fields, dialect)?,
-            Kind::OptionalStruct(fields) => {
+            FieldType::Struct(fields) => self.fields(fields, dialect)?,
+            FieldType::OptionalStruct(fields) => {
                 if self.array()? == [1] {
                     self.fields(fields, dialect)?;
                 }
@@ -224,7 +231,11 @@ impl<'a> Walker<'a> {
 
     /// Checks the tagged section at the end of a struct. A known tag's contents must match its declared size, because
     /// the decoder ignores that size and would otherwise continue at a different position.
-    fn tags(&mut self, fields: &[Field], dialect: Dialect) -> Result<(), GuardError> {
+    fn tags(
+        &mut self,
+        fields: &[SchemaField],
+        dialect: VersionEncoding,
+    ) -> Result<(), RequestValidationError> {
         for _ in 0..self.unsigned_varint()? {
             let tag_at = self.at;
             let tag = self.unsigned_varint()?;
@@ -235,20 +246,20 @@ impl<'a> Walker<'a> {
                 continue;
             };
             if !(field.from..=field.to).contains(&dialect.version) {
-                return Err(GuardError::Tag { at: tag_at, tag });
+                return Err(RequestValidationError::Tag { at: tag_at, tag });
             }
             let at = self.at;
             self.kind(&field.kind, dialect)?;
             let taken = self.at - at;
             if taken != size {
-                return Err(GuardError::TagSize { at, tag, size, taken });
+                return Err(RequestValidationError::TagSize { at, tag, size, taken });
             }
         }
         Ok(())
     }
 
     /// Skips a tagged section that has no known tags, as in a request header.
-    pub(super) fn unknown_tags(&mut self) -> Result<(), GuardError> {
+    pub(super) fn unknown_tags(&mut self) -> Result<(), RequestValidationError> {
         for _ in 0..self.unsigned_varint()? {
             self.spend(TAG_COST)?;
             self.unsigned_varint()?;
@@ -259,9 +270,9 @@ impl<'a> Walker<'a> {
     }
 }
 
-fn refuse_null(nullable: Nullable, at: usize) -> Result<(), GuardError> {
+fn reject_null(nullable: Nullable, at: usize) -> Result<(), RequestValidationError> {
     match nullable {
         Nullable::Yes => Ok(()),
-        Nullable::No => Err(GuardError::Null { at }),
+        Nullable::No => Err(RequestValidationError::Null { at }),
     }
 }

@@ -13,8 +13,11 @@ mod snappy;
 mod timestamp_search;
 mod walk;
 
-pub use open::{OpenBounds, open};
+pub use open::{DecompressionLimits, open};
 pub use plain::{is_plain, open_odd};
-pub use recompress::{RecompressError, Target, recompress};
+pub use recompress::{CompressionTarget, RecompressError, recompress};
 pub use timestamp_search::{SearchError, first_at_or_after, largest_timestamp};
-pub use walk::{Deltas, Malformed, RecordView, RecordWalk, Span, WalkError, put_with_timestamp_delta};
+pub use walk::{
+    MalformedRecordReason, OffsetDeltaOrder, RecordByteRange, RecordIterator, RecordIteratorError,
+    RecordView, put_with_timestamp_delta,
+};

@@ -12,7 +12,7 @@ use super::snappy;
 /// a few hundred bytes), so it applies only above a floor. A byte limit alone would let every batch cost that much.
 /// Decompressed data is not retained, so the limits bound CPU time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OpenBounds {
+pub struct DecompressionLimits {
     /// The decompressed size that is always allowed.
     pub floor: u64,
     /// The maximum compression ratio above the floor.
@@ -21,7 +21,7 @@ pub struct OpenBounds {
     pub ceiling: u64,
 }
 
-impl Default for OpenBounds {
+impl Default for DecompressionLimits {
     fn default() -> Self {
         Self {
             floor: 16 << 20,
@@ -31,7 +31,7 @@ impl Default for OpenBounds {
     }
 }
 
-impl OpenBounds {
+impl DecompressionLimits {
     /// The limits for batches that are already in the log. There is no ratio limit, because they were accepted once and
     /// may since have been recompressed to a smaller size.
     pub const STORED: Self = Self {
@@ -51,18 +51,18 @@ impl OpenBounds {
 /// The payload of the [`io::Error`] that reports that the size limit was exceeded.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("more than {limit} bytes decompressed")]
-pub(super) struct TooMuchOutput {
+pub(super) struct DecompressionLimitExceeded {
     pub(super) limit: u64,
 }
 
 /// A reader that yields at most a given number of bytes.
-struct Bounded<R> {
+struct LimitedReader<R> {
     inner: R,
     left: u64,
     limit: u64,
 }
 
-impl<R: Read> Read for Bounded<R> {
+impl<R: Read> Read for LimitedReader<R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         let read = self.inner.read(out)?;
         match self.left.checked_sub(read as u64) {
@@ -70,7 +70,7 @@ impl<R: Read> Read for Bounded<R> {
                 self.left = left;
                 Ok(read)
             }
-            None => Err(io::Error::other(TooMuchOutput { limit: self.limit })),
+            None => Err(io::Error::other(DecompressionLimitExceeded { limit: self.limit })),
         }
     }
 }
@@ -85,14 +85,14 @@ pub(super) const CHUNK: usize = 32 << 10;
 pub fn open<'a>(
     compression: Compression,
     records: impl AsRef<[u8]> + Send + 'a,
-    bounds: OpenBounds,
+    bounds: DecompressionLimits,
 ) -> io::Result<BufReader<Box<dyn Read + Send + 'a>>> {
     let limit = bounds.limit(records.as_ref().len());
     let stored = Cursor::new(records);
     let bounded: Box<dyn Read + Send + 'a> = match compression {
         Compression::None => Box::new(stored),
         Compression::Gzip => bound(flate2::bufread::MultiGzDecoder::new(stored), limit),
-        Compression::Snappy => bound(snappy::Reader::new(stored.into_inner()), limit),
+        Compression::Snappy => bound(snappy::SnappyReader::new(stored.into_inner()), limit),
         Compression::Lz4 => bound(lz4_flex::frame::FrameDecoder::new(stored), limit),
         Compression::Zstd => bound(zstd::stream::read::Decoder::with_buffer(stored)?, limit),
     };
@@ -101,7 +101,7 @@ pub fn open<'a>(
 
 /// Wraps `inner` so that it fails after `limit` bytes.
 pub(super) fn bound<'a>(inner: impl Read + Send + 'a, limit: u64) -> Box<dyn Read + Send + 'a> {
-    Box::new(Bounded {
+    Box::new(LimitedReader {
         inner,
         left: limit,
         limit,
@@ -114,7 +114,7 @@ mod tests {
 
     #[test]
     fn bounds_grow_with_what_is_compressed() {
-        let bounds = OpenBounds::default();
+        let bounds = DecompressionLimits::default();
         assert_eq!(bounds.limit(0), 16 << 20);
         assert_eq!(bounds.limit(100_000), 25_600_000);
         assert_eq!(bounds.limit(usize::MAX), 256 << 20);

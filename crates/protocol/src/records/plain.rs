@@ -10,7 +10,7 @@ use std::io::{self, BufRead, BufReader, Cursor, Read};
 use crate::batch::Compression;
 
 use super::{
-    open::{self, CHUNK, OpenBounds, bound},
+    open::{self, CHUNK, DecompressionLimits, bound},
     snappy,
 };
 
@@ -58,13 +58,13 @@ fn is_plain_lz4(frame: &[u8]) -> Option<bool> {
 pub fn open_odd<'a>(
     compression: Compression,
     records: &'a [u8],
-    bounds: OpenBounds,
+    bounds: DecompressionLimits,
 ) -> io::Result<BufReader<Box<dyn Read + Send + 'a>>> {
     let limit = bounds.limit(records.len());
     let odd = match compression {
-        Compression::Gzip => bound(GzipMembers::new(records), limit),
+        Compression::Gzip => bound(MultiMemberGzipReader::new(records), limit),
         Compression::Lz4 => bound(
-            FirstFrame(Some(lz4_flex::frame::FrameDecoder::new(Cursor::new(records)))),
+            Lz4FrameReader(Some(lz4_flex::frame::FrameDecoder::new(Cursor::new(records)))),
             limit,
         ),
         Compression::None | Compression::Snappy | Compression::Zstd => {
@@ -75,15 +75,15 @@ pub fn open_odd<'a>(
 }
 
 /// Reads the members of a gzip stream, and stops at the first bytes that do not start a member.
-struct GzipMembers<'a>(flate2::bufread::GzDecoder<&'a [u8]>);
+struct MultiMemberGzipReader<'a>(flate2::bufread::GzDecoder<&'a [u8]>);
 
-impl<'a> GzipMembers<'a> {
+impl<'a> MultiMemberGzipReader<'a> {
     fn new(records: &'a [u8]) -> Self {
         Self(flate2::bufread::GzDecoder::new(records))
     }
 }
 
-impl Read for GzipMembers<'_> {
+impl Read for MultiMemberGzipReader<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         const MEMBER: [u8; 3] = [0x1f, 0x8b, 8];
         loop {
@@ -97,9 +97,9 @@ impl Read for GzipMembers<'_> {
 }
 
 /// Reads the first LZ4 frame, ignoring a wrong content size or content checksum. Holds `None` after the frame ends.
-struct FirstFrame<R: Read>(Option<lz4_flex::frame::FrameDecoder<R>>);
+struct Lz4FrameReader<R: Read>(Option<lz4_flex::frame::FrameDecoder<R>>);
 
-impl<R: BufRead> Read for FirstFrame<R> {
+impl<R: BufRead> Read for Lz4FrameReader<R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         use lz4_flex::frame::Error;
         let Some(frame) = &mut self.0 else { return Ok(0) };
@@ -148,7 +148,7 @@ mod tests {
 
     fn odd(compression: Compression, records: &[u8]) -> Option<Vec<u8>> {
         let mut out = Vec::new();
-        let mut opened = open_odd(compression, records, OpenBounds::default()).ok()?;
+        let mut opened = open_odd(compression, records, DecompressionLimits::default()).ok()?;
         opened.read_to_end(&mut out).ok().map(|_| out)
     }
 

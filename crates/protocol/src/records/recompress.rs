@@ -8,14 +8,14 @@ use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 
 /// The codec and level with which to compress a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Target {
+pub struct CompressionTarget {
     /// The codec.
     pub compression: Compression,
     /// The compression level, as in `compression.gzip.level` and similar keys. `None` uses the codec's default.
     pub level: Option<i32>,
 }
 
-impl From<Compression> for Target {
+impl From<Compression> for CompressionTarget {
     fn from(compression: Compression) -> Self {
         Self {
             compression,
@@ -47,7 +47,7 @@ pub enum RecompressError {
 pub fn recompress(
     original: &[u8],
     mut opened: impl Read,
-    target: impl Into<Target>,
+    target: impl Into<CompressionTarget>,
     limit: usize,
 ) -> Result<Vec<u8>, RecompressError> {
     let target = target.into();
@@ -64,7 +64,7 @@ pub fn recompress(
             let mut encoder = flate2::write::GzEncoder::new(&mut out, level);
             io::copy(&mut opened, &mut encoder).and_then(|_| encoder.finish().map(drop))
         }
-        Compression::Snappy => snappy::Writer::new(&mut out).and_then(|mut encoder| {
+        Compression::Snappy => snappy::SnappyWriter::new(&mut out).and_then(|mut encoder| {
             io::copy(&mut opened, &mut encoder).and_then(|_| encoder.finish().map(drop))
         }),
         Compression::Lz4 if target.level.is_some() => {

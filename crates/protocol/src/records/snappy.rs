@@ -41,7 +41,7 @@ pub(super) fn is_one_stream(bytes: &[u8]) -> bool {
 }
 
 /// Reads either form, block by block.
-pub(super) struct Reader<B> {
+pub(super) struct SnappyReader<B> {
     bytes: B,
     /// The position of the first block that is not decompressed yet.
     rest: usize,
@@ -51,7 +51,7 @@ pub(super) struct Reader<B> {
     at: usize,
 }
 
-impl<B: AsRef<[u8]>> Reader<B> {
+impl<B: AsRef<[u8]>> SnappyReader<B> {
     pub(super) fn new(bytes: B) -> Self {
         let head = bytes.as_ref();
         let framed = head.len() >= HEADER_LEN && head.starts_with(&MAGIC);
@@ -79,12 +79,12 @@ impl<B: AsRef<[u8]>> Reader<B> {
         let compressed = if self.framed {
             let (length, rest) = blocks
                 .split_first_chunk()
-                .ok_or_else(|| damaged("cut off before a block's length"))?;
+                .ok_or_else(|| damaged("the Snappy data is truncated before a block's length"))?;
             let length =
                 usize::try_from(i32::from_be_bytes(*length)).map_err(|_| damaged("negative block length"))?;
             let (block, rest) = rest
                 .split_at_checked(length)
-                .ok_or_else(|| damaged("cut off within a block"))?;
+                .ok_or_else(|| damaged("the Snappy data is truncated within a block"))?;
             self.rest = bytes.len() - rest.len();
             block
         } else {
@@ -93,7 +93,7 @@ impl<B: AsRef<[u8]>> Reader<B> {
         };
         let length = snap::raw::decompress_len(compressed).map_err(io::Error::from)?;
         if length > compressed.len().saturating_mul(MAX_RATIO) {
-            return Err(damaged("block claims more than Snappy can hold"));
+            return Err(damaged("the Snappy block declares an impossible size"));
         }
         self.block.resize(length, 0);
         self.at = 0;
@@ -105,7 +105,7 @@ impl<B: AsRef<[u8]>> Reader<B> {
     }
 }
 
-impl<B: AsRef<[u8]>> Read for Reader<B> {
+impl<B: AsRef<[u8]>> Read for SnappyReader<B> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         while self.at == self.block.len() {
             if self.rest == self.bytes.as_ref().len() {
@@ -120,14 +120,14 @@ impl<B: AsRef<[u8]>> Read for Reader<B> {
 }
 
 /// Writes the framed form, which every client reads.
-pub(super) struct Writer<W: Write> {
+pub(super) struct SnappyWriter<W: Write> {
     inner: W,
     encoder: snap::raw::Encoder,
     pending: Vec<u8>,
     block: Vec<u8>,
 }
 
-impl<W: Write> Writer<W> {
+impl<W: Write> SnappyWriter<W> {
     pub(super) fn new(mut inner: W) -> io::Result<Self> {
         inner.write_all(&MAGIC)?;
         inner.write_all(&VERSION.to_be_bytes())?;
@@ -161,7 +161,7 @@ impl<W: Write> Writer<W> {
     }
 }
 
-impl<W: Write> Write for Writer<W> {
+impl<W: Write> Write for SnappyWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let taken = bytes.len().min(BLOCK - self.pending.len());
         self.pending.extend_from_slice(&bytes[..taken]);
@@ -187,9 +187,9 @@ mod tests {
     fn xerial_framing_is_read_and_written_as_snappy_java_does() {
         let golden = b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01\0\0\0\x05\x03\x08abc";
         let mut out = Vec::new();
-        Reader::new(golden).read_to_end(&mut out).expect("opens");
+        SnappyReader::new(golden).read_to_end(&mut out).expect("opens");
         assert_eq!(out, b"abc");
-        let mut writer = Writer::new(Vec::new()).expect("to memory");
+        let mut writer = SnappyWriter::new(Vec::new()).expect("to memory");
         writer.write_all(b"abc").expect("to memory");
         assert_eq!(writer.finish().expect("to memory"), golden);
     }
@@ -199,7 +199,7 @@ mod tests {
         let one = &b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01\0\0\0\x05\x03\x08abc"[..];
         let open = |bytes: &[u8]| {
             let mut out = Vec::new();
-            Reader::new(bytes).read_to_end(&mut out).map(|_| out).ok()
+            SnappyReader::new(bytes).read_to_end(&mut out).map(|_| out).ok()
         };
         assert!(is_one_stream(one));
         for odd in [[one, one].concat(), [one, &one[..16], one].concat()] {

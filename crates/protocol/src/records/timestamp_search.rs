@@ -3,8 +3,8 @@
 use std::{io::BufRead, ops::ControlFlow};
 
 use super::{
-    open::{OpenBounds, open},
-    walk::{Deltas, Malformed, RecordWalk, WalkError},
+    open::{DecompressionLimits, open},
+    walk::{MalformedRecordReason, OffsetDeltaOrder, RecordIterator, RecordIteratorError},
 };
 use crate::{
     Offset,
@@ -23,7 +23,7 @@ pub enum SearchError {
         /// The record's index in the batch.
         index: i32,
         /// What is wrong.
-        what: Malformed,
+        what: MalformedRecordReason,
     },
     /// The batch decompresses to more than is ever accepted.
     #[error("the batch decompresses to more than {limit} bytes")]
@@ -80,8 +80,8 @@ fn visit<T>(
     match header.compression()? {
         Compression::None => visit_opened(records, header, each),
         codec => {
-            let opened =
-                open(codec, records, OpenBounds::STORED).map_err(|error| of_walk(error.into(), 0))?;
+            let opened = open(codec, records, DecompressionLimits::STORED)
+                .map_err(|error| of_walk(error.into(), 0))?;
             visit_opened(opened, header, each)
         }
     }
@@ -92,7 +92,7 @@ fn visit_opened<T>(
     header: &BatchHeader,
     mut each: impl FnMut(i64, Offset) -> ControlFlow<T>,
 ) -> Result<Option<T>, SearchError> {
-    let mut walk = RecordWalk::new(records, header, Deltas::Ascending);
+    let mut walk = RecordIterator::new(records, header, OffsetDeltaOrder::Ascending);
     loop {
         match walk.next_record() {
             Ok(Some(record)) => {
@@ -111,10 +111,10 @@ fn visit_opened<T>(
     }
 }
 
-fn of_walk(error: WalkError, index: i32) -> SearchError {
+fn of_walk(error: RecordIteratorError, index: i32) -> SearchError {
     match error {
-        WalkError::Malformed(what) => SearchError::Malformed { index, what },
-        WalkError::TooMuchOutput { limit } | WalkError::RecordTooLarge { limit } => {
+        RecordIteratorError::Malformed(what) => SearchError::Malformed { index, what },
+        RecordIteratorError::TooMuchOutput { limit } | RecordIteratorError::RecordTooLarge { limit } => {
             SearchError::OpensTooLarge { limit }
         }
     }

@@ -8,12 +8,12 @@
 
 use std::io::{self, BufRead};
 
-use super::open::TooMuchOutput;
+use super::open::DecompressionLimitExceeded;
 use crate::batch::{BatchHeader, HeaderField, get_varint, put_varint};
 
 /// The required order of a batch's offset deltas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Deltas {
+pub enum OffsetDeltaOrder {
     /// 0, 1, 2, … as a producer writes them.
     Contiguous,
     /// Ascending, as compaction leaves them.
@@ -22,7 +22,7 @@ pub enum Deltas {
 
 /// Why a batch's records are malformed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Malformed {
+pub enum MalformedRecordReason {
     /// The batch ends before its records do.
     #[error("the batch ends before its declared records")]
     Missing,
@@ -33,25 +33,25 @@ pub enum Malformed {
     #[error("varint overflow")]
     Varint,
     /// A length is out of range.
-    #[error("impossible length {0}")]
+    #[error("invalid record length {0}")]
     Length(i64),
     /// A record's fields do not match its declared length.
-    #[error("its fields take more or fewer bytes than its length says")]
+    #[error("the record's fields do not match its declared length")]
     Extent,
     /// An offset out of order.
     #[error("offset delta {0} is out of order")]
     OffsetDelta(i32),
     /// Decompression failed.
-    #[error("the compressed data are damaged")]
+    #[error("the compressed data is corrupt")]
     Compressed,
 }
 
 /// Why a walk ended early.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum WalkError {
+pub enum RecordIteratorError {
     /// The records are malformed.
     #[error(transparent)]
-    Malformed(Malformed),
+    Malformed(MalformedRecordReason),
     /// The batch decompresses to more bytes than allowed.
     #[error("the batch decompresses to more than {limit} bytes")]
     TooMuchOutput {
@@ -59,37 +59,37 @@ pub enum WalkError {
         limit: u64,
     },
     /// A record exceeds the walk's size limit.
-    #[error("a record takes more than {limit} bytes")]
+    #[error("a record exceeds {limit} bytes")]
     RecordTooLarge {
         /// The limit in bytes.
         limit: u64,
     },
 }
 
-impl From<Malformed> for WalkError {
-    fn from(malformed: Malformed) -> Self {
+impl From<MalformedRecordReason> for RecordIteratorError {
+    fn from(malformed: MalformedRecordReason) -> Self {
         Self::Malformed(malformed)
     }
 }
 
-impl From<io::Error> for WalkError {
+impl From<io::Error> for RecordIteratorError {
     /// The input is in memory, so an I/O error comes from either the codec or the size limit.
     fn from(error: io::Error) -> Self {
         match error.get_ref().and_then(|inner| inner.downcast_ref()) {
-            Some(&TooMuchOutput { limit }) => Self::TooMuchOutput { limit },
-            None => Self::Malformed(Malformed::Compressed),
+            Some(&DecompressionLimitExceeded { limit }) => Self::TooMuchOutput { limit },
+            None => Self::Malformed(MalformedRecordReason::Compressed),
         }
     }
 }
 
 /// A byte range within a record, measured from the start of the record's length prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Span {
+pub struct RecordByteRange {
     start: usize,
     len: usize,
 }
 
-impl Span {
+impl RecordByteRange {
     fn new(start: u64, len: u64) -> Self {
         // A record's length is an i32, and nothing in it is longer.
         Self {
@@ -129,11 +129,11 @@ pub struct RecordView {
     /// Milliseconds since 1970 by the producer's clock, −1 for none.
     pub timestamp: i64,
     /// The position of the key, unless it is null.
-    pub key: Option<Span>,
+    pub key: Option<RecordByteRange>,
     /// The position of the value. It is `None` for a tombstone.
-    pub value: Option<Span>,
+    pub value: Option<RecordByteRange>,
     /// The position of the headers, after their count.
-    headers: Span,
+    headers: RecordByteRange,
     header_count: i32,
 }
 
@@ -187,9 +187,9 @@ pub fn put_with_timestamp_delta(out: &mut Vec<u8>, record: &[u8], delta: i64) ->
 
 /// An iterator over the decompressed records of one batch.
 #[derive(Debug)]
-pub struct RecordWalk<R> {
+pub struct RecordIterator<R> {
     input: R,
-    deltas: Deltas,
+    deltas: OffsetDeltaOrder,
     base_timestamp: i64,
     last_offset_delta: i32,
     record_count: i32,
@@ -206,9 +206,9 @@ pub struct RecordWalk<R> {
     clippy::inline_always,
     reason = "a call for each varint costs more than the rest of a small record"
 )]
-impl<R: BufRead> RecordWalk<R> {
+impl<R: BufRead> RecordIterator<R> {
     /// Starts before the first record. `input` yields the batch's decompressed records.
-    pub fn new(input: R, header: &BatchHeader, deltas: Deltas) -> Self {
+    pub fn new(input: R, header: &BatchHeader, deltas: OffsetDeltaOrder) -> Self {
         Self {
             input,
             deltas,
@@ -222,9 +222,9 @@ impl<R: BufRead> RecordWalk<R> {
         }
     }
 
-    /// Like [`RecordWalk::new`], but keeps the bytes of the last record for [`RecordWalk::record`]. The buffer grows
+    /// Like [`RecordIterator::new`], but keeps the bytes of the last record for [`RecordIterator::record`]. The buffer grows
     /// with the bytes actually read, up to the size of the largest record.
-    pub fn keeping(input: R, header: &BatchHeader, deltas: Deltas) -> Self {
+    pub fn keeping(input: R, header: &BatchHeader, deltas: OffsetDeltaOrder) -> Self {
         Self {
             kept: Some(Vec::new()),
             ..Self::new(input, header, deltas)
@@ -251,12 +251,12 @@ impl<R: BufRead> RecordWalk<R> {
     }
 
     /// Reads the next record. Returns `None` after the last one, or an error if bytes follow it.
-    pub fn next_record(&mut self) -> Result<Option<RecordView>, WalkError> {
+    pub fn next_record(&mut self) -> Result<Option<RecordView>, RecordIteratorError> {
         if self.index >= self.record_count {
             return if self.input.fill_buf()?.is_empty() {
                 Ok(None)
             } else {
-                Err(Malformed::Surplus.into())
+                Err(MalformedRecordReason::Surplus.into())
             };
         }
         if let Some(kept) = &mut self.kept {
@@ -265,7 +265,7 @@ impl<R: BufRead> RecordWalk<R> {
         let mut prefix = 0;
         let length = self.length(1, i64::MAX, &mut prefix)? as u64;
         if length > self.record_limit {
-            return Err(WalkError::RecordTooLarge {
+            return Err(RecordIteratorError::RecordTooLarge {
                 limit: self.record_limit,
             });
         }
@@ -284,14 +284,14 @@ impl<R: BufRead> RecordWalk<R> {
             self.sized(length, &mut taken)?;
         }
         if taken != length {
-            return Err(Malformed::Extent.into());
+            return Err(MalformedRecordReason::Extent.into());
         }
         let in_order = match self.deltas {
-            Deltas::Contiguous => offset_delta == self.index,
-            Deltas::Ascending => offset_delta > self.previous_delta,
+            OffsetDeltaOrder::Contiguous => offset_delta == self.index,
+            OffsetDeltaOrder::Ascending => offset_delta > self.previous_delta,
         };
         if !in_order || offset_delta > self.last_offset_delta {
-            return Err(Malformed::OffsetDelta(offset_delta).into());
+            return Err(MalformedRecordReason::OffsetDelta(offset_delta).into());
         }
         self.previous_delta = offset_delta;
         self.index += 1;
@@ -301,7 +301,7 @@ impl<R: BufRead> RecordWalk<R> {
             timestamp: self.base_timestamp.wrapping_add(timestamp_delta),
             key: key.map(|key| key.after(prefix)),
             value: value.map(|value| value.after(prefix)),
-            headers: Span::new(headers_at, taken - headers_at).after(prefix),
+            headers: RecordByteRange::new(headers_at, taken - headers_at).after(prefix),
             header_count,
         }))
     }
@@ -309,41 +309,45 @@ impl<R: BufRead> RecordWalk<R> {
     /// Skips a length-prefixed nullable field. Returns its position after the record's length prefix, or `None` for
     /// null.
     #[inline(always)]
-    fn sized(&mut self, at_most: u64, taken: &mut u64) -> Result<Option<Span>, WalkError> {
+    fn sized(
+        &mut self,
+        at_most: u64,
+        taken: &mut u64,
+    ) -> Result<Option<RecordByteRange>, RecordIteratorError> {
         match self.length(-1, at_most as i64, taken)? {
             -1 => Ok(None),
             length => {
                 let start = *taken;
                 self.skip(length as u64, taken)?;
-                Ok(Some(Span::new(start, length as u64)))
+                Ok(Some(RecordByteRange::new(start, length as u64)))
             }
         }
     }
 
     #[inline(always)]
-    fn length(&mut self, at_least: i64, at_most: i64, taken: &mut u64) -> Result<i64, WalkError> {
+    fn length(&mut self, at_least: i64, at_most: i64, taken: &mut u64) -> Result<i64, RecordIteratorError> {
         let length = i64::from(self.varint(taken)?);
         if (at_least..=at_most).contains(&length) {
             Ok(length)
         } else {
-            Err(Malformed::Length(length).into())
+            Err(MalformedRecordReason::Length(length).into())
         }
     }
 
     #[inline(always)]
-    fn varint(&mut self, taken: &mut u64) -> Result<i32, WalkError> {
+    fn varint(&mut self, taken: &mut u64) -> Result<i32, RecordIteratorError> {
         let raw = self.unsigned_varint(32, taken)? as u32;
         Ok((raw >> 1) as i32 ^ -((raw & 1) as i32))
     }
 
     #[inline(always)]
-    fn varlong(&mut self, taken: &mut u64) -> Result<i64, WalkError> {
+    fn varlong(&mut self, taken: &mut u64) -> Result<i64, RecordIteratorError> {
         let raw = self.unsigned_varint(64, taken)?;
         Ok((raw >> 1) as i64 ^ -((raw & 1) as i64))
     }
 
     #[inline(always)]
-    fn unsigned_varint(&mut self, bits: u32, taken: &mut u64) -> Result<u64, WalkError> {
+    fn unsigned_varint(&mut self, bits: u32, taken: &mut u64) -> Result<u64, RecordIteratorError> {
         // Fast path: nearly all varints have one or two bytes and are already buffered.
         let (value, bytes) = match *self.input.fill_buf()? {
             [low @ ..0x80, ..] => (u64::from(low), 1),
@@ -356,12 +360,12 @@ impl<R: BufRead> RecordWalk<R> {
     }
 
     #[cold]
-    fn varint_by_bytes(&mut self, bits: u32, taken: &mut u64) -> Result<u64, WalkError> {
+    fn varint_by_bytes(&mut self, bits: u32, taken: &mut u64) -> Result<u64, RecordIteratorError> {
         let mut value = 0_u64;
         let mut shift = 0;
         while shift < bits {
             let Some(&byte) = self.input.fill_buf()?.first() else {
-                return Err(Malformed::Missing.into());
+                return Err(MalformedRecordReason::Missing.into());
             };
             self.consume(1);
             *taken += 1;
@@ -376,7 +380,7 @@ impl<R: BufRead> RecordWalk<R> {
             }
             shift += 7;
         }
-        Err(Malformed::Varint.into())
+        Err(MalformedRecordReason::Varint.into())
     }
 
     /// Consumes bytes that are already buffered.
@@ -392,12 +396,12 @@ impl<R: BufRead> RecordWalk<R> {
     }
 
     #[inline(always)]
-    fn skip(&mut self, mut bytes: u64, taken: &mut u64) -> Result<(), WalkError> {
+    fn skip(&mut self, mut bytes: u64, taken: &mut u64) -> Result<(), RecordIteratorError> {
         *taken += bytes;
         while bytes > 0 {
             let there = self.input.fill_buf()?.len();
             if there == 0 {
-                return Err(Malformed::Missing.into());
+                return Err(MalformedRecordReason::Missing.into());
             }
             let step = usize::try_from(bytes).map_or(there, |bytes| bytes.min(there));
             self.consume(step);
@@ -407,9 +411,9 @@ impl<R: BufRead> RecordWalk<R> {
     }
 }
 
-impl<'a> RecordWalk<&'a [u8]> {
-    /// Like [`RecordWalk::next_record`], but also returns the record's bytes as a slice of the input.
-    pub fn next_in_place(&mut self) -> Result<Option<(RecordView, &'a [u8])>, WalkError> {
+impl<'a> RecordIterator<&'a [u8]> {
+    /// Like [`RecordIterator::next_record`], but also returns the record's bytes as a slice of the input.
+    pub fn next_in_place(&mut self) -> Result<Option<(RecordView, &'a [u8])>, RecordIteratorError> {
         let before = self.input;
         let record = self.next_record()?;
         Ok(record.map(|record| (record, &before[..before.len() - self.input.len()])))
@@ -448,7 +452,7 @@ mod tests {
         let (header, records) = batch();
         // A buffer of three bytes, so that fields straddle reads.
         let input = io::BufReader::with_capacity(3, &records[..]);
-        let mut walk = RecordWalk::keeping(input, &header, Deltas::Contiguous);
+        let mut walk = RecordIterator::keeping(input, &header, OffsetDeltaOrder::Contiguous);
         let first = walk.next_record().expect("sound").expect("first");
         assert_eq!(walk.record(), &records[..8]);
         assert_eq!((first.key, first.timestamp), (None, 102));
@@ -475,7 +479,7 @@ mod tests {
                 record_count: 1,
                 ..header
             };
-            let mut walk = RecordWalk::keeping(&out[..], &again, Deltas::Ascending);
+            let mut walk = RecordIterator::keeping(&out[..], &again, OffsetDeltaOrder::Ascending);
             let view = walk.next_record().expect("sound").expect("one");
             assert_eq!(view.timestamp, 100_i64.wrapping_add(delta));
             assert_eq!(view.header_keys(walk.record()).len(), 2);
@@ -492,7 +496,7 @@ mod tests {
         fn foreign_bytes_end_the_walk_without_a_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
             let (header, _) = batch();
             let header = BatchHeader { record_count: i32::MAX, last_offset_delta: i32::MAX, ..header };
-            let mut walk = RecordWalk::keeping(&bytes[..], &header, Deltas::Ascending);
+            let mut walk = RecordIterator::keeping(&bytes[..], &header, OffsetDeltaOrder::Ascending);
             let mut walked = 0;
             while let Ok(Some(view)) = walk.next_record() {
                 walked += 1;

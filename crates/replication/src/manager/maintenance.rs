@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use protocol::{Offset, TopicPartition};
-use storage::{CleanupBounds, hints::HintStore};
+use storage::{CleanupBounds, hints::HighWatermarkHintStore};
 use tokio::sync::Notify;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
@@ -19,7 +19,7 @@ const TICKS_PER_SAVE: u32 = 10;
 
 /// A series of ticks in which each replica is processed once.
 #[derive(Debug, Default)]
-struct Round {
+struct MaintenancePass {
     waiting: Vec<TopicPartition>,
     /// The number of replicas that one tick processes.
     share: usize,
@@ -38,7 +38,7 @@ pub(super) async fn run_maintenance(
     let mut clock = tokio::time::interval((lag_max / 2).clamp(Duration::from_millis(10), TICK));
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut tick: u32 = 0;
-    let mut round = Round::default();
+    let mut round = MaintenancePass::default();
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
@@ -71,7 +71,7 @@ impl ReplicaManager {
     }
 
     /// Ticks the replicas that have a retry pending, and a share of those that this round has not processed yet.
-    fn tick(&self, round: &mut Round) {
+    fn tick(&self, round: &mut MaintenancePass) {
         if round.waiting.is_empty() {
             round.waiting.extend(self.partitions.read().keys());
             round.share = self.share_of_tick(round.waiting.len());
@@ -135,7 +135,11 @@ impl ReplicaManager {
 }
 
 /// Writes high-watermark hints. Losing them only delays a restarted broker slightly, so errors are only logged.
-pub(super) fn write_hints(store: Option<&HintStore>, changes: Vec<(TopicPartition, Offset)>, flush: bool) {
+pub(super) fn write_hints(
+    store: Option<&HighWatermarkHintStore>,
+    changes: Vec<(TopicPartition, Offset)>,
+    flush: bool,
+) {
     let Some(store) = store else {
         return;
     };

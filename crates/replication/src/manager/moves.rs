@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use protocol::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
-use storage::{LogManager, NamedDirectory, Throttle};
+use storage::{IoThrottler, LogDirLookup, LogManager};
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
@@ -20,32 +20,32 @@ use tokio_util::sync::CancellationToken;
 
 use super::{HostedReplica, ReplicaManager};
 use crate::{Partition, throttles::bytes_per_second};
-use task::MoveTask;
+use task::LogDirMoveTask;
 
 /// How long reconciliation waits for a replica that a move has paused.
 const HELD_MAX: Duration = Duration::from_millis(500);
 
 /// The log directory moves on one broker.
 #[derive(Debug)]
-pub(super) struct Moves {
+pub(super) struct LogDirMoves {
     /// Serializes AlterReplicaLogDirs requests.
     altering: tokio::sync::Mutex<()>,
-    running: Mutex<HashMap<TopicPartition, RunningMove>>,
+    running: Mutex<HashMap<TopicPartition, RunningLogDirMove>>,
     /// Limits the concurrent moves to the number of log directories, which is Kafka's default.
     turns: Arc<Semaphore>,
     /// The rate limit that all moves share.
-    throttle: Throttle,
+    throttle: IoThrottler,
 }
 
 #[derive(Debug)]
-struct RunningMove {
-    signals: MoveSignals,
+struct RunningLogDirMove {
+    signals: LogDirMoveSignals,
     task: JoinHandle<()>,
 }
 
 /// The signals between a move's task and the code that stops it.
 #[derive(Clone, Debug, Default)]
-struct MoveSignals {
+struct LogDirMoveSignals {
     /// Cancels the move. The task stops at the next point at which one directory has all records and the metadata names
     /// that directory.
     cancel: CancellationToken,
@@ -55,13 +55,13 @@ struct MoveSignals {
     ended: CancellationToken,
 }
 
-impl Moves {
+impl LogDirMoves {
     pub(super) fn new(directories: usize) -> Self {
         Self {
             altering: tokio::sync::Mutex::default(),
             running: Mutex::default(),
             turns: Arc::new(Semaphore::new(directories.max(1))),
-            throttle: Throttle::new(f64::INFINITY),
+            throttle: IoThrottler::new(f64::INFINITY),
         }
     }
 
@@ -113,9 +113,9 @@ impl ReplicaManager {
             return Err(ErrorCode::InvalidTopicException);
         }
         let to = match logs.directory_at(path) {
-            NamedDirectory::Online(id) => id,
-            NamedDirectory::Offline => return Err(ErrorCode::KafkaStorageError),
-            NamedDirectory::Unknown => return Err(ErrorCode::LogDirNotFound),
+            LogDirLookup::Online(id) => id,
+            LogDirLookup::Offline => return Err(ErrorCode::KafkaStorageError),
+            LogDirLookup::Unknown => return Err(ErrorCode::LogDirNotFound),
         };
         let known = self
             .image()
@@ -129,7 +129,7 @@ impl ReplicaManager {
                 return Err(ErrorCode::KafkaStorageError);
             }
             (known, None) => {
-                logs.wish(topic, partition, to);
+                logs.requested_change(topic, partition, to);
                 return Err(match known {
                     Some(_) => ErrorCode::ReplicaNotAvailable,
                     None => ErrorCode::UnknownTopicOrPartition,
@@ -197,11 +197,11 @@ impl ReplicaManager {
         let (Some((future, to)), Some(manager)) = (self.shared.logs.future(tp), self.me.upgrade()) else {
             return;
         };
-        let signals = MoveSignals {
+        let signals = LogDirMoveSignals {
             cancel: self.stop.child_token(),
-            ..MoveSignals::default()
+            ..LogDirMoveSignals::default()
         };
-        let task = MoveTask {
+        let task = LogDirMoveTask {
             manager,
             replica: Arc::clone(replica),
             future,
@@ -213,7 +213,7 @@ impl ReplicaManager {
             let _ended = ended;
             task.run().await;
         });
-        running.insert(tp, RunningMove { signals, task });
+        running.insert(tp, RunningLogDirMove { signals, task });
     }
 
     /// Cancels a move's task, if it is still running, and waits for it to end. If this future is dropped early, the
@@ -230,14 +230,14 @@ impl ReplicaManager {
         signals.ended.cancelled().await;
         let over = {
             let mut running = self.moves.running.lock();
-            let is_over = |running: &RunningMove| running.signals.ended.is_cancelled();
+            let is_over = |running: &RunningLogDirMove| running.signals.ended.is_cancelled();
             if running.get(&tp).is_some_and(is_over) {
                 running.remove(&tp)
             } else {
                 None
             }
         };
-        if let Some(RunningMove { task, .. }) = over
+        if let Some(RunningLogDirMove { task, .. }) = over
             && task.await.is_err()
         {
             tracing::error!(%tp, "the task of a log directory move panicked");

@@ -35,7 +35,7 @@ const CONCURRENCY: usize = 64;
 
 /// The broker epoch and lease under which the last image was applied.
 #[derive(Debug, Default)]
-pub(super) struct LastApplied {
+pub(super) struct LastAppliedImage {
     /// The broker epoch under which the last image was applied.
     epoch: Option<BrokerEpoch>,
     /// The lease under which it was applied. If that lease ended midway, some replicas did not take their assigned
@@ -335,7 +335,7 @@ impl ReplicaManager {
             while is_superseded(reset, log.latest_epoch()) {
                 keep_superseded(&logs, tp)?;
                 if let Some(Err(error)) = hints.take().map(|hints| hints.remove(tp)) {
-                    tracing::debug!(%error, "high-watermark hint not removed");
+                    tracing::debug!(%error, "failed to remove the saved high watermark");
                 }
                 log = logs.create(tp, &name, home, config.clone())?;
             }

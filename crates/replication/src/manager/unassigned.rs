@@ -8,7 +8,7 @@ use protocol::{DirectoryId, TopicId, TopicPartition};
 use storage::{LogManager, StorageError, StrayReason};
 
 use super::{HostedReplica, ReplicaManager};
-use crate::replica_removal::{CopyDecision, LocalCopy, decide_copy, is_superseded};
+use crate::replica_removal::{LocalReplicaCopy, ReplicaRemovalDecision, decide_copy, is_superseded};
 
 /// Keeps a log that predates a recovery with an empty log as a stray. Blocking.
 pub(super) fn keep_superseded(logs: &LogManager, tp: TopicPartition) -> Result<(), StorageError> {
@@ -67,7 +67,7 @@ impl ReplicaManager {
         let (log, reset) = (logs.get(tp), image.log_resets.get(&tp).copied());
         // A log that did not open has an unknown epoch, so it may predate a recovery.
         let was_assigned = was_assigned && (log.is_some() || reset.is_none());
-        let copy = LocalCopy {
+        let copy = LocalReplicaCopy {
             partition: tp,
             was_assigned,
             last_epoch: log.and_then(|log| log.latest_epoch()),
@@ -79,7 +79,7 @@ impl ReplicaManager {
             if let Some(hints) = hints
                 && let Err(error) = hints.remove(tp)
             {
-                tracing::debug!(%error, "high-watermark hint not removed");
+                tracing::debug!(%error, "failed to remove the saved high watermark");
             }
             if decision.removes() {
                 tracing::info!(%tp, reason = ?decision, "deleting the replica");
@@ -107,16 +107,16 @@ impl ReplicaManager {
         let mut moved = Vec::new();
         for log in self.shared.logs.aside() {
             let Some(topic) = log.topic_id else { continue };
-            let copy = LocalCopy {
+            let copy = LocalReplicaCopy {
                 // Without a partition number, only the deletion of the topic can apply.
                 partition: TopicPartition::new(topic, log.partition.unwrap_or_default()),
                 was_assigned: log.reason == StrayReason::Reassigned && log.partition.is_some(),
                 last_epoch: log.last_epoch,
             };
             match decide_copy(image, self.shared.broker, copy) {
-                CopyDecision::TopicDeleted => drop(deleted_topics.insert(topic)),
-                CopyDecision::ReplicatedElsewhere => moved.push(log.name),
-                CopyDecision::Assigned | CopyDecision::KeepAsStray => {}
+                ReplicaRemovalDecision::TopicDeleted => drop(deleted_topics.insert(topic)),
+                ReplicaRemovalDecision::ReplicatedElsewhere => moved.push(log.name),
+                ReplicaRemovalDecision::Assigned | ReplicaRemovalDecision::KeepAsStray => {}
             }
         }
         if deleted_topics.is_empty() && moved.is_empty() {
@@ -130,7 +130,7 @@ impl ReplicaManager {
                 }
             }
             for name in moved {
-                if let Err(error) = logs.remove_aside(&name) {
+                if let Err(error) = logs.remove_stray(&name) {
                     tracing::warn!(name, %error, "the copy of a reassigned replica could not be removed");
                 }
             }

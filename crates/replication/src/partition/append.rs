@@ -5,17 +5,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use protocol::{LeaderEpoch, Offset};
-use storage::{AppendError, AppendOutcome, LeaderAppend, Origin, Permit, TransactionError};
+use storage::{AppendError, AppendOrigin, AppendOutcome, LeaderAppend, TransactionError, TransactionPermit};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::{DeferredActions, Partition, tail::TailEntry};
 use crate::{
     PartitionAppendError, PartitionState, RoleError,
-    disk::Epilogue,
+    disk::FollowUpJob,
     metric_names,
-    shared::Shared,
-    waiters::{AppendResult, ReadyResponse, Reply},
+    shared::SharedReplicaContext,
+    waiters::{AppendResult, AppendResultSender, ReadyResponse},
 };
 
 /// The acknowledgement level of a produce request.
@@ -68,20 +68,20 @@ impl AppendTicket {
     /// Waits until the requested acknowledgement level is reached, or until `deadline`.
     pub async fn committed(self, deadline: Instant) -> Result<AppendResult, PartitionAppendError> {
         match tokio::time::timeout_at(deadline, self.done).await {
-            Ok(Ok(answer)) => answer,
+            Ok(Ok(response)) => response,
             Ok(Err(_)) | Err(_) => Err(PartitionAppendError::TimedOut),
         }
     }
 }
 
 /// The sending side of an [`AppendTicket`].
-struct TicketSenders {
-    appended: Reply,
-    done: Reply,
+struct AppendTicketSenders {
+    appended: AppendResultSender,
+    done: AppendResultSender,
 }
 
-impl TicketSenders {
-    fn refuse(self, why: PartitionAppendError) {
+impl AppendTicketSenders {
+    fn reject(self, why: PartitionAppendError) {
         ReadyResponse::new(self.appended, Err(why)).send();
         ReadyResponse::new(self.done, Err(why)).send();
     }
@@ -111,14 +111,14 @@ impl Partition {
     /// Queues an append and returns immediately. Appends run in call order. A transactional batch is accepted only if
     /// its transaction is open in this partition. See [`Partition::append_from`].
     pub fn append(&self, request: ProduceAppend) -> AppendTicket {
-        self.append_from(Origin::Client(Permit::Inside), request)
+        self.append_from(AppendOrigin::Client(TransactionPermit::Inside), request)
     }
 
     /// Like [`Partition::append`], but `origin` says who sends the batches and thereby how they are validated.
-    pub fn append_from(&self, origin: Origin, request: ProduceAppend) -> AppendTicket {
+    pub fn append_from(&self, origin: AppendOrigin, request: ProduceAppend) -> AppendTicket {
         let (appended_reply, appended) = oneshot::channel();
         let (done_reply, done) = oneshot::channel();
-        let senders = TicketSenders {
+        let senders = AppendTicketSenders {
             appended: appended_reply,
             done: done_reply,
         };
@@ -136,14 +136,14 @@ impl Partition {
                     // Notify the followers of the records before waiting for the local flush.
                     let flush = std::mem::take(&mut after.flush);
                     partition.run_deferred(after);
-                    flush.then(|| -> Epilogue { Box::new(move |blocking| partition.flush(blocking)) })
+                    flush.then(|| -> FollowUpJob { Box::new(move |blocking| partition.flush(blocking)) })
                 });
                 let senders = queued.err().and_then(|_| slot.lock().take());
                 senders.map(|senders| (senders, PartitionAppendError::Busy))
             }
         };
         let not_queued = refused.map(|(senders, why)| {
-            senders.refuse(why);
+            senders.reject(why);
             why
         });
         AppendTicket {
@@ -156,15 +156,15 @@ impl Partition {
     /// Appends the records. Runs on the strand.
     fn append_now(
         &self,
-        origin: Origin,
+        origin: AppendOrigin,
         request: ProduceAppend,
-        senders: TicketSenders,
+        senders: AppendTicketSenders,
         after: &mut DeferredActions,
     ) {
         let admitted = admit(&self.core.lock().state, request.acks, request.leader_epoch);
         let epoch = match admitted {
             Ok(epoch) => epoch,
-            Err(why) => return senders.refuse(why),
+            Err(why) => return senders.reject(why),
         };
         let acks = request.acks;
         // Keep a shared slice of the request for the tail cache. With LogAppendTime, the log stores different bytes.
@@ -172,7 +172,7 @@ impl Partition {
         let appended = self.log.load().append_as_leader(LeaderAppend {
             batches: request.batches,
             leader_epoch: epoch,
-            now_ms: Shared::wall_clock_ms(),
+            now_ms: SharedReplicaContext::wall_clock_ms(),
             log_append_time: request.log_append_time,
             origin,
         });
@@ -192,7 +192,7 @@ impl Partition {
                 last_offset,
                 log_append_time,
             }) => (first_offset, last_offset.next(), log_append_time),
-            Err(error) => return senders.refuse(self.map_append_error(&error)),
+            Err(error) => return senders.reject(self.map_append_error(&error)),
         };
         let result = AppendResult {
             base_offset: first_offset,
@@ -255,7 +255,7 @@ fn map_transaction_error(error: &TransactionError) -> PartitionAppendError {
         }
         TransactionError::StillOpen { .. } => PartitionAppendError::EarlierTransaction,
         TransactionError::CoordinatorFenced { .. } => PartitionAppendError::CoordinatorFenced,
-        TransactionError::LedAnew { .. } => RoleError::NotLeader.into(),
+        TransactionError::NewLeadership { .. } => RoleError::NotLeader.into(),
         TransactionError::ControlRecords => PartitionAppendError::ControlRecords,
     }
 }
@@ -267,7 +267,7 @@ impl super::PartitionCore {
         &mut self,
         until: Offset,
         result: AppendResult,
-        reply: Reply,
+        reply: AppendResultSender,
         after: &mut DeferredActions,
     ) {
         if until <= self.state.high_watermark() {

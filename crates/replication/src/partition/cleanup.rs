@@ -4,7 +4,7 @@ use protocol::{BrokerId, LeaderEpoch, Offset};
 use storage::{CleanupBounds, CompactionProgress, RemovalBounds};
 
 use super::{DeferredActions, Partition};
-use crate::{Effects, LeaderState, Role};
+use crate::{LeaderState, PartitionEffects, Role};
 
 impl Partition {
     /// How far retention and compaction may go; `None` if the storage has failed.
@@ -90,7 +90,7 @@ impl Partition {
         {
             let mut core = self.core.lock();
             core.retention_checked = core.retention_checked.max(Some((epoch, offset)));
-            core.event(self, &mut after, |_, _| Effects::default());
+            core.event(self, &mut after, |_, _| PartitionEffects::default());
         }
         self.run_deferred(after);
     }

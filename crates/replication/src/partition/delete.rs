@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 
 use super::{DeferredActions, Partition, PartitionCore};
 use crate::listeners::ChangeKind;
-use crate::{Effects, EventContext, PartitionReadError, RoleError};
+use crate::{EventContext, PartitionEffects, PartitionReadError, RoleError};
 
 /// A DeleteRecords request that waits until every live replica's log start offset has reached `up_to`.
 #[derive(Debug)]
@@ -30,17 +30,17 @@ impl PartitionCore {
             .into_iter()
             .partition(|deletion| deletion.up_to <= low_watermark);
         self.deletions = waiting;
-        answer(done, Ok(()));
+        response(done, Ok(()));
     }
 
     /// Fails all waiting requests. A replica that is no longer the leader does not learn the others' log start offsets.
     pub(super) fn fail_deletions(&mut self, why: RoleError) {
-        answer(std::mem::take(&mut self.deletions), Err(why));
+        response(std::mem::take(&mut self.deletions), Err(why));
     }
 }
 
 /// Completes the requests. Sending only wakes a task, so this is safe under the core's lock.
-fn answer(deletions: Vec<PendingDeletion>, outcome: Result<(), RoleError>) {
+fn response(deletions: Vec<PendingDeletion>, outcome: Result<(), RoleError>) {
     for deletion in deletions {
         // The request may just have timed out.
         let _ = deletion.reply.send(outcome);
@@ -81,16 +81,16 @@ impl Partition {
     /// Waits until every live replica has deleted the records below `up_to`, so that no later leader serves them. The
     /// caller must apply its own timeout.
     pub async fn deleted_by_all(&self, up_to: Offset) -> Result<(), PartitionReadError> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let mut after = DeferredActions::default();
         {
             let mut core = self.core.lock();
             core.state.check_append(None)?;
             core.deletions.push(PendingDeletion { up_to, reply });
             // The followers may have deleted the records already.
-            core.event(self, &mut after, |_, _| Effects::default());
+            core.event(self, &mut after, |_, _| PartitionEffects::default());
         }
         self.run_deferred(after);
-        Ok(answer.await.unwrap_or(Err(RoleError::NotLeader))?)
+        Ok(response.await.unwrap_or(Err(RoleError::NotLeader))?)
     }
 }

@@ -5,8 +5,8 @@ use storage::ReadRequest;
 
 use super::{DeferredActions, LogEpochs, Partition, read_guard::LogTruncated};
 use crate::{
-    Effects, FetchVerdict, FollowerFetch, FollowerFetchError, FollowerStatus, LeaderOffsets,
-    PartitionReadError, ReplicaRead, RoleError,
+    FollowerFetch, FollowerFetchDecision, FollowerFetchError, FollowerStatus, LeaderOffsets,
+    PartitionEffects, PartitionReadError, ReplicaRead, RoleError,
 };
 
 impl Partition {
@@ -39,30 +39,30 @@ impl Partition {
         from: BrokerId,
         broker_epoch: BrokerEpoch,
         fetch: &FollowerFetch,
-    ) -> Result<FetchVerdict, FollowerFetchError> {
+    ) -> Result<FollowerFetchDecision, FollowerFetchError> {
         let mut after = DeferredActions::default();
         let mut verdict = None;
         let mut core = self.core.lock();
         core.event(self, &mut after, |state, facts| {
             match state.on_follower_fetch(from, broker_epoch, fetch, &LogEpochs(&self.log.load()), facts) {
-                Ok((answer, effects)) => {
-                    verdict = Some(Ok(answer));
+                Ok((response, effects)) => {
+                    verdict = Some(Ok(response));
                     effects
                 }
                 Err(refused) => {
                     verdict = Some(Err(refused));
-                    Effects::default()
+                    PartitionEffects::default()
                 }
             }
         });
         let mut verdict = verdict.expect("the event sets the verdict");
         let position = fetch.position;
         let discards_log = match verdict {
-            Ok(FetchVerdict::Diverged { end_offset, .. }) => {
+            Ok(FollowerFetchDecision::Diverged { end_offset, .. }) => {
                 end_offset < position.log_start && position.log_start < position.log_end
             }
             Err(refused) => refused == FollowerFetchError::IncompleteLog,
-            Ok(FetchVerdict::Continue { .. }) => false,
+            Ok(FollowerFetchDecision::Continue { .. }) => false,
         };
         let checks_retention =
             discards_log && core.retention_checked < Some((fetch.leader_epoch, position.log_start));

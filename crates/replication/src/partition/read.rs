@@ -3,18 +3,19 @@
 use bytes::Bytes;
 use protocol::{BrokerId, LeaderEpoch, Offset};
 use storage::{
-    AbortedTransaction, CommittedRead, Log, ReadRequest, Records, StorageError, TimestampedOffset, Transfer,
+    AbortedTransaction, CommittedRead, Log, ReadRequest, Records, StorageError, TimestampedOffset,
+    TransferMode,
 };
 
 use super::{
     Partition,
-    read_guard::{LogTruncated, ReadGuard},
+    read_guard::{LogTruncated, TruncationGuard},
 };
 use crate::{PartitionReadError, RoleError};
 
 /// A consumer's isolation level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Isolation {
+pub enum FetchIsolation {
     /// Up to the high watermark.
     ReadUncommitted,
     /// Up to the last stable offset, below which all records are committed and all transactions are complete. Records
@@ -24,7 +25,7 @@ pub enum Isolation {
 
 /// A client's request to read records from one partition.
 #[derive(Clone, Copy, Debug)]
-pub struct FetchRead {
+pub struct ClientReadRequest {
     /// The fetch offset.
     pub from: Offset,
     /// The maximum number of bytes to return.
@@ -32,7 +33,7 @@ pub struct FetchRead {
     /// Whether to return the first batch even if it is larger than `max_bytes`.
     pub min_one_batch: bool,
     /// The isolation level.
-    pub isolation: Isolation,
+    pub isolation: FetchIsolation,
     /// The leader epoch that the client knows (KIP-320).
     pub current_leader_epoch: Option<LeaderEpoch>,
     /// The leader epoch of the client's last record. The response reports if the log has diverged from it.
@@ -43,7 +44,7 @@ pub struct FetchRead {
 
 /// A leader epoch and its end offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct EpochEnd {
+pub struct EpochEndOffset {
     /// The largest epoch that does not exceed the requested one.
     pub epoch: LeaderEpoch,
     /// The offset after its last record.
@@ -61,12 +62,12 @@ pub struct FetchedRecords<R = Bytes> {
     pub high_watermark: Option<Offset>,
     /// The last stable offset at the time of the read. It is `None` whenever the high watermark is.
     pub last_stable_offset: Option<Offset>,
-    /// With [`Isolation::ReadCommitted`], the aborted transactions that overlap the records, ordered by first offset.
+    /// With [`FetchIsolation::ReadCommitted`], the aborted transactions that overlap the records, ordered by first offset.
     pub aborted: Vec<AbortedTransaction>,
     /// The log start offset.
     pub log_start_offset: Offset,
     /// The point at which the client's history diverges from the log. If it is set, there are no records.
-    pub diverging_epoch: Option<EpochEnd>,
+    pub diverging_epoch: Option<EpochEndOffset>,
 }
 
 impl<R> FetchedRecords<R> {
@@ -84,10 +85,10 @@ impl<R> FetchedRecords<R> {
 }
 
 /// A validated read, with the guard that detects a truncation.
-struct AllowedRead {
+struct ValidatedRead {
     read: ReadRequest,
-    isolation: Isolation,
-    read_guard: ReadGuard,
+    isolation: FetchIsolation,
+    read_guard: TruncationGuard,
     /// Whether this is the partition's only replica.
     sole: bool,
 }
@@ -98,7 +99,7 @@ impl From<LogTruncated> for PartitionReadError {
     }
 }
 
-impl Isolation {
+impl FetchIsolation {
     /// Returns the offset below which records are visible at this isolation level.
     fn end(self, log: &Log, high_watermark: Offset) -> Offset {
         match self {
@@ -111,7 +112,7 @@ impl Isolation {
 impl Partition {
     /// Reads records on a disk thread. If there are no records yet, it returns an empty result without disk I/O. Use
     /// [`Partition::subscribe_high_watermark`] to learn when to retry.
-    pub async fn read(&self, request: FetchRead) -> Result<FetchedRecords, PartitionReadError> {
+    pub async fn read(&self, request: ClientReadRequest) -> Result<FetchedRecords, PartitionReadError> {
         let (mut found, allowed) = self.allow(request)?;
         if let Some(allowed) = allowed {
             let CommittedRead { read, aborted } = self.read_disk(allowed).await?;
@@ -124,8 +125,8 @@ impl Partition {
     /// behind cold reads. Also returns the next offset to fetch.
     pub async fn fetch(
         &self,
-        request: FetchRead,
-        transfer: Transfer,
+        request: ClientReadRequest,
+        transfer: TransferMode,
     ) -> Result<(FetchedRecords<Records>, Offset), PartitionReadError> {
         let (found, allowed) = self.allow(request)?;
         let (mut found, mut next) = (found.map(Records::Memory), request.from);
@@ -142,7 +143,10 @@ impl Partition {
     }
 
     /// Validates a read. Returns the response without records and, if there are records, the read that gets them.
-    fn allow(&self, request: FetchRead) -> Result<(FetchedRecords, Option<AllowedRead>), PartitionReadError> {
+    fn allow(
+        &self,
+        request: ClientReadRequest,
+    ) -> Result<(FetchedRecords, Option<ValidatedRead>), PartitionReadError> {
         let core = self.core.lock();
         let read_guard = self.read_guard();
         let view = core.view(&self.log.load());
@@ -156,7 +160,7 @@ impl Partition {
         // a truncation.
         let settled = core.state.settled_high_watermark(None) != Err(PartitionReadError::NotAvailable)
             && (request.from <= committed || core.state.leader().is_ok());
-        let asked = request.last_fetched_epoch;
+        let requested = request.last_fetched_epoch;
         let stable = self.log.load().last_stable_offset(committed);
         let found = FetchedRecords {
             records: Bytes::new(),
@@ -164,19 +168,19 @@ impl Partition {
             last_stable_offset: settled.then_some(stable),
             aborted: Vec::new(),
             log_start_offset: view.start,
-            diverging_epoch: asked.and_then(|asked| self.diverges(asked, request.from)),
+            diverging_epoch: requested.and_then(|requested| self.diverges(requested, request.from)),
         };
         let sole = core
             .state
             .leader()
             .is_ok_and(|leader| leader.replicas().len() == 1);
         let upper = match request.isolation {
-            Isolation::ReadUncommitted => committed,
-            Isolation::ReadCommitted => stable,
+            FetchIsolation::ReadUncommitted => committed,
+            FetchIsolation::ReadCommitted => stable,
         };
         let has_records = found.diverging_epoch.is_none() && request.from < upper;
         let wants_records = request.max_bytes > 0 || request.min_one_batch;
-        let allowed = AllowedRead {
+        let allowed = ValidatedRead {
             read: ReadRequest {
                 from: request.from,
                 upper,
@@ -192,29 +196,29 @@ impl Partition {
 
     async fn read_cache(
         &self,
-        allowed: &AllowedRead,
-        transfer: Transfer,
+        allowed: &ValidatedRead,
+        transfer: TransferMode,
     ) -> Option<(Records, Vec<AbortedTransaction>, Offset)> {
         let read = allowed.read_guard.cached_read(allowed.read)?;
         self.shared.bulk.turn(read.size()).await;
         let (records, next) = read.records(transfer)?;
         let aborted = match allowed.isolation {
-            Isolation::ReadCommitted => read.aborted(next)?,
-            Isolation::ReadUncommitted => Vec::new(),
+            FetchIsolation::ReadCommitted => read.aborted(next)?,
+            FetchIsolation::ReadUncommitted => Vec::new(),
         };
         Some((records, aborted, next))
     }
 
-    async fn read_disk(&self, allowed: AllowedRead) -> Result<CommittedRead, PartitionReadError> {
-        let AllowedRead {
+    async fn read_disk(&self, allowed: ValidatedRead) -> Result<CommittedRead, PartitionReadError> {
+        let ValidatedRead {
             read,
             isolation,
             read_guard,
             sole,
         } = allowed;
         let reading = self.read_guarded(read_guard, move |log| match isolation {
-            Isolation::ReadCommitted => log.read_committed(read),
-            Isolation::ReadUncommitted => log.read(read).map(|read| CommittedRead {
+            FetchIsolation::ReadCommitted => log.read_committed(read),
+            FetchIsolation::ReadUncommitted => log.read(read).map(|read| CommittedRead {
                 read,
                 aborted: Vec::new(),
             }),
@@ -258,11 +262,11 @@ impl Partition {
         }
     }
 
-    /// Returns where the log diverges from a history that has the last epoch `asked` and ends at `from`. Call it under
+    /// Returns where the log diverges from a history that has the last epoch `requested` and ends at `from`. Call it under
     /// the core's lock, so that the result matches the role that was checked.
-    fn diverges(&self, asked: LeaderEpoch, from: Offset) -> Option<EpochEnd> {
-        let (epoch, end_offset) = self.log.load().end_offset_for_epoch(asked)?;
-        (epoch < asked || end_offset < from).then_some(EpochEnd { epoch, end_offset })
+    fn diverges(&self, requested: LeaderEpoch, from: Offset) -> Option<EpochEndOffset> {
+        let (epoch, end_offset) = self.log.load().end_offset_for_epoch(requested)?;
+        (epoch < requested || end_offset < from).then_some(EpochEndOffset { epoch, end_offset })
     }
 
     /// Maps a storage error to a read error. Corruption takes the replica offline if another replica can rebuild it. A
@@ -282,7 +286,7 @@ impl Partition {
                 end: *log_end,
             },
             StorageError::Corrupt { .. } => {
-                tracing::error!(topic = %self.topic, partition = %self.tp.partition, %error, "the log is damaged");
+                tracing::error!(topic = %self.topic, partition = %self.tp.partition, %error, "the log is corrupt");
                 if !sole {
                     self.storage_failed();
                 }
@@ -299,10 +303,10 @@ impl Partition {
     /// Returns the log start offset and the leader epoch of its record.
     pub fn earliest(
         &self,
-        asked: Option<LeaderEpoch>,
+        requested: Option<LeaderEpoch>,
     ) -> Result<(Offset, Option<LeaderEpoch>), PartitionReadError> {
         let core = self.core.lock();
-        core.state.check_append(asked)?;
+        core.state.check_append(requested)?;
         let log = self.log.load();
         let start = core.view(&log).start;
         Ok((start, log.epoch_at(start)))
@@ -312,12 +316,12 @@ impl Partition {
     /// watermark has reached the start of its epoch.
     pub fn latest(
         &self,
-        asked: Option<LeaderEpoch>,
-        isolation: Isolation,
+        requested: Option<LeaderEpoch>,
+        isolation: FetchIsolation,
     ) -> Result<(Offset, LeaderEpoch), PartitionReadError> {
         let core = self.core.lock();
-        let end = core.state.settled_high_watermark(asked)?;
-        let epoch = core.state.check_append(asked)?;
+        let end = core.state.settled_high_watermark(requested)?;
+        let epoch = core.state.check_append(requested)?;
         Ok((isolation.end(&self.log.load(), end), epoch))
     }
 
@@ -326,31 +330,33 @@ impl Partition {
     pub async fn offset_for_timestamp(
         &self,
         timestamp: i64,
-        asked: Option<LeaderEpoch>,
-        isolation: Isolation,
+        requested: Option<LeaderEpoch>,
+        isolation: FetchIsolation,
     ) -> Result<Option<TimestampedOffset>, PartitionReadError> {
-        self.search(asked, isolation, move |log| log.offset_for_timestamp(timestamp))
-            .await
+        self.search(requested, isolation, move |log| {
+            log.offset_for_timestamp(timestamp)
+        })
+        .await
     }
 
     /// Returns the record with the largest timestamp (KIP-734), if it is visible to consumers.
     pub async fn max_timestamp(
         &self,
-        asked: Option<LeaderEpoch>,
-        isolation: Isolation,
+        requested: Option<LeaderEpoch>,
+        isolation: FetchIsolation,
     ) -> Result<Option<TimestampedOffset>, PartitionReadError> {
-        self.search(asked, isolation, Log::max_timestamp).await
+        self.search(requested, isolation, Log::max_timestamp).await
     }
 
     async fn search(
         &self,
-        asked: Option<LeaderEpoch>,
-        isolation: Isolation,
+        requested: Option<LeaderEpoch>,
+        isolation: FetchIsolation,
         search: impl FnOnce(&Log) -> Result<Option<TimestampedOffset>, StorageError> + Send + 'static,
     ) -> Result<Option<TimestampedOffset>, PartitionReadError> {
         let (end, read_guard) = {
             let core = self.core.lock();
-            let committed = core.state.settled_high_watermark(asked)?;
+            let committed = core.state.settled_high_watermark(requested)?;
             (isolation.end(&self.log.load(), committed), self.read_guard())
         };
         match self.read_guarded(read_guard, search).await {
@@ -366,14 +372,14 @@ impl Partition {
     pub fn end_offset_for_epoch(
         &self,
         epoch: LeaderEpoch,
-        asked: Option<LeaderEpoch>,
-    ) -> Result<Option<EpochEnd>, RoleError> {
+        requested: Option<LeaderEpoch>,
+    ) -> Result<Option<EpochEndOffset>, RoleError> {
         let core = self.core.lock();
-        let current = core.state.check_append(asked)?;
+        let current = core.state.check_append(requested)?;
         if epoch > current {
             return Ok(None);
         }
         let end = self.log.load().end_offset_for_epoch(epoch);
-        Ok(end.map(|(epoch, end_offset)| EpochEnd { epoch, end_offset }))
+        Ok(end.map(|(epoch, end_offset)| EpochEndOffset { epoch, end_offset }))
     }
 }

@@ -9,16 +9,16 @@ use std::sync::Arc;
 use storage::{CachedRead, Log, ReadRequest};
 
 use super::Partition;
-use crate::disk::DiskBusy;
+use crate::disk::DiskQueueFull;
 
 /// The log and its generation at the time when a read was validated.
 #[derive(Debug)]
-pub(super) struct ReadGuard {
+pub(super) struct TruncationGuard {
     log: Arc<Log>,
     generation: u64,
 }
 
-impl ReadGuard {
+impl TruncationGuard {
     /// Starts a page cache read, unless the log has been truncated. The returned read detects later truncations itself.
     pub(super) fn cached_read(&self, request: ReadRequest) -> Option<CachedRead> {
         let read = self.log.cached_read(request)?;
@@ -33,19 +33,19 @@ pub(super) struct LogTruncated;
 impl Partition {
     /// Returns a guard for a read. Take it under the core's lock, together with the offsets that validate the read. The
     /// records below those offsets stay the same until the log's generation changes.
-    pub(super) fn read_guard(&self) -> ReadGuard {
+    pub(super) fn read_guard(&self) -> TruncationGuard {
         let log = self.log.load_full();
         let generation = log.generation();
-        ReadGuard { log, generation }
+        TruncationGuard { log, generation }
     }
 
     /// Runs a read on a disk thread. The result is discarded if the log was truncated after the guard was taken.
     pub(super) async fn read_guarded<T: Send + 'static>(
         &self,
-        read_guard: ReadGuard,
+        read_guard: TruncationGuard,
         read: impl FnOnce(&Log) -> T + Send + 'static,
-    ) -> Result<Result<T, LogTruncated>, DiskBusy> {
-        let ReadGuard { log, generation } = read_guard;
+    ) -> Result<Result<T, LogTruncated>, DiskQueueFull> {
+        let TruncationGuard { log, generation } = read_guard;
         let outcome = self.shared.reads.run(move || {
             let outcome = read(&log);
             // Check after the read. A truncation increments the generation before any record is replaced.
@@ -72,17 +72,17 @@ mod tests {
         BrokerEpoch, BrokerId, DirectoryId, LeaderEpoch, Offset, PartitionEpoch, PartitionIndex, TopicId,
         TopicName, TopicPartition,
     };
-    use storage::{LogConfig, LogManager, ManagerConfig};
+    use storage::{LogConfig, LogManager, LogManagerConfig};
     use tempfile::TempDir;
     use tokio::time::Instant;
 
     use super::*;
-    use crate::disk::DiskPool;
+    use crate::disk::DiskThreadPool;
     use crate::partition::{RoleAssignment, ThrottleConfig};
-    use crate::shared::Shared;
+    use crate::shared::SharedReplicaContext;
     use crate::{
-        Acks, AlterIsr, AlteredPartition, FetchRead, FollowerFetch, Isolation, IsrChannel, IsrError,
-        LogPosition, PartitionReadError, ProduceAppend, RoleError,
+        Acks, AlterIsr, AlteredPartition, ClientReadRequest, FetchIsolation, FollowerFetch, IsrChannel,
+        IsrError, LogPosition, PartitionReadError, ProduceAppend, RoleError,
     };
 
     const ME: BrokerId = BrokerId(1);
@@ -112,22 +112,28 @@ mod tests {
     /// Broker 1's replica of a partition that is also on broker 2. It has one read thread.
     struct Replica {
         partition: Arc<Partition>,
-        shared: Arc<Shared>,
+        shared: Arc<SharedReplicaContext>,
         _directory: TempDir,
     }
 
     impl Replica {
         fn new() -> Self {
             let directory = TempDir::new().expect("a temporary directory");
-            let config = ManagerConfig::new(vec![directory.path().join("logs")], ME);
+            let config = LogManagerConfig::new(vec![directory.path().join("logs")], ME);
             let (logs, _) = LogManager::open(config, "boot").expect("the directory opens");
             let tp = TopicPartition::new(TopicId::random(), PartitionIndex(0));
             let topic = TopicName::new("events").expect("a valid name");
             let log = logs.create(tp, &topic, None, LogConfig::default());
-            let pool = |name| DiskPool::new(name, 1, 16).expect("a thread");
+            let pool = |name| DiskThreadPool::new(name, 1, 16).expect("a thread");
             let runtime = tokio::runtime::Handle::current();
             let pools = (pool("writes"), pool("reads"));
-            let shared = Arc::new(Shared::new(ME, logs, pools, Arc::new(NoController), runtime));
+            let shared = Arc::new(SharedReplicaContext::new(
+                ME,
+                logs,
+                pools,
+                Arc::new(NoController),
+                runtime,
+            ));
             let lag_max = Duration::from_secs(30);
             let partition = Partition::new(tp, topic, log.expect("a log"), &shared, lag_max, None);
             Self {
@@ -188,8 +194,8 @@ mod tests {
                 leader_epoch: LeaderEpoch(0),
                 position,
             };
-            let heard = replica.partition.on_follower_fetch(TWO, BrokerEpoch(2), &fetch);
-            heard.expect("it leads");
+            let received = replica.partition.on_follower_fetch(TWO, BrokerEpoch(2), &fetch);
+            received.expect("it leads");
             assert_eq!(replica.partition.offsets().high_watermark, Offset(2));
             replica
         }
@@ -238,16 +244,20 @@ mod tests {
         let (disk, busy) = mpsc::channel::<()>();
         let mut blocked = Box::pin(replica.shared.reads.run(move || busy.recv()));
         assert!(poll!(&mut blocked).is_pending());
-        let mut read = Box::pin(replica.partition.read(FetchRead {
+        let mut read = Box::pin(replica.partition.read(ClientReadRequest {
             from: Offset(0),
             max_bytes: 1 << 20,
             min_one_batch: true,
-            isolation: Isolation::ReadUncommitted,
+            isolation: FetchIsolation::ReadUncommitted,
             current_leader_epoch: None,
             last_fetched_epoch: None,
             from_follower_ok: false,
         }));
-        let mut search = Box::pin(replica.partition.max_timestamp(None, Isolation::ReadUncommitted));
+        let mut search = Box::pin(
+            replica
+                .partition
+                .max_timestamp(None, FetchIsolation::ReadUncommitted),
+        );
         assert!(poll!(&mut read).is_pending() && poll!(&mut search).is_pending());
         replica.is_deposed_and_refilled().await;
         drop(disk);

@@ -8,7 +8,9 @@ use storage::{AppendError, AppendInfo, Log, StorageError};
 use tokio::sync::oneshot;
 
 use super::{DeferredActions, Partition};
-use crate::{FollowerSnapshot, LogPosition, PartitionState, ReplicationError, disk::Blocking, metric_names};
+use crate::{
+    FollowerSnapshot, LogPosition, PartitionState, ReplicationError, disk::BlockingMode, metric_names,
+};
 
 impl Partition {
     /// Returns the replica's leader and log position, or `None` if it is the leader or the partition has none.
@@ -59,7 +61,11 @@ impl Partition {
                     // Flush first. The stream has nothing to acknowledge before that, and is then woken only once.
                     if std::mem::take(&mut after.flush) {
                         let is_awaited = partition.log.load().config().syncs_before_ack();
-                        partition.flush(if is_awaited { blocking } else { Blocking::Forbidden });
+                        partition.flush(if is_awaited {
+                            blocking
+                        } else {
+                            BlockingMode::Forbidden
+                        });
                     }
                     partition.run_deferred(after);
                     // The stream may have ended.
@@ -120,9 +126,9 @@ impl Partition {
         {
             let mut core = self.core.lock();
             match &appended {
-                Ok(()) if appends => core.room.refuses_writes = false,
+                Ok(()) if appends => core.room.rejects_writes = false,
                 Ok(()) => {}
-                Err(error) => core.room.refuses_writes |= lacks_room(error),
+                Err(error) => core.room.rejects_writes |= lacks_room(error),
             }
             // Refresh after an error too, because some of the batches may be in the log.
             core.refresh(&self.log.load(), after);
@@ -374,7 +380,7 @@ impl Partition {
             core.refresh(&self.log.load(), &mut after);
             let view = core.view(&self.log.load());
             core.state.on_truncated(view);
-            core.room.refuses_writes = matches!(&changed, Err(error) if error.is_exhaustion());
+            core.room.rejects_writes = matches!(&changed, Err(error) if error.is_exhaustion());
             core.event(self, &mut after, PartitionState::on_log_progress);
             after.flush = core.durable < core.end;
             core.position(&self.log.load())

@@ -8,9 +8,9 @@ use storage::{Log, LogConfig};
 
 use super::{DeferredActions, Partition, ThrottleConfig};
 use crate::{
-    Assignment, Effects, PartitionState, Role, RoleError, Transition,
+    PartitionAssignment, PartitionEffects, PartitionState, Role, RoleError, RoleTransition,
     change_log::log_change,
-    disk::{DiskBusy, StrandHold},
+    disk::{DiskQueueFull, SerialExecutorPause},
     shared::LeadershipLease,
 };
 
@@ -28,7 +28,7 @@ pub(crate) struct RoleAssignment {
 
 impl Partition {
     /// Applies a role and configuration after all work that is already queued for the log.
-    pub(crate) async fn apply(&self, role_assignment: RoleAssignment) -> Result<(), DiskBusy> {
+    pub(crate) async fn apply(&self, role_assignment: RoleAssignment) -> Result<(), DiskQueueFull> {
         let partition = self.this();
         self.strand
             .run(move || partition.apply_assignment(&role_assignment))
@@ -43,7 +43,7 @@ impl Partition {
         let mut after = DeferredActions::default();
         let (transition, regrouped) = {
             let mut core = self.core.lock();
-            let assignment = Assignment {
+            let assignment = PartitionAssignment {
                 registration: &role_assignment.registration,
                 my_epoch: role_assignment.my_epoch,
                 // The broker may have resigned its leaderships while this job was queued.
@@ -53,37 +53,37 @@ impl Partition {
             core.copying = role_assignment.copying.clone();
             core.refresh(&self.log.load(), &mut after);
             let was_in_sync = core.state.is_in_sync_follower();
-            let mut transition = Transition::Stale;
+            let mut transition = RoleTransition::Stale;
             core.event(self, &mut after, |state, facts| {
                 let (became, effects) = state.apply_registration(&assignment, facts);
                 transition = became;
                 effects
             });
-            if let Transition::BecameFollower { .. } = transition {
+            if let RoleTransition::BecameFollower { .. } = transition {
                 core.fail_pending_requests(RoleError::NotLeader, &mut after);
             }
-            if let Transition::BecameLeader { .. } | Transition::BecameFollower { .. } = transition {
+            if let RoleTransition::BecameLeader { .. } | RoleTransition::BecameFollower { .. } = transition {
                 after.moved = true;
                 after.high_watermark_moved = true;
                 after.flush = core.durable < core.end;
                 // A write failure under the previous leader says nothing about the new leader's records.
-                core.room.refuses_writes = false;
+                core.room.rejects_writes = false;
             }
             (transition, was_in_sync != core.state.is_in_sync_follower())
         };
         match transition {
-            Transition::BecameLeader { epoch, start } => {
+            RoleTransition::BecameLeader { epoch, start } => {
                 log_change!(self, Leads, %epoch, %start, "leading");
                 self.log.load().assign_epoch_start(epoch, start);
                 self.notify_fetcher();
             }
-            Transition::BecameFollower { leader, epoch } => {
+            RoleTransition::BecameFollower { leader, epoch } => {
                 log_change!(self, Follows, ?leader, %epoch, "following");
                 self.forget_empty_epochs();
                 self.notify_fetcher();
             }
-            Transition::Updated if regrouped => self.notify_fetcher(),
-            Transition::Updated | Transition::Stale | Transition::Failed => {}
+            RoleTransition::Updated if regrouped => self.notify_fetcher(),
+            RoleTransition::Updated | RoleTransition::Stale | RoleTransition::Failed => {}
         }
         self.run_deferred(after);
     }
@@ -124,7 +124,7 @@ impl Partition {
     }
 
     /// Waits for the queued log work, and starts no more until the guard is dropped.
-    pub(crate) async fn hold(&self) -> Result<StrandHold, DiskBusy> {
+    pub(crate) async fn hold(&self) -> Result<SerialExecutorPause, DiskQueueFull> {
         self.strand.hold().await
     }
 
@@ -186,13 +186,13 @@ impl Partition {
 
     /// Stops the replica before it is deleted. It serves no more requests, and the work still queued for its log is
     /// rejected. Resolves when the log is no longer in use.
-    pub(crate) async fn retire(&self) -> Result<(), DiskBusy> {
+    pub(crate) async fn retire(&self) -> Result<(), DiskQueueFull> {
         let mut after = DeferredActions::default();
         {
             let mut core = self.core.lock();
             core.event(self, &mut after, |state, _| {
                 state.retire();
-                Effects::default()
+                PartitionEffects::default()
             });
             core.fail_pending_requests(RoleError::NotLeader, &mut after);
             after.high_watermark_moved = true;

@@ -192,7 +192,7 @@ impl Drop for TailCache {
 
 #[cfg(test)]
 mod tests {
-    use protocol::batch::{BatchBuilder, Batches};
+    use protocol::batch::{BatchBuilder, BatchIterator};
 
     use super::*;
 
@@ -212,7 +212,7 @@ mod tests {
     #[test]
     fn batches_are_placed_as_in_the_log() {
         let bytes = piece(40, b"v").bytes;
-        let headers: Vec<_> = Batches::new(bytes.clone())
+        let headers: Vec<_> = BatchIterator::new(bytes.clone())
             .map(|batch| batch.expect("whole").0)
             .collect();
         let offsets: Vec<_> = headers.iter().map(|h| (h.base_offset, h.last_offset())).collect();

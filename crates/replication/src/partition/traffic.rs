@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The live counters of a replica's client traffic.
 #[derive(Debug, Default)]
-pub struct Traffic {
+pub struct TrafficCounters {
     records_in: AtomicU64,
     bytes_in: AtomicU64,
     bytes_out: AtomicU64,
@@ -21,7 +21,7 @@ pub struct TrafficCounts {
     pub bytes_out: u64,
 }
 
-impl Traffic {
+impl TrafficCounters {
     /// Counts a produced batch.
     pub fn took(&self, records: u64, bytes: u64) {
         self.records_in.fetch_add(records, Ordering::Relaxed);

@@ -4,7 +4,7 @@ use protocol::{
     ProducerEpoch, ProducerId,
     batch::{EndMarker, TransactionVersion},
 };
-use storage::{OpenTransaction, Origin, ProducerEntry, TransactionVerification};
+use storage::{AppendOrigin, OpenTransaction, ProducerEntry, TransactionVerification};
 
 use super::{Acks, AppendTicket, Partition, ProduceAppend};
 use crate::{PartitionAppendError, RoleError};
@@ -57,7 +57,7 @@ impl Partition {
             leader_epoch: None,
             log_append_time: None,
         };
-        self.append_from(Origin::Marker(end.version), append)
+        self.append_from(AppendOrigin::Marker(end.version), append)
     }
 
     /// Returns the open transactions, ordered by first offset. Fails unless this replica is the leader.

@@ -3,7 +3,7 @@
 use metadata::ClusterImage;
 use protocol::{BrokerEpoch, BrokerId, LeaderEpoch, Offset};
 
-use crate::Now;
+use crate::MonotonicTime;
 
 /// The offsets of a replica's log. `start ≤ end` and `durable ≤ end`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +61,7 @@ pub struct EventContext<'a> {
     /// The broker registrations.
     pub brokers: &'a dyn BrokerLookup,
     /// The current time.
-    pub now: Now,
+    pub now: MonotonicTime,
 }
 
 impl std::fmt::Debug for EventContext<'_> {

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use protocol::{BrokerId, ErrorCode};
 
-use crate::{AlterIsr, IsrError, Now};
+use crate::{AlterIsr, IsrError, MonotonicTime};
 
 /// How long a proposal with an unknown outcome may still take effect. It is far longer than a request can stay in a
 /// controller's queue. Within this time, the rejection of a retry does not prove that the first attempt failed.
@@ -31,7 +31,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(400);
 
 /// An ISR change that was sent to the controller and has not appeared in the metadata yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Proposal {
+pub struct PendingIsrChange {
     /// The proposed change, which is the same in every attempt.
     pub change: AlterIsr,
     /// Whether an attempt is waiting for its response.
@@ -39,9 +39,9 @@ pub struct Proposal {
     /// Whether the controller has accepted the change, so that the metadata will deliver it.
     decided: bool,
     /// When the next attempt may start.
-    retry_at: Now,
+    retry_at: MonotonicTime,
     /// The last time that an attempt ended with an unknown outcome.
-    unknown_since: Option<Now>,
+    unknown_since: Option<MonotonicTime>,
 }
 
 /// The ISR and its pending change, if any. Members are in ascending order.
@@ -59,7 +59,7 @@ pub enum IsrState {
         /// The follower that is being added.
         joining: BrokerId,
         /// The pending proposal.
-        proposal: Proposal,
+        proposal: PendingIsrChange,
     },
     /// Followers are being removed.
     PendingShrink {
@@ -68,13 +68,13 @@ pub enum IsrState {
         /// The followers that are being removed.
         leaving: Vec<BrokerId>,
         /// The pending proposal.
-        proposal: Proposal,
+        proposal: PendingIsrChange,
     },
 }
 
-impl Proposal {
+impl PendingIsrChange {
     /// Creates a proposal whose first attempt is in flight.
-    pub(super) fn new(change: AlterIsr, now: Now) -> Self {
+    pub(super) fn new(change: AlterIsr, now: MonotonicTime) -> Self {
         Self {
             change,
             in_flight: true,
@@ -117,7 +117,7 @@ impl IsrState {
         !matches!(self, Self::Committed { .. })
     }
 
-    fn proposal_mut(&mut self) -> Option<&mut Proposal> {
+    fn proposal_mut(&mut self) -> Option<&mut PendingIsrChange> {
         match self {
             Self::Committed { .. } => None,
             Self::PendingExpand { proposal, .. } | Self::PendingShrink { proposal, .. } => Some(proposal),
@@ -125,7 +125,7 @@ impl IsrState {
     }
 
     /// Returns the proposal if its retry is due, and marks it as in flight.
-    pub(super) fn retry(&mut self, now: Now) -> Option<AlterIsr> {
+    pub(super) fn retry(&mut self, now: MonotonicTime) -> Option<AlterIsr> {
         let proposal = self.proposal_mut()?;
         if proposal.in_flight || proposal.decided || now < proposal.retry_at {
             return None;
@@ -148,9 +148,9 @@ impl IsrState {
     /// delivers it, nothing more is proposed, and the members of both the old and the new ISR count.
     pub(super) fn decided(&mut self, change: &AlterIsr, members: &[BrokerId]) {
         let isr = self.committed().to_vec();
-        let proposal = Proposal {
+        let proposal = PendingIsrChange {
             decided: true,
-            ..Proposal::new(change.clone(), Now::default())
+            ..PendingIsrChange::new(change.clone(), MonotonicTime::default())
         };
         // A change adds at most one follower.
         let joining = members.iter().copied().find(|id| !isr.contains(id));
@@ -169,7 +169,7 @@ impl IsrState {
     }
 
     /// Handles a rejected or unanswered proposal. The leader retries it, waits for the metadata, or drops it.
-    pub(super) fn failed(&mut self, error: IsrError, now: Now) {
+    pub(super) fn failed(&mut self, error: IsrError, now: MonotonicTime) {
         let Some(proposal) = self.proposal_mut().filter(|proposal| !proposal.decided) else {
             return;
         };

@@ -8,13 +8,14 @@ use protocol::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch};
 use storage::CompactionProgress;
 
 use super::{
-    Assignment,
+    PartitionAssignment,
     facts::{EpochLookup, EventContext},
-    isr::{IsrState, Proposal},
+    isr::{IsrState, PendingIsrChange},
     progress::FollowerProgress,
 };
 use crate::{
-    AlterIsr, AlteredPartition, FetchVerdict, FollowerFetch, FollowerStatus, IsrError, LogPosition, Now,
+    AlterIsr, AlteredPartition, FollowerFetch, FollowerFetchDecision, FollowerStatus, IsrError, LogPosition,
+    MonotonicTime,
     error::{FollowerFetchError, RoleError},
 };
 
@@ -33,14 +34,14 @@ pub struct LeaderState {
     followers: BTreeMap<BrokerId, FollowerProgress>,
     min_isr: usize,
     lag_max: Duration,
-    last_tick: Now,
+    last_tick: MonotonicTime,
 }
 
 impl LeaderState {
     pub(super) fn new(
         me: BrokerId,
         lag_max: Duration,
-        assignment: &Assignment<'_>,
+        assignment: &PartitionAssignment<'_>,
         facts: &EventContext<'_>,
     ) -> Self {
         let registration = assignment.registration;
@@ -63,7 +64,7 @@ impl LeaderState {
     }
 
     /// Applies a newer registration or newer configuration within the same leader epoch.
-    pub(super) fn update(&mut self, assignment: &Assignment<'_>, facts: &EventContext<'_>) {
+    pub(super) fn update(&mut self, assignment: &PartitionAssignment<'_>, facts: &EventContext<'_>) {
         self.my_epoch = assignment.my_epoch;
         self.min_isr = assignment.min_isr;
         let registration = assignment.registration;
@@ -90,7 +91,7 @@ impl LeaderState {
     }
 
     /// Restarts the lag timer of lagging ISR members, so that a new member gets the full `replica.lag.time.max.ms`.
-    fn reset_member_lag(&mut self, now: Now) {
+    fn reset_member_lag(&mut self, now: MonotonicTime) {
         for (id, progress) in &mut self.followers {
             if self.isr.committed().contains(id) && !progress.keeps_up(now, self.lag_max) {
                 progress.reset_lag(now);
@@ -129,7 +130,7 @@ impl LeaderState {
         removed_below: Offset,
         epochs: &dyn EpochLookup,
         facts: &EventContext<'_>,
-    ) -> Result<FetchVerdict, FollowerFetchError> {
+    ) -> Result<FollowerFetchDecision, FollowerFetchError> {
         self.check_epoch(Some(fetch.leader_epoch))?;
         let is_in_isr = self.isr.maximal().any(|id| id == from);
         let is_electable = is_in_isr || self.elr.contains(&from);
@@ -139,7 +140,7 @@ impl LeaderState {
         let current = progress.broker_epoch().max(facts.brokers.epoch(from));
         if let Some(current) = current.filter(|&current| broker_epoch < current) {
             return Err(FollowerFetchError::StaleBrokerEpoch {
-                asked: broker_epoch,
+                requested: broker_epoch,
                 current,
             });
         }
@@ -151,16 +152,16 @@ impl LeaderState {
         if position.log_end < facts.log.start {
             return Err(out_of_range);
         }
-        if let Some(asked) = position.last_epoch {
-            match epochs.end_offset_for_epoch(asked) {
+        if let Some(requested) = position.last_epoch {
+            match epochs.end_offset_for_epoch(requested) {
                 None => {
-                    return Ok(FetchVerdict::Diverged {
+                    return Ok(FollowerFetchDecision::Diverged {
                         epoch: None,
                         end_offset: facts.log.start,
                     });
                 }
-                Some((epoch, end_offset)) if epoch != asked || end_offset < position.log_end => {
-                    return Ok(FetchVerdict::Diverged {
+                Some((epoch, end_offset)) if epoch != requested || end_offset < position.log_end => {
+                    return Ok(FollowerFetchDecision::Diverged {
                         epoch: Some(epoch),
                         end_offset,
                     });
@@ -176,14 +177,14 @@ impl LeaderState {
             is_first_fetch && ends_in_removed_range(position, facts.log.start, removed_below);
         if !keeps_log && (position.log_start > facts.log.start || may_miss_markers) {
             // Appending cannot complete this log. Followers of every release empty their log on this verdict.
-            return Ok(FetchVerdict::Diverged {
+            return Ok(FollowerFetchDecision::Diverged {
                 epoch: Some(self.epoch),
                 end_offset: facts.log.start,
             });
         }
         if !keeps_log && cannot_be_compared(position, facts.log.start, epochs) {
             // The follower empties its log, and then restarts at this one's start.
-            return Ok(FetchVerdict::Diverged {
+            return Ok(FollowerFetchDecision::Diverged {
                 epoch: None,
                 end_offset: facts.log.start,
             });
@@ -196,7 +197,7 @@ impl LeaderState {
             return Err(FollowerFetchError::IncompleteLog);
         }
         progress.acknowledged(broker_epoch, position, facts.log.end, facts.now);
-        Ok(FetchVerdict::Continue {
+        Ok(FollowerFetchDecision::Continue {
             next: position.log_end,
         })
     }
@@ -233,7 +234,7 @@ impl LeaderState {
         self.isr = IsrState::PendingExpand {
             isr,
             joining: from,
-            proposal: Proposal::new(change.clone(), facts.now),
+            proposal: PendingIsrChange::new(change.clone(), facts.now),
         };
         Some(change)
     }
@@ -298,7 +299,7 @@ impl LeaderState {
         self.isr = IsrState::PendingShrink {
             isr,
             leaving,
-            proposal: Proposal::new(change.clone(), facts.now),
+            proposal: PendingIsrChange::new(change.clone(), facts.now),
         };
         Some(change)
     }
@@ -355,8 +356,8 @@ impl LeaderState {
         }
     }
 
-    pub(super) fn check_epoch(&self, asked: Option<LeaderEpoch>) -> Result<(), RoleError> {
-        super::check_epoch(asked, self.epoch)
+    pub(super) fn check_epoch(&self, requested: Option<LeaderEpoch>) -> Result<(), RoleError> {
+        super::check_epoch(requested, self.epoch)
     }
 
     /// Returns the leader epoch.

@@ -5,12 +5,12 @@ use std::time::Duration;
 use protocol::{BrokerEpoch, Offset};
 use storage::CompactionProgress;
 
-use crate::{FollowerStatus, LogPosition, Now};
+use crate::{FollowerStatus, LogPosition, MonotonicTime};
 
 /// The leader's log end offset at a point in time. Once the follower has reached `end`, it counts as caught up at `at`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct CatchUpMark {
-    at: Now,
+struct CatchUpSample {
+    at: MonotonicTime,
     end: Offset,
 }
 
@@ -28,14 +28,14 @@ pub struct FollowerProgress {
     log_start: Option<Offset>,
     condition: Option<FollowerStatus>,
     compaction: CompactionProgress,
-    mark: CatchUpMark,
-    caught_up_at: Option<Now>,
+    mark: CatchUpSample,
+    caught_up_at: Option<MonotonicTime>,
 }
 
 impl FollowerProgress {
     /// Creates the progress of a follower that has not fetched yet, while the leader's log ends at `end`. An ISR member
     /// counts as caught up at `now`.
-    pub(super) fn before_first_fetch(in_sync: bool, end: Offset, now: Now) -> Self {
+    pub(super) fn before_first_fetch(in_sync: bool, end: Offset, now: MonotonicTime) -> Self {
         Self {
             broker_epoch: None,
             durable: None,
@@ -43,7 +43,7 @@ impl FollowerProgress {
             log_start: None,
             condition: None,
             compaction: CompactionProgress::default(),
-            mark: CatchUpMark { at: now, end },
+            mark: CatchUpSample { at: now, end },
             caught_up_at: in_sync.then_some(now),
         }
     }
@@ -54,7 +54,7 @@ impl FollowerProgress {
         broker_epoch: BrokerEpoch,
         position: LogPosition,
         leader_end: Offset,
-        now: Now,
+        now: MonotonicTime,
     ) {
         let durable = position.durable.min(position.log_end);
         if self.broker_epoch != Some(broker_epoch) {
@@ -71,7 +71,7 @@ impl FollowerProgress {
         self.durable = Some(durable);
         self.log_end = Some(position.log_end);
         self.log_start = Some(position.log_start);
-        let here = CatchUpMark {
+        let here = CatchUpSample {
             at: now,
             end: leader_end,
         };
@@ -116,12 +116,12 @@ impl FollowerProgress {
     }
 
     /// Counts the follower as caught up now, because it is joining the ISR or the leader itself was paused.
-    pub(super) fn reset_lag(&mut self, now: Now) {
+    pub(super) fn reset_lag(&mut self, now: MonotonicTime) {
         self.caught_up_at = self.caught_up_at.max(Some(now));
     }
 
     /// Whether the follower was caught up within the last `lag_max`.
-    pub(super) fn keeps_up(&self, now: Now, lag_max: Duration) -> bool {
+    pub(super) fn keeps_up(&self, now: MonotonicTime, lag_max: Duration) -> bool {
         self.caught_up_at.is_some_and(|at| now.since(at) <= lag_max)
     }
 

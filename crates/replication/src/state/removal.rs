@@ -6,7 +6,7 @@
 use protocol::{BrokerId, LeaderEpoch, Offset};
 use storage::{CompactionProgress, RemovalBounds};
 
-use super::{Effects, EventContext, LogView, PartitionState, Role};
+use super::{EventContext, LogView, PartitionEffects, PartitionState, Role};
 
 impl PartitionState {
     /// This replica's cleaner has made progress, or its log was replaced by a copy that is less compacted.
@@ -14,7 +14,7 @@ impl PartitionState {
         &mut self,
         progress: CompactionProgress,
         facts: &EventContext<'_>,
-    ) -> Effects {
+    ) -> PartitionEffects {
         self.compaction = capped(progress, facts.log.end);
         self.on_log_progress(facts)
     }
@@ -27,7 +27,7 @@ impl PartitionState {
         leader_epoch: LeaderEpoch,
         progress: CompactionProgress,
         facts: &EventContext<'_>,
-    ) -> Effects {
+    ) -> PartitionEffects {
         if let Ok(leader) = self.leader_mut()
             && leader.epoch() == leader_epoch
         {

@@ -15,11 +15,12 @@ use metadata::PartitionRegistration;
 use protocol::{BrokerEpoch, BrokerId, DirectoryId, LeaderEpoch, Offset, PartitionEpoch};
 
 use super::{
-    Assignment, BrokerLookup, Effects, EpochLookup, EventContext, LogView, PartitionState, Transition,
+    BrokerLookup, EpochLookup, EventContext, LogView, PartitionAssignment, PartitionEffects, PartitionState,
+    RoleTransition,
 };
 use crate::{
-    AlterIsr, AlteredPartition, FetchVerdict, FollowerFetch, FollowerFetchError, FollowerStatus, IsrError,
-    LogPosition, Now,
+    AlterIsr, AlteredPartition, FollowerFetch, FollowerFetchDecision, FollowerFetchError, FollowerStatus,
+    IsrError, LogPosition, MonotonicTime,
 };
 
 const ME: BrokerId = BrokerId(1);
@@ -27,7 +28,7 @@ const TWO: BrokerId = BrokerId(2);
 const THREE: BrokerId = BrokerId(3);
 const LAG_MAX: Duration = Duration::from_secs(30);
 /// The verdict that empties a follower's log.
-const RESET: FetchVerdict = FetchVerdict::Diverged {
+const RESET: FollowerFetchDecision = FollowerFetchDecision::Diverged {
     epoch: Some(LeaderEpoch(5)),
     end_offset: Offset(0),
 };
@@ -108,7 +109,7 @@ struct Replica {
     log: LogView,
     cluster: Cluster,
     epochs: Epochs,
-    now: Now,
+    now: MonotonicTime,
 }
 
 impl Replica {
@@ -119,12 +120,12 @@ impl Replica {
             log,
             cluster: Cluster::default(),
             epochs: Epochs(vec![(4, end), (5, end)]),
-            now: Now(1_000),
+            now: MonotonicTime(1_000),
         };
         let (transition, _) = replica.apply(&record(Some(ME), 5, 7, isr));
         assert_eq!(
             transition,
-            Transition::BecameLeader {
+            RoleTransition::BecameLeader {
                 epoch: LeaderEpoch(5),
                 start: Offset(end)
             }
@@ -132,7 +133,7 @@ impl Replica {
         replica
     }
 
-    fn apply(&mut self, record: &PartitionRegistration) -> (Transition, Effects) {
+    fn apply(&mut self, record: &PartitionRegistration) -> (RoleTransition, PartitionEffects) {
         self.apply_with(record, 2, true)
     }
 
@@ -142,8 +143,8 @@ impl Replica {
         record: &PartitionRegistration,
         min_isr: usize,
         may_lead: bool,
-    ) -> (Transition, Effects) {
-        let assignment = Assignment {
+    ) -> (RoleTransition, PartitionEffects) {
+        let assignment = PartitionAssignment {
             registration: record,
             my_epoch: epoch_of(ME),
             may_lead,
@@ -157,7 +158,7 @@ impl Replica {
         self.state.apply_registration(&assignment, &facts)
     }
 
-    fn appended(&mut self, end: i64, durable: i64) -> Effects {
+    fn appended(&mut self, end: i64, durable: i64) -> PartitionEffects {
         self.log = log(end, durable);
         self.epochs = Epochs(vec![(4, self.state.leader().unwrap().start().0), (5, end)]);
         let facts = EventContext {
@@ -176,7 +177,7 @@ impl Replica {
         last_epoch: Option<i32>,
         end: i64,
         durable: i64,
-    ) -> Result<(FetchVerdict, Effects), FollowerFetchError> {
+    ) -> Result<(FollowerFetchDecision, PartitionEffects), FollowerFetchError> {
         let facts = EventContext {
             log: self.log,
             brokers: &self.cluster,
@@ -196,7 +197,12 @@ impl Replica {
     }
 
     /// A fetch of this leader epoch from a follower that holds `start..end`, all of the epoch before.
-    fn fetch_holding(&mut self, from: BrokerId, start: i64, end: i64) -> (FetchVerdict, Effects) {
+    fn fetch_holding(
+        &mut self,
+        from: BrokerId,
+        start: i64,
+        end: i64,
+    ) -> (FollowerFetchDecision, PartitionEffects) {
         self.try_fetch_holding(from, start, end).unwrap()
     }
 
@@ -205,7 +211,7 @@ impl Replica {
         from: BrokerId,
         start: i64,
         end: i64,
-    ) -> Result<(FetchVerdict, Effects), FollowerFetchError> {
+    ) -> Result<(FollowerFetchDecision, PartitionEffects), FollowerFetchError> {
         let fetch = FollowerFetch {
             leader_epoch: LeaderEpoch(5),
             position: LogPosition {
@@ -225,7 +231,7 @@ impl Replica {
     }
 
     /// Sends a valid fetch that acknowledges the offsets below `end`.
-    fn ack(&mut self, from: BrokerId, end: i64) -> Effects {
+    fn ack(&mut self, from: BrokerId, end: i64) -> PartitionEffects {
         let last = if end <= self.state.leader().unwrap().start().0 {
             4
         } else {
@@ -234,12 +240,12 @@ impl Replica {
         let (verdict, effects) = self
             .fetch_in(from, epoch_of(from), 5, (end > 0).then_some(last), end, end)
             .unwrap();
-        assert_eq!(verdict, FetchVerdict::Continue { next: Offset(end) });
+        assert_eq!(verdict, FollowerFetchDecision::Continue { next: Offset(end) });
         effects
     }
 
     /// Reports whether a follower's disk is full, in this leader epoch.
-    fn condition(&mut self, from: BrokerId, lacks_room: bool) -> Effects {
+    fn condition(&mut self, from: BrokerId, lacks_room: bool) -> PartitionEffects {
         let facts = EventContext {
             log: self.log,
             brokers: &self.cluster,
@@ -254,7 +260,7 @@ impl Replica {
             .on_follower_condition(from, LeaderEpoch(5), condition, &facts)
     }
 
-    fn tick(&mut self) -> Effects {
+    fn tick(&mut self) -> PartitionEffects {
         let facts = EventContext {
             log: self.log,
             brokers: &self.cluster,
@@ -263,7 +269,7 @@ impl Replica {
         self.state.on_tick(&facts)
     }
 
-    fn decide(&mut self, change: &AlterIsr, outcome: Result<AlteredPartition, IsrError>) -> Effects {
+    fn decide(&mut self, change: &AlterIsr, outcome: Result<AlteredPartition, IsrError>) -> PartitionEffects {
         let facts = EventContext {
             log: self.log,
             brokers: &self.cluster,
@@ -283,9 +289,9 @@ impl Replica {
     }
 
     /// Time passes in ticks, with the given followers fetching at the log end.
-    fn pass(&mut self, span: Duration, heartbeats: &[BrokerId]) -> Effects {
+    fn pass(&mut self, span: Duration, heartbeats: &[BrokerId]) -> PartitionEffects {
         let until = self.now.after(span);
-        let mut last = Effects::default();
+        let mut last = PartitionEffects::default();
         while self.now < until && last.propose_isr.is_none() {
             self.now = self.now.after(Duration::from_millis(500));
             for &id in heartbeats {

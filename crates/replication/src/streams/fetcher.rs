@@ -10,16 +10,16 @@ use tokio::sync::mpsc;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::follower_stream::{AssignmentSerial, LaneChange, LaneCommand, LaneContext, LaneTask};
-use super::link::Link;
-use super::lost_leaders::LostLeaders;
+use super::link::LeaderLink;
+use super::lost_leaders::DisconnectedLeaders;
 use super::ports::{FollowerPartitions, LocalBroker};
-use super::stream_state::Lane;
+use super::stream_state::ReplicationLane;
 use crate::exchange::{FollowerSnapshot, ReplicaFetcher};
 
 /// The follower side of replication. It keeps one connection to each leader, with one stream for in-sync replicas and
 /// one for replicas that are catching up. Dropping it closes all streams.
 pub struct FetcherManager {
-    shared: Arc<Shared>,
+    shared: Arc<FetcherManagerInner>,
     _stop: DropGuard,
 }
 
@@ -29,25 +29,25 @@ impl std::fmt::Debug for FetcherManager {
     }
 }
 
-struct Shared {
+struct FetcherManagerInner {
     local: Arc<dyn LocalBroker>,
     partitions: Arc<dyn FollowerPartitions>,
     runtime: Handle,
     stop: CancellationToken,
     places: Mutex<LaneAssignments>,
-    lost: LostLeaders,
+    lost: DisconnectedLeaders,
 }
 
 #[derive(Default)]
 struct LaneAssignments {
-    leaders: HashMap<BrokerId, Lanes>,
+    leaders: HashMap<BrokerId, LeaderLanes>,
     partitions: HashMap<TopicPartition, LaneAssignment>,
     serial: u64,
 }
 
 /// The command queues of the two lanes to one leader. They are unbounded, because only role changes in the metadata
 /// fill them, and the tasks that drain them never wait for a disk.
-struct Lanes {
+struct LeaderLanes {
     in_sync: mpsc::UnboundedSender<LaneCommand>,
     catching_up: mpsc::UnboundedSender<LaneCommand>,
 }
@@ -58,7 +58,7 @@ struct LaneAssignment {
     leader_epoch: LeaderEpoch,
     /// Whether the metadata has the replica in the ISR.
     in_sync: bool,
-    lane: Lane,
+    lane: ReplicationLane,
     serial: AssignmentSerial,
 }
 
@@ -68,11 +68,12 @@ impl LaneAssignment {
             leader, leader_epoch, ..
         } = following;
         // A replica that has reached the high watermark moves to the in-sync lane before it joins the ISR.
-        let ahead = old.is_some_and(|old| old.lane == Lane::InSync && !old.in_sync && old.leader == leader);
+        let ahead = old
+            .is_some_and(|old| old.lane == ReplicationLane::InSync && !old.in_sync && old.leader == leader);
         let lane = if following.in_sync || ahead {
-            Lane::InSync
+            ReplicationLane::InSync
         } else {
-            Lane::CatchingUp
+            ReplicationLane::CatchingUp
         };
         Self {
             leader,
@@ -96,13 +97,13 @@ impl FetcherManager {
     /// Panics outside a tokio runtime.
     pub fn new(local: Arc<dyn LocalBroker>, partitions: Arc<dyn FollowerPartitions>) -> Self {
         let stop = CancellationToken::new();
-        let shared = Shared {
+        let shared = FetcherManagerInner {
             local,
             partitions,
             runtime: Handle::current(),
             stop: stop.clone(),
             places: Mutex::default(),
-            lost: LostLeaders::default(),
+            lost: DisconnectedLeaders::default(),
         };
         Self {
             shared: Arc::new(shared),
@@ -111,7 +112,7 @@ impl FetcherManager {
     }
 
     /// Returns a live view of the leaders whose streams have just broken.
-    pub fn lost_leaders(&self) -> LostLeaders {
+    pub fn lost_leaders(&self) -> DisconnectedLeaders {
         self.shared.lost.clone()
     }
 
@@ -147,12 +148,12 @@ impl ReplicaFetcher for FetcherManager {
             lanes.send(old.lane, LaneCommand::Unassign(partition));
         }
         if let Some(place) = new {
-            Shared::assign(shared, &mut places, partition, place);
+            FetcherManagerInner::assign(shared, &mut places, partition, place);
         }
     }
 }
 
-impl Shared {
+impl FetcherManagerInner {
     fn assign(
         shared: &Arc<Self>,
         places: &mut LaneAssignments,
@@ -176,9 +177,13 @@ impl Shared {
         );
     }
 
-    fn open(shared: &Arc<Self>, leader: BrokerId) -> Lanes {
-        let link = Arc::new(Link::new(leader, shared.local.dialer(), shared.lost.clone()));
-        let lane = |lane: Lane| {
+    fn open(shared: &Arc<Self>, leader: BrokerId) -> LeaderLanes {
+        let link = Arc::new(LeaderLink::new(
+            leader,
+            shared.local.dialer(),
+            shared.lost.clone(),
+        ));
+        let lane = |lane: ReplicationLane| {
             let (commands, queue) = mpsc::unbounded_channel();
             let weak = Arc::downgrade(shared);
             let task = LaneTask::new(LaneContext {
@@ -191,13 +196,13 @@ impl Shared {
             shared.runtime.spawn(task.run(queue, shared.stop.clone()));
             commands
         };
-        Lanes {
-            in_sync: lane(Lane::InSync),
-            catching_up: lane(Lane::CatchingUp),
+        LeaderLanes {
+            in_sync: lane(ReplicationLane::InSync),
+            catching_up: lane(ReplicationLane::CatchingUp),
         }
     }
 
-    fn on_move(weak: &Weak<Self>, moved: LaneChange, from: Lane) {
+    fn on_move(weak: &Weak<Self>, moved: LaneChange, from: ReplicationLane) {
         let Some(shared) = weak.upgrade() else {
             return;
         };
@@ -206,7 +211,7 @@ impl Shared {
         let place = places.partitions.get(&moved.partition).copied();
         if let Some(place) = place.filter(|place| place.serial == moved.serial) {
             let lane = from.other();
-            tracing::debug!(partition = %moved.partition, lane = lane.name(), "the replica moves to the other replication stream");
+            tracing::debug!(partition = %moved.partition, lane = lane.name(), "moving the replica to the other replication lane");
             Self::assign(
                 &shared,
                 &mut places,
@@ -217,11 +222,11 @@ impl Shared {
     }
 }
 
-impl Lanes {
-    fn send(&self, lane: Lane, command: LaneCommand) {
+impl LeaderLanes {
+    fn send(&self, lane: ReplicationLane, command: LaneCommand) {
         let commands = match lane {
-            Lane::InSync => &self.in_sync,
-            Lane::CatchingUp => &self.catching_up,
+            ReplicationLane::InSync => &self.in_sync,
+            ReplicationLane::CatchingUp => &self.catching_up,
         };
         // This fails only after the lanes have been stopped.
         let _ = commands.send(command);

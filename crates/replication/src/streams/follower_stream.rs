@@ -16,14 +16,14 @@ use tonic::Status;
 
 use super::changed_partitions::ChangedPartitions;
 use super::grpc::{self, LeaderMessages};
-use super::in_flight::InFlight;
-use super::link::{LeaderChannel, Link};
-use super::ports::{FollowerPartitions, LocalBroker, Subscription};
-use super::stream_state::{FollowerStream, Lane, LogOperation, StreamMessage};
-use super::timer::Timer;
+use super::in_flight::InFlightFutures;
+use super::link::{LeaderChannel, LeaderLink};
+use super::ports::{FollowerPartitions, LocalBroker, SubscriptionGuard};
+use super::stream_state::{FollowerStream, LogOperation, ReplicationLane, StreamMessage};
+use super::timer::DeadlineTimer;
 use super::wire::{PartitionUpdate, partition_to_wire};
 use super::{HEARTBEAT, IDLE_TIMEOUT};
-use crate::Now;
+use crate::MonotonicTime;
 
 /// The maximum bytes of batches that a lane holds, plus one batch. Each limit fits in a stream's HTTP/2 window, and
 /// both together fit in the connection's.
@@ -64,8 +64,8 @@ pub(super) struct LaneChange {
 
 /// The dependencies of a lane's task.
 pub(super) struct LaneContext {
-    pub(super) lane: Lane,
-    pub(super) link: Arc<Link>,
+    pub(super) lane: ReplicationLane,
+    pub(super) link: Arc<LeaderLink>,
     pub(super) local: Arc<dyn LocalBroker>,
     pub(super) partitions: Arc<dyn FollowerPartitions>,
     /// Called when a partition must move to the other lane, after this lane has released it.
@@ -73,7 +73,7 @@ pub(super) struct LaneContext {
 }
 
 /// The result of a completed log operation.
-enum CompletedWork {
+enum CompletedLogOperation {
     Appended {
         partition: TopicPartition,
         generation: StreamGeneration,
@@ -86,7 +86,7 @@ enum CompletedWork {
     },
 }
 
-struct Connection {
+struct LeaderConnection {
     channel: Arc<LeaderChannel>,
     inbound: LeaderMessages,
     outbound: mpsc::Sender<FollowerMessage>,
@@ -101,17 +101,17 @@ enum StreamState {
     Down {
         retry_at: Instant,
     },
-    Opening(BoxFuture<'static, Result<Box<Connection>, Status>>),
-    Up(Box<Connection>),
+    Opening(BoxFuture<'static, Result<Box<LeaderConnection>, Status>>),
+    Up(Box<LeaderConnection>),
 }
 
 /// An event that wakes the lane's task.
-enum Event {
+enum LaneEvent {
     Command(LaneCommand),
-    CompletedWork(CompletedWork),
+    CompletedWork(CompletedLogOperation),
     ChangedPartitions,
     Timer,
-    Opened(Result<Box<Connection>, Status>),
+    Opened(Result<Box<LeaderConnection>, Status>),
     Message(Result<Option<LeaderMessage>, Status>),
     RoomToSend,
 }
@@ -123,8 +123,8 @@ pub(super) struct LaneTask {
     stream: StreamState,
     began: Instant,
     moved: Arc<ChangedPartitions>,
-    assigned: HashMap<TopicPartition, (AssignmentSerial, Option<Subscription>)>,
-    in_flight: InFlight<CompletedWork>,
+    assigned: HashMap<TopicPartition, (AssignmentSerial, Option<SubscriptionGuard>)>,
+    in_flight: InFlightFutures<CompletedLogOperation>,
     failures: u32,
     /// Whether the outbound channel is full.
     full: bool,
@@ -133,18 +133,18 @@ pub(super) struct LaneTask {
 impl LaneTask {
     pub(super) fn new(context: LaneContext) -> Self {
         let window = match context.lane {
-            Lane::InSync => IN_SYNC_WINDOW_BYTES,
-            Lane::CatchingUp => CATCHING_UP_WINDOW_BYTES,
+            ReplicationLane::InSync => IN_SYNC_WINDOW_BYTES,
+            ReplicationLane::CatchingUp => CATCHING_UP_WINDOW_BYTES,
         };
         let began = Instant::now();
         Self {
-            state: FollowerStream::new(context.link.leader(), context.lane, window, Now(0)),
+            state: FollowerStream::new(context.link.leader(), context.lane, window, MonotonicTime(0)),
             context,
             stream: StreamState::Idle,
             began,
             moved: Arc::default(),
             assigned: HashMap::new(),
-            in_flight: InFlight::new(),
+            in_flight: InFlightFutures::new(),
             failures: 0,
             full: false,
         }
@@ -156,7 +156,7 @@ impl LaneTask {
         mut commands: mpsc::UnboundedReceiver<LaneCommand>,
         stop: CancellationToken,
     ) {
-        let mut timer = Timer::default();
+        let mut timer = DeadlineTimer::default();
         let mut stopped = std::pin::pin!(stop.cancelled());
         loop {
             self.advance();
@@ -165,34 +165,34 @@ impl LaneTask {
             let event = tokio::select! {
                 () = &mut stopped => return,
                 command = commands.recv() => match command {
-                    Some(command) => Event::Command(command),
+                    Some(command) => LaneEvent::Command(command),
                     None => return,
                 },
-                done = self.in_flight.next() => Event::CompletedWork(done),
-                () = self.moved.wait() => Event::ChangedPartitions,
+                done = self.in_flight.next() => LaneEvent::CompletedWork(done),
+                () = self.moved.wait() => LaneEvent::ChangedPartitions,
                 event = next_event(&mut self.stream, self.full) => event,
-                () = timer.no_later_than(deadline) => Event::Timer,
+                () = timer.no_later_than(deadline) => LaneEvent::Timer,
             };
             self.take(event);
             // Drain the queued commands, so that they go into the same message to the leader.
             while let Ok(command) = commands.try_recv() {
-                self.take(Event::Command(command));
+                self.take(LaneEvent::Command(command));
             }
         }
     }
 
-    fn now(&self) -> Now {
-        Now(self.began.elapsed().as_millis() as u64)
+    fn now(&self) -> MonotonicTime {
+        MonotonicTime(self.began.elapsed().as_millis() as u64)
     }
 
-    fn instant(&self, at: Now) -> Instant {
+    fn instant(&self, at: MonotonicTime) -> Instant {
         self.began + Duration::from_millis(at.0)
     }
 
-    fn take(&mut self, event: Event) {
+    fn take(&mut self, event: LaneEvent) {
         let now = self.now();
         match event {
-            Event::Command(LaneCommand::Assign {
+            LaneEvent::Command(LaneCommand::Assign {
                 partition,
                 leader_epoch,
                 serial,
@@ -211,14 +211,14 @@ impl LaneTask {
                     *retry_at = (*retry_at).min(Instant::now() + RECONNECT_MIN);
                 }
             }
-            Event::Command(LaneCommand::Unassign(partition)) => {
+            LaneEvent::Command(LaneCommand::Unassign(partition)) => {
                 self.assigned.remove(&partition);
                 self.state.unassign(partition);
             }
-            Event::Command(LaneCommand::SetMoving(partition, is_moving)) => {
+            LaneEvent::Command(LaneCommand::SetMoving(partition, is_moving)) => {
                 self.state.set_moving(partition, is_moving, now);
             }
-            Event::CompletedWork(CompletedWork::Appended {
+            LaneEvent::CompletedWork(CompletedLogOperation::Appended {
                 partition,
                 generation,
                 bytes,
@@ -226,31 +226,31 @@ impl LaneTask {
             }) => self
                 .state
                 .on_appended(partition, generation, bytes, appended, now),
-            Event::CompletedWork(CompletedWork::Repaired { partition, repaired }) => {
+            LaneEvent::CompletedWork(CompletedLogOperation::Repaired { partition, repaired }) => {
                 self.state.on_repaired(partition, repaired, now);
             }
-            Event::ChangedPartitions => {
+            LaneEvent::ChangedPartitions => {
                 for partition in self.moved.take() {
                     self.state.on_progress(partition);
                 }
             }
-            Event::Timer => {}
-            Event::Opened(Ok(connection)) => {
+            LaneEvent::Timer => {}
+            LaneEvent::Opened(Ok(connection)) => {
                 self.state.connected(now);
                 self.context.link.found();
                 self.full = false;
                 self.stream = StreamState::Up(connection);
             }
-            Event::Opened(Err(status)) => self.down(&status),
-            Event::Message(Ok(Some(message))) => self.on_message(message, now),
-            Event::Message(Ok(None)) => self.down(&Status::unavailable("the leader ended the stream")),
-            Event::Message(Err(status)) => self.down(&status),
-            Event::RoomToSend => self.full = false,
+            LaneEvent::Opened(Err(status)) => self.down(&status),
+            LaneEvent::Message(Ok(Some(message))) => self.on_message(message, now),
+            LaneEvent::Message(Ok(None)) => self.down(&Status::unavailable("the leader ended the stream")),
+            LaneEvent::Message(Err(status)) => self.down(&status),
+            LaneEvent::RoomToSend => self.full = false,
         }
         self.state.on_tick(now);
     }
 
-    fn on_message(&mut self, message: LeaderMessage, now: Now) {
+    fn on_message(&mut self, message: LeaderMessage, now: MonotonicTime) {
         self.failures = 0;
         self.state.on_leader_activity(now);
         if message.heartbeat {
@@ -295,7 +295,7 @@ impl LaneTask {
                 {
                     // A large message may be arriving, on this lane or the other.
                     self.state
-                        .on_leader_activity(Now(at.duration_since(self.began).as_millis() as u64));
+                        .on_leader_activity(MonotonicTime(at.duration_since(self.began).as_millis() as u64));
                 }
                 if self.state.is_silent(now) {
                     self.context.link.discard(&connection.channel);
@@ -317,7 +317,7 @@ impl LaneTask {
         }
     }
 
-    fn send_messages(&mut self, now: Now) {
+    fn send_messages(&mut self, now: MonotonicTime) {
         let StreamState::Up(connection) = &self.stream else {
             return;
         };
@@ -336,13 +336,13 @@ impl LaneTask {
 
     fn begin(&mut self, work: LogOperation) {
         let partitions = &self.context.partitions;
-        let done: BoxFuture<'static, CompletedWork> = match work {
+        let done: BoxFuture<'static, CompletedLogOperation> = match work {
             LogOperation::Append(append) => {
                 let (partition, generation, bytes) =
                     (append.partition, append.generation, append.batches.len());
                 let appending = partitions.append(append);
                 Box::pin(async move {
-                    CompletedWork::Appended {
+                    CompletedLogOperation::Appended {
                         partition,
                         generation,
                         bytes,
@@ -350,11 +350,11 @@ impl LaneTask {
                     }
                 })
             }
-            LogOperation::Repair(mend) => {
-                let partition = mend.partition;
-                let repairing = partitions.mend(mend);
+            LogOperation::Repair(repair) => {
+                let partition = repair.partition;
+                let repairing = partitions.repair(repair);
                 Box::pin(async move {
-                    CompletedWork::Repaired {
+                    CompletedLogOperation::Repaired {
                         partition,
                         repaired: repairing.await,
                     }
@@ -364,12 +364,12 @@ impl LaneTask {
         self.in_flight.push(done);
     }
 
-    fn open(&self) -> BoxFuture<'static, Result<Box<Connection>, Status>> {
+    fn open(&self) -> BoxFuture<'static, Result<Box<LeaderConnection>, Status>> {
         let channel = self.context.link.channel(&self.context.partitions.image());
         let link = Arc::clone(&self.context.link);
         let epoch = self.context.local.epoch();
         let hello = self.context.local.hello(self.context.link.leader());
-        let catching_up = self.context.lane == Lane::CatchingUp;
+        let catching_up = self.context.lane == ReplicationLane::CatchingUp;
         Box::pin(async move {
             let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
             let epoch = epoch.ok_or_else(|| Status::unavailable("this broker is not registered yet"))?;
@@ -415,7 +415,7 @@ impl LaneTask {
                     ..Default::default()
                 });
             };
-            Ok(Box::new(Connection {
+            Ok(Box::new(LeaderConnection {
                 channel,
                 inbound,
                 outbound,
@@ -447,18 +447,18 @@ impl LaneTask {
 }
 
 /// Waits for the next event of the stream itself. It is cancel-safe: no event is consumed unless it is returned.
-async fn next_event(stream: &mut StreamState, full: bool) -> Event {
+async fn next_event(stream: &mut StreamState, full: bool) -> LaneEvent {
     match stream {
         StreamState::Idle => std::future::pending().await,
         StreamState::Down { retry_at } => {
             sleep_until(*retry_at).await;
-            Event::Timer
+            LaneEvent::Timer
         }
-        StreamState::Opening(opening) => Event::Opened(opening.await),
+        StreamState::Opening(opening) => LaneEvent::Opened(opening.await),
         StreamState::Up(connection) => tokio::select! {
-            message = connection.inbound.message() => Event::Message(message),
+            message = connection.inbound.message() => LaneEvent::Message(message),
             // A closed channel also resolves this. The end of the stream is reported by `inbound`.
-            _ = connection.outbound.reserve(), if full => Event::RoomToSend,
+            _ = connection.outbound.reserve(), if full => LaneEvent::RoomToSend,
         },
     }
 }
@@ -469,7 +469,7 @@ fn to_wire(message: StreamMessage) -> FollowerMessage {
         fetches: message
             .fetches
             .into_iter()
-            .map(super::wire::Fetch::to_wire)
+            .map(super::wire::SessionFetch::to_wire)
             .collect(),
         credit: message.credit,
         stop: message.stop.into_iter().map(partition_to_wire).collect(),

@@ -7,9 +7,9 @@ use futures::stream::FuturesUnordered;
 /// A [`FuturesUnordered`] that avoids needless yields. The plain type yields to the runtime whenever it has polled all
 /// of its futures, and tokio then wakes a second worker. With one append at a time, that happens for every append. This
 /// set always contains one pending future that is never polled again.
-pub(super) struct InFlight<T>(FuturesUnordered<BoxFuture<'static, T>>);
+pub(super) struct InFlightFutures<T>(FuturesUnordered<BoxFuture<'static, T>>);
 
-impl<T: Send + 'static> InFlight<T> {
+impl<T: Send + 'static> InFlightFutures<T> {
     pub(super) fn new() -> Self {
         let set = Self(FuturesUnordered::new());
         set.push(Box::pin(std::future::pending()));
@@ -54,8 +54,8 @@ mod tests {
     fn a_task_that_waits_is_not_woken_before_the_end() {
         let wakes = Arc::new(Wakes::default());
         let waker = Waker::from(Arc::clone(&wakes));
-        let poll = |set: &mut InFlight<_>| pin!(set.next()).poll(&mut Context::from_waker(&waker));
-        let mut set = InFlight::new();
+        let poll = |set: &mut InFlightFutures<_>| pin!(set.next()).poll(&mut Context::from_waker(&waker));
+        let mut set = InFlightFutures::new();
         assert_eq!((poll(&mut set), set.len()), (Poll::Pending, 0));
 
         let (done, result) = oneshot::channel();

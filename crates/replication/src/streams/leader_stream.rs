@@ -16,14 +16,14 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::changed_partitions::ChangedPartitions;
-use super::in_flight::InFlight;
-use super::outbox::Outbox;
-use super::ports::{LeaderPartitions, LocalBroker, Subscription};
+use super::in_flight::InFlightFutures;
+use super::outbox::FollowerOutbox;
+use super::ports::{LeaderPartitions, LocalBroker, SubscriptionGuard};
 use super::stream_state::{FollowerReadRequest, LeaderAction, LeaderStream, LeaderView};
-use super::timer::Timer;
-use super::wire::{Fetch, PartitionUpdate, WireError, partition_from_wire};
+use super::timer::DeadlineTimer;
+use super::wire::{PartitionUpdate, SessionFetch, WireError, partition_from_wire};
 use super::{HEARTBEAT, IDLE_TIMEOUT};
-use crate::exchange::{FetchVerdict, FollowerFetch, FollowerStatus, LeaderOffsets, ReplicaRead};
+use crate::exchange::{FollowerFetch, FollowerFetchDecision, FollowerStatus, LeaderOffsets, ReplicaRead};
 
 /// The task starts no more reads while this many bytes wait to be sent.
 const OUTBOX_BYTES: usize = 2 << 20;
@@ -66,7 +66,7 @@ impl LeaderService {
     }
 
     /// Validates the hello in a stream's first message, and returns the follower that it identifies.
-    fn accept_hello(&self, first: &FollowerMessage) -> Result<Follower, Status> {
+    fn accept_hello(&self, first: &FollowerMessage) -> Result<FollowerIdentity, Status> {
         let hello = first.hello.as_ref().ok_or_else(|| {
             Status::invalid_argument("the first message of a replication stream must be a hello")
         })?;
@@ -75,7 +75,7 @@ impl LeaderService {
             .as_ref()
             .ok_or_else(|| Status::invalid_argument("the hello does not identify a node"))?;
         self.local.check(node)?;
-        let follower = Follower {
+        let follower = FollowerIdentity {
             id: BrokerId(node.node_id),
             epoch: BrokerEpoch(hello.broker_epoch),
             tells_log_start: hello.tells_log_start,
@@ -89,7 +89,7 @@ impl LeaderService {
 
 /// The broker incarnation at the other end of a stream.
 #[derive(Clone, Copy, Debug)]
-struct Follower {
+struct FollowerIdentity {
     id: BrokerId,
     epoch: BrokerEpoch,
     tells_log_start: bool,
@@ -98,7 +98,7 @@ struct Follower {
     catching_up: bool,
 }
 
-impl Follower {
+impl FollowerIdentity {
     /// Checks the follower's broker epoch against the metadata.
     fn check(self, image: &ClusterImage) -> Result<(), Status> {
         let Self { id, epoch, .. } = self;
@@ -135,13 +135,13 @@ impl Replication for LeaderService {
             follower,
             partitions: Arc::clone(&self.partitions),
         };
-        let task = StreamTask {
+        let task = LeaderStreamTask {
             view,
             state: LeaderStream::new(),
             moved: Arc::default(),
             subscriptions: HashMap::new(),
-            reads: InFlight::new(),
-            outbox: Outbox::default(),
+            reads: InFlightFutures::new(),
+            outbox: FollowerOutbox::default(),
             last_received: Instant::now(),
             sent: Instant::now(),
             resume_at: None,
@@ -168,12 +168,16 @@ impl Replication for LeaderService {
 
 /// The leader's partitions, as seen by one follower's stream.
 struct FollowerPartitionView {
-    follower: Follower,
+    follower: FollowerIdentity,
     partitions: Arc<dyn LeaderPartitions>,
 }
 
 impl LeaderView for FollowerPartitionView {
-    fn fetch(&self, partition: TopicPartition, fetch: &FollowerFetch) -> Result<FetchVerdict, ErrorCode> {
+    fn fetch(
+        &self,
+        partition: TopicPartition,
+        fetch: &FollowerFetch,
+    ) -> Result<FollowerFetchDecision, ErrorCode> {
         self.partitions
             .fetch(self.follower.id, self.follower.epoch, partition, fetch)
     }
@@ -217,13 +221,13 @@ impl LeaderView for FollowerPartitionView {
 
 type ReadOutcome = (FollowerReadRequest, Result<ReplicaRead, ErrorCode>);
 
-struct StreamTask {
+struct LeaderStreamTask {
     view: FollowerPartitionView,
     state: LeaderStream,
     moved: Arc<ChangedPartitions>,
-    subscriptions: HashMap<TopicPartition, Subscription>,
-    reads: InFlight<ReadOutcome>,
-    outbox: Outbox,
+    subscriptions: HashMap<TopicPartition, SubscriptionGuard>,
+    reads: InFlightFutures<ReadOutcome>,
+    outbox: FollowerOutbox,
     last_received: Instant,
     sent: Instant,
     /// The time at which throttled partitions are checked again, if there are any.
@@ -233,7 +237,7 @@ struct StreamTask {
     reads_max: usize,
 }
 
-impl StreamTask {
+impl LeaderStreamTask {
     /// Runs until the follower closes the stream or an error occurs.
     async fn run(
         mut self,
@@ -242,7 +246,7 @@ impl StreamTask {
         outbound: mpsc::Sender<Result<LeaderMessage, Status>>,
     ) -> Result<(), Status> {
         self.on_message(first)?;
-        let mut timer = Timer::default();
+        let mut timer = DeadlineTimer::default();
         loop {
             self.serve();
             let deadline = self.next_deadline();
@@ -306,7 +310,7 @@ impl StreamTask {
         }
         self.state.on_credit(message.credit);
         for fetch in &message.fetches {
-            let fetch = Fetch::from_wire(fetch).map_err(malformed)?;
+            let fetch = SessionFetch::from_wire(fetch).map_err(malformed)?;
             let update = self.state.on_fetch(&fetch, &self.view);
             self.enqueue(update);
             self.subscribe(fetch.partition);

@@ -7,9 +7,9 @@ use metadata::ClusterImage;
 use parking_lot::Mutex;
 use protocol::BrokerId;
 use tonic::transport::Channel;
-use transport::{Dialer, LastRead};
+use transport::{Dialer, LastReadTime};
 
-use super::lost_leaders::LostLeaders;
+use super::lost_leaders::DisconnectedLeaders;
 use super::{CONNECTION_WINDOW_BYTES, FRAME_BYTES, STREAM_WINDOW_BYTES};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -22,7 +22,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) struct LeaderChannel {
     address: String,
     pub(super) channel: Channel,
-    pub(super) last_read: LastRead,
+    pub(super) last_read: LastReadTime,
 }
 
 /// The reason why a leader cannot be connected to.
@@ -43,15 +43,15 @@ pub(super) enum LinkError {
 
 /// The connection to one leader, at the address that the metadata gives.
 #[derive(Debug)]
-pub(super) struct Link {
+pub(super) struct LeaderLink {
     leader: BrokerId,
     dialer: Dialer,
-    lost: LostLeaders,
+    lost: DisconnectedLeaders,
     channel: Mutex<Option<Arc<LeaderChannel>>>,
 }
 
-impl Link {
-    pub(super) fn new(leader: BrokerId, dialer: Dialer, lost: LostLeaders) -> Self {
+impl LeaderLink {
+    pub(super) fn new(leader: BrokerId, dialer: Dialer, lost: DisconnectedLeaders) -> Self {
         Self {
             leader,
             dialer,
@@ -104,7 +104,7 @@ fn open(dialer: &Dialer, address: &str) -> Result<LeaderChannel, tonic::transpor
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_frame_size(FRAME_BYTES);
-    let last_read = LastRead::default();
+    let last_read = LastReadTime::default();
     Ok(LeaderChannel {
         address: address.to_owned(),
         channel: dialer.connect_lazy_monitored(&endpoint, last_read.clone()),

@@ -16,9 +16,9 @@ pub const LOST_FOR: Duration = Duration::from_millis(300);
 
 /// The leaders whose streams are broken, and when each broke. Clones share the same state.
 #[derive(Clone, Debug, Default)]
-pub struct LostLeaders(Arc<Mutex<HashMap<BrokerId, Instant>>>);
+pub struct DisconnectedLeaders(Arc<Mutex<HashMap<BrokerId, Instant>>>);
 
-impl LostLeaders {
+impl DisconnectedLeaders {
     /// Returns the time until which `leader` counts as lost, or `None` if it does not.
     pub fn lost_until(&self, leader: BrokerId) -> Option<Instant> {
         let until = *self.0.lock().get(&leader)? + LOST_FOR;
@@ -47,7 +47,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_leader_is_lost_for_a_moment_or_until_it_is_found() {
-        let lost = LostLeaders::default();
+        let lost = DisconnectedLeaders::default();
         let (one, two) = (BrokerId(1), BrokerId(2));
         assert_eq!(lost.lost_until(one), None);
         lost.lost(one);

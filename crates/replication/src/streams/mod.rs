@@ -28,8 +28,8 @@ pub mod wire;
 pub use fetcher::FetcherManager;
 pub use grpc::{ReplicationServer, replication_server};
 pub use leader_stream::LeaderService;
-pub use lost_leaders::{LOST_FOR, LostLeaders};
-pub use ports::{FollowerPartitions, LeaderPartitions, LocalBroker, Subscription};
+pub use lost_leaders::{DisconnectedLeaders, LOST_FOR};
+pub use ports::{FollowerPartitions, LeaderPartitions, LocalBroker, SubscriptionGuard};
 
 /// The heartbeat interval: the longest time for which either side of a stream sends nothing.
 pub const HEARTBEAT: Duration = crate::sweep::TICK;

@@ -1,16 +1,16 @@
 //! An in-memory model of one partition with a leader and one follower, for the stream tests.
 
 use bytes::Bytes;
-use protocol::batch::{BatchBuilder, BatchHeader, Batches};
+use protocol::batch::{BatchBuilder, BatchHeader, BatchIterator};
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 
-use super::stream_state::{FollowerReadRequest, LogRepair, RepairWork};
+use super::stream_state::{FollowerReadRequest, LogRepair, LogRepairJob};
 use crate::exchange::{
-    FetchVerdict, FollowerFetch, FollowerSnapshot, LeaderOffsets, LogPosition, ReplicaRead,
+    FollowerFetch, FollowerFetchDecision, FollowerSnapshot, LeaderOffsets, LogPosition, ReplicaRead,
 };
 
 /// A record: the epoch it was appended in and a value that no other record has.
-pub(crate) type Record = (LeaderEpoch, i64);
+pub(crate) type ModelRecord = (LeaderEpoch, i64);
 
 /// The state of the leader's log at the time when a read for the follower was validated.
 #[derive(Clone, Copy, Debug)]
@@ -22,7 +22,7 @@ pub(crate) struct ReadGuard {
 
 /// One partition of the leader and its one follower.
 #[derive(Debug, Default)]
-pub(crate) struct Model {
+pub(crate) struct PartitionModel {
     /// The leader's epoch, and the latest epoch that the follower knows.
     pub(crate) epoch: LeaderEpoch,
     pub(crate) follower_epoch: LeaderEpoch,
@@ -30,14 +30,14 @@ pub(crate) struct Model {
     pub(crate) generation: u64,
     /// An injected bug: reads ignore truncations, and the follower accepts records of any epoch.
     pub(crate) is_careless: bool,
-    pub(crate) leader: Vec<Record>,
+    pub(crate) leader: Vec<ModelRecord>,
     pub(crate) leader_start: usize,
     pub(crate) high_watermark: usize,
-    pub(crate) follower: Vec<Record>,
+    pub(crate) follower: Vec<ModelRecord>,
     pub(crate) follower_start: usize,
     pub(crate) durable: usize,
     pub(crate) follower_high_watermark: usize,
-    pub(crate) appends_refused: usize,
+    pub(crate) appends_rejected: usize,
     /// Whether the follower's disk was full at the last append, and what the leader was told about it.
     pub(crate) lacks_room: bool,
     pub(crate) told_to_lack_room: bool,
@@ -46,17 +46,17 @@ pub(crate) struct Model {
     pub(crate) follower_throttles: bool,
 }
 
-fn last_epoch(log: &[Record]) -> Option<LeaderEpoch> {
+fn last_epoch(log: &[ModelRecord]) -> Option<LeaderEpoch> {
     log.last().map(|record| record.0)
 }
 
-/// The largest epoch of a log that is not above `asked`, and where it ends.
-fn epoch_end(log: &[Record], asked: LeaderEpoch) -> Option<(LeaderEpoch, usize)> {
-    let end = log.iter().rposition(|record| record.0 <= asked)? + 1;
+/// The largest epoch of a log that is not above `requested`, and where it ends.
+fn epoch_end(log: &[ModelRecord], requested: LeaderEpoch) -> Option<(LeaderEpoch, usize)> {
+    let end = log.iter().rposition(|record| record.0 <= requested)? + 1;
     Some((log[end - 1].0, end))
 }
 
-impl Model {
+impl PartitionModel {
     pub(crate) fn position(&self) -> LogPosition {
         LogPosition {
             last_epoch: last_epoch(&self.follower),
@@ -89,7 +89,7 @@ impl Model {
         }
     }
 
-    pub(crate) fn fetch(&mut self, fetch: &FollowerFetch) -> Result<FetchVerdict, ErrorCode> {
+    pub(crate) fn fetch(&mut self, fetch: &FollowerFetch) -> Result<FollowerFetchDecision, ErrorCode> {
         if fetch.leader_epoch < self.epoch {
             return Err(ErrorCode::FencedLeaderEpoch);
         }
@@ -100,10 +100,10 @@ impl Model {
         if end < self.leader_start {
             return Err(ErrorCode::OffsetOutOfRange);
         }
-        if let Some(asked) = fetch.position.last_epoch {
-            let known = epoch_end(&self.leader, asked);
-            if known.is_none_or(|(epoch, at)| epoch != asked || end > at) {
-                return Ok(FetchVerdict::Diverged {
+        if let Some(requested) = fetch.position.last_epoch {
+            let known = epoch_end(&self.leader, requested);
+            if known.is_none_or(|(epoch, at)| epoch != requested || end > at) {
+                return Ok(FollowerFetchDecision::Diverged {
                     epoch: known.map(|(epoch, _)| epoch),
                     end_offset: Offset(known.map_or(0, |(_, at)| at as i64)),
                 });
@@ -111,7 +111,7 @@ impl Model {
         }
         let acked = (fetch.position.durable.get() as usize).min(self.leader.len());
         self.high_watermark = self.high_watermark.max(acked);
-        Ok(FetchVerdict::Continue {
+        Ok(FollowerFetchDecision::Continue {
             next: fetch.position.log_end,
         })
     }
@@ -127,13 +127,13 @@ impl Model {
     }
 
     /// The metadata reaches the follower.
-    pub(crate) fn hear(&mut self) {
+    pub(crate) fn on_message(&mut self) {
         self.follower_epoch = self.epoch;
         self.lacks_room = false;
     }
 
     /// Validates a read for the follower.
-    pub(crate) fn judge(&self, order: &FollowerReadRequest) -> Result<ReadGuard, ErrorCode> {
+    pub(crate) fn validate(&self, order: &FollowerReadRequest) -> Result<ReadGuard, ErrorCode> {
         if order.leader_epoch != self.epoch {
             return Err(ErrorCode::FencedLeaderEpoch);
         }
@@ -183,7 +183,7 @@ impl Model {
     }
 
     pub(crate) fn append(&mut self, leader_epoch: LeaderEpoch, previous: Offset, batches: &Bytes) -> bool {
-        let headers: Vec<BatchHeader> = Batches::new(batches.clone())
+        let headers: Vec<BatchHeader> = BatchIterator::new(batches.clone())
             .map(|batch| batch.expect("the model builds whole batches").0)
             .collect();
         let is_foreign = headers.iter().any(|header| header.leader_epoch > leader_epoch);
@@ -191,7 +191,7 @@ impl Model {
             || previous.get() as usize != self.follower.len()
             || is_foreign && !self.is_careless
         {
-            self.appends_refused += 1;
+            self.appends_rejected += 1;
             return false;
         }
         for header in headers {
@@ -201,7 +201,7 @@ impl Model {
         true
     }
 
-    fn truncate(&mut self, work: &RepairWork, epoch: Option<LeaderEpoch>, end: Offset) -> bool {
+    fn truncate(&mut self, work: &LogRepairJob, epoch: Option<LeaderEpoch>, end: Offset) -> bool {
         let LogPosition {
             last_epoch, log_end, ..
         } = self.position();
@@ -230,8 +230,8 @@ impl Model {
         true
     }
 
-    pub(crate) fn mend(&mut self, work: &RepairWork) -> bool {
-        match work.mend {
+    pub(crate) fn repair(&mut self, work: &LogRepairJob) -> bool {
+        match work.repair {
             LogRepair::Truncate { epoch, end_offset } => self.truncate(work, epoch, end_offset),
             LogRepair::Restart { log_start } => self.restart(work.leader_epoch, log_start),
             LogRepair::LeaveElr => unreachable!("the model has no ELR"),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use protocol::grpc::v1::LeaderMessage;
 use tokio::time::Instant;
 
-use super::wire::{PartitionUpdate, UpdateBody};
+use super::wire::{PartitionUpdate, PartitionUpdateBody};
 
 /// The maximum bytes of batches that are packed into one message.
 const MESSAGE_BYTES: usize = 1 << 20;
@@ -19,7 +19,7 @@ const LINGER: Duration = Duration::from_millis(5);
 
 /// The queue of messages to one follower. Updates are sent in the order in which they were added.
 #[derive(Debug, Default)]
-pub(super) struct Outbox {
+pub(super) struct FollowerOutbox {
     messages: VecDeque<(LeaderMessage, usize)>,
     bytes: usize,
     update_count: usize,
@@ -27,7 +27,7 @@ pub(super) struct Outbox {
     lingers_until: Option<Instant>,
 }
 
-impl Outbox {
+impl FollowerOutbox {
     pub(super) fn is_empty(&self) -> bool {
         self.messages.is_empty()
     }
@@ -37,7 +37,7 @@ impl Outbox {
         !self.is_empty() && self.lingers_until.is_none()
     }
 
-    /// When [`Outbox::on_time`] makes a message due.
+    /// When [`FollowerOutbox::on_time`] makes a message due.
     pub(super) fn lingers_until(&self) -> Option<Instant> {
         self.lingers_until
     }
@@ -58,8 +58,8 @@ impl Outbox {
 
     pub(super) fn push(&mut self, update: PartitionUpdate, now: Instant) {
         match update.content {
-            UpdateBody::Positions if self.is_empty() => self.lingers_until = Some(now + LINGER),
-            UpdateBody::Positions => {}
+            PartitionUpdateBody::Positions if self.is_empty() => self.lingers_until = Some(now + LINGER),
+            PartitionUpdateBody::Positions => {}
             _ => self.lingers_until = None,
         }
         let bytes = update.batch_bytes();
@@ -104,7 +104,7 @@ mod tests {
 
     use super::*;
 
-    fn update(content: UpdateBody) -> PartitionUpdate {
+    fn update(content: PartitionUpdateBody) -> PartitionUpdate {
         PartitionUpdate {
             partition: TopicPartition::new(TopicId::random(), PartitionIndex(0)),
             generation: StreamGeneration(1),
@@ -118,25 +118,25 @@ mod tests {
 
     #[test]
     fn positions_go_with_the_next_batches_and_never_hold_them_up() {
-        let (mut outbox, now) = (Outbox::default(), Instant::now());
-        outbox.push(update(UpdateBody::Positions), now);
+        let (mut outbox, now) = (FollowerOutbox::default(), Instant::now());
+        outbox.push(update(PartitionUpdateBody::Positions), now);
         assert!(!outbox.is_due());
-        let batches = UpdateBody::Batches {
+        let batches = PartitionUpdateBody::Batches {
             previous: Offset::ZERO,
             base: Offset::ZERO,
             batches: "batches".into(),
         };
         outbox.push(update(batches), now);
-        outbox.push(update(UpdateBody::Positions), now);
+        outbox.push(update(PartitionUpdateBody::Positions), now);
         assert!(outbox.is_due());
         assert_eq!(outbox.pop().map(|message| message.data.len()), Some(3));
     }
 
     #[test]
     fn positions_alone_go_when_the_first_of_them_has_waited() {
-        let (mut outbox, now) = (Outbox::default(), Instant::now());
-        outbox.push(update(UpdateBody::Positions), now);
-        outbox.push(update(UpdateBody::Positions), now + LINGER / 2);
+        let (mut outbox, now) = (FollowerOutbox::default(), Instant::now());
+        outbox.push(update(PartitionUpdateBody::Positions), now);
+        outbox.push(update(PartitionUpdateBody::Positions), now + LINGER / 2);
         outbox.on_time(now + LINGER / 2);
         assert!(!outbox.is_due());
         outbox.on_time(now + LINGER);

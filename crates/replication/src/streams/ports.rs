@@ -13,13 +13,13 @@ use storage::CompactionProgress;
 use tonic::Status;
 use transport::Dialer;
 
-use super::stream_state::{AppendWork, FollowerReadRequest, FollowerView, RepairWork};
+use super::stream_state::{FollowerAppendJob, FollowerReadRequest, FollowerView, LogRepairJob};
 use crate::exchange::{
-    FetchVerdict, FollowerFetch, FollowerStatus, LeaderOffsets, ProgressListener, ReplicaRead,
+    FollowerFetch, FollowerFetchDecision, FollowerStatus, LeaderOffsets, ProgressListener, ReplicaRead,
 };
 
 /// Ends a subscription when it is dropped.
-pub type Subscription = Box<dyn Any + Send + Sync>;
+pub type SubscriptionGuard = Box<dyn Any + Send + Sync>;
 
 /// This broker's identity, for the stream handshake.
 pub trait LocalBroker: Send + Sync {
@@ -51,7 +51,7 @@ pub trait LeaderPartitions: Send + Sync {
         broker_epoch: BrokerEpoch,
         partition: TopicPartition,
         fetch: &FollowerFetch,
-    ) -> Result<FetchVerdict, ErrorCode>;
+    ) -> Result<FollowerFetchDecision, ErrorCode>;
 
     /// Handles a follower's status report, before the fetch that carries it.
     fn on_status(
@@ -97,7 +97,7 @@ pub trait LeaderPartitions: Send + Sync {
         &self,
         partition: TopicPartition,
         listener: Arc<dyn ProgressListener>,
-    ) -> Option<Subscription>;
+    ) -> Option<SubscriptionGuard>;
 }
 
 /// The partitions that this broker follows.
@@ -107,15 +107,15 @@ pub trait FollowerPartitions: FollowerView + Send + Sync {
 
     /// Queues an append before it returns, so that appends run in call order. The future reports whether it succeeded.
     /// Dropping the future does not cancel the append.
-    fn append(&self, append: AppendWork) -> BoxFuture<'static, bool>;
+    fn append(&self, append: FollowerAppendJob) -> BoxFuture<'static, bool>;
 
     /// Truncates or restarts the log. The future must be polled, and reports whether that succeeded.
-    fn mend(&self, work: RepairWork) -> BoxFuture<'static, bool>;
+    fn repair(&self, work: LogRepairJob) -> BoxFuture<'static, bool>;
 
     /// Subscribes the listener to every change of the partition.
     fn subscribe(
         &self,
         partition: TopicPartition,
         listener: Arc<dyn ProgressListener>,
-    ) -> Option<Subscription>;
+    ) -> Option<SubscriptionGuard>;
 }

@@ -9,11 +9,11 @@ use metadata::ClusterImage;
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, TopicPartition};
 use storage::CompactionProgress;
 
-use super::ports::{FollowerPartitions, LeaderPartitions, Subscription};
-use super::stream_state::{AppendWork, FollowerReadRequest, FollowerView, LogRepair, RepairWork};
+use super::ports::{FollowerPartitions, LeaderPartitions, SubscriptionGuard};
+use super::stream_state::{FollowerAppendJob, FollowerReadRequest, FollowerView, LogRepair, LogRepairJob};
 use crate::{
-    FetchVerdict, FollowerFetch, FollowerFetchError, FollowerSnapshot, FollowerStatus, LeaderOffsets,
-    ProgressListener, ReplicaManager, ReplicaRead, RoleError,
+    FollowerFetch, FollowerFetchDecision, FollowerFetchError, FollowerSnapshot, FollowerStatus,
+    LeaderOffsets, ProgressListener, ReplicaManager, ReplicaRead, RoleError,
 };
 
 impl LeaderPartitions for ReplicaManager {
@@ -27,7 +27,7 @@ impl LeaderPartitions for ReplicaManager {
         broker_epoch: BrokerEpoch,
         partition: TopicPartition,
         fetch: &FollowerFetch,
-    ) -> Result<FetchVerdict, ErrorCode> {
+    ) -> Result<FollowerFetchDecision, ErrorCode> {
         self.partition(partition)?
             .on_follower_fetch(from, broker_epoch, fetch)
             .map_err(|refused| {
@@ -93,7 +93,7 @@ impl LeaderPartitions for ReplicaManager {
         &self,
         partition: TopicPartition,
         listener: Arc<dyn ProgressListener>,
-    ) -> Option<Subscription> {
+    ) -> Option<SubscriptionGuard> {
         let replica = self.partition(partition).ok()?;
         Some(Box::new(replica.subscribe_log(listener)))
     }
@@ -115,7 +115,7 @@ impl FollowerPartitions for ReplicaManager {
         Self::image(self)
     }
 
-    fn append(&self, append: AppendWork) -> BoxFuture<'static, bool> {
+    fn append(&self, append: FollowerAppendJob) -> BoxFuture<'static, bool> {
         let partition = append.partition;
         let Ok(replica) = self.partition(partition) else {
             return Box::pin(ready(false));
@@ -134,18 +134,18 @@ impl FollowerPartitions for ReplicaManager {
         Box::pin(async move {
             let outcome = appending.await;
             if let Err(error) = &outcome {
-                tracing::debug!(%partition, %error, "replicated batches not appended");
+                tracing::debug!(%partition, %error, "failed to append replicated batches");
             }
             outcome.is_ok()
         })
     }
 
-    fn mend(&self, work: RepairWork) -> BoxFuture<'static, bool> {
+    fn repair(&self, work: LogRepairJob) -> BoxFuture<'static, bool> {
         let Ok(replica) = self.partition(work.partition) else {
             return Box::pin(ready(false));
         };
         Box::pin(async move {
-            let outcome = match work.mend {
+            let outcome = match work.repair {
                 LogRepair::Truncate { epoch, end_offset } => {
                     let diverged = (epoch, end_offset);
                     replica
@@ -166,7 +166,7 @@ impl FollowerPartitions for ReplicaManager {
         &self,
         partition: TopicPartition,
         listener: Arc<dyn ProgressListener>,
-    ) -> Option<Subscription> {
+    ) -> Option<SubscriptionGuard> {
         let replica = self.partition(partition).ok()?;
         Some(Box::new(replica.subscribe_append(listener)))
     }

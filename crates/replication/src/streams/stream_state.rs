@@ -25,4 +25,6 @@ mod work;
 
 pub use follower::FollowerStream;
 pub use leader::{FollowerReadRequest, LeaderAction, LeaderStream, LeaderView};
-pub use work::{AppendWork, FollowerView, Lane, LogOperation, LogRepair, RepairWork, StreamMessage};
+pub use work::{
+    FollowerAppendJob, FollowerView, LogOperation, LogRepair, LogRepairJob, ReplicationLane, StreamMessage,
+};

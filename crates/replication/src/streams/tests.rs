@@ -24,20 +24,20 @@ use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 use tonic::{Code, Status};
 
-use super::model::Model;
-use super::stream_state::{AppendWork, FollowerReadRequest, FollowerView, RepairWork};
+use super::model::PartitionModel;
+use super::stream_state::{FollowerAppendJob, FollowerReadRequest, FollowerView, LogRepairJob};
 use super::{
     FetcherManager, FollowerPartitions, IDLE_TIMEOUT, LeaderPartitions, LeaderService, LocalBroker,
-    Subscription, replication_server,
+    SubscriptionGuard, replication_server,
 };
 use crate::exchange::{
-    FetchVerdict, FollowerFetch, FollowerSnapshot, FollowerStatus, LeaderOffsets, ProgressListener,
+    FollowerFetch, FollowerFetchDecision, FollowerSnapshot, FollowerStatus, LeaderOffsets, ProgressListener,
     ReplicaFetcher, ReplicaRead,
 };
 
 const LEADER: BrokerId = BrokerId(1);
 const FOLLOWER: BrokerId = BrokerId(2);
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Broker {
     id: BrokerId,
@@ -71,7 +71,7 @@ type Listeners = HashMap<TopicPartition, Vec<Arc<dyn ProgressListener>>>;
 /// The partitions of both brokers.
 #[derive(Default)]
 struct Partitions {
-    models: Mutex<BTreeMap<TopicPartition, Model>>,
+    models: Mutex<BTreeMap<TopicPartition, PartitionModel>>,
     listeners: Mutex<Listeners>,
     changed: Notify,
     image: Mutex<Arc<ClusterImage>>,
@@ -85,7 +85,7 @@ impl Partitions {
         self.changed.notify_waiters();
     }
 
-    fn with<T>(&self, partition: TopicPartition, act: impl FnOnce(&mut Model) -> T) -> T {
+    fn with<T>(&self, partition: TopicPartition, act: impl FnOnce(&mut PartitionModel) -> T) -> T {
         let done = act(self.models.lock().entry(partition).or_default());
         self.progressed(partition);
         done
@@ -100,7 +100,7 @@ impl Partitions {
         });
     }
 
-    async fn wait_until(&self, met: impl Fn(&BTreeMap<TopicPartition, Model>) -> bool) {
+    async fn wait_until(&self, met: impl Fn(&BTreeMap<TopicPartition, PartitionModel>) -> bool) {
         let waiting = async {
             loop {
                 let changed = self.changed.notified();
@@ -112,12 +112,12 @@ impl Partitions {
                 changed.await;
             }
         };
-        let met = timeout(PATIENCE, waiting).await.is_ok();
+        let met = timeout(TIMEOUT, waiting).await.is_ok();
         assert!(met, "the condition was not met in time: {:?}", self.models.lock());
     }
 
     async fn wait_until_settled(&self) {
-        self.wait_until(|models| models.values().all(Model::is_settled))
+        self.wait_until(|models| models.values().all(PartitionModel::is_settled))
             .await;
     }
 }
@@ -133,7 +133,7 @@ impl LeaderPartitions for Partitions {
         _: BrokerEpoch,
         partition: TopicPartition,
         fetch: &FollowerFetch,
-    ) -> Result<FetchVerdict, ErrorCode> {
+    ) -> Result<FollowerFetchDecision, ErrorCode> {
         assert_eq!(from, FOLLOWER);
         if !self.models.lock().contains_key(&partition) {
             return Err(ErrorCode::UnknownTopicId);
@@ -154,7 +154,9 @@ impl LeaderPartitions for Partitions {
     fn read(&self, order: FollowerReadRequest) -> BoxFuture<'static, Result<ReplicaRead, ErrorCode>> {
         let models = self.models.lock();
         let model = &models[&order.partition];
-        let read = model.judge(&order).map(|validated| model.read(&order, validated));
+        let read = model
+            .validate(&order)
+            .map(|validated| model.read(&order, validated));
         async move { read }.boxed()
     }
 
@@ -162,7 +164,7 @@ impl LeaderPartitions for Partitions {
         &self,
         partition: TopicPartition,
         listener: Arc<dyn ProgressListener>,
-    ) -> Option<Subscription> {
+    ) -> Option<SubscriptionGuard> {
         self.listeners.lock().entry(partition).or_default().push(listener);
         Some(Box::new(()))
     }
@@ -180,7 +182,7 @@ impl FollowerPartitions for Partitions {
         LeaderPartitions::image(self)
     }
 
-    fn append(&self, append: AppendWork) -> BoxFuture<'static, bool> {
+    fn append(&self, append: FollowerAppendJob) -> BoxFuture<'static, bool> {
         let appended = self.with(append.partition, |model| {
             let appended = model.append(append.leader_epoch, append.previous, &append.batches);
             if appended {
@@ -192,8 +194,8 @@ impl FollowerPartitions for Partitions {
         async move { appended }.boxed()
     }
 
-    fn mend(&self, work: RepairWork) -> BoxFuture<'static, bool> {
-        let repaired = self.with(work.partition, |model| model.mend(&work));
+    fn repair(&self, work: LogRepairJob) -> BoxFuture<'static, bool> {
+        let repaired = self.with(work.partition, |model| model.repair(&work));
         async move { repaired }.boxed()
     }
 
@@ -201,7 +203,7 @@ impl FollowerPartitions for Partitions {
         &self,
         partition: TopicPartition,
         listener: Arc<dyn ProgressListener>,
-    ) -> Option<Subscription> {
+    ) -> Option<SubscriptionGuard> {
         LeaderPartitions::subscribe(self, partition, listener)
     }
 }
@@ -281,7 +283,7 @@ impl Pair {
     async fn stop_serving(&mut self) -> SocketAddr {
         let port = self.port.take().expect("it serves");
         port.stop.cancel();
-        timeout(PATIENCE, port.task)
+        timeout(TIMEOUT, port.task)
             .await
             .expect("streams end with the service")
             .expect("no panic");
@@ -308,7 +310,7 @@ async fn refused(pair: &Pair, messages: Vec<FollowerMessage>) -> Status {
         while answers.message().await?.is_some() {}
         Ok::<(), Status>(())
     };
-    timeout(PATIENCE, ending)
+    timeout(TIMEOUT, ending)
         .await
         .expect("the stream ends")
         .expect_err("the stream is refused")
@@ -443,14 +445,14 @@ async fn a_diverged_follower_truncates_to_where_the_logs_agree() {
             .extend([(LeaderEpoch(2), 100), (LeaderEpoch(2), 101)]);
         model.durable = model.follower.len();
         model.epoch = LeaderEpoch(2);
-        model.hear();
+        model.on_message();
     });
     pair.follow(partition, true);
     pair.partitions.wait_until_settled().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_below_the_leaders_log_start_begins_anew() {
+async fn a_follower_below_the_leaders_log_start_begins_again() {
     let mut pair = Pair::new();
     pair.serve(None);
     let partition = partitions(1)[0];
@@ -505,7 +507,7 @@ async fn what_is_not_followed_any_more_is_left_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn strangers_and_nonsense_are_refused_by_name() {
+async fn strangers_and_nonsense_are_rejected_by_name() {
     let mut pair = Pair::new();
     pair.serve(None);
     pair.register(FOLLOWER, 5, "127.0.0.1:1");

@@ -8,9 +8,9 @@ use tokio::time::{Instant, Sleep, sleep_until};
 /// time. A new `Sleep` in each iteration would be added to and removed from the runtime's timer wheel under a lock, and
 /// could wake another thread.
 #[derive(Debug, Default)]
-pub(super) struct Timer(Option<Pin<Box<Sleep>>>);
+pub(super) struct DeadlineTimer(Option<Pin<Box<Sleep>>>);
 
-impl Timer {
+impl DeadlineTimer {
     /// Returns at `deadline` or before it. Cancel-safe.
     pub(super) async fn no_later_than(&mut self, deadline: Option<Instant>) {
         let Some(deadline) = deadline else {

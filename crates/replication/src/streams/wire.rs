@@ -10,7 +10,7 @@ use crate::exchange::{FollowerFetch, LogPosition};
 
 /// A follower's fetch for one partition, within one session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Fetch {
+pub struct SessionFetch {
     /// The partition.
     pub partition: TopicPartition,
     /// The session's generation. A higher one opens a new session.
@@ -41,12 +41,12 @@ pub struct PartitionUpdate {
     /// Which markers and tombstones the follower may remove.
     pub removal: RemovalBounds,
     /// The update's body.
-    pub content: UpdateBody,
+    pub content: PartitionUpdateBody,
 }
 
 /// The body of [`PartitionUpdate`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum UpdateBody {
+pub enum PartitionUpdateBody {
     /// The update carries only the leader's offsets.
     Positions,
     /// Whole batches that directly follow `previous`.
@@ -125,7 +125,7 @@ fn leader_epoch_from(value: i32) -> Result<LeaderEpoch, WireError> {
     })
 }
 
-impl Fetch {
+impl SessionFetch {
     /// Validates and converts a protobuf message.
     pub fn from_wire(message: &v1::PartitionFetch) -> Result<Self, WireError> {
         let (end, durable, start) = (
@@ -187,18 +187,18 @@ impl PartitionUpdate {
     pub fn from_wire(message: v1::PartitionData) -> Result<Self, WireError> {
         let content = if message.error != 0 {
             let code = i16::try_from(message.error).ok().and_then(ErrorCode::from_code);
-            UpdateBody::Closed(code.unwrap_or(ErrorCode::UnknownServerError))
+            PartitionUpdateBody::Closed(code.unwrap_or(ErrorCode::UnknownServerError))
         } else if let Some(diverged) = message.diverged {
             let epoch = LeaderEpoch::from_wire(diverged.epoch);
             let end_offset = match epoch {
                 Some(_) => offset_from("diverged.end_offset", diverged.end_offset)?,
                 None => Offset::ZERO,
             };
-            UpdateBody::Diverged { epoch, end_offset }
+            PartitionUpdateBody::Diverged { epoch, end_offset }
         } else if message.batches.is_empty() {
-            UpdateBody::Positions
+            PartitionUpdateBody::Positions
         } else {
-            UpdateBody::Batches {
+            PartitionUpdateBody::Batches {
                 previous: offset_from("previous_offset", message.previous_offset)?,
                 base: offset_from("base_offset", message.base_offset)?,
                 batches: message.batches,
@@ -234,8 +234,8 @@ impl PartitionUpdate {
             ..Default::default()
         };
         match self.content {
-            UpdateBody::Positions => {}
-            UpdateBody::Batches {
+            PartitionUpdateBody::Positions => {}
+            PartitionUpdateBody::Batches {
                 previous,
                 base,
                 batches,
@@ -244,13 +244,13 @@ impl PartitionUpdate {
                 message.base_offset = base.get();
                 message.batches = batches;
             }
-            UpdateBody::Diverged { epoch, end_offset } => {
+            PartitionUpdateBody::Diverged { epoch, end_offset } => {
                 message.diverged = Some(v1::Diverged {
                     epoch: LeaderEpoch::to_wire(epoch),
                     end_offset: epoch.map_or(-1, |_| end_offset.get()),
                 });
             }
-            UpdateBody::Closed(code) => message.error = code.code().into(),
+            PartitionUpdateBody::Closed(code) => message.error = code.code().into(),
         }
         message
     }
@@ -258,7 +258,7 @@ impl PartitionUpdate {
     /// Returns the size of the batches, which counts against the follower's credit.
     pub fn batch_bytes(&self) -> usize {
         match &self.content {
-            UpdateBody::Batches { batches, .. } => batches.len(),
+            PartitionUpdateBody::Batches { batches, .. } => batches.len(),
             _ => 0,
         }
     }
@@ -293,26 +293,26 @@ mod tests {
         prop::option::of((0..i32::MAX).prop_map(LeaderEpoch))
     }
 
-    fn content() -> impl Strategy<Value = UpdateBody> {
+    fn content() -> impl Strategy<Value = PartitionUpdateBody> {
         prop_oneof![
-            Just(UpdateBody::Positions),
+            Just(PartitionUpdateBody::Positions),
             (
                 0..i64::MAX,
                 0..i64::MAX,
                 prop::collection::vec(any::<u8>(), 1..20)
             )
-                .prop_map(|(previous, base, batches)| UpdateBody::Batches {
+                .prop_map(|(previous, base, batches)| PartitionUpdateBody::Batches {
                     previous: Offset(previous),
                     base: Offset(base),
                     batches: batches.into(),
                 }),
-            (epoch(), 0..i64::MAX).prop_map(|(epoch, end)| UpdateBody::Diverged {
+            (epoch(), 0..i64::MAX).prop_map(|(epoch, end)| PartitionUpdateBody::Diverged {
                 epoch,
                 end_offset: Offset(if epoch.is_some() { end } else { 0 }),
             }),
             prop::sample::select(ErrorCode::ALL)
                 .prop_filter("no error is no end", |code| !code.is_none())
-                .prop_map(UpdateBody::Closed),
+                .prop_map(PartitionUpdateBody::Closed),
         ]
     }
 
@@ -336,12 +336,12 @@ mod tests {
         }
 
         #[test]
-        fn fetches_round_trip_or_are_refused(
+        fn fetches_round_trip_or_are_rejected(
             partition in partition(), generation: u64, epoch in 0..i32::MAX, last_epoch in epoch(),
             end in 0..1000_i64, durable in 0..1000_i64, start in 0..1000_i64, lacks_room: bool, paused: bool,
             compacted_to in 0..i64::MAX, wanted in 0..i64::MAX,
         ) {
-            let fetch = Fetch {
+            let fetch = SessionFetch {
                 partition,
                 generation: StreamGeneration(generation),
                 fetch: FollowerFetch {
@@ -357,7 +357,7 @@ mod tests {
                 paused,
                 compaction: CompactionProgress { compacted_to: Offset(compacted_to), wanted: Offset(wanted) },
             };
-            let read = Fetch::from_wire(&fetch.to_wire());
+            let read = SessionFetch::from_wire(&fetch.to_wire());
             if durable > end || start > end {
                 prop_assert!(read.is_err(), "a contradiction was believed");
             } else {
@@ -367,9 +367,9 @@ mod tests {
     }
 
     #[test]
-    fn malformed_messages_are_refused() {
+    fn malformed_messages_are_rejected() {
         let fetch = v1::PartitionFetch::default();
-        assert_eq!(Fetch::from_wire(&fetch), Err(WireError::TopicId(0)));
+        assert_eq!(SessionFetch::from_wire(&fetch), Err(WireError::TopicId(0)));
         let update = v1::PartitionData {
             topic_id: vec![0; 16].into(),
             high_watermark: -1,

@@ -7,8 +7,9 @@ use std::time::Duration;
 use metadata::PartitionRegistration;
 use protocol::{BrokerEpoch, BrokerId, LeaderEpoch, Offset};
 use replication::{
-    AlterIsr, AlteredPartition, Assignment, BrokerLookup, Effects, EpochLookup, EventContext, FetchVerdict,
-    FollowerFetch, LogPosition, LogView, Now, PartitionState, Transition,
+    AlterIsr, AlteredPartition, BrokerLookup, EpochLookup, EventContext, FollowerFetch,
+    FollowerFetchDecision, LogPosition, LogView, MonotonicTime, PartitionAssignment, PartitionEffects,
+    PartitionState, RoleTransition,
 };
 use storage::format::epochs::EpochCache;
 
@@ -152,8 +153,8 @@ impl Broker {
     /// Runs one event of the live process, if there is one and it knows the cluster.
     pub(crate) fn event(
         &mut self,
-        now: Now,
-        event: impl FnOnce(&mut PartitionState, &dyn EpochLookup, &EventContext<'_>) -> Effects,
+        now: MonotonicTime,
+        event: impl FnOnce(&mut PartitionState, &dyn EpochLookup, &EventContext<'_>) -> PartitionEffects,
     ) -> Option<AlterIsr> {
         let log = self.view();
         let lookup = Lookup(&self.epochs, log.end);
@@ -168,7 +169,7 @@ impl Broker {
     }
 
     /// Applies the pending image to the replica.
-    pub(crate) fn apply(&mut self, now: Now) -> Option<AlterIsr> {
+    pub(crate) fn apply(&mut self, now: MonotonicTime) -> Option<AlterIsr> {
         let process = self.process.as_mut()?;
         let (image, resignations) = process.applying.take()?;
         if image.epoch(self.id) != Some(process.epoch) {
@@ -180,7 +181,7 @@ impl Broker {
     }
 
     /// An injected bug: applies the controller's response as if the metadata had delivered it.
-    pub(crate) fn adopt(&mut self, altered: &AlteredPartition, now: Now) {
+    pub(crate) fn adopt(&mut self, altered: &AlteredPartition, now: MonotonicTime) {
         let leading = self
             .process
             .as_ref()
@@ -196,14 +197,14 @@ impl Broker {
         }
     }
 
-    fn take_record(&mut self, image: Image, may_lead: bool, now: Now) -> Option<AlterIsr> {
+    fn take_record(&mut self, image: Image, may_lead: bool, now: MonotonicTime) -> Option<AlterIsr> {
         let process = self.process.as_mut()?;
         let (record, min_isr) = (Arc::clone(&image.record), image.min_isr);
         process.image = Some(image);
         let epoch = process.epoch;
-        let mut became = Transition::Stale;
+        let mut became = RoleTransition::Stale;
         let propose = self.event(now, |state, _, facts| {
-            let assignment = Assignment {
+            let assignment = PartitionAssignment {
                 registration: &record,
                 my_epoch: epoch,
                 may_lead,
@@ -214,14 +215,14 @@ impl Broker {
             effects
         });
         match became {
-            Transition::BecameLeader { epoch, start } => {
+            RoleTransition::BecameLeader { epoch, start } => {
                 self.epochs.assign(epoch, start);
             }
-            Transition::BecameFollower { .. } => {
+            RoleTransition::BecameFollower { .. } => {
                 let end = self.end();
                 self.epochs.truncate_from_end(end);
             }
-            Transition::Updated | Transition::Stale | Transition::Failed => {}
+            RoleTransition::Updated | RoleTransition::Stale | RoleTransition::Failed => {}
         }
         propose
     }
@@ -243,7 +244,7 @@ impl Broker {
         }
     }
 
-    pub(crate) fn append(&mut self, value: u64, now: Now) {
+    pub(crate) fn append(&mut self, value: u64, now: MonotonicTime) {
         let Some(process) = &self.process else { return };
         if let Ok(epoch) = process.state.check_append(None) {
             self.push((epoch, value));
@@ -256,7 +257,7 @@ impl Broker {
         self.log.push(entry);
     }
 
-    pub(crate) fn flush(&mut self, now: Now) {
+    pub(crate) fn flush(&mut self, now: MonotonicTime) {
         if self.process.is_some() {
             self.durable = self.log.len();
             self.event(now, |state, _, facts| state.on_log_progress(facts));
@@ -264,20 +265,20 @@ impl Broker {
     }
 
     /// Handles the leader's response by the same rules as `Partition::append_replicated` and `Partition::truncate_for`.
-    pub(crate) fn answered(
+    pub(crate) fn responded(
         &mut self,
         epoch: LeaderEpoch,
-        verdict: FetchVerdict,
+        verdict: FollowerFetchDecision,
         data: &[Entry],
         high_watermark: Offset,
-        now: Now,
+        now: MonotonicTime,
     ) {
         let Some(process) = &mut self.process else { return };
         if process.state.check_follows(epoch).is_err() {
             return;
         }
         match verdict {
-            FetchVerdict::Continue { next } => {
+            FollowerFetchDecision::Continue { next } => {
                 let foreign = data.iter().any(|(written_in, _)| *written_in > epoch);
                 if next != self.end() || foreign && self.fault != Some(Fault::ReadsAnotherHistory) {
                     return;
@@ -289,7 +290,7 @@ impl Broker {
                     state.on_leader_high_watermark(high_watermark, facts)
                 });
             }
-            FetchVerdict::Diverged { epoch, end_offset } => {
+            FollowerFetchDecision::Diverged { epoch, end_offset } => {
                 let own_end = epoch
                     .and_then(|epoch| self.epochs.end_offset(epoch, self.end()))
                     .map_or(Offset::ZERO, |(_, end)| end);

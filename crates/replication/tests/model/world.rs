@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use metadata::PartitionRegistration;
 use protocol::{BrokerEpoch, BrokerId, DirectoryId, ErrorCode, LeaderEpoch, Offset, PartitionEpoch};
-use replication::{AlterIsr, AlteredPartition, Effects, FetchVerdict, IsrError, Now, Role};
+use replication::{
+    AlterIsr, AlteredPartition, FollowerFetchDecision, IsrError, MonotonicTime, PartitionEffects, Role,
+};
 
 use crate::broker::{Broker, Entry, Image, LAG_MAX};
 
@@ -15,7 +17,7 @@ pub(crate) enum Fault {
     /// A read for a follower ignores truncations after it was validated, and followers accept records of any epoch.
     ReadsAnotherHistory,
     /// A leader applies the controller's ISR response before the metadata shows the change.
-    AdoptsAnswers,
+    AdoptsResponses,
     /// An image from before a resignation can make a replica the leader.
     LeadsByOldImages,
 }
@@ -48,7 +50,7 @@ pub(crate) enum Step {
     /// The controller processes the oldest ISR change. With `true`, its response is lost.
     DecideIsr(bool),
     /// A response arrives at its leader. With `true`, the leader learns only that the outcome is unknown.
-    AnswerIsr(bool),
+    ResponseIsr(bool),
     /// Time passes on all brokers, and the leaders check their followers' lag.
     PassTime,
     /// The controller elects another ISR member, although no broker has failed.
@@ -98,7 +100,7 @@ pub(crate) struct World {
     answers: Vec<Asked>,
     readings: Vec<Reading>,
     fault: Option<Fault>,
-    now: Now,
+    now: MonotonicTime,
     next_value: u64,
     next_broker_epoch: i64,
     /// All records that any replica has considered committed.
@@ -131,7 +133,7 @@ impl World {
             answers: Vec::new(),
             readings: Vec::new(),
             fault,
-            now: Now(0),
+            now: MonotonicTime(0),
             next_value: 0,
             next_broker_epoch: 10,
             committed: Vec::new(),
@@ -141,7 +143,7 @@ impl World {
             if let Some(process) = &mut broker.process {
                 process.applying = Some((image.clone(), 0));
             }
-            broker.apply(Now(0));
+            broker.apply(MonotonicTime(0));
         }
         world
     }
@@ -194,8 +196,8 @@ impl World {
                 self.send(at, propose);
             }
             Step::SetMinIsr(min_isr) => self.publish(|image, _| image.min_isr = min_isr),
-            Step::DecideIsr(lose_answer) => self.decide_isr(lose_answer),
-            Step::AnswerIsr(unknown) => self.answer_isr(unknown),
+            Step::DecideIsr(lose_response) => self.decide_isr(lose_response),
+            Step::ResponseIsr(unknown) => self.response_isr(unknown),
             Step::PassTime => {
                 self.now = now.after(LAG_MAX / 4);
                 for at in 0..3 {
@@ -268,7 +270,7 @@ impl World {
             self.take(Step::PassTime);
         }
         self.take(Step::DecideIsr(false));
-        self.take(Step::AnswerIsr(false));
+        self.take(Step::ResponseIsr(false));
     }
 
     fn send(&mut self, from: usize, change: Option<AlterIsr>) {
@@ -295,11 +297,11 @@ impl World {
         let propose = self.brokers[leader].event(now, |state, epochs, facts| {
             match state.on_follower_fetch(BrokerId(at as i32), sent.broker_epoch, &sent.fetch, epochs, facts)
             {
-                Ok((answer, effects)) => {
-                    verdict = Some(answer);
+                Ok((response, effects)) => {
+                    verdict = Some(response);
                     effects
                 }
-                Err(_) => Effects::default(),
+                Err(_) => PartitionEffects::default(),
             }
         });
         self.send(leader, propose);
@@ -308,7 +310,7 @@ impl World {
         let process = broker.process.as_ref().expect("it has just answered");
         let high_watermark = process.state.high_watermark();
         match verdict {
-            FetchVerdict::Continue { next } => self.readings.push(Reading {
+            FollowerFetchDecision::Continue { next } => self.readings.push(Reading {
                 leader,
                 follower: at,
                 broker_epoch: sent.broker_epoch,
@@ -318,8 +320,8 @@ impl World {
                 generation: broker.generation,
                 high_watermark,
             }),
-            FetchVerdict::Diverged { .. } => {
-                self.brokers[at].answered(sent.fetch.leader_epoch, verdict, &[], high_watermark, now);
+            FollowerFetchDecision::Diverged { .. } => {
+                self.brokers[at].responded(sent.fetch.leader_epoch, verdict, &[], high_watermark, now);
             }
         }
     }
@@ -343,8 +345,8 @@ impl World {
             .as_ref()
             .is_some_and(|process| process.epoch == reading.broker_epoch)
         {
-            let verdict = FetchVerdict::Continue { next: reading.next };
-            follower.answered(
+            let verdict = FollowerFetchDecision::Continue { next: reading.next };
+            follower.responded(
                 reading.leader_epoch,
                 verdict,
                 &data,
@@ -374,7 +376,7 @@ impl World {
     }
 
     /// The controller's compare-and-set (KIP-497, KIP-841, KIP-903).
-    fn decide_isr(&mut self, lose_answer: bool) {
+    fn decide_isr(&mut self, lose_response: bool) {
         if self.changes.is_empty() {
             return;
         }
@@ -412,7 +414,7 @@ impl World {
                 isr,
             })
         };
-        change.outcome = Some(if lose_answer {
+        change.outcome = Some(if lose_response {
             Err(IsrError::Unknown)
         } else {
             outcome
@@ -420,36 +422,36 @@ impl World {
         self.answers.push(change);
     }
 
-    fn answer_isr(&mut self, unknown: bool) {
+    fn response_isr(&mut self, unknown: bool) {
         if unknown && !self.changes.is_empty() {
             // The caller times out while the request is still in flight.
             let (from, epoch) = (self.changes[0].from, self.changes[0].epoch);
             let change = self.changes[0].change.clone();
-            self.answer(&Asked {
+            self.response(&Asked {
                 from,
                 epoch,
                 change,
                 outcome: Some(Err(IsrError::Unknown)),
             });
         } else if !self.answers.is_empty() {
-            let answer = self.answers.remove(0);
-            self.answer(&answer);
+            let response = self.answers.remove(0);
+            self.response(&response);
         }
     }
 
-    fn answer(&mut self, answer: &Asked) {
-        let same_process = self.brokers[answer.from]
+    fn response(&mut self, response: &Asked) {
+        let same_process = self.brokers[response.from]
             .process
             .as_ref()
-            .is_some_and(|process| process.epoch == answer.epoch);
-        if let (true, Some(outcome)) = (same_process, answer.outcome.clone()) {
+            .is_some_and(|process| process.epoch == response.epoch);
+        if let (true, Some(outcome)) = (same_process, response.outcome.clone()) {
             let adopted = outcome.clone().ok();
-            let propose = self.brokers[answer.from].event(self.now, |state, _, facts| {
-                state.on_alter_isr_result(&answer.change, outcome, facts)
+            let propose = self.brokers[response.from].event(self.now, |state, _, facts| {
+                state.on_alter_isr_result(&response.change, outcome, facts)
             });
-            self.send(answer.from, propose);
-            if let Some(altered) = adopted.filter(|_| self.fault == Some(Fault::AdoptsAnswers)) {
-                self.brokers[answer.from].adopt(&altered, self.now);
+            self.send(response.from, propose);
+            if let Some(altered) = adopted.filter(|_| self.fault == Some(Fault::AdoptsResponses)) {
+                self.brokers[response.from].adopt(&altered, self.now);
             }
         }
     }
@@ -560,7 +562,7 @@ impl World {
                 self.take(Step::Flush(at));
             }
             self.take(Step::DecideIsr(false));
-            self.take(Step::AnswerIsr(false));
+            self.take(Step::ResponseIsr(false));
             if round >= 40 && self.is_whole() {
                 break;
             }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use protocol::batch::{BatchBuilder, Batches};
+use protocol::batch::{BatchBuilder, BatchIterator};
 use protocol::{Offset, TopicPartition};
 use replication::{Acks, FollowerStatus, Partition, ProduceAppend};
 use storage::ReadRequest;
@@ -31,7 +31,7 @@ fn stored(node: &Node, tp: TopicPartition) -> Vec<i64> {
             min_one_batch: true,
         };
         let read = log.read(request).expect("read");
-        let headers = Batches::new(read.bytes).map(|batch| batch.expect("whole").0);
+        let headers = BatchIterator::new(read.bytes).map(|batch| batch.expect("whole").0);
         found.extend(
             headers
                 .filter(|header| header.record_count > 0)

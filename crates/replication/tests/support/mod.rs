@@ -21,11 +21,11 @@ use protocol::{
     TopicId, TopicName, TopicPartition, batch::BatchBuilder,
 };
 use replication::{
-    Acks, AlterIsr, AlteredPartition, AppendResult, FetchRead, FetchVerdict, FollowerFetch, Isolation,
-    IsrChannel, IsrError, Partition, PartitionAppendError, ProduceAppend, ReplicaManager,
-    ReplicaManagerConfig,
+    Acks, AlterIsr, AlteredPartition, AppendResult, ClientReadRequest, FetchIsolation, FollowerFetch,
+    FollowerFetchDecision, IsrChannel, IsrError, Partition, PartitionAppendError, ProduceAppend,
+    ReplicaManager, ReplicaManagerConfig,
 };
-use storage::{LogManager, ManagerConfig};
+use storage::{LogManager, LogManagerConfig};
 use tempfile::TempDir;
 use tokio::time::Instant;
 
@@ -250,9 +250,9 @@ impl Broker {
         disks: usize,
     ) -> Self {
         let log_dirs = (1..=disks).map(|disk| dir.path().join(format!("disk-{disk}")));
-        let config = ManagerConfig::new(log_dirs.collect(), id);
+        let config = LogManagerConfig::new(log_dirs.collect(), id);
         let (logs, _) = LogManager::open(config, "boot").expect("the log directory opens");
-        let hints = storage::hints::HintStore::open(&dir.path().join("hints")).ok();
+        let hints = storage::hints::HighWatermarkHintStore::open(&dir.path().join("hints")).ok();
         let config = ReplicaManagerConfig {
             broker_id: id,
             lag_max: LAG_MAX,
@@ -342,12 +342,12 @@ pub(crate) fn soon() -> Instant {
     Instant::now() + Duration::from_secs(60)
 }
 
-pub(crate) fn read_from(from: i64) -> FetchRead {
-    FetchRead {
+pub(crate) fn read_from(from: i64) -> ClientReadRequest {
+    ClientReadRequest {
         from: Offset(from),
         max_bytes: 1 << 20,
         min_one_batch: true,
-        isolation: Isolation::ReadUncommitted,
+        isolation: FetchIsolation::ReadUncommitted,
         current_leader_epoch: None,
         last_fetched_epoch: None,
         from_follower_ok: false,
@@ -373,12 +373,12 @@ pub(crate) async fn fetch_once(leader: &Broker, follower: &Broker, tp: TopicPart
         position: following.position,
     };
     match from.on_follower_fetch(follower.id, follower.epoch, &fetch) {
-        Ok(FetchVerdict::Diverged { epoch, end_offset }) => {
+        Ok(FollowerFetchDecision::Diverged { epoch, end_offset }) => {
             to.truncate_for(following.leader_epoch, following.position, (epoch, end_offset))
                 .await
                 .expect("truncated");
         }
-        Ok(FetchVerdict::Continue { next }) => {
+        Ok(FollowerFetchDecision::Continue { next }) => {
             let read = from
                 .read_for_follower(next, 1 << 20, following.leader_epoch)
                 .await

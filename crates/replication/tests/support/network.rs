@@ -10,7 +10,7 @@ use std::time::Duration;
 use protocol::grpc::v1::InternalHello;
 use protocol::{BrokerEpoch, BrokerId, LOWEST_INTERNAL_VERSION, TopicPartition};
 use replication::streams::{FetcherManager, LeaderService, LocalBroker, replication_server};
-use replication::{FetchRead, Partition, ReplicaFetcher};
+use replication::{ClientReadRequest, Partition, ReplicaFetcher};
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -153,7 +153,7 @@ pub(crate) async fn assert_same(nodes: &[Node], tp: TopicPartition) {
     .await;
     let mut logs = Vec::new();
     for node in nodes {
-        let read = FetchRead {
+        let read = ClientReadRequest {
             from_follower_ok: true,
             max_bytes: 64 << 20,
             ..read_from(0)

@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use super::set::{Prefixes, Rules};
-use super::{ANY_NAME, AclSet, Operation, PatternType, Permission, ResourceType, Rule};
+use super::set::{AclsByPrincipal, PrefixMatches};
+use super::{ANY_NAME, AclEntry, AclSet, Operation, PatternType, Permission, ResourceType};
 use crate::Principal;
 
 /// The decision when no ACL matches a resource (`allow.everyone.if.no.acl.found`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum WithoutAcl {
+pub enum NoAclPolicy {
     /// Deny everyone.
     #[default]
-    Refuse,
+    Reject,
     /// Allow everyone.
     Allow,
 }
@@ -23,12 +23,12 @@ pub struct Authorizer {
     /// `super.users`: they may do everything, whatever ACLs say.
     pub super_users: BTreeSet<Principal>,
     /// The decision when no ACL matches a resource.
-    pub without_acl: WithoutAcl,
+    pub without_acl: NoAclPolicy,
 }
 
 /// The principal and address of the client that sent a request.
 #[derive(Clone, Copy, Debug)]
-pub struct Client<'a> {
+pub struct AclSubject<'a> {
     /// The authenticated principal.
     pub principal: &'a Principal,
     /// Its address.
@@ -37,7 +37,7 @@ pub struct Client<'a> {
 
 /// The resource that an operation targets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Resource<'a> {
+pub struct AclResource<'a> {
     /// Its type.
     pub resource_type: ResourceType,
     /// Its whole name.
@@ -46,7 +46,7 @@ pub struct Resource<'a> {
 
 /// An authorization decision, with its reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Decision<'a> {
+pub enum AuthorizationDecision<'a> {
     /// The principal is among `super.users`.
     SuperUser,
     /// An ACL allows the operation, and none denies it.
@@ -58,7 +58,7 @@ pub enum Decision<'a> {
         /// The ACL's principal.
         principal: &'a Principal,
         /// The matching rule.
-        rule: &'a Rule,
+        rule: &'a AclEntry,
     },
     /// An ACL denies it.
     Denied {
@@ -69,20 +69,20 @@ pub enum Decision<'a> {
         /// The ACL's principal.
         principal: &'a Principal,
         /// The matching rule.
-        rule: &'a Rule,
+        rule: &'a AclEntry,
     },
     /// The resource has ACLs, but none allows this operation for this client.
     NotAmongAllowed,
     /// No ACL is about this resource: `allow.everyone.if.no.acl.found` decides.
-    NoAcl(WithoutAcl),
+    NoAcl(NoAclPolicy),
 }
 
-impl Decision<'_> {
+impl AuthorizationDecision<'_> {
     /// Whether the operation is allowed.
     pub const fn is_allowed(&self) -> bool {
         matches!(
             self,
-            Self::SuperUser | Self::Allowed { .. } | Self::NoAcl(WithoutAcl::Allow)
+            Self::SuperUser | Self::Allowed { .. } | Self::NoAcl(NoAclPolicy::Allow)
         )
     }
 }
@@ -92,12 +92,12 @@ impl Authorizer {
     pub fn decide<'a>(
         &self,
         acls: &'a AclSet,
-        client: Client<'_>,
+        client: AclSubject<'_>,
         operation: Operation,
-        resource: Resource<'a>,
-    ) -> Decision<'a> {
+        resource: AclResource<'a>,
+    ) -> AuthorizationDecision<'a> {
         if self.super_users.contains(client.principal) {
-            return Decision::SuperUser;
+            return AuthorizationDecision::SuperUser;
         }
         let (mut allowed, mut any) = (None, false);
         for (pattern_type, name, rules) in acls.about(resource.resource_type, resource.name) {
@@ -105,7 +105,7 @@ impl Authorizer {
             for (principal, rule) in rules_for(rules, client) {
                 match rule.permission {
                     Permission::Deny if matches_denial(rule.operation, operation) => {
-                        return Decision::Denied {
+                        return AuthorizationDecision::Denied {
                             pattern_type,
                             name,
                             principal,
@@ -115,7 +115,7 @@ impl Authorizer {
                     Permission::Allow
                         if allowed.is_none() && matches_allowance(rule.operation, operation) =>
                     {
-                        allowed = Some(Decision::Allowed {
+                        allowed = Some(AuthorizationDecision::Allowed {
                             pattern_type,
                             name,
                             principal,
@@ -128,8 +128,8 @@ impl Authorizer {
         }
         match (allowed, any) {
             (Some(allowed), _) => allowed,
-            (None, true) => Decision::NotAmongAllowed,
-            (None, false) => Decision::NoAcl(self.without_acl),
+            (None, true) => AuthorizationDecision::NotAmongAllowed,
+            (None, false) => AuthorizationDecision::NoAcl(self.without_acl),
         }
     }
 
@@ -140,7 +140,7 @@ impl Authorizer {
     pub fn allows_some(
         &self,
         acls: &AclSet,
-        client: Client<'_>,
+        client: AclSubject<'_>,
         operation: Operation,
         resource_type: ResourceType,
     ) -> bool {
@@ -148,9 +148,9 @@ impl Authorizer {
             return true;
         }
         let Some(of_type) = acls.of_type(resource_type) else {
-            return self.without_acl == WithoutAcl::Allow;
+            return self.without_acl == NoAclPolicy::Allow;
         };
-        let denied = |rules: &Rules| {
+        let denied = |rules: &AclsByPrincipal| {
             rules_for(rules, client).any(|(_, rule)| {
                 rule.permission == Permission::Deny && matches_denial(rule.operation, operation)
             })
@@ -158,15 +158,15 @@ impl Authorizer {
         if of_type.literal.get(ANY_NAME).is_some_and(denied) {
             return false;
         }
-        if self.without_acl == WithoutAcl::Allow {
+        if self.without_acl == NoAclPolicy::Allow {
             return true;
         }
-        let allowed = |rules: &Rules| {
+        let allowed = |rules: &AclsByPrincipal| {
             rules_for(rules, client).any(|(_, rule)| {
                 rule.permission == Permission::Allow && matches_allowance(rule.operation, operation)
             })
         };
-        let covered = |name: &str| Prefixes::of(name, &of_type.prefixed).any(|(_, rules)| denied(rules));
+        let covered = |name: &str| PrefixMatches::of(name, &of_type.prefixed).any(|(_, rules)| denied(rules));
         let literal = of_type
             .literal
             .iter()
@@ -180,7 +180,10 @@ impl Authorizer {
 }
 
 /// Rules that concern the client: its own, and those for everybody.
-fn rules_for<'a>(rules: &'a Rules, client: Client<'_>) -> impl Iterator<Item = (&'a Principal, &'a Rule)> {
+fn rules_for<'a>(
+    rules: &'a AclsByPrincipal,
+    client: AclSubject<'_>,
+) -> impl Iterator<Item = (&'a Principal, &'a AclEntry)> {
     let own = rules.get_key_value(client.principal.as_str());
     let everybodys = rules.get_key_value(Principal::EVERYBODY);
     own.into_iter()
@@ -189,12 +192,12 @@ fn rules_for<'a>(rules: &'a Rules, client: Client<'_>) -> impl Iterator<Item = (
         .filter(move |(_, rule)| rule.is_for(client.address))
 }
 
-fn matches_denial(denied: Operation, asked: Operation) -> bool {
-    denied == asked || denied == Operation::All
+fn matches_denial(denied: Operation, requested: Operation) -> bool {
+    denied == requested || denied == Operation::All
 }
 
-fn matches_allowance(allowed: Operation, asked: Operation) -> bool {
-    allowed == asked || allowed == Operation::All || allowed.implies(asked)
+fn matches_allowance(allowed: Operation, requested: Operation) -> bool {
+    allowed == requested || allowed == Operation::All || allowed.implies(requested)
 }
 
 #[cfg(test)]

@@ -34,7 +34,7 @@ pub enum InvalidBinding {
     #[error("a CLUSTER resource is named {CLUSTER:?}, not {0:?}")]
     NotTheCluster(String),
     /// The host is not an address, a network or `*`.
-    #[error("{0:?} is no host: expected an address, a network such as 10.0.0.0/8, or *")]
+    #[error("{0:?} is not a valid host: expected an IP address, a network such as 10.0.0.0/8, or *")]
     Host(String),
 }
 

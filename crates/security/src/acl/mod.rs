@@ -6,10 +6,10 @@ mod filter;
 mod set;
 mod vocabulary;
 
-pub use authorizer::{Authorizer, Client, Decision, Resource, WithoutAcl};
+pub use authorizer::{AclResource, AclSubject, AuthorizationDecision, Authorizer, NoAclPolicy};
 pub use binding::{AclBinding, InvalidBinding};
 pub use filter::{AclFilter, PatternFilter};
-pub use set::{AclSet, Rule};
+pub use set::{AclEntry, AclSet};
 pub use vocabulary::{Operation, PatternType, Permission, ResourceType};
 
 /// The only resource of [`ResourceType::Cluster`].

@@ -12,23 +12,23 @@ use crate::Principal;
 /// An authorization takes a few lookups in ordered maps, regardless of the number of ACLs.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AclSet {
-    by_type: OrdMap<ResourceType, OfType>,
+    by_type: OrdMap<ResourceType, ResourceTypeAcls>,
     len: usize,
 }
 
 /// ACLs on one type of resource, by the names in them.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct OfType {
-    pub(super) literal: OrdMap<String, Rules>,
-    pub(super) prefixed: OrdMap<String, Rules>,
+pub(super) struct ResourceTypeAcls {
+    pub(super) literal: OrdMap<String, AclsByPrincipal>,
+    pub(super) prefixed: OrdMap<String, AclsByPrincipal>,
 }
 
 /// ACLs on one pattern, by principal. There is at least one.
-pub(super) type Rules = OrdMap<Principal, OrdSet<Rule>>;
+pub(super) type AclsByPrincipal = OrdMap<Principal, OrdSet<AclEntry>>;
 
 /// An ACL's host, operation and permission.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Rule {
+pub struct AclEntry {
     host: HostPattern,
     /// The operation.
     pub operation: Operation,
@@ -87,7 +87,7 @@ fn bits_of(address: IpAddr) -> (u128, u32) {
     }
 }
 
-impl Rule {
+impl AclEntry {
     /// Whether it concerns clients at `address`.
     pub(super) fn is_for(&self, address: IpAddr) -> bool {
         self.host.contains(address)
@@ -115,7 +115,7 @@ impl AclSet {
         let Some(host) = HostPattern::parse(&acl.host) else {
             return false;
         };
-        let rule = Rule {
+        let rule = AclEntry {
             host,
             operation: acl.operation,
             permission: acl.permission,
@@ -204,26 +204,26 @@ impl AclSet {
         &'a self,
         resource_type: ResourceType,
         name: &'a str,
-    ) -> impl Iterator<Item = (PatternType, &'a str, &'a Rules)> {
+    ) -> impl Iterator<Item = (PatternType, &'a str, &'a AclsByPrincipal)> {
         let of_type = self.by_type.get(&resource_type);
         of_type.into_iter().flat_map(move |of_type| {
             let any = of_type.literal.get_key_value(ANY_NAME);
             let named = of_type.literal.get_key_value(name).filter(|_| name != ANY_NAME);
             let literal = any.into_iter().chain(named);
             let literal = literal.map(|(name, rules)| (PatternType::Literal, name.as_str(), rules));
-            let prefixed = Prefixes::of(name, &of_type.prefixed);
+            let prefixed = PrefixMatches::of(name, &of_type.prefixed);
             literal.chain(prefixed.map(|(name, rules)| (PatternType::Prefixed, name, rules)))
         })
     }
 
     /// All patterns on a type of resource.
-    pub(super) fn of_type(&self, resource_type: ResourceType) -> Option<&OfType> {
+    pub(super) fn of_type(&self, resource_type: ResourceType) -> Option<&ResourceTypeAcls> {
         self.by_type.get(&resource_type)
     }
 }
 
-impl OfType {
-    fn by_pattern(&mut self, pattern: PatternType) -> &mut OrdMap<String, Rules> {
+impl ResourceTypeAcls {
+    fn by_pattern(&mut self, pattern: PatternType) -> &mut OrdMap<String, AclsByPrincipal> {
         match pattern {
             PatternType::Literal => &mut self.literal,
             PatternType::Prefixed => &mut self.prefixed,
@@ -231,7 +231,7 @@ impl OfType {
     }
 }
 
-impl Rule {
+impl AclEntry {
     fn is(&self, acl: &AclBinding) -> bool {
         self.host.text == acl.host && self.operation == acl.operation && self.permission == acl.permission
     }
@@ -241,13 +241,13 @@ impl Rule {
 ///
 /// Each step finds the greatest key that is not above the remaining name. That key is either a prefix, or its common
 /// prefix with the name bounds the length of the next match.
-pub(super) struct Prefixes<'a> {
+pub(super) struct PrefixMatches<'a> {
     left: Option<&'a str>,
-    keys: &'a OrdMap<String, Rules>,
+    keys: &'a OrdMap<String, AclsByPrincipal>,
 }
 
-impl<'a> Prefixes<'a> {
-    pub(super) fn of(name: &'a str, keys: &'a OrdMap<String, Rules>) -> Self {
+impl<'a> PrefixMatches<'a> {
+    pub(super) fn of(name: &'a str, keys: &'a OrdMap<String, AclsByPrincipal>) -> Self {
         Self {
             left: Some(name).filter(|_| !keys.is_empty()),
             keys,
@@ -255,8 +255,8 @@ impl<'a> Prefixes<'a> {
     }
 }
 
-impl<'a> Iterator for Prefixes<'a> {
-    type Item = (&'a str, &'a Rules);
+impl<'a> Iterator for PrefixMatches<'a> {
+    type Item = (&'a str, &'a AclsByPrincipal);
 
     fn next(&mut self) -> Option<Self::Item> {
         while let Some(left) = self.left {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::tokens::{Syntax, Token, Tokens};
+use super::tokens::{JaasSyntax, JaasToken, JaasTokenizer};
 use super::{InvalidJaas, LoginModule};
 use crate::Secret;
 
@@ -27,26 +27,29 @@ impl JaasFile {
     /// Reads `Name { package.Class required name="value" …; … };`. As in Java, `${name}` in a value stands for one of the
     /// system `properties`.
     pub fn parse(text: &str, properties: &BTreeMap<String, String>) -> Result<Self, InvalidJaasFile> {
-        let mut tokens = Tokens::new(text.trim_start_matches('\u{feff}'), Syntax::File);
+        let mut tokens = JaasTokenizer::new(text.trim_start_matches('\u{feff}'), JaasSyntax::File);
         Self::read(&mut tokens, properties).map_err(|problem| InvalidJaasFile {
             line: tokens.line(),
             problem,
         })
     }
 
-    fn read(tokens: &mut Tokens<'_>, properties: &BTreeMap<String, String>) -> Result<Self, InvalidJaas> {
+    fn read(
+        tokens: &mut JaasTokenizer<'_>,
+        properties: &BTreeMap<String, String>,
+    ) -> Result<Self, InvalidJaas> {
         let mut sections = BTreeMap::new();
         while let Some(token) = tokens.read()? {
             let name = match token {
-                Token::Semicolon => continue,
-                Token::Text(name) if tokens.read()? == Some(Token::Open) => name,
+                JaasToken::Semicolon => continue,
+                JaasToken::Text(name) if tokens.read()? == Some(JaasToken::Open) => name,
                 _ => return Err(InvalidJaas::Section),
             };
             let mut modules = Vec::new();
             loop {
                 let mut module = match tokens.read()? {
-                    Some(Token::Close) => break,
-                    Some(Token::Text(class)) => LoginModule::read(&class, tokens)?,
+                    Some(JaasToken::Close) => break,
+                    Some(JaasToken::Text(class)) => LoginModule::read(&class, tokens)?,
                     _ => return Err(InvalidJaas::Section),
                 };
                 for (option, value) in &mut module.options {

@@ -6,7 +6,7 @@ mod tokens;
 use std::collections::BTreeMap;
 
 use crate::Secret;
-use tokens::{Syntax, Token, Tokens};
+use tokens::{JaasSyntax, JaasToken, JaasTokenizer};
 
 pub use file::{InvalidJaasFile, JAAS_FILE_PROPERTY, JaasFile, module_for, system_properties};
 
@@ -54,8 +54,8 @@ pub enum InvalidJaas {
 impl LoginModule {
     /// Reads `package.Class required name="value" …;`.
     pub fn parse(text: &str) -> Result<Self, InvalidJaas> {
-        let mut tokens = Tokens::new(text, Syntax::Value);
-        let Some(Token::Text(class)) = tokens.read()? else {
+        let mut tokens = JaasTokenizer::new(text, JaasSyntax::Value);
+        let Some(JaasToken::Text(class)) = tokens.read()? else {
             return Err(InvalidJaas::Empty);
         };
         let module = Self::read(&class, &mut tokens)?;
@@ -63,20 +63,20 @@ impl LoginModule {
     }
 
     /// Reads the flag and the options that follow `class`, and the semicolon.
-    fn read(class: &str, tokens: &mut Tokens<'_>) -> Result<Self, InvalidJaas> {
+    fn read(class: &str, tokens: &mut JaasTokenizer<'_>) -> Result<Self, InvalidJaas> {
         match tokens.read()? {
-            Some(Token::Text(flag)) if is_flag(&flag) => {}
+            Some(JaasToken::Text(flag)) if is_flag(&flag) => {}
             _ => return Err(InvalidJaas::Flag),
         }
         let mut options = BTreeMap::new();
         loop {
             let name = match tokens.read()? {
-                Some(Token::Text(name)) => name,
-                Some(Token::Semicolon) => break,
+                Some(JaasToken::Text(name)) => name,
+                Some(JaasToken::Semicolon) => break,
                 _ => return Err(InvalidJaas::End),
             };
             match (tokens.read()?, tokens.read()?) {
-                (Some(Token::Equals), Some(Token::Text(value))) => {
+                (Some(JaasToken::Equals), Some(JaasToken::Text(value))) => {
                     options.insert(name, Secret::new(value));
                 }
                 _ => return Err(InvalidJaas::NoValue(name)),

@@ -3,7 +3,7 @@
 use super::InvalidJaas;
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Token {
+pub(super) enum JaasToken {
     /// A word, or the content of a quoted string.
     Text(String),
     Equals,
@@ -13,21 +13,21 @@ pub(super) enum Token {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Syntax {
+pub(super) enum JaasSyntax {
     /// `sasl.jaas.config`, where an unquoted value may contain braces and comment markers.
     Value,
     File,
 }
 
-pub(super) struct Tokens<'a> {
+pub(super) struct JaasTokenizer<'a> {
     text: &'a str,
     rest: &'a str,
-    syntax: Syntax,
+    syntax: JaasSyntax,
     after_equals: bool,
 }
 
-impl<'a> Tokens<'a> {
-    pub(super) fn new(text: &'a str, syntax: Syntax) -> Self {
+impl<'a> JaasTokenizer<'a> {
+    pub(super) fn new(text: &'a str, syntax: JaasSyntax) -> Self {
         Self {
             text,
             rest: text,
@@ -45,19 +45,19 @@ impl<'a> Tokens<'a> {
     }
 
     /// The next token, or `None` at the end.
-    pub(super) fn read(&mut self) -> Result<Option<Token>, InvalidJaas> {
+    pub(super) fn read(&mut self) -> Result<Option<JaasToken>, InvalidJaas> {
         self.skip_comments()?;
         let Some(first) = self.rest.chars().next() else {
             return Ok(None);
         };
         self.after_equals = first == '=';
         let symbol = match first {
-            '=' => Token::Equals,
-            ';' => Token::Semicolon,
-            '{' if self.syntax == Syntax::File => Token::Open,
-            '}' if self.syntax == Syntax::File => Token::Close,
-            '"' | '\'' => return self.quoted(first).map(|text| Some(Token::Text(text))),
-            _ => return Ok(Some(Token::Text(self.word()))),
+            '=' => JaasToken::Equals,
+            ';' => JaasToken::Semicolon,
+            '{' if self.syntax == JaasSyntax::File => JaasToken::Open,
+            '}' if self.syntax == JaasSyntax::File => JaasToken::Close,
+            '"' | '\'' => return self.quoted(first).map(|text| Some(JaasToken::Text(text))),
+            _ => return Ok(Some(JaasToken::Text(self.word()))),
         };
         self.rest = &self.rest[1..];
         Ok(Some(symbol))
@@ -66,7 +66,7 @@ impl<'a> Tokens<'a> {
     fn skip_comments(&mut self) -> Result<(), InvalidJaas> {
         loop {
             self.rest = self.rest.trim_start();
-            if self.after_equals && self.syntax == Syntax::Value {
+            if self.after_equals && self.syntax == JaasSyntax::Value {
                 return Ok(());
             }
             if let Some(comment) = self.rest.strip_prefix("/*") {
@@ -87,7 +87,7 @@ impl<'a> Tokens<'a> {
                     .any(|start| self.rest[at..].starts_with(start));
             next.is_whitespace()
                 || matches!(next, '=' | ';' | '"' | '\'')
-                || (self.syntax == Syntax::File && ends_in_file)
+                || (self.syntax == JaasSyntax::File && ends_in_file)
         };
         let end = self
             .rest

@@ -6,22 +6,22 @@ use super::Principal;
 
 /// An ordered list of mapping rules. The first rule that matches the whole name applies.
 #[derive(Clone, Debug)]
-pub struct PrincipalMapping(Vec<Rule>);
+pub struct PrincipalMapping(Vec<MappingRule>);
 
 #[derive(Clone, Debug)]
-enum Rule {
+enum MappingRule {
     /// The name as it is.
     Default,
     /// What the pattern makes of it.
     Replace {
         pattern: Regex,
         replacement: String,
-        letters: Letters,
+        letters: CaseConversion,
     },
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Letters {
+enum CaseConversion {
     AsTheyAre,
     Lower,
     Upper,
@@ -32,11 +32,11 @@ enum Letters {
 pub enum InvalidMapping {
     /// Not a rule.
     #[error(
-        "no rule begins at {0:?}: expected DEFAULT, or RULE:PATTERN/REPLACEMENT/ with an L or U behind it, with commas between rules"
+        "invalid rule at {0:?}: expected DEFAULT, or RULE:PATTERN/REPLACEMENT/ optionally followed by L or U, with commas between rules"
     )]
     Shape(String),
     /// A pattern that does not compile. Unlike Java's, ours have neither look-around nor back-references.
-    #[error("the pattern {pattern:?} is none: {why}")]
+    #[error("the pattern {pattern:?} is not a valid regular expression: {why}")]
     Pattern {
         /// As written.
         pattern: String,
@@ -55,7 +55,7 @@ pub enum InvalidMapping {
 
 impl Default for PrincipalMapping {
     fn default() -> Self {
-        Self(vec![Rule::Default])
+        Self(vec![MappingRule::Default])
     }
 }
 
@@ -69,7 +69,7 @@ impl PrincipalMapping {
         let mut rules = Vec::new();
         while !rest.is_empty() {
             let shape = || InvalidMapping::Shape(rest.to_owned());
-            let (rule, after) = Rule::read(rest)?.ok_or_else(shape)?;
+            let (rule, after) = MappingRule::read(rest)?.ok_or_else(shape)?;
             rules.push(rule);
             let after = after.trim_start();
             rest = match after.strip_prefix(',') {
@@ -89,7 +89,7 @@ impl PrincipalMapping {
     }
 }
 
-impl Rule {
+impl MappingRule {
     /// The rule that `text` begins with, and what follows.
     fn read(text: &str) -> Result<Option<(Self, &str)>, InvalidMapping> {
         if let Some(rest) = text.strip_prefix("DEFAULT") {
@@ -102,9 +102,9 @@ impl Rule {
             return Ok(None);
         };
         let (letters, rest) = match rest.as_bytes().first() {
-            Some(b'L') => (Letters::Lower, &rest[1..]),
-            Some(b'U') => (Letters::Upper, &rest[1..]),
-            _ => (Letters::AsTheyAre, rest),
+            Some(b'L') => (CaseConversion::Lower, &rest[1..]),
+            Some(b'U') => (CaseConversion::Upper, &rest[1..]),
+            _ => (CaseConversion::AsTheyAre, rest),
         };
         let compiled =
             Regex::new(&format!(r"\A(?:{pattern})\z")).map_err(|error| InvalidMapping::Pattern {
@@ -133,9 +133,9 @@ impl Rule {
             } => {
                 let expanded = expand(replacement, &pattern.captures(name)?);
                 Some(match letters {
-                    Letters::AsTheyAre => expanded,
-                    Letters::Lower => expanded.to_lowercase(),
-                    Letters::Upper => expanded.to_uppercase(),
+                    CaseConversion::AsTheyAre => expanded,
+                    CaseConversion::Lower => expanded.to_lowercase(),
+                    CaseConversion::Upper => expanded.to_uppercase(),
                 })
             }
         }

@@ -14,7 +14,7 @@ pub struct Principal(Arc<str>);
 
 /// A string that is not a valid principal.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no principal: expected a kind and a name, such as User:alice")]
+#[error("{0:?} is not a principal: expected a type and a name, such as User:alice")]
 pub struct InvalidPrincipal(pub String);
 
 impl Principal {

@@ -6,7 +6,7 @@ use super::windows::{WINDOW, WINDOWS};
 
 /// A client's remaining mutation budget. A large mutation may overdraw it, even if the bucket was full.
 #[derive(Clone, Copy, Debug)]
-pub struct Bucket {
+pub struct MutationTokenBucket {
     /// Below 0 while there is a debt.
     left: f64,
     /// The refill rate, per second.
@@ -14,11 +14,11 @@ pub struct Bucket {
     at: Instant,
 }
 
-impl Bucket {
+impl MutationTokenBucket {
     /// Full.
     pub fn new(rate: f64, now: Instant) -> Self {
         Self {
-            left: most(rate),
+            left: limit(rate),
             rate,
             at: now,
         }
@@ -42,18 +42,18 @@ impl Bucket {
     /// Whether the bucket has refilled completely.
     pub fn is_full(&mut self, now: Instant) -> bool {
         self.fill(self.rate, now);
-        self.left >= most(self.rate)
+        self.left >= limit(self.rate)
     }
 
     fn fill(&mut self, rate: f64, now: Instant) {
         let passed = now.saturating_duration_since(self.at).as_secs_f64();
-        self.left = (self.left + passed * self.rate).min(most(rate));
+        self.left = (self.left + passed * self.rate).min(limit(rate));
         (self.rate, self.at) = (rate, now);
     }
 }
 
 /// The bucket's capacity: the quota of all windows together.
-fn most(rate: f64) -> f64 {
+fn limit(rate: f64) -> f64 {
     rate * (WINDOW * WINDOWS).as_secs_f64()
 }
 
@@ -66,7 +66,7 @@ mod tests {
     #[test]
     fn a_debt_has_to_be_paid_before_the_next_change() {
         let (rate, now) = (2.0, Instant::now());
-        let mut bucket = Bucket::new(rate, now);
+        let mut bucket = MutationTokenBucket::new(rate, now);
         bucket.take(22.0, rate, now);
         assert_eq!(
             bucket.debt(rate, now),

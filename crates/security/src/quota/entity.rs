@@ -6,7 +6,7 @@ use imbl::OrdMap;
 
 /// One part of a quota's entity.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum QuotaName {
+pub enum QuotaEntityName {
     /// The default, which applies unless a more specific quota is set.
     Default,
     /// Exactly this user, client id or address.
@@ -17,11 +17,11 @@ pub enum QuotaName {
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct QuotaEntity {
     /// The principal's name, without its kind.
-    pub user: Option<QuotaName>,
+    pub user: Option<QuotaEntityName>,
     /// The client's name for itself.
-    pub client_id: Option<QuotaName>,
+    pub client_id: Option<QuotaEntityName>,
     /// The client's IP address. It cannot be combined with the other parts.
-    pub ip: Option<QuotaName>,
+    pub ip: Option<QuotaEntityName>,
 }
 
 /// What is limited.
@@ -79,10 +79,10 @@ pub enum InvalidQuota {
     #[error("the entity is empty: it needs a user, a client-id or an ip")]
     Nobody,
     /// An IP address is combined with a user or client id.
-    #[error("an ip stands alone in an entity, without user or client-id")]
+    #[error("an ip cannot be combined with a user or client-id in one entity")]
     Mixed,
     /// Not an address.
-    #[error("{0:?} is no address")]
+    #[error("{0:?} is not an IP address")]
     NotAnAddress(String),
     /// Connections are limited by address, everything else by user and client id.
     #[error("{0} is not a quota of this kind of entity")]
@@ -110,7 +110,7 @@ impl QuotaEntity {
     pub fn check(&self) -> Result<(), InvalidQuota> {
         match (&self.user, &self.client_id, &self.ip) {
             (None, None, None) => Err(InvalidQuota::Nobody),
-            (None, None, Some(QuotaName::Exactly(ip))) if ip.parse::<IpAddr>().is_err() => {
+            (None, None, Some(QuotaEntityName::Exactly(ip))) if ip.parse::<IpAddr>().is_err() => {
                 Err(InvalidQuota::NotAnAddress(ip.clone()))
             }
             (None, None, Some(_)) | (_, _, None) => Ok(()),
@@ -142,12 +142,12 @@ impl QuotaKey {
 mod tests {
     use super::*;
 
-    fn name(name: &str) -> QuotaName {
-        QuotaName::Exactly(name.to_owned())
+    fn name(name: &str) -> QuotaEntityName {
+        QuotaEntityName::Exactly(name.to_owned())
     }
 
     #[test]
-    fn entities_that_nobody_is_are_refused() {
+    fn entities_that_nobody_is_are_rejected() {
         let entity = |user, ip| QuotaEntity {
             user,
             client_id: None,
@@ -155,7 +155,7 @@ mod tests {
         };
         assert_eq!(entity(Some(name("alice")), None).check(), Ok(()));
         assert_eq!(entity(None, Some(name("::1"))).check(), Ok(()));
-        assert_eq!(entity(None, Some(QuotaName::Default)).check(), Ok(()));
+        assert_eq!(entity(None, Some(QuotaEntityName::Default)).check(), Ok(()));
         assert_eq!(entity(None, None).check(), Err(InvalidQuota::Nobody));
         let mixed = entity(Some(name("alice")), Some(name("::1")));
         assert_eq!(mixed.check(), Err(InvalidQuota::Mixed));

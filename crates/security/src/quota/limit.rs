@@ -1,6 +1,6 @@
 //! Resolves which quota applies to a client, and which clients share it.
 
-use super::{QuotaEntity, QuotaKey, QuotaName, QuotaSet};
+use super::{QuotaEntity, QuotaEntityName, QuotaKey, QuotaSet};
 
 /// The group of clients that share one limit.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -13,7 +13,7 @@ pub struct QuotaScope {
 
 /// A quota that applies to a client.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Limit {
+pub struct EffectiveQuota {
     /// With whom it is shared.
     pub sharers: QuotaScope,
     /// The allowed amount per second.
@@ -34,16 +34,16 @@ const PLACES: [(Option<bool>, Option<bool>); 8] = [
 ];
 
 /// Returns the limit that applies to a client. `user` is the principal's name without its type.
-pub fn limit(quotas: &QuotaSet, key: QuotaKey, user: &str, client_id: &str) -> Option<Limit> {
+pub fn limit(quotas: &QuotaSet, key: QuotaKey, user: &str, client_id: &str) -> Option<EffectiveQuota> {
     if quotas.is_empty() {
         return None;
     }
     let part = |named: Option<bool>, name: &str| {
         named.map(|named| {
             if named {
-                QuotaName::Exactly(name.to_owned())
+                QuotaEntityName::Exactly(name.to_owned())
             } else {
-                QuotaName::Default
+                QuotaEntityName::Default
             }
         })
     };
@@ -54,7 +54,7 @@ pub fn limit(quotas: &QuotaSet, key: QuotaKey, user: &str, client_id: &str) -> O
             ip: None,
         };
         let rate = *quotas.get(&entity)?.get(&key)?;
-        Some(Limit {
+        Some(EffectiveQuota {
             sharers: QuotaScope {
                 user: by_user.map(|_| user.to_owned()),
                 client_id: by_client.map(|_| client_id.to_owned()),
@@ -79,7 +79,7 @@ pub fn connection_rate(quotas: &QuotaSet, address: &str) -> Option<f64> {
     if quotas.is_empty() {
         return None;
     }
-    of(QuotaName::Exactly(address.to_owned())).or_else(|| of(QuotaName::Default))
+    of(QuotaEntityName::Exactly(address.to_owned())).or_else(|| of(QuotaEntityName::Default))
 }
 
 #[cfg(test)]
@@ -92,8 +92,8 @@ mod tests {
 
     fn entity(user: Option<&str>, client_id: Option<&str>) -> QuotaEntity {
         let name = |name: &str| match name {
-            "" => QuotaName::Default,
-            name => QuotaName::Exactly(name.to_owned()),
+            "" => QuotaEntityName::Default,
+            name => QuotaEntityName::Exactly(name.to_owned()),
         };
         QuotaEntity {
             user: user.map(name),
@@ -141,7 +141,7 @@ mod tests {
         .into_iter()
         .collect();
         assert_eq!(limit(&quotas, KEY, "alice", "app"), None);
-        let by_address = |ip: QuotaName, rate| {
+        let by_address = |ip: QuotaEntityName, rate| {
             let entity = QuotaEntity {
                 ip: Some(ip),
                 ..QuotaEntity::default()
@@ -149,8 +149,8 @@ mod tests {
             (entity, OrdMap::unit(QuotaKey::ConnectionCreationRate, rate))
         };
         let quotas: QuotaSet = [
-            by_address(QuotaName::Default, 5.0),
-            by_address(QuotaName::Exactly("10.0.0.1".to_owned()), 7.0),
+            by_address(QuotaEntityName::Default, 5.0),
+            by_address(QuotaEntityName::Exactly("10.0.0.1".to_owned()), 7.0),
         ]
         .into_iter()
         .collect();

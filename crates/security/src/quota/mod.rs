@@ -6,8 +6,8 @@ mod limit;
 mod usage;
 mod windows;
 
-pub use bucket::Bucket;
-pub use entity::{InvalidQuota, QuotaEntity, QuotaKey, QuotaName, QuotaSet};
-pub use limit::{Limit, QuotaScope, connection_rate, limit};
-pub use usage::{Given, Usage};
-pub use windows::{WINDOW, WINDOWS, Windows};
+pub use bucket::MutationTokenBucket;
+pub use entity::{InvalidQuota, QuotaEntity, QuotaEntityName, QuotaKey, QuotaSet};
+pub use limit::{EffectiveQuota, QuotaScope, connection_rate, limit};
+pub use usage::{QuotaUsage, ThrottleMode};
+pub use windows::{RateWindows, WINDOW, WINDOWS};

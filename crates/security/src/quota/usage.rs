@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use super::QuotaKey;
-use super::bucket::Bucket;
-use super::limit::{Limit, QuotaScope};
-use super::windows::{WINDOW, WINDOWS, Windows};
+use super::bucket::MutationTokenBucket;
+use super::limit::{EffectiveQuota, QuotaScope};
+use super::windows::{RateWindows, WINDOW, WINDOWS};
 
 /// The maximum throttle time for the request time quota: one window.
 const LONGEST_FOR_TIME: Duration = WINDOW;
@@ -17,14 +17,14 @@ const FEW: usize = 1000;
 
 /// Whether a request is served now or must be retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Given {
+pub enum ThrottleMode {
     /// Serve it now, then throttle the client for this long.
     Now(Duration),
     /// The client must retry after this long.
     Later(Duration),
 }
 
-impl Given {
+impl ThrottleMode {
     /// The throttle time.
     pub fn wait(self) -> Duration {
         match self {
@@ -43,16 +43,16 @@ impl Given {
 
 /// Quota usage on one broker. Clients without a limit are not tracked.
 #[derive(Debug, Default)]
-pub struct Usage {
-    rates: HashMap<(QuotaKey, QuotaScope), Windows>,
-    changes: HashMap<QuotaScope, Bucket>,
+pub struct QuotaUsage {
+    rates: HashMap<(QuotaKey, QuotaScope), RateWindows>,
+    changes: HashMap<QuotaScope, MutationTokenBucket>,
     /// The entry count that triggers the next eviction of idle entries.
     room: usize,
 }
 
-impl Usage {
+impl QuotaUsage {
     /// Records usage and returns the throttle time.
-    pub fn charge(&mut self, key: QuotaKey, limit: &Limit, amount: f64, now: Instant) -> Duration {
+    pub fn charge(&mut self, key: QuotaKey, limit: &EffectiveQuota, amount: f64, now: Instant) -> Duration {
         self.make_room(now);
         let windows = self.rates.entry((key, limit.sharers.clone())).or_default();
         windows.note(amount, now);
@@ -65,33 +65,39 @@ impl Usage {
 
     /// Charges a response to the quota. If that would exceed the quota, nothing is charged and the client must retry. A
     /// client with no recent usage is always served, or a response larger than its limit could never be sent.
-    pub fn charge_or_hold(&mut self, key: QuotaKey, limit: &Limit, amount: f64, now: Instant) -> Given {
+    pub fn charge_or_hold(
+        &mut self,
+        key: QuotaKey,
+        limit: &EffectiveQuota,
+        amount: f64,
+        now: Instant,
+    ) -> ThrottleMode {
         self.make_room(now);
         let windows = self.rates.entry((key, limit.sharers.clone())).or_default();
         let first = windows.used(now) <= 0.0;
         windows.note(amount, now);
         let wait = windows.wait(limit.rate, now);
         if first || wait.is_zero() {
-            return Given::Now(wait);
+            return ThrottleMode::Now(wait);
         }
         windows.note(-amount, now);
         // By then all current usage has expired.
-        Given::Later(wait.min(WINDOW * WINDOWS))
+        ThrottleMode::Later(wait.min(WINDOW * WINDOWS))
     }
 
     /// How much a client may still use at once.
-    pub fn left(&mut self, key: QuotaKey, limit: &Limit, now: Instant) -> f64 {
+    pub fn left(&mut self, key: QuotaKey, limit: &EffectiveQuota, now: Instant) -> f64 {
         let windows = self.rates.get_mut(&(key, limit.sharers.clone()));
         let used = windows.map_or(0.0, |windows| windows.used(now));
         (limit.rate * AT_ONCE.as_secs_f64() - used).max(0.0)
     }
 
     /// The token bucket for controller mutations.
-    pub fn changes(&mut self, limit: &Limit, now: Instant) -> &mut Bucket {
+    pub fn changes(&mut self, limit: &EffectiveQuota, now: Instant) -> &mut MutationTokenBucket {
         self.make_room(now);
         self.changes
             .entry(limit.sharers.clone())
-            .or_insert_with(|| Bucket::new(limit.rate, now))
+            .or_insert_with(|| MutationTokenBucket::new(limit.rate, now))
     }
 
     fn make_room(&mut self, now: Instant) {
@@ -108,8 +114,8 @@ impl Usage {
 mod tests {
     use super::*;
 
-    fn limit(user: usize, rate: f64) -> Limit {
-        Limit {
+    fn limit(user: usize, rate: f64) -> EffectiveQuota {
+        EffectiveQuota {
             sharers: QuotaScope {
                 user: Some(user.to_string()),
                 client_id: None,
@@ -120,7 +126,7 @@ mod tests {
 
     #[test]
     fn each_sharer_and_key_has_its_own_account() {
-        let (now, mut usage) = (Instant::now(), Usage::default());
+        let (now, mut usage) = (Instant::now(), QuotaUsage::default());
         let (alice, bob) = (limit(1, 10.0), limit(2, 10.0));
         assert_eq!(
             usage.charge(QuotaKey::ProducerByteRate, &alice, 200.0, now),
@@ -141,26 +147,26 @@ mod tests {
 
     #[test]
     fn answers_are_held_back_until_there_is_room() {
-        let (now, mut usage) = (Instant::now(), Usage::default());
+        let (now, mut usage) = (Instant::now(), QuotaUsage::default());
         let alice = limit(1, 10.0);
         let mut fetch = |amount, after: u64| {
             let now = now + Duration::from_secs(after);
             usage.charge_or_hold(QuotaKey::ConsumerByteRate, &alice, amount, now)
         };
-        assert_eq!(fetch(60.0, 0), Given::Now(Duration::ZERO));
-        assert_eq!(fetch(60.0, 0), Given::Later(Duration::from_secs(2)));
+        assert_eq!(fetch(60.0, 0), ThrottleMode::Now(Duration::ZERO));
+        assert_eq!(fetch(60.0, 0), ThrottleMode::Later(Duration::from_secs(2)));
         assert_eq!(
             fetch(40.0, 0),
-            Given::Now(Duration::ZERO),
+            ThrottleMode::Now(Duration::ZERO),
             "what was held back does not count"
         );
-        assert_eq!(fetch(1e9, 5), Given::Later(Duration::from_secs(11)));
+        assert_eq!(fetch(1e9, 5), ThrottleMode::Later(Duration::from_secs(11)));
         assert_eq!(
             fetch(200.0, 16),
-            Given::Now(Duration::from_secs(10)),
+            ThrottleMode::Now(Duration::from_secs(10)),
             "it would never come otherwise"
         );
-        let left = |usage: &mut Usage, after| {
+        let left = |usage: &mut QuotaUsage, after| {
             let now = now + Duration::from_secs(after);
             usage.left(QuotaKey::ConsumerByteRate, &alice, now) as u32
         };
@@ -169,7 +175,7 @@ mod tests {
 
     #[test]
     fn idle_accounts_are_forgotten() {
-        let (began, mut usage) = (Instant::now(), Usage::default());
+        let (began, mut usage) = (Instant::now(), QuotaUsage::default());
         for client in 0..100 * FEW {
             let now = began + Duration::from_millis(100 * client as u64);
             usage.charge(QuotaKey::ProducerByteRate, &limit(client, 1.0), 1.0, now);

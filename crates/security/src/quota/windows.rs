@@ -13,21 +13,21 @@ const LONGEST: Duration = Duration::from_secs(3600);
 
 /// What was used in the last eleven seconds.
 #[derive(Clone, Debug, Default)]
-pub struct Windows(VecDeque<Used>);
+pub struct RateWindows(VecDeque<WindowUsage>);
 
 #[derive(Clone, Copy, Debug)]
-struct Used {
+struct WindowUsage {
     since: Instant,
     amount: f64,
 }
 
-impl Windows {
+impl RateWindows {
     /// Records `amount`. A negative amount refunds usage that was recorded but not served.
     pub fn note(&mut self, amount: f64, now: Instant) {
         self.forget(now);
         match self.0.back_mut() {
             Some(current) if now < current.since + WINDOW => current.amount += amount,
-            _ => self.0.push_back(Used { since: now, amount }),
+            _ => self.0.push_back(WindowUsage { since: now, amount }),
         }
     }
 
@@ -84,7 +84,7 @@ mod tests {
     #[test]
     fn what_is_used_at_once_may_be_ten_seconds_worth() {
         let now = Instant::now();
-        let mut windows = Windows::default();
+        let mut windows = RateWindows::default();
         windows.note(1000.0, now);
         assert_eq!(windows.wait(100.0, now), Duration::ZERO);
         windows.note(500.0, now);
@@ -102,7 +102,7 @@ mod tests {
     #[test]
     fn what_was_not_given_is_taken_back() {
         let now = Instant::now();
-        let mut windows = Windows::default();
+        let mut windows = RateWindows::default();
         windows.note(5000.0, now);
         windows.note(-5000.0, now);
         assert_eq!(windows.wait(1.0, now), Duration::ZERO);
@@ -113,7 +113,7 @@ mod tests {
         #[test]
         fn the_limit_holds_over_time(amounts in prop::collection::vec(1..50_u32, 100..300)) {
             let (limit, began) = (100.0, Instant::now());
-            let (mut windows, mut now, mut used) = (Windows::default(), began, 0.0);
+            let (mut windows, mut now, mut used) = (RateWindows::default(), began, 0.0);
             for amount in amounts {
                 windows.note(f64::from(amount), now);
                 used += f64::from(amount);

@@ -1,11 +1,11 @@
 //! The messages of OAUTHBEARER (RFC 7628).
 
-use super::Reason;
+use super::LoginFailureReason;
 use crate::Secret;
 
 /// The challenge that reports a rejected token. It is sent without an error code, and the client replies with
 /// [`FAILURE_ACK`].
-pub(super) const REFUSAL: &[u8] = br#"{"status":"invalid_token"}"#;
+pub(super) const REJECTION: &[u8] = br#"{"status":"invalid_token"}"#;
 
 /// The client's acknowledgement of a rejection.
 pub(super) const FAILURE_ACK: &[u8] = b"\x01";
@@ -20,8 +20,11 @@ pub(super) struct BearerMessage {
 
 impl BearerMessage {
     /// Parses the message. Errors never include its content.
-    pub(super) fn read(bytes: &[u8]) -> Result<Self, Reason> {
-        const SHAPE: Reason = Reason::Malformed("an OAUTHBEARER message is n,a=…, and auth=Bearer …");
+    pub(super) fn read(bytes: &[u8]) -> Result<Self, LoginFailureReason> {
+        const SHAPE: LoginFailureReason = LoginFailureReason::Malformed(
+            "an OAUTHBEARER message must have the form n,a=…, followed by \
+         auth=Bearer …",
+        );
         let text = str::from_utf8(bytes).map_err(|_| SHAPE)?;
         let (header, pairs) = text.split_once('\x01').ok_or(SHAPE)?;
         let header = header.strip_prefix("n,").and_then(|rest| rest.strip_suffix(','));
@@ -74,7 +77,10 @@ mod tests {
             "n,b=c,\x01auth=Bearer a.b.c\x01\x01",
             "n,,\x01token=Bearer a.b.c\x01\x01",
         ] {
-            assert!(matches!(read(bad), Err(Reason::Malformed(_))), "{bad:?}");
+            assert!(
+                matches!(read(bad), Err(LoginFailureReason::Malformed(_))),
+                "{bad:?}"
+            );
         }
     }
 }

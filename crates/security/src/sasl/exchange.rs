@@ -5,13 +5,13 @@ use std::time::Duration;
 use super::bearer::{self, BearerMessage};
 use super::plain::PlainMessage;
 use super::token::{Token, TokenError};
-use super::{Mechanism, Reason};
+use super::{LoginFailureReason, SaslMechanism};
 use crate::Secret;
 use crate::scram::{ScramChallenge, ScramCredential, ScramMechanism, ScramServer};
 
 /// A lookup that the exchange needs before it can continue. It may be slow.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Question {
+pub enum CredentialLookup {
     /// Look up the user's credential ([`scram::credential_for`](crate::scram::credential_for)) and generate a nonce.
     Credential {
         /// The user name.
@@ -30,19 +30,19 @@ pub enum Question {
     Token(Secret),
 }
 
-/// The answer to a [`Question`].
+/// The answer to a [`CredentialLookup`].
 #[derive(Clone, Debug)]
-pub enum Finding {
-    /// To [`Question::Credential`].
+pub enum CredentialLookupResult {
+    /// To [`CredentialLookup::Credential`].
     Credential {
         /// The user's, or a decoy.
         credential: ScramCredential,
         /// Printable ASCII without commas, never used before.
         nonce: String,
     },
-    /// To [`Question::Password`].
+    /// To [`CredentialLookup::Password`].
     Password(PasswordCheck),
-    /// To [`Question::Token`].
+    /// To [`CredentialLookup::Token`].
     Token(Result<Token, TokenError>),
 }
 
@@ -57,9 +57,9 @@ pub enum PasswordCheck {
 
 /// The state of an exchange.
 #[derive(Debug)]
-pub(super) enum Exchange {
+pub(super) enum SaslExchange {
     /// No message has been received yet.
-    Begun(Mechanism),
+    Begun(SaslMechanism),
     /// The user's credential is being looked up.
     Asked(ScramServer),
     /// The client has to prove its password.
@@ -74,18 +74,18 @@ pub(super) enum Exchange {
 
 /// What comes next.
 #[derive(Debug)]
-pub(super) enum Turn {
+pub(super) enum ExchangeStep {
     /// Send this challenge and wait for the client's response.
-    Say(Exchange, Vec<u8>),
+    Say(SaslExchange, Vec<u8>),
     /// Perform this lookup.
-    Ask(Exchange, Question),
+    Ask(SaslExchange, CredentialLookup),
     /// The client is authenticated.
-    Proved(Proved),
+    Proved(AuthenticatedUser),
 }
 
 /// The result of a successful exchange.
 #[derive(Debug)]
-pub(super) struct Proved {
+pub(super) struct AuthenticatedUser {
     pub(super) user: String,
     /// The last message to the client; may be empty.
     pub(super) last: Vec<u8>,
@@ -93,76 +93,88 @@ pub(super) struct Proved {
     pub(super) valid_for: Option<Duration>,
 }
 
-impl Exchange {
+impl SaslExchange {
     /// Handles the client's next message.
-    pub(super) fn hear(self, message: &[u8]) -> Result<Turn, Reason> {
+    pub(super) fn on_message(self, message: &[u8]) -> Result<ExchangeStep, LoginFailureReason> {
         match self {
-            Self::Begun(Mechanism::Plain) => {
+            Self::Begun(SaslMechanism::Plain) => {
                 let PlainMessage { user, password } = PlainMessage::read(message)?;
-                let question = Question::Password {
+                let question = CredentialLookup::Password {
                     user: user.clone(),
                     password,
                 };
-                Ok(Turn::Ask(Self::Named(user), question))
+                Ok(ExchangeStep::Ask(Self::Named(user), question))
             }
-            Self::Begun(Mechanism::Scram(mechanism)) => {
+            Self::Begun(SaslMechanism::Scram(mechanism)) => {
                 let server = ScramServer::begin(mechanism, message)?;
                 let user = server.user().to_owned();
-                Ok(Turn::Ask(
+                Ok(ExchangeStep::Ask(
                     Self::Asked(server),
-                    Question::Credential { user, mechanism },
+                    CredentialLookup::Credential { user, mechanism },
                 ))
             }
-            Self::Begun(Mechanism::OAuthBearer) => {
+            Self::Begun(SaslMechanism::OAuthBearer) => {
                 let BearerMessage { acts_for, token } = BearerMessage::read(message)?;
-                Ok(Turn::Ask(Self::Presented { acts_for }, Question::Token(token)))
+                Ok(ExchangeStep::Ask(
+                    Self::Presented { acts_for },
+                    CredentialLookup::Token(token),
+                ))
             }
             Self::Challenged(challenge) => {
-                let last = challenge.prove(message).map_err(|why| Reason::Scram {
-                    user: Some(challenge.user().to_owned()),
-                    why,
-                })?;
-                Ok(Turn::Proved(Proved {
+                let last = challenge
+                    .prove(message)
+                    .map_err(|why| LoginFailureReason::Scram {
+                        user: Some(challenge.user().to_owned()),
+                        why,
+                    })?;
+                Ok(ExchangeStep::Proved(AuthenticatedUser {
                     user: challenge.user().to_owned(),
                     last,
                     valid_for: None,
                 }))
             }
-            Self::Declined(error) if message == bearer::FAILURE_ACK => Err(Reason::Token(error)),
-            Self::Declined(_) => Err(Reason::Malformed("a refused token is followed by one byte")),
-            Self::Asked(_) | Self::Named(_) | Self::Presented { .. } => {
-                Err(Reason::OutOfTurn("a message before the answer to the last one"))
-            }
+            Self::Declined(error) if message == bearer::FAILURE_ACK => Err(LoginFailureReason::Token(error)),
+            Self::Declined(_) => Err(LoginFailureReason::Malformed(
+                "after a rejected token, the client must send a single byte",
+            )),
+            Self::Asked(_) | Self::Named(_) | Self::Presented { .. } => Err(LoginFailureReason::OutOfTurn(
+                "the client sent a message before the response to its previous one",
+            )),
         }
     }
 
     /// Continues with the result of the lookup.
-    pub(super) fn learn(self, finding: Finding) -> Result<Turn, Reason> {
+    pub(super) fn learn(self, finding: CredentialLookupResult) -> Result<ExchangeStep, LoginFailureReason> {
         match (self, finding) {
-            (Self::Asked(server), Finding::Credential { credential, nonce }) => {
+            (Self::Asked(server), CredentialLookupResult::Credential { credential, nonce }) => {
                 let challenge = server.challenge(credential, &nonce);
                 let message = challenge.message().to_vec();
-                Ok(Turn::Say(Self::Challenged(Box::new(challenge)), message))
+                Ok(ExchangeStep::Say(Self::Challenged(Box::new(challenge)), message))
             }
-            (Self::Named(user), Finding::Password(PasswordCheck::Right)) => Ok(Turn::Proved(Proved {
-                user,
-                last: Vec::new(),
-                valid_for: None,
-            })),
-            (Self::Named(user), Finding::Password(PasswordCheck::Wrong)) => Err(Reason::Password { user }),
-            (Self::Presented { acts_for }, Finding::Token(Ok(token))) => {
+            (Self::Named(user), CredentialLookupResult::Password(PasswordCheck::Right)) => {
+                Ok(ExchangeStep::Proved(AuthenticatedUser {
+                    user,
+                    last: Vec::new(),
+                    valid_for: None,
+                }))
+            }
+            (Self::Named(user), CredentialLookupResult::Password(PasswordCheck::Wrong)) => {
+                Err(LoginFailureReason::Password { user })
+            }
+            (Self::Presented { acts_for }, CredentialLookupResult::Token(Ok(token))) => {
                 if !acts_for.is_empty() && acts_for != token.subject {
-                    return Err(Reason::OtherUser);
+                    return Err(LoginFailureReason::OtherUser);
                 }
-                Ok(Turn::Proved(Proved {
+                Ok(ExchangeStep::Proved(AuthenticatedUser {
                     user: token.subject,
                     last: Vec::new(),
                     valid_for: Some(token.valid_for),
                 }))
             }
-            (Self::Presented { .. }, Finding::Token(Err(error))) => {
-                Ok(Turn::Say(Self::Declined(error), bearer::REFUSAL.to_vec()))
-            }
+            (Self::Presented { .. }, CredentialLookupResult::Token(Err(error))) => Ok(ExchangeStep::Say(
+                Self::Declined(error),
+                bearer::REJECTION.to_vec(),
+            )),
             (state, finding) => unreachable!("{finding:?} answers nothing that was asked in {state:?}"),
         }
     }

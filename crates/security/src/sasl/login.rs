@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::exchange::{Exchange, Proved, Turn};
-use super::{Finding, Mechanism, Question, Reason, SaslSettings};
+use super::exchange::{AuthenticatedUser, ExchangeStep, SaslExchange};
+use super::{CredentialLookup, CredentialLookupResult, LoginFailureReason, SaslMechanism, SaslSettings};
 use crate::Principal;
 
 /// The minimum interval between re-authentications.
@@ -12,9 +12,9 @@ const AGAIN_EVERY: Duration = Duration::from_secs(1);
 
 /// What a client that is logging in has sent.
 #[derive(Clone, Copy, Debug)]
-pub enum Message<'a> {
+pub enum LoginRequest<'a> {
     /// ApiVersions.
-    Versions(VersionsAsked),
+    Versions(ApiVersionsSupport),
     /// SaslHandshake.
     Handshake {
         /// 0: the mechanism's messages follow as they are; 1: in SaslAuthenticate requests.
@@ -30,7 +30,7 @@ pub enum Message<'a> {
 
 /// Whether the broker supports the version of the client's ApiVersions request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum VersionsAsked {
+pub enum ApiVersionsSupport {
     /// The version is supported.
     Known,
     /// The response lists the supported versions, and the client retries.
@@ -39,7 +39,7 @@ pub enum VersionsAsked {
 
 /// How SASL tokens are framed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Framing {
+pub enum SaslFraming {
     /// In SaslAuthenticate requests.
     Requests,
     /// With only a length prefix, because the client used SaslHandshake version 0.
@@ -48,15 +48,15 @@ pub enum Framing {
 
 /// The broker's next action.
 #[derive(Debug)]
-pub enum Step {
+pub enum LoginAction {
     /// Send the usual ApiVersions response.
     Versions,
     /// Accept the mechanism.
     Handshake,
     /// Send this challenge and wait for the client's response.
     Say(Vec<u8>),
-    /// Perform this lookup and pass the result to [`Login::learn`].
-    Ask(Question),
+    /// Perform this lookup and pass the result to [`LoginStateMachine::learn`].
+    Ask(CredentialLookup),
     /// The last message of the mechanism: the client is logged in.
     Done {
         /// The authenticated principal.
@@ -70,61 +70,61 @@ pub enum Step {
 
 /// A client that has logged in.
 #[derive(Clone, Debug)]
-pub struct Session {
+pub struct AuthenticatedSession {
     /// The authenticated principal.
     pub principal: Principal,
-    mechanism: Mechanism,
+    mechanism: SaslMechanism,
     expires: Option<Instant>,
     renewed: Option<Instant>,
 }
 
 /// The login of one connection.
 #[derive(Debug)]
-pub struct Login {
+pub struct LoginStateMachine {
     settings: Arc<SaslSettings>,
-    state: State,
+    state: LoginState,
     /// The last login that succeeded.
-    session: Option<Session>,
+    session: Option<AuthenticatedSession>,
 }
 
 #[derive(Debug)]
-enum State {
+enum LoginState {
     /// The client may send ApiVersions or SaslHandshake.
     Begun,
     /// It has asked for versions.
     Versioned,
     /// SASL tokens are being exchanged.
     Exchange {
-        mechanism: Mechanism,
-        framing: Framing,
-        exchange: Exchange,
+        mechanism: SaslMechanism,
+        framing: SaslFraming,
+        exchange: SaslExchange,
     },
     /// The client tried to re-authenticate with a different mechanism. Its next message is rejected.
-    Strayed(Framing),
+    Strayed(SaslFraming),
     /// No exchange is in progress: the client is authenticated or was rejected.
     Rest,
 }
 
-impl Login {
+impl LoginStateMachine {
     /// Creates the state for a new connection.
     pub fn new(settings: Arc<SaslSettings>) -> Self {
         Self {
             settings,
-            state: State::Begun,
+            state: LoginState::Begun,
             session: None,
         }
     }
 
     /// The authenticated session, if any.
-    pub fn session(&self) -> Option<&Session> {
+    pub fn session(&self) -> Option<&AuthenticatedSession> {
         self.session.as_ref()
     }
 
     /// The framing of the client's next message.
-    pub fn framing(&self) -> Framing {
+    pub fn framing(&self) -> SaslFraming {
         match self.state {
-            State::Exchange { framing, .. } | State::Strayed(framing) => framing,
-            _ => Framing::Requests,
+            LoginState::Exchange { framing, .. } | LoginState::Strayed(framing) => framing,
+            _ => SaslFraming::Requests,
         }
     }
 
@@ -139,54 +139,66 @@ impl Login {
             return false;
         }
         session.renewed = Some(now);
-        self.state = State::Versioned;
+        self.state = LoginState::Versioned;
         true
     }
 
     /// Handles the client's next message. After an error the connection must be closed.
-    pub fn hear(&mut self, message: Message<'_>, now: Instant) -> Result<Step, Reason> {
-        match (std::mem::replace(&mut self.state, State::Rest), message) {
-            (State::Begun, Message::Versions(asked)) => {
-                self.state = match asked {
-                    VersionsAsked::Known => State::Versioned,
-                    VersionsAsked::Unknown => State::Begun,
+    pub fn on_message(
+        &mut self,
+        message: LoginRequest<'_>,
+        now: Instant,
+    ) -> Result<LoginAction, LoginFailureReason> {
+        match (std::mem::replace(&mut self.state, LoginState::Rest), message) {
+            (LoginState::Begun, LoginRequest::Versions(requested)) => {
+                self.state = match requested {
+                    ApiVersionsSupport::Known => LoginState::Versioned,
+                    ApiVersionsSupport::Unknown => LoginState::Begun,
                 };
-                Ok(Step::Versions)
+                Ok(LoginAction::Versions)
             }
-            (State::Begun | State::Versioned, Message::Handshake { version, mechanism }) => {
+            (LoginState::Begun | LoginState::Versioned, LoginRequest::Handshake { version, mechanism }) => {
                 self.shake_hands(version, mechanism)
             }
             (
-                State::Exchange {
+                LoginState::Exchange {
                     mechanism,
                     framing,
                     exchange,
                 },
-                Message::Token(token),
+                LoginRequest::Token(token),
             ) => {
-                let turn = exchange.hear(token)?;
+                let turn = exchange.on_message(token)?;
                 self.turn(mechanism, framing, turn, now)
             }
-            (State::Strayed(_), Message::Token(_)) => {
+            (LoginState::Strayed(_), LoginRequest::Token(_)) => {
                 let session = self.session.as_ref().expect("only who has logged in can stray");
-                Err(Reason::OtherMechanism(session.principal.clone()))
+                Err(LoginFailureReason::OtherMechanism(session.principal.clone()))
             }
-            (_, Message::Versions(_)) => Err(Reason::OutOfTurn("versions were asked for once more")),
-            (_, Message::Handshake { .. }) => Err(Reason::OutOfTurn("a second handshake")),
-            (_, Message::Token(_)) => Err(Reason::OutOfTurn("SaslAuthenticate without a handshake")),
-            (_, Message::Other) => Err(Reason::OutOfTurn(
-                "a request of a client that has not logged in; set security.protocol=SASL_… at the client",
+            (_, LoginRequest::Versions(_)) => {
+                Err(LoginFailureReason::OutOfTurn("the client sent ApiVersions twice"))
+            }
+            (_, LoginRequest::Handshake { .. }) => Err(LoginFailureReason::OutOfTurn("a second handshake")),
+            (_, LoginRequest::Token(_)) => Err(LoginFailureReason::OutOfTurn(
+                "SaslAuthenticate without a handshake",
+            )),
+            (_, LoginRequest::Other) => Err(LoginFailureReason::OutOfTurn(
+                "the client sent a request before authenticating; set security.protocol=SASL_… on the client",
             )),
         }
     }
 
-    /// Continues with the result of the lookup that [`Step::Ask`] requested.
-    pub fn learn(&mut self, finding: Finding, now: Instant) -> Result<Step, Reason> {
-        let State::Exchange {
+    /// Continues with the result of the lookup that [`LoginAction::Ask`] requested.
+    pub fn learn(
+        &mut self,
+        finding: CredentialLookupResult,
+        now: Instant,
+    ) -> Result<LoginAction, LoginFailureReason> {
+        let LoginState::Exchange {
             mechanism,
             framing,
             exchange,
-        } = std::mem::replace(&mut self.state, State::Rest)
+        } = std::mem::replace(&mut self.state, LoginState::Rest)
         else {
             unreachable!("only an exchange asks");
         };
@@ -194,38 +206,39 @@ impl Login {
         self.turn(mechanism, framing, turn, now)
     }
 
-    fn shake_hands(&mut self, version: i16, name: &str) -> Result<Step, Reason> {
-        let mechanism = Mechanism::from_name(name).filter(|known| self.settings.mechanisms.contains(known));
-        let mechanism = mechanism.ok_or_else(|| Reason::Mechanism(name.to_owned()))?;
+    fn shake_hands(&mut self, version: i16, name: &str) -> Result<LoginAction, LoginFailureReason> {
+        let mechanism =
+            SaslMechanism::from_name(name).filter(|known| self.settings.mechanisms.contains(known));
+        let mechanism = mechanism.ok_or_else(|| LoginFailureReason::Mechanism(name.to_owned()))?;
         let framing = if version == 0 {
-            Framing::Bare
+            SaslFraming::Bare
         } else {
-            Framing::Requests
+            SaslFraming::Requests
         };
         self.state = match &self.session {
-            Some(session) if session.mechanism != mechanism => State::Strayed(framing),
-            _ => State::Exchange {
+            Some(session) if session.mechanism != mechanism => LoginState::Strayed(framing),
+            _ => LoginState::Exchange {
                 mechanism,
                 framing,
-                exchange: Exchange::Begun(mechanism),
+                exchange: SaslExchange::Begun(mechanism),
             },
         };
-        Ok(Step::Handshake)
+        Ok(LoginAction::Handshake)
     }
 
     fn turn(
         &mut self,
-        mechanism: Mechanism,
-        framing: Framing,
-        turn: Turn,
+        mechanism: SaslMechanism,
+        framing: SaslFraming,
+        turn: ExchangeStep,
         now: Instant,
-    ) -> Result<Step, Reason> {
+    ) -> Result<LoginAction, LoginFailureReason> {
         let (exchange, step) = match turn {
-            Turn::Say(exchange, message) => (exchange, Step::Say(message)),
-            Turn::Ask(exchange, question) => (exchange, Step::Ask(question)),
-            Turn::Proved(proved) => return self.log_in(mechanism, proved, now),
+            ExchangeStep::Say(exchange, message) => (exchange, LoginAction::Say(message)),
+            ExchangeStep::Ask(exchange, question) => (exchange, LoginAction::Ask(question)),
+            ExchangeStep::Proved(proved) => return self.log_in(mechanism, proved, now),
         };
-        self.state = State::Exchange {
+        self.state = LoginState::Exchange {
             mechanism,
             framing,
             exchange,
@@ -233,22 +246,30 @@ impl Login {
         Ok(step)
     }
 
-    fn log_in(&mut self, mechanism: Mechanism, proved: Proved, now: Instant) -> Result<Step, Reason> {
+    fn log_in(
+        &mut self,
+        mechanism: SaslMechanism,
+        proved: AuthenticatedUser,
+        now: Instant,
+    ) -> Result<LoginAction, LoginFailureReason> {
         let principal = Principal::user(&proved.user);
         let before = self.session.as_ref();
         if let Some(before) = before.filter(|before| before.principal != principal) {
-            return Err(Reason::OtherPrincipal(before.principal.clone(), principal));
+            return Err(LoginFailureReason::OtherPrincipal(
+                before.principal.clone(),
+                principal,
+            ));
         }
         let limits = [self.settings.max_reauth, proved.valid_for];
         let lifetime = limits.into_iter().flatten().min();
-        self.session = Some(Session {
+        self.session = Some(AuthenticatedSession {
             principal: principal.clone(),
             mechanism,
             // An expiry that overflows the clock is treated as no expiry.
             expires: lifetime.and_then(|lifetime| now.checked_add(lifetime)),
             renewed: before.and_then(|before| before.renewed),
         });
-        Ok(Step::Done {
+        Ok(LoginAction::Done {
             principal,
             last: proved.last,
             lifetime,
@@ -256,7 +277,7 @@ impl Login {
     }
 }
 
-impl Session {
+impl AuthenticatedSession {
     /// Whether the session has expired. If so, the client may only re-authenticate.
     pub fn is_expired(&self, now: Instant) -> bool {
         self.expires.is_some_and(|expires| expires <= now)

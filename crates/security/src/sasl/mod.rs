@@ -1,7 +1,7 @@
 //! SASL authentication.
 //!
-//! [`Login`] is one connection's state machine. It takes requests and the time, and returns either a response or a
-//! lookup ([`Question`]) for the connection's owner to perform.
+//! [`LoginStateMachine`] is one connection's state machine. It takes requests and the time, and returns either a response or a
+//! lookup ([`CredentialLookup`]) for the connection's owner to perform.
 
 mod bearer;
 mod exchange;
@@ -13,9 +13,11 @@ mod settings;
 mod tests;
 mod token;
 
-pub use exchange::{Finding, PasswordCheck, Question};
-pub use login::{Framing, Login, Message, Session, Step, VersionsAsked};
+pub use exchange::{CredentialLookup, CredentialLookupResult, PasswordCheck};
+pub use login::{
+    ApiVersionsSupport, AuthenticatedSession, LoginAction, LoginRequest, LoginStateMachine, SaslFraming,
+};
 pub use plain::PlainMessage;
-pub use reason::Reason;
-pub use settings::{Mechanism, OAuthBearerSettings, SaslSettings};
+pub use reason::LoginFailureReason;
+pub use settings::{OAuthBearerSettings, SaslMechanism, SaslSettings};
 pub use token::{InvalidKeys, KeySet, Token, TokenError, verify as verify_token};

@@ -1,6 +1,6 @@
 //! PLAIN (RFC 4616): name and password in one message.
 
-use super::Reason;
+use super::LoginFailureReason;
 use crate::Secret;
 
 /// `[authzid]\0user\0password`.
@@ -14,19 +14,22 @@ pub struct PlainMessage {
 
 impl PlainMessage {
     /// Parses the message. Errors never include its content.
-    pub fn read(bytes: &[u8]) -> Result<Self, Reason> {
-        let text = str::from_utf8(bytes).map_err(|_| Reason::Malformed("a PLAIN message must be UTF-8"))?;
+    pub fn read(bytes: &[u8]) -> Result<Self, LoginFailureReason> {
+        let text = str::from_utf8(bytes)
+            .map_err(|_| LoginFailureReason::Malformed("a PLAIN message must be UTF-8"))?;
         let parts: Vec<&str> = text.splitn(4, '\0').collect();
         let &[acts_for, user, password] = &parts[..] else {
-            return Err(Reason::Malformed("a PLAIN message must have three parts"));
+            return Err(LoginFailureReason::Malformed(
+                "a PLAIN message must have three parts",
+            ));
         };
         if user.is_empty() || password.is_empty() {
-            return Err(Reason::Malformed(
+            return Err(LoginFailureReason::Malformed(
                 "a PLAIN message must have a user name and a password",
             ));
         }
         if !acts_for.is_empty() && acts_for != user {
-            return Err(Reason::OtherUser);
+            return Err(LoginFailureReason::OtherUser);
         }
         Ok(Self {
             user: user.to_owned(),
@@ -52,7 +55,7 @@ mod tests {
         );
         assert_eq!(
             PlainMessage::read(b"admin\0alice\0pass word"),
-            Err(Reason::OtherUser)
+            Err(LoginFailureReason::OtherUser)
         );
         for bad in [
             &b""[..],
@@ -64,7 +67,7 @@ mod tests {
             b"\0alice\0\xff",
         ] {
             assert!(
-                matches!(PlainMessage::read(bad), Err(Reason::Malformed(_))),
+                matches!(PlainMessage::read(bad), Err(LoginFailureReason::Malformed(_))),
                 "{bad:?}"
             );
         }

@@ -6,7 +6,7 @@ use crate::scram::ScramError;
 
 /// Why a login failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Reason {
+pub enum LoginFailureReason {
     /// The message is malformed for its mechanism.
     #[error("malformed message: {0}")]
     Malformed(&'static str),
@@ -17,7 +17,7 @@ pub enum Reason {
     #[error("mechanism {0:?} is not among sasl.enabled.mechanisms")]
     Mechanism(String),
     /// The authorization id differs from the authenticated user.
-    #[error("the client asks to act as another user")]
+    #[error("the authorization id differs from the user name")]
     OtherUser,
     /// PLAIN.
     #[error("wrong password for user {user:?}, or no such user")]
@@ -40,11 +40,11 @@ pub enum Reason {
     #[error("a connection of {0} cannot change its SASL mechanism")]
     OtherMechanism(Principal),
     /// Re-authentication must yield the same principal.
-    #[error("a connection of {0} cannot become that of {1}")]
+    #[error("re-authentication cannot change the principal from {0} to {1}")]
     OtherPrincipal(Principal, Principal),
 }
 
-impl From<ScramError> for Reason {
+impl From<ScramError> for LoginFailureReason {
     fn from(why: ScramError) -> Self {
         Self::Scram { user: None, why }
     }

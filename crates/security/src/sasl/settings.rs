@@ -11,7 +11,7 @@ use crate::scram::{self, ScramCredentials, ScramMechanism};
 
 /// How a client may log in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Mechanism {
+pub enum SaslMechanism {
     /// The user name and password in clear text, intended for encrypted connections.
     Plain,
     /// A proof of the password.
@@ -20,7 +20,7 @@ pub enum Mechanism {
     OAuthBearer,
 }
 
-impl Mechanism {
+impl SaslMechanism {
     /// All of them.
     pub const ALL: [Self; 4] = [
         Self::Plain,
@@ -48,7 +48,7 @@ impl Mechanism {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SaslSettings {
     /// `sasl.enabled.mechanisms`, in their order.
-    pub mechanisms: Vec<Mechanism>,
+    pub mechanisms: Vec<SaslMechanism>,
     /// The users of `plain.sasl.jaas.config`. Where it is not set, PLAIN checks against the cluster's SCRAM credentials.
     pub plain_users: Option<BTreeMap<String, Secret>>,
     /// The token validation settings. Present if OAUTHBEARER is enabled.
@@ -111,7 +111,7 @@ impl SaslSettings {
         user: &str,
         password: &Secret,
     ) -> PasswordCheck {
-        let is_plain = self.mechanisms.contains(&Mechanism::Plain)
+        let is_plain = self.mechanisms.contains(&SaslMechanism::Plain)
             && self.check_password(cluster, user, password) == PasswordCheck::Right;
         let is_scram =
             |mechanism| scram::credential_for(cluster, user, mechanism).is_of(mechanism, password.expose());
@@ -124,14 +124,14 @@ impl SaslSettings {
 
     /// Whether some logins are checked against the users in the cluster's metadata.
     pub fn uses_cluster_users(&self) -> bool {
-        let plain = self.mechanisms.contains(&Mechanism::Plain) && self.plain_users.is_none();
+        let plain = self.mechanisms.contains(&SaslMechanism::Plain) && self.plain_users.is_none();
         plain || self.scram_mechanisms().next().is_some()
     }
 
     fn scram_mechanisms(&self) -> impl Iterator<Item = ScramMechanism> {
         self.mechanisms.iter().filter_map(|mechanism| match mechanism {
-            Mechanism::Scram(scram) => Some(*scram),
-            Mechanism::Plain | Mechanism::OAuthBearer => None,
+            SaslMechanism::Scram(scram) => Some(*scram),
+            SaslMechanism::Plain | SaslMechanism::OAuthBearer => None,
         })
     }
 }
@@ -154,12 +154,12 @@ mod tests {
         });
         let cluster: ScramCredentials = credentials.into_iter().collect();
         let in_file = || Some([("app".to_owned(), Secret::new("file"))].into());
-        let scram = Mechanism::Scram(Sha512);
+        let scram = SaslMechanism::Scram(Sha512);
         for (mechanisms, plain_users, expected) in [
             (vec![scram], None, vec!["new"]),
-            (vec![Mechanism::Plain, scram], None, vec!["new"]),
-            (vec![Mechanism::Plain], in_file(), vec!["file"]),
-            (vec![Mechanism::Plain, scram], in_file(), vec!["new", "file"]),
+            (vec![SaslMechanism::Plain, scram], None, vec!["new"]),
+            (vec![SaslMechanism::Plain], in_file(), vec!["file"]),
+            (vec![SaslMechanism::Plain, scram], in_file(), vec!["new", "file"]),
         ] {
             let settings = SaslSettings {
                 mechanisms,

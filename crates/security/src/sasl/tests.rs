@@ -11,12 +11,12 @@ use super::*;
 use crate::scram::{self, ScramClient, ScramCredential, ScramCredentials, ScramMechanism};
 use crate::{Principal, Secret};
 
-const SHA_256: Mechanism = Mechanism::Scram(ScramMechanism::Sha256);
+const SHA_256: SaslMechanism = SaslMechanism::Scram(ScramMechanism::Sha256);
 const SECOND: Duration = Duration::from_secs(1);
 
 fn settings(max_reauth: Option<Duration>) -> SaslSettings {
     SaslSettings {
-        mechanisms: vec![Mechanism::Plain, SHA_256, Mechanism::OAuthBearer],
+        mechanisms: vec![SaslMechanism::Plain, SHA_256, SaslMechanism::OAuthBearer],
         plain_users: Some(BTreeMap::from([("alice".to_owned(), Secret::new("secret"))])),
         oauth: None,
         max_receive_bytes: 512 << 10,
@@ -27,7 +27,7 @@ fn settings(max_reauth: Option<Duration>) -> SaslSettings {
 
 /// A client, with a broker that finds out what is asked.
 struct Talk {
-    login: Login,
+    login: LoginStateMachine,
     now: Instant,
     credentials: ScramCredentials,
 }
@@ -38,15 +38,15 @@ impl Talk {
         let mechanism = ScramMechanism::Sha256;
         let credential = ScramCredential::from_password(mechanism, b"salt".to_vec(), iterations, "secret");
         Self {
-            login: Login::new(Arc::new(settings(max_reauth))),
+            login: LoginStateMachine::new(Arc::new(settings(max_reauth))),
             now: Instant::now(),
             credentials: ScramCredentials::unit(("alice".to_owned(), mechanism), credential),
         }
     }
 
-    fn hear(&mut self, message: Message<'_>) -> Result<Step, Reason> {
-        match self.login.hear(message, self.now)? {
-            Step::Ask(question) => {
+    fn on_message(&mut self, message: LoginRequest<'_>) -> Result<LoginAction, LoginFailureReason> {
+        match self.login.on_message(message, self.now)? {
+            LoginAction::Ask(question) => {
                 let finding = self.find_out(question);
                 self.login.learn(finding, self.now)
             }
@@ -54,16 +54,16 @@ impl Talk {
         }
     }
 
-    fn find_out(&self, question: Question) -> Finding {
+    fn find_out(&self, question: CredentialLookup) -> CredentialLookupResult {
         match question {
-            Question::Credential { user, mechanism } => Finding::Credential {
+            CredentialLookup::Credential { user, mechanism } => CredentialLookupResult::Credential {
                 credential: scram::credential_for(&self.credentials, &user, mechanism),
                 nonce: "SERVER".to_owned(),
             },
-            Question::Password { user, password } => {
-                Finding::Password(settings(None).check_password(&self.credentials, &user, &password))
-            }
-            Question::Token(token) => Finding::Token(match token.expose() {
+            CredentialLookup::Password { user, password } => CredentialLookupResult::Password(
+                settings(None).check_password(&self.credentials, &user, &password),
+            ),
+            CredentialLookup::Token(token) => CredentialLookupResult::Token(match token.expose() {
                 "good" => Ok(Token {
                     subject: "alice".to_owned(),
                     valid_for: 60 * SECOND,
@@ -73,20 +73,24 @@ impl Talk {
         }
     }
 
-    fn handshake(&mut self, version: i16, mechanism: Mechanism) -> Result<Step, Reason> {
+    fn handshake(
+        &mut self,
+        version: i16,
+        mechanism: SaslMechanism,
+    ) -> Result<LoginAction, LoginFailureReason> {
         let mechanism = mechanism.name();
-        self.hear(Message::Handshake { version, mechanism })
+        self.on_message(LoginRequest::Handshake { version, mechanism })
     }
 
-    fn plain(&mut self, message: &str) -> Result<Step, Reason> {
-        self.handshake(1, Mechanism::Plain)?;
-        self.hear(Message::Token(message.as_bytes()))
+    fn plain(&mut self, message: &str) -> Result<LoginAction, LoginFailureReason> {
+        self.handshake(1, SaslMechanism::Plain)?;
+        self.on_message(LoginRequest::Token(message.as_bytes()))
     }
 }
 
-fn done(step: Result<Step, Reason>) -> Option<Duration> {
+fn done(step: Result<LoginAction, LoginFailureReason>) -> Option<Duration> {
     match step {
-        Ok(Step::Done { lifetime, .. }) => lifetime,
+        Ok(LoginAction::Done { lifetime, .. }) => lifetime,
         other => panic!("not logged in: {other:?}"),
     }
 }
@@ -94,14 +98,14 @@ fn done(step: Result<Step, Reason>) -> Option<Duration> {
 #[test]
 fn versions_a_handshake_and_a_password_are_a_login() {
     let mut talk = Talk::new(None);
-    let versions = |asked| Message::Versions(asked);
+    let versions = |requested| LoginRequest::Versions(requested);
     assert!(matches!(
-        talk.hear(versions(VersionsAsked::Unknown)),
-        Ok(Step::Versions)
+        talk.on_message(versions(ApiVersionsSupport::Unknown)),
+        Ok(LoginAction::Versions)
     ));
     assert!(matches!(
-        talk.hear(versions(VersionsAsked::Known)),
-        Ok(Step::Versions)
+        talk.on_message(versions(ApiVersionsSupport::Known)),
+        Ok(LoginAction::Versions)
     ));
     assert!(talk.login.session().is_none());
     assert_eq!(done(talk.plain("\0alice\0secret")), None);
@@ -112,21 +116,21 @@ fn versions_a_handshake_and_a_password_are_a_login() {
 
 #[test]
 fn scram_takes_two_messages_and_proves_both_sides() {
-    for (version, framing) in [(0, Framing::Bare), (1, Framing::Requests)] {
+    for (version, framing) in [(0, SaslFraming::Bare), (1, SaslFraming::Requests)] {
         let mut talk = Talk::new(None);
-        assert_eq!(talk.login.framing(), Framing::Requests);
+        assert_eq!(talk.login.framing(), SaslFraming::Requests);
         talk.handshake(version, SHA_256).expect("enabled");
         assert_eq!(talk.login.framing(), framing);
         let client = ScramClient::new(ScramMechanism::Sha256, "alice", Secret::new("secret"), "CLIENT");
-        let Ok(Step::Say(challenge)) = talk.hear(Message::Token(&client.message())) else {
+        let Ok(LoginAction::Say(challenge)) = talk.on_message(LoginRequest::Token(&client.message())) else {
             panic!("no challenge");
         };
         let proof = client.prove(&challenge).expect("our own server");
-        let Ok(Step::Done { last, .. }) = talk.hear(Message::Token(proof.message())) else {
-            panic!("not logged in");
+        let Ok(LoginAction::Done { last, .. }) = talk.on_message(LoginRequest::Token(proof.message())) else {
+            panic!("before authenticating");
         };
         assert_eq!(proof.check(&last), Ok(()));
-        assert_eq!(talk.login.framing(), Framing::Requests);
+        assert_eq!(talk.login.framing(), SaslFraming::Requests);
     }
 }
 
@@ -134,31 +138,40 @@ fn scram_takes_two_messages_and_proves_both_sides() {
 fn a_wrong_password_ends_the_login() {
     for message in ["\0alice\0Secret", "\0bob\0secret"] {
         let mut talk = Talk::new(None);
-        assert!(matches!(talk.plain(message), Err(Reason::Password { .. })));
+        assert!(matches!(
+            talk.plain(message),
+            Err(LoginFailureReason::Password { .. })
+        ));
         assert!(talk.login.session().is_none());
-        assert!(matches!(talk.plain("\0alice\0secret"), Err(Reason::OutOfTurn(_))));
+        assert!(matches!(
+            talk.plain("\0alice\0secret"),
+            Err(LoginFailureReason::OutOfTurn(_))
+        ));
     }
 }
 
 /// RFC 7628: the refusal is an answer, and the client has to say that it heard it.
 #[test]
-fn a_refused_token_is_answered_before_the_end() {
+fn a_rejected_token_is_responded_before_the_end() {
     let token = |text: &str| format!("n,,\x01auth=Bearer {text}\x01\x01").into_bytes();
     let mut talk = Talk::new(None);
-    talk.handshake(1, Mechanism::OAuthBearer).expect("enabled");
+    talk.handshake(1, SaslMechanism::OAuthBearer).expect("enabled");
     assert!(matches!(
-        talk.hear(Message::Token(&token("bad"))),
-        Ok(Step::Say(refusal)) if refusal.starts_with(b"{\"status\"")
+        talk.on_message(LoginRequest::Token(&token("bad"))),
+        Ok(LoginAction::Say(rejection)) if rejection.starts_with(b"{\"status\"")
     ));
     assert_eq!(
-        talk.hear(Message::Token(b"\x01")).err(),
-        Some(Reason::Token(TokenError::Signature))
+        talk.on_message(LoginRequest::Token(b"\x01")).err(),
+        Some(LoginFailureReason::Token(TokenError::Signature))
     );
 
     let mut talk = Talk::new(Some(600 * SECOND));
-    talk.handshake(1, Mechanism::OAuthBearer).expect("enabled");
+    talk.handshake(1, SaslMechanism::OAuthBearer).expect("enabled");
     // The token's rest is the shorter one.
-    assert_eq!(done(talk.hear(Message::Token(&token("good")))), Some(60 * SECOND));
+    assert_eq!(
+        done(talk.on_message(LoginRequest::Token(&token("good")))),
+        Some(60 * SECOND)
+    );
     assert!(
         talk.login
             .session()
@@ -168,30 +181,40 @@ fn a_refused_token_is_answered_before_the_end() {
 }
 
 #[test]
-fn mechanisms_that_are_not_enabled_are_refused_by_name() {
+fn mechanisms_that_are_not_enabled_are_rejected_by_name() {
     for name in ["SCRAM-SHA-512", "GSSAPI", "plain", ""] {
-        let handshake = Message::Handshake {
+        let handshake = LoginRequest::Handshake {
             version: 1,
             mechanism: name,
         };
-        let refused = Talk::new(None).hear(handshake).err();
-        assert_eq!(refused, Some(Reason::Mechanism(name.to_owned())));
+        let refused = Talk::new(None).on_message(handshake).err();
+        assert_eq!(refused, Some(LoginFailureReason::Mechanism(name.to_owned())));
     }
 }
 
 /// CVE-2026-33557 and its kind: whatever comes before a proof, nobody is logged in.
 #[test]
 fn nothing_but_a_login_comes_before_it() {
-    let versions = Message::Versions(VersionsAsked::Known);
-    for early in [Message::Other, Message::Token(b"\0alice\0secret")] {
-        assert!(matches!(Talk::new(None).hear(early), Err(Reason::OutOfTurn(_))));
+    let versions = LoginRequest::Versions(ApiVersionsSupport::Known);
+    for early in [LoginRequest::Other, LoginRequest::Token(b"\0alice\0secret")] {
+        assert!(matches!(
+            Talk::new(None).on_message(early),
+            Err(LoginFailureReason::OutOfTurn(_))
+        ));
     }
     let mut talk = Talk::new(None);
-    talk.hear(versions).expect("the first request of most clients");
-    assert!(matches!(talk.hear(versions), Err(Reason::OutOfTurn(_))));
+    talk.on_message(versions)
+        .expect("the first request of most clients");
+    assert!(matches!(
+        talk.on_message(versions),
+        Err(LoginFailureReason::OutOfTurn(_))
+    ));
     let mut talk = Talk::new(None);
-    talk.handshake(1, Mechanism::Plain).expect("enabled");
-    assert!(matches!(talk.hear(Message::Other), Err(Reason::OutOfTurn(_))));
+    talk.handshake(1, SaslMechanism::Plain).expect("enabled");
+    assert!(matches!(
+        talk.on_message(LoginRequest::Other),
+        Err(LoginFailureReason::OutOfTurn(_))
+    ));
 }
 
 #[test]
@@ -215,8 +238,11 @@ fn a_login_is_renewed_by_its_own_user_and_mechanism() {
     );
     talk.handshake(1, SHA_256)
         .expect("the answer comes with the next message");
-    let refused = talk.hear(Message::Token(b"n,,n=alice,r=CLIENT")).err();
-    assert_eq!(refused, Some(Reason::OtherMechanism(Principal::user("alice"))));
+    let refused = talk.on_message(LoginRequest::Token(b"n,,n=alice,r=CLIENT")).err();
+    assert_eq!(
+        refused,
+        Some(LoginFailureReason::OtherMechanism(Principal::user("alice")))
+    );
 }
 
 #[test]
@@ -224,15 +250,15 @@ fn a_connection_stays_its_users() {
     let mut talk = Talk::new(Some(10 * SECOND));
     done(talk.plain("\0alice\0secret"));
     assert!(talk.login.may_begin_again(talk.now));
-    talk.handshake(1, Mechanism::Plain).expect("enabled");
-    let bob = Message::Token(b"\0bob\0secret");
-    let Ok(Step::Ask(_)) = talk.login.hear(bob, talk.now) else {
+    talk.handshake(1, SaslMechanism::Plain).expect("enabled");
+    let bob = LoginRequest::Token(b"\0bob\0secret");
+    let Ok(LoginAction::Ask(_)) = talk.login.on_message(bob, talk.now) else {
         panic!("the password is checked");
     };
-    let right = Finding::Password(PasswordCheck::Right);
+    let right = CredentialLookupResult::Password(PasswordCheck::Right);
     assert!(matches!(
         talk.login.learn(right, talk.now),
-        Err(Reason::OtherPrincipal(_, _))
+        Err(LoginFailureReason::OtherPrincipal(_, _))
     ));
     assert_eq!(
         talk.login.session().expect("as before").principal,
@@ -259,15 +285,15 @@ proptest! {
         let mut talk = Talk::new(Some(SECOND));
         for (kind, bytes) in &steps {
             let message = match kind {
-                0 => Message::Versions(VersionsAsked::Known),
-                1 => Message::Handshake { version: 1, mechanism: "PLAIN" },
-                2 => Message::Handshake { version: 0, mechanism: "SCRAM-SHA-256" },
-                3 => Message::Handshake { version: 1, mechanism: "OAUTHBEARER" },
-                4 => Message::Token(b"n,,n=alice,r=CLIENT"),
-                5 => Message::Token(b"\x01"),
-                _ => Message::Token(bytes),
+                0 => LoginRequest::Versions(ApiVersionsSupport::Known),
+                1 => LoginRequest::Handshake { version: 1, mechanism: "PLAIN" },
+                2 => LoginRequest::Handshake { version: 0, mechanism: "SCRAM-SHA-256" },
+                3 => LoginRequest::Handshake { version: 1, mechanism: "OAUTHBEARER" },
+                4 => LoginRequest::Token(b"n,,n=alice,r=CLIENT"),
+                5 => LoginRequest::Token(b"\x01"),
+                _ => LoginRequest::Token(bytes),
             };
-            let ended = talk.hear(message).is_err();
+            let ended = talk.on_message(message).is_err();
             prop_assert!(talk.login.session().is_none());
             if ended {
                 break;

@@ -19,12 +19,12 @@ pub struct ScramClient {
 }
 
 /// A client that has proved its password, and now wants the server to do the same.
-pub struct ScramProof {
+pub struct ScramClientAwaitingServerFinal {
     message: String,
     signature: Vec<u8>,
 }
 
-impl std::fmt::Debug for ScramProof {
+impl std::fmt::Debug for ScramClientAwaitingServerFinal {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("ScramProof").finish_non_exhaustive()
     }
@@ -48,7 +48,7 @@ impl ScramClient {
 
     /// Responds to the server-first message. Rejects too low an iteration count, which would make the password easy to
     /// guess.
-    pub fn prove(&self, server_first: &[u8]) -> Result<ScramProof, ScramError> {
+    pub fn prove(&self, server_first: &[u8]) -> Result<ScramClientAwaitingServerFinal, ScramError> {
         let server_first = text(server_first)?;
         let told = ServerFirst::read(server_first)?;
         let is_ours = told.nonce.strip_prefix(&*self.nonce);
@@ -56,7 +56,7 @@ impl ScramClient {
             return Err(ScramError::Nonce);
         }
         let iterations = NonZeroU32::new(told.iterations).filter(|times| ITERATIONS.contains(&times.get()));
-        let iterations = iterations.ok_or(ScramError::Unsupported("this number of iterations"))?;
+        let iterations = iterations.ok_or(ScramError::Unsupported("the iteration count"))?;
         let salted = salted_password(self.mechanism, self.password.expose(), &told.salt, iterations);
         let without_proof = format!("c=biws,r={}", told.nonce);
         let signed = [&self.first_bare, server_first, &without_proof].join(",");
@@ -67,14 +67,14 @@ impl ScramClient {
         let proof: Vec<u8> = pairs.map(|(key, signature)| key ^ signature).collect();
         let server_key = server_key(self.mechanism, &salted);
         let expected = self.mechanism.sign(server_key.as_ref(), signed.as_bytes());
-        Ok(ScramProof {
+        Ok(ScramClientAwaitingServerFinal {
             message: format!("{without_proof},p={}", encode(&proof)),
             signature: expected.as_ref().to_vec(),
         })
     }
 }
 
-impl ScramProof {
+impl ScramClientAwaitingServerFinal {
     /// The client-final message.
     pub fn message(&self) -> &[u8] {
         self.message.as_bytes()
@@ -83,7 +83,7 @@ impl ScramProof {
     /// Checks the server's last message.
     pub fn check(&self, server_final: &[u8]) -> Result<(), ScramError> {
         let signature = text(server_final)?.strip_prefix("v=").ok_or(ScramError::Server)?;
-        let signature = decode(signature, "a signature is in Base64")?;
+        let signature = decode(signature, "the server signature is not Base64")?;
         if signature.ct_eq(&self.signature).into() {
             return Ok(());
         }

@@ -17,14 +17,14 @@ const MAX_BYTES: usize = 2048;
 
 /// The parameters of one header.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Parameters {
+pub struct AuthHeaderParameters {
     /// The id that the server gave the exchange. The first message has none.
     pub sid: Option<String>,
     /// The SCRAM message.
     pub data: Vec<u8>,
 }
 
-impl Parameters {
+impl AuthHeaderParameters {
     /// Parses `sid=…, data=…`, and ignores other parameters.
     pub fn parse(text: &str) -> Option<Self> {
         if text.len() > MAX_BYTES {
@@ -37,7 +37,7 @@ impl Parameters {
         };
         Some(Self {
             sid: value("sid").map(str::to_owned),
-            data: decode(value("data")?, "data is in Base64").ok()?,
+            data: decode(value("data")?, "the data parameter is not Base64").ok()?,
         })
     }
 
@@ -47,7 +47,7 @@ impl Parameters {
     }
 }
 
-impl fmt::Display for Parameters {
+impl fmt::Display for AuthHeaderParameters {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(sid) = &self.sid {
             write!(f, "sid={sid}, ")?;
@@ -62,15 +62,18 @@ mod tests {
 
     #[test]
     fn parameters_are_parsed_in_any_order_and_bounded() {
-        let expected = Parameters {
+        let expected = AuthHeaderParameters {
             sid: Some("7".to_owned()),
             data: b"n,,n=a,r=b".to_vec(),
         };
-        assert_eq!(Parameters::parse(&expected.to_string()).as_ref(), Some(&expected));
+        assert_eq!(
+            AuthHeaderParameters::parse(&expected.to_string()).as_ref(),
+            Some(&expected)
+        );
         let quoted = r#"realm="x", DATA="biwsbj1hLHI9Yg==",sid=7"#;
-        assert_eq!(Parameters::parse(quoted), Some(expected));
+        assert_eq!(AuthHeaderParameters::parse(quoted), Some(expected));
         for bad in ["", "sid=7", "data=*", &format!("data={}", "A".repeat(MAX_BYTES))] {
-            assert_eq!(Parameters::parse(bad), None);
+            assert_eq!(AuthHeaderParameters::parse(bad), None);
         }
     }
 }

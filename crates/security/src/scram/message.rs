@@ -15,10 +15,10 @@ pub enum ScramError {
     #[error("{0} is not supported")]
     Unsupported(&'static str),
     /// The authorization id differs from the user name.
-    #[error("the client asks to act as another user")]
+    #[error("the authorization id differs from the user name")]
     OtherUser,
     /// The nonce is not that of this exchange.
-    #[error("the client answers with the nonce of another exchange")]
+    #[error("the client's nonce belongs to another exchange")]
     Nonce,
     /// The password is another one, or there is no such user.
     #[error("wrong password, or no such user")]
@@ -27,7 +27,7 @@ pub enum ScramError {
     #[error("the server did not prove that it knows the password")]
     Server,
     /// More, or fewer, messages than an exchange has.
-    #[error("a message after the end of the exchange")]
+    #[error("unexpected message after the end of the exchange")]
     Over,
 }
 
@@ -62,7 +62,7 @@ pub(super) struct ServerFirst<'a> {
 }
 
 pub(super) fn text(bytes: &[u8]) -> Result<&str, ScramError> {
-    str::from_utf8(bytes).map_err(|_| ScramError::Malformed("it is not UTF-8"))
+    str::from_utf8(bytes).map_err(|_| ScramError::Malformed("the message is not UTF-8"))
 }
 
 /// The value of the next attribute, which must be `name`, and what follows its comma.
@@ -76,7 +76,7 @@ fn nonce(text: &str) -> Result<&str, ScramError> {
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Ok(text);
     }
-    Err(ScramError::Malformed("a nonce is made of printable ASCII"))
+    Err(ScramError::Malformed("the nonce must be printable ASCII"))
 }
 
 pub(super) fn decode(text: &str, what: &'static str) -> Result<Vec<u8>, ScramError> {
@@ -104,7 +104,7 @@ fn unescape(name: &str) -> Result<String, ScramError> {
         } else if let Some(rest) = part.strip_prefix("3D") {
             ('=', rest)
         } else {
-            return Err(ScramError::Malformed("in a name, = begins =2C or =3D"));
+            return Err(ScramError::Malformed("in a user name, = must begin =2C or =3D"));
         };
         plain.push(letter);
         plain.push_str(rest);
@@ -123,7 +123,7 @@ impl<'a> ClientFirst<'a> {
             // "y": the client could bind to a channel and believes that the server cannot, which is so.
             "n" | "y" => {}
             binding if binding.starts_with("p=") => return Err(ScramError::Unsupported("channel binding")),
-            _ => return Err(ScramError::Malformed("it begins with n, or y,")),
+            _ => return Err(ScramError::Malformed("the message must begin with n, or y,")),
         }
         if bare.starts_with("m=") {
             return Err(ScramError::Unsupported("a mandatory extension"));
@@ -131,7 +131,7 @@ impl<'a> ClientFirst<'a> {
         let (name, rest) = attribute(bare, "n=")?;
         let user = unescape(name)?;
         if user.is_empty() {
-            return Err(ScramError::Malformed("the user has no name"));
+            return Err(ScramError::Malformed("the user name is empty"));
         }
         let (client_nonce, extensions) = attribute(rest, "r=")?;
         if extensions
@@ -144,7 +144,11 @@ impl<'a> ClientFirst<'a> {
         let acts_for = match authzid.strip_prefix("a=") {
             Some(name) => unescape(name)?,
             None if authzid.is_empty() => String::new(),
-            None => return Err(ScramError::Malformed("after the binding comes a= or nothing")),
+            None => {
+                return Err(ScramError::Malformed(
+                    "the channel binding flag must be followed by a= or nothing",
+                ));
+            }
         };
         if !acts_for.is_empty() && acts_for != user {
             return Err(ScramError::OtherUser);
@@ -163,14 +167,14 @@ impl<'a> ClientFinal<'a> {
         let text = text(bytes)?;
         let (without_proof, proof) = text
             .rsplit_once(",p=")
-            .ok_or(ScramError::Malformed("it ends with a proof"))?;
+            .ok_or(ScramError::Malformed("the message must end with a proof"))?;
         let (binding, rest) = attribute(without_proof, "c=")?;
         let (given, _extensions) = attribute(rest, "r=")?;
         Ok(Self {
             without_proof,
             binding,
             nonce: nonce(given)?,
-            proof: decode(proof, "a proof is in Base64")?,
+            proof: decode(proof, "the proof is not Base64")?,
         })
     }
 }
@@ -182,10 +186,10 @@ impl<'a> ServerFirst<'a> {
         let (iterations, _extensions) = attribute(rest, "i=")?;
         Ok(Self {
             nonce: nonce(given)?,
-            salt: decode(salt, "a salt is in Base64")?,
+            salt: decode(salt, "the salt is not Base64")?,
             iterations: iterations
                 .parse()
-                .map_err(|_| ScramError::Malformed("iterations are a number"))?,
+                .map_err(|_| ScramError::Malformed("the iteration count is not a number"))?,
         })
     }
 }

@@ -11,7 +11,7 @@ mod server;
 #[cfg(test)]
 mod tests;
 
-pub use client::{ScramClient, ScramProof};
+pub use client::{ScramClient, ScramClientAwaitingServerFinal};
 pub use credential::{ITERATIONS, ScramCredential, ScramMechanism};
 pub use keys::salted_password;
 pub use lookup::{ScramCredentials, credential_for, is_password};

@@ -18,7 +18,7 @@ pub struct ScramServer {
 /// An exchange whose client has been told salt and iterations, and has to prove its password.
 #[derive(Clone)]
 pub struct ScramChallenge {
-    asked: ScramServer,
+    requested: ScramServer,
     credential: ScramCredential,
     nonce: String,
     server_first: String,
@@ -35,7 +35,7 @@ impl std::fmt::Debug for ScramServer {
 impl std::fmt::Debug for ScramChallenge {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("ScramChallenge")
-            .field("user", &self.asked.user)
+            .field("user", &self.requested.user)
             .finish_non_exhaustive()
     }
 }
@@ -67,7 +67,7 @@ impl ScramServer {
             credential.iterations
         );
         ScramChallenge {
-            asked: self,
+            requested: self,
             credential,
             nonce,
             server_first,
@@ -83,7 +83,7 @@ impl ScramChallenge {
 
     /// The claimed user name. It is authenticated once [`prove`](Self::prove) succeeds.
     pub fn user(&self) -> &str {
-        &self.asked.user
+        &self.requested.user
     }
 
     /// Verifies the client-final message. Returns the server-final message, which authenticates the server to the
@@ -92,25 +92,26 @@ impl ScramChallenge {
         let last = ClientFinal::read(message)?;
         // Some clients say that they asked for no authorization id where they asked for their own.
         if last.binding != "biws"
-            && decode(last.binding, "a binding is in Base64")? != self.asked.gs2_header.as_bytes()
+            && decode(last.binding, "the channel binding is not Base64")?
+                != self.requested.gs2_header.as_bytes()
         {
             return Err(ScramError::Malformed(
-                "the binding is not that of the first message",
+                "the channel binding differs from the first message's",
             ));
         }
         // librdkafka before 2.6.1 puts its own nonce before the whole one once more.
         let given = last.nonce;
-        let doubled = || given.strip_prefix(&*self.asked.client_nonce) == Some(&self.nonce);
+        let doubled = || given.strip_prefix(&*self.requested.client_nonce) == Some(&self.nonce);
         if given != self.nonce && !doubled() {
             return Err(ScramError::Nonce);
         }
         let signed = [
-            &self.asked.client_first_bare,
+            &self.requested.client_first_bare,
             &*self.server_first,
             last.without_proof,
         ]
         .join(",");
-        let (mechanism, credential) = (self.asked.mechanism, &self.credential);
+        let (mechanism, credential) = (self.requested.mechanism, &self.credential);
         let signature = mechanism.sign(&credential.stored_key, signed.as_bytes());
         if last.proof.len() != mechanism.key_len() {
             return Err(ScramError::Proof);

@@ -96,7 +96,7 @@ fn nonces_and_bindings_are_checked() {
         ("c=biws,r=XCLIENTSERVER", ScramError::Nonce),
         (
             "c=eSws,r=CLIENTSERVER",
-            ScramError::Malformed("the binding is not that of the first message"),
+            ScramError::Malformed("the channel binding differs from the first message's"),
         ),
     ] {
         let message = signed("n=user,r=CLIENT", &challenge, last);
@@ -128,11 +128,11 @@ fn clients_hash_often_enough() {
     for (server_first, error) in [
         (
             "r=CLIENTSERVER,s=YQ==,i=1",
-            ScramError::Unsupported("this number of iterations"),
+            ScramError::Unsupported("the iteration count"),
         ),
         (
             "r=CLIENTSERVER,s=YQ==,i=4000000000",
-            ScramError::Unsupported("this number of iterations"),
+            ScramError::Unsupported("the iteration count"),
         ),
         ("r=CLIENT,s=YQ==,i=4096", ScramError::Nonce),
         ("r=OTHER,s=YQ==,i=4096", ScramError::Nonce),
@@ -147,7 +147,7 @@ proptest! {
 
     /// Whatever is changed in a client's final message, it proves nothing any more, and nothing panics.
     #[test]
-    fn an_altered_proof_is_refused(at in any::<prop::sample::Index>(), to in any::<u8>()) {
+    fn an_altered_proof_is_rejected(at in any::<prop::sample::Index>(), to in any::<u8>()) {
         let challenge = challenge("n,,n=user,r=CLIENT");
         let message = signed("n=user,r=CLIENT", &challenge, "c=biws,r=CLIENTSERVER");
         let mut altered = message.clone();

@@ -3,6 +3,6 @@
 mod settings;
 
 pub use settings::{
-    ClientAuth, ClientTlsSettings, KeyStore, NodeTlsSettings, Renewal, StorePasswords, TlsSettings, TlsStep,
-    TlsVersion, TrustStore,
+    CertificateRenewalPolicy, ClientAuth, ClientTlsSettings, KeyStore, NodeTlsSettings, StorePasswords,
+    TlsMigrationStage, TlsSettings, TlsVersion, TrustStore,
 };

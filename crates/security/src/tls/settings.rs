@@ -107,12 +107,12 @@ pub struct TlsSettings {
     /// `ssl.principal.mapping.rules`.
     pub principal_rules: String,
     /// What a renewed certificate may change.
-    pub renewal: Renewal,
+    pub renewal: CertificateRenewalPolicy,
 }
 
 /// What a renewed certificate may change against the one before.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Renewal {
+pub struct CertificateRenewalPolicy {
     /// `ssl.allow.dn.changes`: its distinguished name.
     pub may_change_name: bool,
     /// `ssl.allow.san.changes`: it may lack alternative names.
@@ -125,7 +125,7 @@ pub struct NodeTlsSettings {
     /// The node's own certificate, and the cluster's CA.
     pub tls: TlsSettings,
     /// The stage of the migration to TLS.
-    pub step: TlsStep,
+    pub step: TlsMigrationStage,
     /// `node.id`, which the certificate must name.
     pub node_id: i32,
     /// The hosts that the node advertises to other nodes.
@@ -135,7 +135,7 @@ pub struct NodeTlsSettings {
 /// The stage of a cluster's migration from plaintext to TLS (`ottla.internal.tls`). Each stage is one rolling restart,
 /// so that all nodes can always reach each other.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum TlsStep {
+pub enum TlsMigrationStage {
     /// The node accepts plaintext and TLS, and connects with plaintext.
     Accept,
     /// The node accepts plaintext and TLS, and connects with TLS.

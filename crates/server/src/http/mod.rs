@@ -14,7 +14,7 @@ use axum::middleware::from_fn;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 pub use prometheus::label_value;
-pub use prometheus::{Collector, MetricsPage, TransientSeries, keep_up, recorder};
+pub use prometheus::{MetricsCollector, MetricsPage, TransientSeries, recorder, run_maintenance};
 
 /// The media type of Prometheus' text format.
 const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -40,7 +40,7 @@ pub struct MetricNamesPolicy(pub Arc<RequestPredicate>);
 type RequestPredicate = dyn Fn(&tonic::Request<()>) -> bool + Send + Sync;
 
 #[derive(Clone)]
-struct Pages {
+struct HttpRouteState {
     metrics: MetricsPage,
     readiness: ReadinessProbe,
 }
@@ -58,7 +58,7 @@ pub fn router(
         .route("/livez", get(livez))
         .route("/readyz", get(readyz))
         .layer(from_fn(cross_site::guard_page))
-        .with_state(Pages { metrics, readiness });
+        .with_state(HttpRouteState { metrics, readiness });
     grpc.into_axum_router()
         .layer(from_fn(cross_site::require_grpc))
         .reset_fallback()
@@ -66,7 +66,7 @@ pub fn router(
         .fallback(not_found)
 }
 
-async fn metrics_page(State(pages): State<Pages>, request: Request) -> Response {
+async fn metrics_page(State(pages): State<HttpRouteState>, request: Request) -> Response {
     let request = tonic::Request::from_http(request.map(drop));
     let policy = request.extensions().get::<MetricNamesPolicy>();
     let with_names = policy.is_some_and(|policy| policy.0(&request));
@@ -82,7 +82,7 @@ async fn livez() -> &'static str {
     "alive\n"
 }
 
-async fn readyz(State(pages): State<Pages>) -> Response {
+async fn readyz(State(pages): State<HttpRouteState>) -> Response {
     let readiness = (pages.readiness)();
     let status = if readiness.ready {
         StatusCode::OK

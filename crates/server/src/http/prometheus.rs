@@ -14,7 +14,7 @@ const SECONDS: [f64; 18] = [
     10.0, 30.0, 60.0,
 ];
 /// How often recorded samples are folded into their histograms; until then each takes memory.
-const UPKEEP: Duration = Duration::from_secs(5);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A recorder for this process; the binary installs it once, before anything records.
 pub fn recorder() -> PrometheusRecorder {
@@ -29,12 +29,12 @@ pub fn recorder() -> PrometheusRecorder {
 #[derive(Clone, Debug)]
 pub struct MetricsPage {
     recorder: PrometheusHandle,
-    collectors: Vec<Arc<dyn Collector>>,
+    collectors: Vec<Arc<dyn MetricsCollector>>,
 }
 
 /// A source of series that name topics or groups, called at each scrape. Such series must not go to the recorder, which
 /// every caller may read.
-pub trait Collector: std::fmt::Debug + Send + Sync + 'static {
+pub trait MetricsCollector: std::fmt::Debug + Send + Sync + 'static {
     /// Returns complete metric families in Prometheus' text format, ending with a newline.
     fn collect(&self) -> String;
 }
@@ -55,7 +55,7 @@ impl From<PrometheusHandle> for MetricsPage {
 
 impl MetricsPage {
     /// Adds a collector, whose series follow the existing ones.
-    pub fn with(mut self, collector: impl Collector) -> Self {
+    pub fn with(mut self, collector: impl MetricsCollector) -> Self {
         self.collectors.push(Arc::new(collector));
         self
     }
@@ -92,7 +92,7 @@ impl TransientSeries {
     }
 }
 
-impl Collector for TransientSeries {
+impl MetricsCollector for TransientSeries {
     fn collect(&self) -> String {
         self.text().to_string()
     }
@@ -108,8 +108,8 @@ pub fn label_value(value: &str) -> Cow<'_, str> {
 }
 
 /// Folds samples into histograms until `stop`, so that memory stays bounded even without scrapes.
-pub async fn keep_up(metrics: PrometheusHandle, stop: CancellationToken) {
-    let mut ticks = tokio::time::interval(UPKEEP);
+pub async fn run_maintenance(metrics: PrometheusHandle, stop: CancellationToken) {
+    let mut ticks = tokio::time::interval(MAINTENANCE_INTERVAL);
     loop {
         tokio::select! {
             () = stop.cancelled() => return,

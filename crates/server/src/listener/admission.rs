@@ -12,10 +12,10 @@ use tokio::time::sleep;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use super::gate::{Place, Refused};
+use super::gate::{ConnectionPermit, ConnectionRejection};
 use super::overflow::Overflow;
 use super::peer_policy::Denial;
-use super::{ClientServices, DRAIN, Peer, Services};
+use super::{ClientServices, DRAIN, ListenerServices, Peer};
 
 /// Why a connection may not use the client services.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -26,7 +26,7 @@ pub(super) enum NotAClient {
     )]
     NodesOnly,
     #[error(transparent)]
-    Limit(Refused),
+    Limit(ConnectionRejection),
     #[error("the broker is shutting down")]
     Stopping,
     #[error(transparent)]
@@ -36,15 +36,20 @@ pub(super) enum NotAClient {
 /// What a connection holds until it closes or becomes a node's.
 #[derive(Debug)]
 enum Slot {
-    Client { _place: Place, _open: TaskTrackerToken },
-    Overflow { _waiting: DropGuard },
+    Client {
+        _place: ConnectionPermit,
+        _open: TaskTrackerToken,
+    },
+    Overflow {
+        _waiting: DropGuard,
+    },
 }
 
 /// One connection's admission.
 #[derive(Debug)]
 pub(super) struct Admission {
     slot: Mutex<Option<Slot>>,
-    refusal: Option<NotAClient>,
+    rejection: Option<NotAClient>,
     is_node: CancellationToken,
     paced: OnceCell<()>,
 }
@@ -53,28 +58,32 @@ impl Admission {
     /// Admits a connection. It must be closed when the returned future completes. Fails only on a port without node
     /// services.
     pub(super) fn new(
-        services: &Services,
+        services: &ListenerServices,
         overflow: &Overflow,
         address: IpAddr,
     ) -> Result<(Arc<Self>, impl Future<Output = ()> + use<>), NotAClient> {
-        let (slot, refusal, expiry): (_, _, BoxFuture<'static, ()>) = match &services.clients {
+        let (slot, rejection, expiry): (_, _, BoxFuture<'static, ()>) = match &services.clients {
             None => (None, Some(NotAClient::NodesOnly), pending().boxed()),
             Some(clients) => match client_slot(clients, address) {
                 Ok(slot) => {
                     let stopped = clients.stop.clone().cancelled_owned();
                     (Some(slot), None, stopped.then(|()| sleep(DRAIN)).boxed())
                 }
-                Err(refusal) if services.nodes.is_none() => return Err(refusal),
-                Err(refusal) => {
+                Err(rejection) if services.nodes.is_none() => return Err(rejection),
+                Err(rejection) => {
                     let (_waiting, evicted) = overflow.enter(address);
-                    (Some(Slot::Overflow { _waiting }), Some(refusal), evicted.boxed())
+                    (
+                        Some(Slot::Overflow { _waiting }),
+                        Some(rejection),
+                        evicted.boxed(),
+                    )
                 }
             },
         };
         let is_node = CancellationToken::new();
         let admission = Arc::new(Self {
             slot: Mutex::new(slot),
-            refusal,
+            rejection,
             is_node: is_node.clone(),
             paced: OnceCell::new(),
         });
@@ -89,11 +98,11 @@ impl Admission {
     /// The client services, if `peer` may use them.
     pub(super) fn client<'a>(
         &self,
-        services: &'a Services,
+        services: &'a ListenerServices,
         peer: &Peer,
     ) -> Result<&'a ClientServices, NotAClient> {
-        if let Some(refusal) = &self.refusal {
-            return Err(refusal.clone());
+        if let Some(rejection) = &self.rejection {
+            return Err(rejection.clone());
         }
         let clients = services.clients.as_ref().ok_or(NotAClient::NodesOnly)?;
         if services
@@ -116,7 +125,7 @@ impl Admission {
     }
 
     /// Applies `max.connection.creation.rate` to a client of a shared port, where a slower accept would delay nodes.
-    pub(super) async fn pace(&self, services: &Services) {
+    pub(super) async fn pace(&self, services: &ListenerServices) {
         if let (Some(clients), Some(_)) = (&services.clients, &services.nodes) {
             let wait = async || match clients.gate.pace() {
                 delay if delay.is_zero() => {}
@@ -144,8 +153,8 @@ impl Admission {
     }
 
     /// Completes when the port disconnects its clients, if this connection counts as one.
-    pub(super) async fn clients_stopped(&self, services: &Services) {
-        if let (Some(clients), None) = (&services.clients, &self.refusal) {
+    pub(super) async fn clients_stopped(&self, services: &ListenerServices) {
+        if let (Some(clients), None) = (&services.clients, &self.rejection) {
             clients.stop.cancelled().await;
             if !self.is_node() {
                 return;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use protocol::BrokerId;
-use security::quota::Windows;
+use security::quota::RateWindows;
 use storage::fs::descriptors::room_for_clients;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -57,7 +57,7 @@ impl ImageSource for watch::Receiver<Arc<ClusterImage>> {
 
 /// Why a connection is closed as soon as it was accepted.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
-pub(super) enum Refused {
+pub(super) enum ConnectionRejection {
     #[error("max.connections={0} are open; {RUNTIME_LIMIT_ADVICE}")]
     Total(usize),
     #[error("this address has reached max.connections.per.ip={0}; {RUNTIME_LIMIT_ADVICE}")]
@@ -78,49 +78,49 @@ const ADDRESSES: usize = 10_000;
 
 /// Counts open connections; shared by the listeners of a broker.
 #[derive(Clone, Debug)]
-pub struct ConnectionGate {
+pub struct ConnectionLimiter {
     limits: ConnectionLimits,
     /// The source of dynamically configured limits.
     live: Option<(Arc<dyn ImageSource>, NodeDefaults)>,
     /// The process's file descriptor limit, and the broker whose logs have priority.
     descriptors: Option<(u64, BrokerId)>,
-    open: Arc<Mutex<Open>>,
-    listener: Arc<Listener>,
+    open: Arc<Mutex<ConnectionCounts>>,
+    listener: Arc<ListenerLimitState>,
 }
 
 /// The limits and counts of a single listener.
 #[derive(Debug, Default)]
-struct Listener {
+struct ListenerLimitState {
     counts: ListenerConnectionLimits,
-    open: Mutex<OpenHere>,
+    open: Mutex<ListenerConnectionCounts>,
 }
 
 #[derive(Debug, Default)]
-struct OpenHere {
+struct ListenerConnectionCounts {
     total: usize,
     /// The recent connection rate.
-    lately: Windows,
+    recent: RateWindows,
 }
 
 #[derive(Debug, Default)]
-struct Open {
+struct ConnectionCounts {
     total: usize,
     by_address: HashMap<IpAddr, usize>,
     /// The recent connection rate.
-    lately: Windows,
+    recent: RateWindows,
     /// The recent connection rate of each address that has a quota.
-    lately_from: HashMap<IpAddr, Windows>,
+    recent_by_address: HashMap<IpAddr, RateWindows>,
 }
 
 /// A connection's slot under the limits, released on drop.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct ConnectionPermit {
     address: IpAddr,
-    open: Arc<Mutex<Open>>,
-    listener: Arc<Listener>,
+    open: Arc<Mutex<ConnectionCounts>>,
+    listener: Arc<ListenerLimitState>,
 }
 
-impl ConnectionGate {
+impl ConnectionLimiter {
     /// No connections yet.
     pub fn new(limits: ConnectionLimits) -> Self {
         Self {
@@ -140,7 +140,7 @@ impl ConnectionGate {
             .as_ref()
             .map(|(_, node)| ListenerConnectionLimits::resolve(node, name));
         Self {
-            listener: Arc::new(Listener {
+            listener: Arc::new(ListenerLimitState {
                 counts: counts.unwrap_or_default(),
                 open: Mutex::default(),
             }),
@@ -196,14 +196,14 @@ impl ConnectionGate {
     /// Records a new connection and returns the delay before the next accept.
     pub(super) fn pace(&self) -> Duration {
         let now = Instant::now().into_std();
-        let wait = |lately: &mut Windows, rate: u32| {
-            lately.note(1.0, now);
-            lately.wait(rate.into(), now)
+        let wait = |recent: &mut RateWindows, rate: u32| {
+            recent.note(1.0, now);
+            recent.wait(rate.into(), now)
         };
         let here = self.listener.counts.creation_rate.unwrap_or(u32::MAX);
-        let here = wait(&mut self.listener.open.lock().lately, here);
+        let here = wait(&mut self.listener.open.lock().recent, here);
         let everywhere = self.counts().creation_rate;
-        wait(&mut self.open.lock().lately, everywhere).max(here)
+        wait(&mut self.open.lock().recent, everywhere).max(here)
     }
 
     /// The quota of an address (`connection_creation_rate`), where it has one.
@@ -212,36 +212,36 @@ impl ConnectionGate {
         address_connection_rate(&images.current(), node, &address.to_string())
     }
 
-    pub(super) fn admit(&self, address: IpAddr) -> Result<Place, Refused> {
+    pub(super) fn admit(&self, address: IpAddr) -> Result<ConnectionPermit, ConnectionRejection> {
         // An IPv4 client of a dual-stack socket counts as the IPv4 client it is.
         let address = address.to_canonical();
-        let (most, rate) = (self.counts(), self.rate_of(address));
+        let (limit, rate) = (self.counts(), self.rate_of(address));
         let mut here = self.listener.open.lock();
-        if let Some(most) = self.listener.counts.total
-            && here.total >= most
+        if let Some(limit) = self.listener.counts.total
+            && here.total >= limit
         {
-            return Err(Refused::Listener(most));
+            return Err(ConnectionRejection::Listener(limit));
         }
         let mut open = self.open.lock();
-        if open.total >= most.total {
-            return Err(Refused::Total(most.total));
+        if open.total >= limit.total {
+            return Err(ConnectionRejection::Total(limit.total));
         }
         if open.total >= self.room() {
-            return Err(Refused::Descriptors { open: open.total });
+            return Err(ConnectionRejection::Descriptors { open: open.total });
         }
         let from_there = open.by_address.get(&address).copied().unwrap_or(0);
-        if from_there >= most.per_address {
-            return Err(Refused::PerAddress(most.per_address));
+        if from_there >= limit.per_address {
+            return Err(ConnectionRejection::PerAddress(limit.per_address));
         }
         if let Some(rate) = rate
             && !open.may_come(address, rate)
         {
-            return Err(Refused::TooFast(rate));
+            return Err(ConnectionRejection::TooFast(rate));
         }
         here.total += 1;
         open.total += 1;
         open.by_address.insert(address, from_there + 1);
-        Ok(Place {
+        Ok(ConnectionPermit {
             address,
             open: Arc::clone(&self.open),
             listener: Arc::clone(&self.listener),
@@ -249,25 +249,25 @@ impl ConnectionGate {
     }
 }
 
-impl Open {
+impl ConnectionCounts {
     /// Whether another connection from `address` is within its rate. Rejected connections are not counted, so a client
     /// that keeps retrying still connects at the allowed rate.
     fn may_come(&mut self, address: IpAddr, rate: f64) -> bool {
         let now = Instant::now().into_std();
-        if self.lately_from.len() >= ADDRESSES {
-            self.lately_from.retain(|_, lately| !lately.is_idle(now));
+        if self.recent_by_address.len() >= ADDRESSES {
+            self.recent_by_address.retain(|_, recent| !recent.is_idle(now));
         }
-        let lately = self.lately_from.entry(address).or_default();
-        lately.note(1.0, now);
-        let in_time = lately.wait(rate, now).is_zero();
+        let recent = self.recent_by_address.entry(address).or_default();
+        recent.note(1.0, now);
+        let in_time = recent.wait(rate, now).is_zero();
         if !in_time {
-            lately.note(-1.0, now);
+            recent.note(-1.0, now);
         }
         in_time
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         self.listener.open.lock().total -= 1;
         let mut open = self.open.lock();
@@ -305,7 +305,7 @@ mod tests {
 
     #[test]
     fn places_are_counted_and_given_back() {
-        let gate = ConnectionGate::new(ConnectionLimits {
+        let gate = ConnectionLimiter::new(ConnectionLimits {
             total: 3,
             per_address: 2,
             ..ConnectionLimits::default()
@@ -313,9 +313,9 @@ mod tests {
         let (one, two): (IpAddr, IpAddr) = ([10, 0, 0, 1].into(), [10, 0, 0, 2].into());
         let first = gate.admit(one).unwrap();
         let _second = gate.admit(one).unwrap();
-        assert_eq!(gate.admit(one).unwrap_err(), Refused::PerAddress(2));
+        assert_eq!(gate.admit(one).unwrap_err(), ConnectionRejection::PerAddress(2));
         let _third = gate.admit(two).unwrap();
-        assert_eq!(gate.admit(two).unwrap_err(), Refused::Total(3));
+        assert_eq!(gate.admit(two).unwrap_err(), ConnectionRejection::Total(3));
         drop(first);
         let mapped = "::ffff:10.0.0.1".parse().unwrap();
         let again = gate.admit(mapped).unwrap();
@@ -325,7 +325,11 @@ mod tests {
 
     #[test]
     fn limits_that_can_be_set_at_runtime_name_the_way_back() {
-        for refused in [Refused::Total(1), Refused::PerAddress(1), Refused::TooFast(1.0)] {
+        for refused in [
+            ConnectionRejection::Total(1),
+            ConnectionRejection::PerAddress(1),
+            ConnectionRejection::TooFast(1.0),
+        ] {
             let text = refused.to_string();
             assert!(
                 text.contains("ottla.dynamic.connection.limits.enable=false"),
@@ -341,7 +345,7 @@ mod tests {
         image.partitions_by_broker.insert(BrokerId(1), held.collect());
         let images = Images::default();
         let gate = |limit| {
-            ConnectionGate::new(ConnectionLimits::default())
+            ConnectionLimiter::new(ConnectionLimits::default())
                 .following(images.clone(), NodeDefaults::default())
                 .sparing_logs(BrokerId(1), limit)
         };
@@ -352,7 +356,7 @@ mod tests {
         let narrow = gate(16);
         let _places = [(); 2].map(|()| narrow.admit([10, 0, 0, 1].into()).unwrap());
         let refused = narrow.admit([10, 0, 0, 2].into()).unwrap_err();
-        assert_eq!(refused, Refused::Descriptors { open: 2 });
+        assert_eq!(refused, ConnectionRejection::Descriptors { open: 2 });
     }
 
     #[tokio::test(start_paused = true)]
@@ -364,16 +368,16 @@ mod tests {
         ];
         let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned()));
         let images = Images::default();
-        let gate = ConnectionGate::new(ConnectionLimits::default())
+        let gate = ConnectionLimiter::new(ConnectionLimits::default())
             .following(images, NodeDefaults::of_broker(BrokerId(1), settings.into()));
         let (slow, other) = (gate.of_listener("SLOW"), gate.of_listener("OTHER"));
-        let until_paced = |gate: &ConnectionGate| (1..1000).find(|_| !gate.pace().is_zero());
+        let until_paced = |gate: &ConnectionLimiter| (1..1000).find(|_| !gate.pace().is_zero());
         // Eleven windows of a second count.
         assert_eq!(until_paced(&slow), Some(21));
         assert_eq!(until_paced(&other), Some(200 - 21 + 1));
         let address = [10, 0, 0, 1].into();
         let _first = slow.admit(address).unwrap();
-        assert_eq!(slow.admit(address).unwrap_err(), Refused::Listener(1));
+        assert_eq!(slow.admit(address).unwrap_err(), ConnectionRejection::Listener(1));
         other.admit(address).unwrap();
 
         let may_come = || gate.open.lock().may_come(address, 3.0);

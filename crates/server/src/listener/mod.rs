@@ -33,12 +33,12 @@ use tokio_util::task::TaskTracker;
 use tracing::{debug, warn};
 
 pub use bind::{BindError, bind};
-pub use gate::{ConnectionGate, ConnectionLimits, ImageSource};
+pub use gate::{ConnectionLimiter, ConnectionLimits, ImageSource};
 pub use peer::Peer;
 pub use peer_policy::{PeerPolicy, warn_of_exposure};
 pub use routing::HELLO_HEADER;
-pub use sniffed::{Connection, Rewound, SniffedStream};
-pub use tls::{Tls, keep_certificate};
+pub use sniffed::{MaybeTlsStream, RewoundStream, SniffedStream};
+pub use tls::{TlsMode, keep_certificate};
 pub use web::Http2Windows;
 
 use admission::{Admission, NotAClient};
@@ -46,7 +46,7 @@ use node_login::LoginError;
 use overflow::Overflow;
 use peer_policy::Denial;
 use routing::ConnectionRouter;
-use sniff::Protocol;
+use sniff::DetectedProtocol;
 
 use crate::log_limiter::LogRateLimiter;
 use crate::metric_names;
@@ -66,9 +66,9 @@ pub trait KafkaService: Send + Sync + 'static {
 
 /// What a port serves.
 #[derive(Debug)]
-pub struct Services {
+pub struct ListenerServices {
     /// Whether it has TLS.
-    pub tls: Tls,
+    pub tls: TlsMode,
     /// The services for clients, if the port has any.
     pub clients: Option<ClientServices>,
     /// The services for the cluster's nodes, if the port has any.
@@ -82,7 +82,7 @@ pub struct ClientServices {
     /// Kafka's protocol.
     pub kafka: Arc<dyn KafkaService>,
     /// The connection limits.
-    pub gate: ConnectionGate,
+    pub gate: ConnectionLimiter,
     /// Whether clients need a certificate (`ssl.client.auth=required`).
     pub requires_certificate: bool,
     /// Disconnects the clients. Nodes stay connected until the port stops.
@@ -100,11 +100,11 @@ pub struct NodeServices {
     pub policy: PeerPolicy,
 }
 
-impl Services {
+impl ListenerServices {
     /// A port that serves only nodes.
     pub fn for_nodes(nodes: NodeServices) -> Self {
         Self {
-            tls: Tls::of_nodes(&nodes.policy.listener),
+            tls: TlsMode::of_nodes(&nodes.policy.listener),
             clients: None,
             nodes: Some(nodes),
         }
@@ -118,13 +118,13 @@ impl std::fmt::Debug for ClientServices {
 }
 
 /// Accepts and serves connections until `stop`, then waits a limited time for open ones to close.
-pub async fn serve(listener: TcpListener, services: Services, stop: CancellationToken) {
-    let port = Arc::new(Port {
+pub async fn serve(listener: TcpListener, services: ListenerServices, stop: CancellationToken) {
+    let port = Arc::new(ListenerState {
         services,
         overflow: Overflow::default(),
         stop: stop.clone(),
         cut: CancellationToken::new(),
-        refusals: LogRateLimiter::new(),
+        rejections: LogRateLimiter::new(),
         strangers: LogRateLimiter::new(),
         denials: LogRateLimiter::new(),
     });
@@ -155,7 +155,7 @@ pub async fn serve(listener: TcpListener, services: Services, stop: Cancellation
                 }
             }
             Err(error) => {
-                if let Some(turn) = port.refusals.may_log() {
+                if let Some(turn) = port.rejections.may_log() {
                     warn!(%error, "a connection could not be accepted{turn}");
                 }
                 tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -175,21 +175,21 @@ pub async fn serve(listener: TcpListener, services: Services, stop: Cancellation
     }
 }
 
-struct Port {
-    services: Services,
+struct ListenerState {
+    services: ListenerServices,
     overflow: Overflow,
     stop: CancellationToken,
     /// Cancelled when the drain timeout has expired.
     cut: CancellationToken,
     /// Limits log lines about connections that could not be accepted.
-    refusals: LogRateLimiter,
+    rejections: LogRateLimiter,
     /// Limits log lines about clients that use the wrong protocol.
     strangers: LogRateLimiter,
     /// Limits log lines about callers that are not nodes.
     denials: LogRateLimiter,
 }
 
-impl Port {
+impl ListenerState {
     async fn connection(self: Arc<Self>, stream: TcpStream, address: SocketAddr) {
         match Admission::new(&self.services, &self.overflow, address.ip()) {
             Ok((admission, expired)) => tokio::select! {
@@ -220,8 +220,8 @@ impl Port {
             return;
         };
         let login = match (protocol, &self.services.nodes) {
-            (Protocol::Http, _) => None,
-            (Protocol::NodeLogin, Some(nodes)) => {
+            (DetectedProtocol::Http, _) => None,
+            (DetectedProtocol::NodeLogin, Some(nodes)) => {
                 let login = node_login::accept(&mut stream, &nodes.policy, &peer);
                 match timeout(tls::HANDSHAKE, login).await {
                     Ok(Ok(login)) => login,
@@ -229,19 +229,19 @@ impl Port {
                         return debug!(peer = %address, "a node's login was cut off");
                     }
                     Ok(Err(error)) => {
-                        return self.complain(address, &format!("a node's login failed: {error}"));
+                        return self.should_log(address, &format!("a node's login failed: {error}"));
                     }
                 }
             }
-            (Protocol::NodeLogin, None) => {
-                return self.complain(
+            (DetectedProtocol::NodeLogin, None) => {
+                return self.should_log(
                     address,
                     "a node connected to a client listener; check inter.broker.listener.name",
                 );
             }
-            (Protocol::Kafka, _) => return self.serve_kafka(stream, peer, &admission).await,
-            (Protocol::Tls, _) => {
-                return self.complain(address, "closed a connection that has TLS within TLS");
+            (DetectedProtocol::Kafka, _) => return self.serve_kafka(stream, peer, &admission).await,
+            (DetectedProtocol::Tls, _) => {
+                return self.should_log(address, "closed a connection that has TLS within TLS");
             }
         };
         let router = ConnectionRouter::new(Arc::clone(self), peer, login, admission);
@@ -252,7 +252,7 @@ impl Port {
         match admission.client(&self.services, &peer) {
             Ok(clients) => {
                 admission.pace(&self.services).await;
-                let _counted = Counted::new();
+                let _counted = ConnectionGaugeGuard::new();
                 clients.kafka.serve(stream, peer, clients.stop.clone()).await;
             }
             Err(reason) => self.log_rejected_client(peer.address, &reason),
@@ -262,9 +262,9 @@ impl Port {
     fn log_rejected_client(&self, peer: SocketAddr, reason: &NotAClient) {
         match reason {
             NotAClient::Stopping => {}
-            NotAClient::Denied(Denial::NoTls) => self.complain(peer, PLAINTEXT_ON_TLS),
+            NotAClient::Denied(Denial::NoTls) => self.should_log(peer, PLAINTEXT_ON_TLS),
             refused => {
-                if let Some(turn) = self.refusals.may_log() {
+                if let Some(turn) = self.rejections.may_log() {
                     warn!(%peer, %refused, "connection refused{turn}");
                 }
             }
@@ -281,25 +281,29 @@ impl Port {
 
     /// Detects a connection's protocol, after the TLS handshake if there is one. Returns `None` if the connection
     /// closed, timed out, or does not match the port's TLS setting.
-    async fn open(&self, stream: TcpStream, address: SocketAddr) -> Option<(Protocol, SniffedStream, Peer)> {
+    async fn open(
+        &self,
+        stream: TcpStream,
+        address: SocketAddr,
+    ) -> Option<(DetectedProtocol, SniffedStream, Peer)> {
         let idle = self.idle();
         let (tls, patience) = match &self.services.tls {
-            Tls::Never => (None, idle),
-            Tls::Always(tls) | Tls::Either(tls) => (Some(tls), idle.min(tls::HANDSHAKE)),
+            TlsMode::Never => (None, idle),
+            TlsMode::Always(tls) | TlsMode::Either(tls) => (Some(tls), idle.min(tls::HANDSHAKE)),
         };
         let (protocol, stream) = timeout(patience, read_first(stream)).await.ok()??;
         let tls = match (protocol, tls) {
-            (Protocol::Tls, Some(tls)) => tls,
-            (Protocol::Tls, None) => {
-                self.complain(
+            (DetectedProtocol::Tls, Some(tls)) => tls,
+            (DetectedProtocol::Tls, None) => {
+                self.should_log(
                     address,
                     "closed the connection of a TLS client on a PLAINTEXT port; its security.protocol must be \
                      PLAINTEXT or SASL_PLAINTEXT",
                 );
                 return None;
             }
-            (_, Some(_)) if matches!(self.services.tls, Tls::Always(_)) => {
-                self.complain(address, PLAINTEXT_ON_TLS);
+            (_, Some(_)) if matches!(self.services.tls, TlsMode::Always(_)) => {
+                self.should_log(address, PLAINTEXT_ON_TLS);
                 return None;
             }
             _ => return Some((protocol, stream.into_plain(), Peer::plain(address))),
@@ -329,7 +333,7 @@ impl Port {
     }
 
     /// Logs a rate-limited warning about a client that uses the wrong protocol.
-    fn complain(&self, peer: SocketAddr, what: &str) {
+    fn should_log(&self, peer: SocketAddr, what: &str) {
         if let Some(turn) = self.strangers.may_log() {
             warn!(%peer, "{what}{turn}");
         }
@@ -337,23 +341,23 @@ impl Port {
 }
 
 /// Counts a Kafka connection while it lives.
-struct Counted;
+struct ConnectionGaugeGuard;
 
-impl Counted {
+impl ConnectionGaugeGuard {
     fn new() -> Self {
         metrics::gauge!(metric_names::CONNECTIONS).increment(1);
         Self
     }
 }
 
-impl Drop for Counted {
+impl Drop for ConnectionGaugeGuard {
     fn drop(&mut self) {
         metrics::gauge!(metric_names::CONNECTIONS).decrement(1);
     }
 }
 
 /// Reads until the protocol is known. `None` where the connection ended before.
-async fn read_first<S: AsyncRead + Unpin>(mut stream: S) -> Option<(Protocol, Rewound<S>)> {
+async fn read_first<S: AsyncRead + Unpin>(mut stream: S) -> Option<(DetectedProtocol, RewoundStream<S>)> {
     let mut first = BytesMut::with_capacity(sniff::ENOUGH);
     loop {
         let room = sniff::ENOUGH.saturating_sub(first.len()) as u64;
@@ -362,7 +366,7 @@ async fn read_first<S: AsyncRead + Unpin>(mut stream: S) -> Option<(Protocol, Re
             return None;
         }
         if let Some(protocol) = sniff::classify(&first) {
-            return Some((protocol, Rewound::new(Bytes::from(first), stream)));
+            return Some((protocol, RewoundStream::new(Bytes::from(first), stream)));
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use security::Principal;
-use transport::{Certificate, Membership};
+use transport::{Certificate, VerifiedMembership};
 
 /// The remote end of a connection. A SASL login has its own principal, which is not stored here.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,13 +13,16 @@ pub struct Peer {
     /// The certificate's principal, or `User:ANONYMOUS` if the peer presented none.
     pub principal: Principal,
     /// Whether the peer has proved that it belongs to the cluster.
-    pub membership: Membership,
+    pub membership: VerifiedMembership,
 }
 
 impl Peer {
     /// Whether the peer presented a certificate.
     pub(super) fn has_certificate(&self) -> bool {
-        matches!(self.membership, Membership::Guest | Membership::Node(_))
+        matches!(
+            self.membership,
+            VerifiedMembership::Guest | VerifiedMembership::Node(_)
+        )
     }
 
     /// A plaintext peer.
@@ -27,7 +30,7 @@ impl Peer {
         Self {
             address,
             principal: Principal::anonymous(),
-            membership: Membership::Plain,
+            membership: VerifiedMembership::Plain,
         }
     }
 
@@ -40,7 +43,7 @@ impl Peer {
         Self {
             address,
             principal,
-            membership: Membership::of(certificate),
+            membership: VerifiedMembership::of(certificate),
         }
     }
 }

@@ -16,14 +16,15 @@ use axum::response::IntoResponse;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use metadata::ClusterImage;
-use security::acl::{Authorizer, CLUSTER, Client, Operation, Resource, ResourceType};
+use protocol::Offset;
+use security::acl::{AclResource, AclSubject, Authorizer, CLUSTER, Operation, ResourceType};
 use security::node::NodeUsers;
 use security::sasl::PasswordCheck;
 use security::scram::ScramCredentials;
 use security::{Principal, Secret};
 use tokio::sync::Semaphore;
 use tonic::Status;
-use transport::{Membership, NodeAuthentication, NodeListener};
+use transport::{NodeAuthentication, NodeListener, VerifiedMembership};
 
 use super::{ImageSource, Peer};
 use crate::login_failures::LoginFailures;
@@ -34,7 +35,8 @@ pub struct PeerPolicy {
     pub(super) listener: NodeListener,
     authorizer: Option<Arc<Authorizer>>,
     images: Option<Box<dyn ImageSource>>,
-    first_users: ScramCredentials,
+    /// The users that apply until the image reaches this offset.
+    startup_users: (ScramCredentials, Option<Offset>),
     failures: LoginFailures,
     /// Lets a flood of logins occupy only one core with password hashing.
     hashing: Arc<Semaphore>,
@@ -81,7 +83,7 @@ impl PeerPolicy {
             listener,
             authorizer,
             images: None,
-            first_users: ScramCredentials::new(),
+            startup_users: (ScramCredentials::new(), None),
             failures: LoginFailures::default(),
             hashing: Arc::new(Semaphore::new(1)),
         }
@@ -94,17 +96,18 @@ impl PeerPolicy {
         self
     }
 
-    /// Accepts these users until the cluster's metadata exists.
+    /// Accepts `users` until the cluster's metadata exists, and has reached `offset` if there is one.
     #[must_use]
-    pub fn with_first_users(self, first_users: ScramCredentials) -> Self {
-        Self { first_users, ..self }
+    pub fn with_startup_users(mut self, users: ScramCredentials, offset: Option<Offset>) -> Self {
+        self.startup_users = (users, offset);
+        self
     }
 
     /// Whether `peer` may call the node services. `login` is its SASL principal.
     pub(super) fn check_node(&self, peer: &Peer, login: Option<&Principal>) -> Result<(), Denial> {
         if let NodeAuthentication::NodeCertificate = self.listener.authentication {
             return match peer.membership {
-                Membership::Node(_) => Ok(()),
+                VerifiedMembership::Node(_) => Ok(()),
                 _ => Err(Denial::NoNodeCertificate),
             };
         }
@@ -134,7 +137,7 @@ impl PeerPolicy {
 
     /// Whether the connection is plaintext on a TLS listener, which accepts that for health checks.
     pub(super) fn lacks_tls(&self, peer: &Peer) -> bool {
-        self.listener.tls.is_some() && peer.membership == Membership::Plain
+        self.listener.tls.is_some() && peer.membership == VerifiedMembership::Plain
     }
 
     fn has_cluster_action(&self, principal: &Principal, address: SocketAddr) -> bool {
@@ -149,11 +152,11 @@ impl PeerPolicy {
             // The ACLs arrive over these connections. Until then, a node trusts only its own principal.
             return own_login.is_some() || self.is_own_certificate(principal);
         };
-        let client = Client {
+        let client = AclSubject {
             principal,
             address: address.ip(),
         };
-        let cluster = Resource {
+        let cluster = AclResource {
             resource_type: ResourceType::Cluster,
             name: CLUSTER,
         };
@@ -181,8 +184,9 @@ impl PeerPolicy {
     }
 
     pub(super) fn cluster_users(&self) -> ScramCredentials {
-        let stored = self.image().map(|image| image.scram_credentials.clone());
-        stored.unwrap_or_else(|| self.first_users.clone())
+        let (users, offset) = &self.startup_users;
+        let current = self.image().filter(|image| image.offset >= *offset);
+        current.map_or_else(|| users.clone(), |image| image.scram_credentials.clone())
     }
 
     /// Runs a password check on a blocking thread.
@@ -249,7 +253,7 @@ mod tests {
     use std::time::Duration;
 
     use protocol::{BrokerId, ClusterId};
-    use security::acl::WithoutAcl;
+    use security::acl::NoAclPolicy;
     use security::node::{NodeLogin, listener_settings};
 
     use super::*;
@@ -263,7 +267,7 @@ mod tests {
         }
     }
 
-    fn policy(authentication: NodeAuthentication, without_acl: Option<WithoutAcl>) -> PeerPolicy {
+    fn policy(authentication: NodeAuthentication, without_acl: Option<NoAclPolicy>) -> PeerPolicy {
         let authorizer = without_acl.map(|without_acl| Authorizer {
             super_users: [Principal::user("admin")].into(),
             without_acl,
@@ -275,7 +279,7 @@ mod tests {
         PeerPolicy::new(listener, authorizer.map(Arc::new))
     }
 
-    fn peer(membership: Membership, user: &str) -> Peer {
+    fn peer(membership: VerifiedMembership, user: &str) -> Peer {
         Peer {
             address: ([10, 0, 0, 1], 1).into(),
             principal: Principal::user(user),
@@ -285,9 +289,9 @@ mod tests {
 
     #[test]
     fn certificates_decide_who_is_a_node() {
-        use Membership::{Guest, NoCertificate, Plain};
         use NodeAuthentication as By;
-        let node = Membership::Node(BrokerId(1));
+        use VerifiedMembership::{Guest, NoCertificate, Plain};
+        let node = VerifiedMembership::Node(BrokerId(1));
         for (authentication, membership, user, is_node) in [
             (By::None, Plain, "ANONYMOUS", true),
             (By::Migrating, Plain, "ANONYMOUS", true),
@@ -299,7 +303,7 @@ mod tests {
             (By::ClientCertificate, node, "alice", false),
             (By::ClientCertificate, NoCertificate, "admin", false),
         ] {
-            let policy = policy(authentication.clone(), Some(WithoutAcl::Refuse));
+            let policy = policy(authentication.clone(), Some(NoAclPolicy::Reject));
             let result = policy.check_node(&peer(membership, user), None);
             assert_eq!(
                 result.is_ok(),
@@ -318,7 +322,7 @@ mod tests {
         };
         let users = NodeUsers::new(listener_settings(Vec::new(), None, Duration::ZERO), [own]);
         let sasl = NodeAuthentication::Sasl(Arc::new(users));
-        let peer = peer(Membership::Guest, "admin");
+        let peer = peer(VerifiedMembership::Guest, "admin");
         let nodes = |without_acl, has_metadata: bool| {
             let mut image = ClusterImage::default();
             image.cluster_id = has_metadata.then(|| ClusterId::new("test").expect("valid"));
@@ -331,9 +335,9 @@ mod tests {
                 .collect::<Vec<_>>()
         };
         assert_eq!(nodes(None, false), ["admin", "own", "alice"]);
-        assert_eq!(nodes(Some(WithoutAcl::Allow), false), ["admin", "own"]);
-        assert_eq!(nodes(Some(WithoutAcl::Allow), true), ["admin", "own", "alice"]);
-        assert_eq!(nodes(Some(WithoutAcl::Refuse), true), ["admin"]);
+        assert_eq!(nodes(Some(NoAclPolicy::Allow), false), ["admin", "own"]);
+        assert_eq!(nodes(Some(NoAclPolicy::Allow), true), ["admin", "own", "alice"]);
+        assert_eq!(nodes(Some(NoAclPolicy::Reject), true), ["admin"]);
     }
 
     #[test]

@@ -18,21 +18,21 @@ use hyper_util::service::TowerToHyperService;
 use security::Principal;
 use tonic::Status;
 use tracing::warn;
-use transport::Membership;
+use transport::VerifiedMembership;
 
 use super::admission::{Admission, NotAClient};
 use super::peer_policy::Denial;
-use super::{Http2Windows, NodeServices, Peer, Port};
+use super::{Http2Windows, ListenerState, NodeServices, Peer};
 use crate::metric_names;
 
 /// The gRPC metadata key with which a broker identifies itself in a call to the admin service.
 pub const HELLO_HEADER: &str = "ottla-hello-bin";
 /// Ottla's services for clients. All its other services are for nodes.
-const PUBLIC_SERVICES: [&str; 2] = ["Admin/", "Records/"];
+const PUBLIC_SERVICES: [&str; 3] = ["Admin/", "Login/", "Records/"];
 
 /// Routes the requests of one connection.
 pub(super) struct ConnectionRouter {
-    port: Arc<Port>,
+    port: Arc<ListenerState>,
     peer: Peer,
     /// The principal of the connection's node login.
     login: Option<Principal>,
@@ -45,7 +45,7 @@ pub(super) struct ConnectionRouter {
 
 impl ConnectionRouter {
     pub(super) fn new(
-        port: Arc<Port>,
+        port: Arc<ListenerState>,
         peer: Peer,
         login: Option<Principal>,
         admission: Arc<Admission>,
@@ -120,7 +120,7 @@ impl ConnectionRouter {
         let allowed = if is_metrics {
             policy.authenticate(peer, login.as_ref()).map(drop)
         } else {
-            if peer.membership == Membership::Plain {
+            if peer.membership == VerifiedMembership::Plain {
                 self.plain.get_or_init(PlainConnection::new);
             }
             policy.check_node(peer, login.as_ref())
@@ -144,7 +144,7 @@ impl ConnectionRouter {
 
     async fn call(&self, router: &Router, request: Request<Incoming>) -> Response<Body> {
         let call = TowerToHyperService::new(router.clone()).call(request);
-        let response: Result<_, Infallible> = self.peer.membership.answer(call).await;
+        let response: Result<_, Infallible> = self.peer.membership.response(call).await;
         response.unwrap_or_else(|never| match never {})
     }
 }
@@ -189,5 +189,17 @@ impl PlainConnection {
 impl Drop for PlainConnection {
     fn drop(&mut self) {
         metrics::gauge!(metric_names::PLAIN_NODE_CONNECTIONS).decrement(1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_scram_challenge_is_a_client_request() {
+        let is_for_nodes = |path| is_node_request(&Request::post(path).body(()).unwrap());
+        assert!(!is_for_nodes("/ottla.v1.Login/Challenge"));
+        assert!(is_for_nodes("/ottla.v1.Raft/Vote"));
     }
 }

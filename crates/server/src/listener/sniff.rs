@@ -8,7 +8,7 @@ use transport::node_login::MAGIC;
 
 /// What a connection speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Protocol {
+pub(super) enum DetectedProtocol {
     /// Kafka's binary protocol.
     Kafka,
     /// HTTP/1 or HTTP/2 (gRPC).
@@ -28,7 +28,7 @@ const HTTP: [&[u8; 4]; 10] = [
 ];
 
 /// Detects the protocol from the bytes received so far. Returns `None` if more are needed.
-pub(super) fn classify(bytes: &[u8]) -> Option<Protocol> {
+pub(super) fn classify(bytes: &[u8]) -> Option<DetectedProtocol> {
     let head = &bytes[..bytes.len().min(ENOUGH)];
     if head.is_empty() {
         return None;
@@ -36,16 +36,16 @@ pub(super) fn classify(bytes: &[u8]) -> Option<Protocol> {
     if let Some(protocol) = [0x16, 0x03].get(..head.len().min(2))
         && head.starts_with(protocol)
     {
-        return (head.len() >= 2).then_some(Protocol::Tls);
+        return (head.len() >= 2).then_some(DetectedProtocol::Tls);
     }
     if MAGIC.starts_with(head) {
-        return (head.len() == ENOUGH).then_some(Protocol::NodeLogin);
+        return (head.len() == ENOUGH).then_some(DetectedProtocol::NodeLogin);
     }
     let may_be_http = HTTP.iter().any(|method| method.starts_with(head));
     match (may_be_http, head.len() == ENOUGH) {
-        (true, true) => Some(Protocol::Http),
+        (true, true) => Some(DetectedProtocol::Http),
         (true, false) => None,
-        (false, _) => Some(Protocol::Kafka),
+        (false, _) => Some(DetectedProtocol::Kafka),
     }
 }
 
@@ -56,23 +56,23 @@ mod tests {
     #[test]
     fn first_bytes_tell_the_protocol() {
         assert_eq!(classify(b""), None);
-        assert_eq!(classify(&[0, 0, 0, 40]), Some(Protocol::Kafka));
+        assert_eq!(classify(&[0, 0, 0, 40]), Some(DetectedProtocol::Kafka));
         assert_eq!(
             classify(&[0]),
-            Some(Protocol::Kafka),
+            Some(DetectedProtocol::Kafka),
             "one byte tells most Kafka clients"
         );
         assert_eq!(classify(b"P"), None);
         assert_eq!(classify(b"PO"), None);
-        assert_eq!(classify(b"POST / HTTP/1.1"), Some(Protocol::Http));
-        assert_eq!(classify(b"PRI * HTTP/2.0"), Some(Protocol::Http));
-        assert_eq!(classify(b"PX"), Some(Protocol::Kafka));
+        assert_eq!(classify(b"POST / HTTP/1.1"), Some(DetectedProtocol::Http));
+        assert_eq!(classify(b"PRI * HTTP/2.0"), Some(DetectedProtocol::Http));
+        assert_eq!(classify(b"PX"), Some(DetectedProtocol::Kafka));
         assert_eq!(classify(b"O"), None);
-        assert_eq!(classify(b"OPTIONS"), Some(Protocol::Http));
-        assert_eq!(classify(MAGIC), Some(Protocol::NodeLogin));
+        assert_eq!(classify(b"OPTIONS"), Some(DetectedProtocol::Http));
+        assert_eq!(classify(MAGIC), Some(DetectedProtocol::NodeLogin));
         assert_eq!(classify(&[0x16]), None);
-        assert_eq!(classify(&[0x16, 0x03, 0x01]), Some(Protocol::Tls));
-        assert_eq!(classify(&[0x16, 0x04, 0, 0]), Some(Protocol::Kafka));
+        assert_eq!(classify(&[0x16, 0x03, 0x01]), Some(DetectedProtocol::Tls));
+        assert_eq!(classify(&[0x16, 0x04, 0, 0]), Some(DetectedProtocol::Kafka));
     }
 
     #[test]

@@ -11,24 +11,24 @@ use tokio_rustls::server::TlsStream;
 
 /// A stream with its first bytes put back.
 #[derive(Debug)]
-pub struct Rewound<S> {
+pub struct RewoundStream<S> {
     first: Bytes,
     stream: S,
 }
 
 /// A client connection with its first bytes put back. With TLS, these are the first decrypted bytes.
-pub type SniffedStream = Rewound<Connection>;
+pub type SniffedStream = RewoundStream<MaybeTlsStream>;
 
 /// A connection with or without TLS.
 #[derive(Debug)]
-pub enum Connection {
+pub enum MaybeTlsStream {
     /// A plaintext connection.
     Plain(TcpStream),
     /// A TLS connection.
-    Tls(Box<TlsStream<Rewound<TcpStream>>>),
+    Tls(Box<TlsStream<RewoundStream<TcpStream>>>),
 }
 
-impl<S> Rewound<S> {
+impl<S> RewoundStream<S> {
     pub(super) fn new(first: Bytes, stream: S) -> Self {
         Self { first, stream }
     }
@@ -38,20 +38,20 @@ impl SniffedStream {
     /// The underlying socket, if the connection is plaintext and may be written to directly.
     pub fn plain_socket(&self) -> Option<&TcpStream> {
         match &self.stream {
-            Connection::Plain(socket) => Some(socket),
-            Connection::Tls(_) => None,
+            MaybeTlsStream::Plain(socket) => Some(socket),
+            MaybeTlsStream::Tls(_) => None,
         }
     }
 }
 
-impl Rewound<TcpStream> {
+impl RewoundStream<TcpStream> {
     /// Wraps this stream as a plaintext connection.
     pub(super) fn into_plain(self) -> SniffedStream {
-        Rewound::new(self.first, Connection::Plain(self.stream))
+        RewoundStream::new(self.first, MaybeTlsStream::Plain(self.stream))
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Rewound<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for RewoundStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -67,7 +67,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Rewound<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Rewound<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for RewoundStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, buf)
     }
@@ -93,7 +93,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Rewound<S> {
     }
 }
 
-impl AsyncRead for Connection {
+impl AsyncRead for MaybeTlsStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -106,7 +106,7 @@ impl AsyncRead for Connection {
     }
 }
 
-impl AsyncWrite for Connection {
+impl AsyncWrite for MaybeTlsStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         match &mut *self {
             Self::Plain(stream) => Pin::new(stream).poll_write(cx, buf),

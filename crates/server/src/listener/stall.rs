@@ -13,25 +13,25 @@ const LOOK: Duration = Duration::from_secs(1);
 
 /// A period without progress.
 #[derive(Debug, Default)]
-pub struct Stall {
+pub struct StallTimer {
     began: Option<Instant>,
     look: Option<Pin<Box<Sleep>>>,
 }
 
-impl Stall {
+impl StallTimer {
     /// Resets the stall after progress.
     pub fn end(&mut self) {
         *self = Self::default();
     }
 
-    /// Completes once the stall has lasted as long as the current value of `patience`.
-    pub fn poll(&mut self, cx: &mut Context<'_>, patience: impl Fn() -> Duration) -> Poll<Duration> {
+    /// Completes once the stall has lasted as long as the current value of `timeout`.
+    pub fn poll(&mut self, cx: &mut Context<'_>, timeout: impl Fn() -> Duration) -> Poll<Duration> {
         let began = *self.began.get_or_insert_with(Instant::now);
         loop {
-            let patience = patience();
-            let left = patience.saturating_sub(began.elapsed());
+            let timeout = timeout();
+            let left = timeout.saturating_sub(began.elapsed());
             if left.is_zero() {
-                return Poll::Ready(patience);
+                return Poll::Ready(timeout);
             }
             let look = || Box::pin(sleep_until(Instant::now() + left.min(LOOK)));
             ready!(self.look.get_or_insert_with(look).as_mut().poll(cx));
@@ -43,20 +43,20 @@ impl Stall {
 /// A stream whose writes time out when they make no progress. Otherwise a peer could pin the buffered data in memory
 /// indefinitely.
 #[derive(Debug)]
-pub struct StallLimit<S, P> {
+pub struct WriteTimeoutStream<S, P> {
     inner: S,
     /// How long a write may stall.
-    patience: P,
-    stall: Stall,
+    timeout: P,
+    stall: StallTimer,
 }
 
-impl<S, P: Fn() -> Duration> StallLimit<S, P> {
-    /// Wraps `inner`. `patience` returns the current stall timeout.
-    pub fn new(inner: S, patience: P) -> Self {
+impl<S, P: Fn() -> Duration> WriteTimeoutStream<S, P> {
+    /// Wraps `inner`. `timeout` returns the current stall timeout.
+    pub fn new(inner: S, timeout: P) -> Self {
         Self {
             inner,
-            patience,
-            stall: Stall::default(),
+            timeout,
+            stall: StallTimer::default(),
         }
     }
 
@@ -65,12 +65,12 @@ impl<S, P: Fn() -> Duration> StallLimit<S, P> {
             self.stall.end();
             return polled;
         }
-        let stalled = self.stall.poll(cx, &self.patience);
+        let stalled = self.stall.poll(cx, &self.timeout);
         stalled.map(|_| Err(io::ErrorKind::TimedOut.into()))
     }
 }
 
-impl<S: AsyncRead + Unpin, P: Unpin> AsyncRead for StallLimit<S, P> {
+impl<S: AsyncRead + Unpin, P: Unpin> AsyncRead for WriteTimeoutStream<S, P> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -80,7 +80,7 @@ impl<S: AsyncRead + Unpin, P: Unpin> AsyncRead for StallLimit<S, P> {
     }
 }
 
-impl<S: AsyncWrite + Unpin, P: Fn() -> Duration + Unpin> AsyncWrite for StallLimit<S, P> {
+impl<S: AsyncWrite + Unpin, P: Fn() -> Duration + Unpin> AsyncWrite for WriteTimeoutStream<S, P> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         let polled = Pin::new(&mut self.inner).poll_write(cx, buf);
         self.bounded(cx, polled)
@@ -122,7 +122,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_peer_that_does_not_read_is_given_up() {
         let (ours, _theirs) = duplex(10);
-        let mut stream = StallLimit::new(ours, || LIMIT);
+        let mut stream = WriteTimeoutStream::new(ours, || LIMIT);
         let began = Instant::now();
         let error = stream.write_all(&[0; 100]).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
@@ -132,7 +132,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_slow_one_is_not() {
         let (ours, mut theirs) = duplex(10);
-        let mut stream = StallLimit::new(ours, || LIMIT);
+        let mut stream = WriteTimeoutStream::new(ours, || LIMIT);
         let reader = tokio::spawn(async move {
             let mut read = 0;
             while read < 100 {

@@ -10,10 +10,10 @@ use tokio::net::TcpStream;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
-use transport::{Certificate, NodeListener, Renewed, ServerTls};
+use transport::{Certificate, NodeListener, ReloadOutcome, ServerTls};
 
 use super::peer::Peer;
-use super::sniffed::{Connection, Rewound};
+use super::sniffed::{MaybeTlsStream, RewoundStream};
 use crate::metric_names;
 
 /// How long a client may take for its side of a handshake.
@@ -23,11 +23,11 @@ const RENEW_EVERY: Duration = Duration::from_secs(5);
 /// The remaining certificate lifetime, in seconds, below which a warning is logged.
 const EXPIRES_SOON: i64 = 7 * 24 * 3600;
 /// The interval between repeated certificate warnings, in seconds.
-const TELL_EVERY: i64 = 24 * 3600;
+const REPORT_INTERVAL: i64 = 24 * 3600;
 
 /// Whether the connections of a port have TLS.
 #[derive(Clone, Debug, Default)]
-pub enum Tls {
+pub enum TlsMode {
     /// Plaintext only.
     #[default]
     Never,
@@ -37,7 +37,7 @@ pub enum Tls {
     Either(Arc<ServerTls>),
 }
 
-impl Tls {
+impl TlsMode {
     /// The mode of a node's internal port. Plaintext is always accepted, because health checks are open to everyone.
     /// [`PeerPolicy`](super::PeerPolicy) restricts all other requests.
     pub fn of_nodes(listener: &NodeListener) -> Self {
@@ -50,9 +50,9 @@ impl Tls {
 pub(super) async fn accept(
     tls: &ServerTls,
     has_node_certificates: bool,
-    stream: Rewound<TcpStream>,
+    stream: RewoundStream<TcpStream>,
     address: SocketAddr,
-) -> io::Result<(Connection, Peer)> {
+) -> io::Result<(MaybeTlsStream, Peer)> {
     let stream = tls.accept(stream).await?;
     let shown = stream.get_ref().1.peer_certificates();
     let certificate = match shown.and_then(|chain| chain.first()) {
@@ -74,7 +74,7 @@ pub(super) async fn accept(
         },
     };
     let peer = Peer::with_tls(address, certificate.as_ref(), principal);
-    Ok((Connection::Tls(Box::new(stream)), peer))
+    Ok((MaybeTlsStream::Tls(Box::new(stream)), peer))
 }
 
 /// Reloads a listener's certificate when its files change, and reports its remaining lifetime, until `stop`.
@@ -84,13 +84,13 @@ pub async fn keep_certificate(listener: Arc<str>, tls: Arc<ServerTls>, stop: Can
     loop {
         let read = Arc::clone(&tls);
         match tokio::task::spawn_blocking(move || read.renew()).await {
-            Ok(Renewed::Yes) => {
+            Ok(ReloadOutcome::Yes) => {
                 info!(%listener, subject = tls.certificate().subject, "new connections use the renewed certificate");
             }
-            Ok(Renewed::Refused(why)) => {
+            Ok(ReloadOutcome::Refused(why)) => {
                 error!(%listener, %why, "the renewed certificate was rejected; the previous one stays in use");
             }
-            Ok(Renewed::No) | Err(_) => {}
+            Ok(ReloadOutcome::No) | Err(_) => {}
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let now = now.map_or(0, |since| since.as_secs() as i64);
@@ -98,7 +98,7 @@ pub async fn keep_certificate(listener: Arc<str>, tls: Arc<ServerTls>, stop: Can
         metrics::gauge!(metric_names::CERTIFICATE_EXPIRY, "listener" => listener.to_string())
             .set(left as f64);
         let problem = tls.validate().err().map(|problem| problem.to_string());
-        let is_due = now - told >= TELL_EVERY;
+        let is_due = now - told >= REPORT_INTERVAL;
         match &problem {
             Some(why) if is_due || problem != reported => {
                 told = now;

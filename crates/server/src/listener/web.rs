@@ -14,8 +14,8 @@ use tokio::time::sleep;
 use tracing::{debug, warn};
 
 use super::routing::ConnectionRouter;
-use super::stall::StallLimit;
-use super::{ConnectionLimits, Port};
+use super::stall::WriteTimeoutStream;
+use super::{ConnectionLimits, ListenerState};
 
 /// The timeout for an HTTP/1 request's headers, including the wait between requests, and for any connection's first
 /// request. `connections.max.idle.ms` applies instead if it is shorter.
@@ -58,18 +58,18 @@ impl Http2Windows {
 ///
 /// A connection is closed if it sends no request within the idle timeout at most, or does not read its responses for that
 /// long. An HTTP/2 connection that has sent a request stays open while it responds to pings.
-pub(super) async fn serve_connection<S>(stream: S, router: ConnectionRouter, port: &Port)
+pub(super) async fn serve_connection<S>(stream: S, router: ConnectionRouter, port: &ListenerState)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let (router, idle) = (Arc::new(router), port.idle());
     let windows = router.windows();
-    let patience = HEADER_TIMEOUT.min(idle);
+    let timeout = HEADER_TIMEOUT.min(idle);
     let mut builder = Builder::new(TokioExecutor::new());
     builder
         .http1()
         .timer(TokioTimer::new())
-        .header_read_timeout(patience);
+        .header_read_timeout(timeout);
     builder
         .http2()
         .timer(TokioTimer::new())
@@ -79,8 +79,8 @@ where
         .max_concurrent_streams(windows.streams)
         .keep_alive_interval(KEEP_ALIVE)
         .keep_alive_timeout(KEEP_ALIVE);
-    let asked = Arc::new(AtomicBool::new(false));
-    let asks = Arc::clone(&asked);
+    let requested = Arc::new(AtomicBool::new(false));
+    let asks = Arc::clone(&requested);
     let handler = Arc::clone(&router);
     let service = service_fn(move |request| {
         asks.store(true, Ordering::Relaxed);
@@ -95,9 +95,12 @@ where
             idle
         }
     };
-    let connection = builder.serve_connection(TokioIo::new(StallLimit::new(stream, stall_limit)), service);
+    let connection = builder.serve_connection(
+        TokioIo::new(WriteTimeoutStream::new(stream, stall_limit)),
+        service,
+    );
     tokio::pin!(connection);
-    let first_request = sleep(patience);
+    let first_request = sleep(timeout);
     tokio::pin!(first_request);
     let stopped = port
         .stop
@@ -121,7 +124,7 @@ where
             }
             () = first_request.as_mut(), if waiting => {
                 waiting = false;
-                if !asked.load(Ordering::Relaxed) {
+                if !requested.load(Ordering::Relaxed) {
                     debug!("closed an HTTP connection that sent no request");
                     return;
                 }

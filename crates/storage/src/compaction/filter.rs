@@ -4,14 +4,18 @@ use std::io::{self, Read};
 
 use protocol::{
     Offset,
-    batch::{BatchError, BatchHeader, Compression, HEADER_LEN, Thinned, TimestampType, emptied, thin},
+    batch::{
+        BatchError, BatchHeader, CompactedHeaderFields, Compression, HEADER_LEN, TimestampType, emptied, thin,
+    },
     records::{
-        Deltas, OpenBounds, RecompressError, RecordView, RecordWalk, WalkError, open,
-        put_with_timestamp_delta, recompress,
+        DecompressionLimits, OffsetDeltaOrder, RecompressError, RecordIterator, RecordIteratorError,
+        RecordView, open, put_with_timestamp_delta, recompress,
     },
 };
 
-use super::{offset_map::OffsetMap, removal::RemovalBounds, survivors::Survivors, transactions::Marker};
+use super::{
+    offset_map::OffsetMap, removal::RemovalBounds, survivors::RetainedOffsetSet, transactions::MarkerType,
+};
 
 /// Bytes that a rewritten batch may take.
 const BATCH_MAX: usize = i32::MAX as usize;
@@ -21,7 +25,7 @@ const BATCH_MAX: usize = i32::MAX as usize;
 pub enum FilterError {
     /// The records do not match the batch header.
     #[error(transparent)]
-    Records(#[from] WalkError),
+    Records(#[from] RecordIteratorError),
     /// Its header names no codec.
     #[error(transparent)]
     Header(#[from] BatchError),
@@ -32,10 +36,10 @@ pub enum FilterError {
 
 /// The filter settings for all batches of one compaction.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Filter<'a> {
+pub(crate) struct CompactionFilter<'a> {
     /// The newest offsets of the keys.
     pub(crate) map: &'a OffsetMap,
-    pub(crate) survivors: &'a Survivors,
+    pub(crate) survivors: &'a RetainedOffsetSet,
     /// The time, ms since 1970.
     pub(crate) now_ms: i64,
     /// The delete horizon for tombstones that are seen for the first time.
@@ -67,8 +71,8 @@ pub(crate) enum BatchDecision {
 
 /// A batch, filtered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Filtered {
-    pub(crate) fate: BatchDecision,
+pub(crate) struct FilteredBatch {
+    pub(crate) disposition: BatchDecision,
     pub(crate) records_read: u64,
     pub(crate) records_kept: u64,
     /// Records that are not kept because they have no key.
@@ -87,7 +91,7 @@ struct RecordSummary {
     max_timestamp: i64,
 }
 
-impl Filter<'_> {
+impl CompactionFilter<'_> {
     /// Whether each of the batch's records is known to have a newer one of its key.
     pub(crate) fn is_superseded(&self, header: &BatchHeader) -> bool {
         !header.is_control()
@@ -100,22 +104,22 @@ impl Filter<'_> {
         &self,
         batch: &[u8],
         header: &BatchHeader,
-        standing: BatchContext,
+        status: BatchContext,
         out: &mut Vec<u8>,
-    ) -> Result<Filtered, FilterError> {
-        let survey = self.survey(batch, header, standing)?;
+    ) -> Result<FilteredBatch, FilterError> {
+        let survey = self.survey(batch, header, status)?;
         let old_horizon = header.delete_horizon();
-        let horizon_ms = (survey.kept > 0 && (survey.tombstones || standing.lone_marker))
+        let horizon_ms = (survey.kept > 0 && (survey.tombstones || status.lone_marker))
             .then(|| old_horizon.unwrap_or(self.horizon_ms));
-        let filtered = |fate| Filtered {
-            fate,
+        let filtered = |disposition| FilteredBatch {
+            disposition,
             records_read: survey.read,
             records_kept: survey.kept,
             without_key: survey.without_key,
             horizon_ms,
         };
         if survey.kept == 0 {
-            if !standing.keep_empty {
+            if !status.keep_empty {
                 return Ok(filtered(BatchDecision::Dropped));
             }
             if survey.read > 0 || header.record_count > 0 {
@@ -130,7 +134,7 @@ impl Filter<'_> {
             out.extend_from_slice(batch);
             return Ok(filtered(BatchDecision::Untouched));
         }
-        let thinned = Thinned {
+        let thinned = CompactedHeaderFields {
             record_count: survey.kept as i32,
             base_timestamp: new_horizon.unwrap_or(header.base_timestamp),
             delete_horizon: new_horizon.or(old_horizon).is_some(),
@@ -139,7 +143,7 @@ impl Filter<'_> {
                 TimestampType::LogAppendTime => header.max_timestamp,
             },
         };
-        let kept = Kept {
+        let kept = RetainedRecordsReader {
             filter: self,
             header,
             walk: walk(batch, header)?,
@@ -161,7 +165,7 @@ impl Filter<'_> {
         &self,
         batch: &[u8],
         header: &BatchHeader,
-        standing: BatchContext,
+        status: BatchContext,
     ) -> Result<RecordSummary, FilterError> {
         let mut survey = RecordSummary {
             read: 0,
@@ -170,7 +174,7 @@ impl Filter<'_> {
             tombstones: false,
             max_timestamp: -1,
         };
-        if standing.discard_records || self.is_superseded(header) {
+        if status.discard_records || self.is_superseded(header) {
             survey.read = header.record_count.max(0) as u64;
             return Ok(survey);
         }
@@ -220,13 +224,13 @@ impl Filter<'_> {
 }
 
 /// A walk over a stored batch's records and their bytes.
-pub(crate) enum Walk<'a> {
-    InPlace(RecordWalk<&'a [u8]>),
-    Decompressing(RecordWalk<io::BufReader<Box<dyn Read + Send + 'a>>>),
+pub(crate) enum StoredRecordIterator<'a> {
+    InPlace(RecordIterator<&'a [u8]>),
+    Decompressing(RecordIterator<io::BufReader<Box<dyn Read + Send + 'a>>>),
 }
 
-impl Walk<'_> {
-    pub(crate) fn next_record(&mut self) -> Result<Option<(RecordView, &[u8])>, WalkError> {
+impl StoredRecordIterator<'_> {
+    pub(crate) fn next_record(&mut self) -> Result<Option<(RecordView, &[u8])>, RecordIteratorError> {
         match self {
             Self::InPlace(walk) => walk.next_in_place(),
             Self::Decompressing(walk) => Ok(walk.next_record()?.map(|record| (record, walk.record()))),
@@ -234,29 +238,39 @@ impl Walk<'_> {
     }
 }
 
-pub(crate) fn walk<'a>(batch: &'a [u8], header: &BatchHeader) -> Result<Walk<'a>, FilterError> {
+pub(crate) fn walk<'a>(
+    batch: &'a [u8],
+    header: &BatchHeader,
+) -> Result<StoredRecordIterator<'a>, FilterError> {
     let records = &batch[HEADER_LEN..];
     Ok(match header.compression()? {
-        Compression::None => Walk::InPlace(RecordWalk::new(records, header, Deltas::Ascending)),
+        Compression::None => {
+            StoredRecordIterator::InPlace(RecordIterator::new(records, header, OffsetDeltaOrder::Ascending))
+        }
         codec => {
-            let opened = open(codec, records, OpenBounds::STORED).map_err(WalkError::from)?;
-            Walk::Decompressing(RecordWalk::keeping(opened, header, Deltas::Ascending))
+            let opened =
+                open(codec, records, DecompressionLimits::STORED).map_err(RecordIteratorError::from)?;
+            StoredRecordIterator::Decompressing(RecordIterator::keeping(
+                opened,
+                header,
+                OffsetDeltaOrder::Ascending,
+            ))
         }
     })
 }
 
 /// How the transaction ended that a control batch belongs to; `None` for a batch without records.
-pub(crate) fn marker_of(batch: &[u8], header: &BatchHeader) -> Result<Option<Marker>, FilterError> {
+pub(crate) fn marker_of(batch: &[u8], header: &BatchHeader) -> Result<Option<MarkerType>, FilterError> {
     let mut walk = walk(batch, header)?;
     let record = walk.next_record()?;
-    Ok(record.map(|(record, bytes)| Marker::of_key(record.key.map(|key| key.of(bytes)))))
+    Ok(record.map(|(record, bytes)| MarkerType::of_key(record.key.map(|key| key.of(bytes)))))
 }
 
 /// Recovers a `WalkError` that the codec passed through as an I/O error.
-fn walk_error(error: io::Error) -> WalkError {
+fn walk_error(error: io::Error) -> RecordIteratorError {
     match error
         .get_ref()
-        .and_then(|inner| inner.downcast_ref::<WalkError>())
+        .and_then(|inner| inner.downcast_ref::<RecordIteratorError>())
     {
         Some(&walk) => walk,
         None => error.into(),
@@ -264,19 +278,19 @@ fn walk_error(error: io::Error) -> WalkError {
 }
 
 /// The records that are kept, as a stream: memory holds one of them at a time.
-struct Kept<'a> {
-    filter: &'a Filter<'a>,
+struct RetainedRecordsReader<'a> {
+    filter: &'a CompactionFilter<'a>,
     header: &'a BatchHeader,
-    walk: Walk<'a>,
+    walk: StoredRecordIterator<'a>,
     /// The base timestamp that replaces the batch's.
     new_base: Option<i64>,
     pending: Vec<u8>,
     at: usize,
 }
 
-impl Kept<'_> {
+impl RetainedRecordsReader<'_> {
     /// Puts the next record that is kept into `pending`; nothing where there is none.
-    fn advance(&mut self) -> Result<(), WalkError> {
+    fn advance(&mut self) -> Result<(), RecordIteratorError> {
         self.pending.clear();
         self.at = 0;
         while let Some((record, bytes)) = self.walk.next_record()? {
@@ -297,7 +311,7 @@ impl Kept<'_> {
     }
 }
 
-impl Read for Kept<'_> {
+impl Read for RetainedRecordsReader<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         if self.at == self.pending.len() {
             self.advance().map_err(io::Error::other)?;

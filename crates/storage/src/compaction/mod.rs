@@ -3,7 +3,7 @@
 //! The decisions are pure: [`plan`] finds the dirty range and groups segments, [`offset_map`] holds each key's newest
 //! offset in bounded memory, [`transactions`] identifies aborted records, and [`filter`] filters one batch.
 //! `Log::compact` applies them to files and swaps in the result. `LogManager`'s cleaner threads choose the log, and the
-//! [`Throttle`] limits their I/O.
+//! [`IoThrottler`] limits their I/O.
 //!
 //! The rules are those of Kafka's `Cleaner` and `LogCleanerManager`:
 //!
@@ -23,6 +23,6 @@ mod throttle;
 pub(crate) mod transactions;
 
 pub use filter::FilterError;
-pub use plan::Dirtiness;
+pub use plan::DirtyStats;
 pub use removal::{CompactionProgress, RemovalBounds};
-pub use throttle::Throttle;
+pub use throttle::IoThrottler;

@@ -11,7 +11,7 @@ use std::{
 use protocol::Offset;
 
 /// Bytes of a slot: sixteen of hash, eight of offset, as in Kafka's `SkimpyOffsetMap`.
-const SLOT: usize = size_of::<Slot>();
+const SLOT: usize = size_of::<OffsetMapSlot>();
 /// A map smaller than this is not worth a bound.
 const SLOTS_MIN: usize = 16;
 /// The number of keys whose slots are prefetched together. Fetching them one by one takes a fifth of the compaction
@@ -20,12 +20,12 @@ const GROUP: usize = 32;
 
 /// Two halves of a hash, and the offset plus one. An empty slot is all zeroes, so a new table needs no initializing
 /// writes.
-type Slot = [u64; 3];
+type OffsetMapSlot = [u64; 3];
 
 /// An open-addressed table with linear probing.
 #[derive(Debug)]
 pub(crate) struct OffsetMap {
-    slots: Vec<Slot>,
+    slots: Vec<OffsetMapSlot>,
     keys: [RandomState; 2],
     len: usize,
     /// Every record below this offset has been looked at.
@@ -51,11 +51,11 @@ impl OffsetMapBuilder {
         } else {
             0.9
         };
-        let most = usize::try_from(bytes / SLOT as u64)
+        let limit = usize::try_from(bytes / SLOT as u64)
             .unwrap_or(usize::MAX)
             .max(SLOTS_MIN);
         let wanted = (expected as f64 / load_factor).ceil() + 1.0;
-        let slots = most.min(wanted as usize).max(SLOTS_MIN);
+        let slots = limit.min(wanted as usize).max(SLOTS_MIN);
         Self {
             map: OffsetMap {
                 slots: vec![[0; 3]; slots],

@@ -13,7 +13,7 @@ const GROUP_MAX: usize = 64;
 
 /// What is known of a sealed segment before a cleaning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct SegmentFacts {
+pub(crate) struct SegmentInfo {
     pub(crate) base: Offset,
     /// Bytes of batches.
     pub(crate) size: u64,
@@ -27,7 +27,7 @@ pub(crate) struct SegmentFacts {
 
 /// The bounds of a log, within which it may be cleaned.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Bounds {
+pub(crate) struct CleanableBounds {
     /// The log's generation, read before the rest.
     pub(crate) generation: u64,
     pub(crate) log_start: Offset,
@@ -40,7 +40,7 @@ pub(crate) struct Bounds {
     pub(crate) first_dirty: Option<Offset>,
 }
 
-impl Bounds {
+impl CleanableBounds {
     /// The first dirty offset. A log that was truncated below its cleaned part, or restarted empty, is entirely dirty.
     fn first_dirty(&self) -> Offset {
         self.first_dirty
@@ -49,14 +49,14 @@ impl Bounds {
     }
 
     /// Which of the sealed segments are dirty: their times count.
-    pub(crate) fn dirty(&self, sealed: &[SegmentFacts]) -> Range<usize> {
+    pub(crate) fn dirty(&self, sealed: &[SegmentInfo]) -> Range<usize> {
         floor(sealed, self.first_dirty())..sealed.len()
     }
 }
 
 /// How dirty a log is.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Dirtiness {
+pub struct DirtyStats {
     /// The log's generation when this was computed. A later generation invalidates it.
     pub(crate) generation: u64,
     /// The first dirty offset. Below it, each key has at most one record.
@@ -77,7 +77,7 @@ pub struct Dirtiness {
     pub(crate) is_needed_for_removal: bool,
 }
 
-impl Dirtiness {
+impl DirtyStats {
     /// The dirty share of what may be cleaned, 0 to 1.
     pub fn ratio(&self) -> f64 {
         let total = self.clean_bytes + self.cleanable_bytes;
@@ -123,7 +123,12 @@ impl Dirtiness {
 }
 
 /// Works out how dirty a log is. `sealed` are its segments but the active one, in order.
-pub(crate) fn assess(sealed: &[SegmentFacts], bounds: &Bounds, config: &LogConfig, now_ms: i64) -> Dirtiness {
+pub(crate) fn assess(
+    sealed: &[SegmentInfo],
+    bounds: &CleanableBounds,
+    config: &LogConfig,
+    now_ms: i64,
+) -> DirtyStats {
     let first_dirty = bounds.first_dirty();
     let dirty = || sealed[bounds.dirty(sealed)].iter();
     let mut limit = bounds.stable.min(bounds.active);
@@ -138,13 +143,13 @@ pub(crate) fn assess(sealed: &[SegmentFacts], bounds: &Bounds, config: &LogConfi
         Some(holder) if limit < bounds.active => holder.base,
         _ => limit.min(bounds.active),
     };
-    let below = |segment: &&SegmentFacts| segment.base < first_uncleanable;
+    let below = |segment: &&SegmentInfo| segment.base < first_uncleanable;
     let oldest = dirty().filter_map(|segment| segment.first_ms).min();
     let overdue = config
         .max_compaction_lag_ms()
         .zip(oldest)
         .is_some_and(|(lag, oldest)| oldest < now_ms.saturating_sub(lag));
-    Dirtiness {
+    DirtyStats {
         generation: bounds.generation,
         first_dirty,
         first_uncleanable,
@@ -166,7 +171,7 @@ pub(crate) fn assess(sealed: &[SegmentFacts], bounds: &Bounds, config: &LogConfi
 }
 
 /// The segment that holds `offset`, or the first.
-fn floor(sealed: &[SegmentFacts], offset: Offset) -> usize {
+fn floor(sealed: &[SegmentInfo], offset: Offset) -> usize {
     sealed
         .partition_point(|segment| segment.base <= offset)
         .saturating_sub(1)
@@ -174,9 +179,9 @@ fn floor(sealed: &[SegmentFacts], offset: Offset) -> usize {
 
 /// Which of these segments are cleaned into one, so that none grows past `segment.bytes`,
 /// `segment.index.bytes`, or what a relative offset can express. `end` is where the last one ends.
-pub(crate) fn group(sealed: &[SegmentFacts], end: Offset, config: &LogConfig) -> Vec<Range<usize>> {
-    let most_bytes = u64::from(config.segment_bytes).min(MAX_RELATIVE);
-    let most_index = u64::from(config.segment_index_bytes);
+pub(crate) fn group(sealed: &[SegmentInfo], end: Offset, config: &LogConfig) -> Vec<Range<usize>> {
+    let max_bytes = u64::from(config.segment_bytes).min(MAX_RELATIVE);
+    let max_index = u64::from(config.segment_index_bytes);
     let ends_at = |at: usize| sealed.get(at + 1).map_or(end, |next| next.base);
     let mut groups = Vec::new();
     let mut at = 0;
@@ -190,7 +195,7 @@ pub(crate) fn group(sealed: &[SegmentFacts], end: Offset, config: &LogConfig) ->
             let near = ends_at(at)
                 .distance_from(first.base)
                 .is_some_and(|distance| distance <= MAX_RELATIVE);
-            if size > most_bytes || index_size > most_index || !near || at - begin == GROUP_MAX {
+            if size > max_bytes || index_size > max_index || !near || at - begin == GROUP_MAX {
                 break;
             }
             at += 1;
@@ -206,8 +211,8 @@ mod tests {
 
     use super::*;
 
-    fn segments(bases: &[i64]) -> Vec<SegmentFacts> {
-        let facts = |&base| SegmentFacts {
+    fn segments(bases: &[i64]) -> Vec<SegmentInfo> {
+        let facts = |&base| SegmentInfo {
             base: Offset(base),
             size: 100,
             index_size: 8,
@@ -217,8 +222,8 @@ mod tests {
         bases.iter().map(facts).collect()
     }
 
-    fn bounds(stable: i64, first_dirty: Option<i64>) -> Bounds {
-        Bounds {
+    fn bounds(stable: i64, first_dirty: Option<i64>) -> CleanableBounds {
+        CleanableBounds {
             generation: 0,
             log_start: Offset(0),
             log_end: Offset(50),
@@ -265,7 +270,7 @@ mod tests {
         assert_eq!(at(Some(40)).cleanable_bytes, 0);
         // A checkpoint outside the log is none.
         assert_eq!(at(Some(51)).first_dirty, Offset(0));
-        let later = Bounds {
+        let later = CleanableBounds {
             log_start: Offset(15),
             ..bounds(50, Some(5))
         };
@@ -281,12 +286,12 @@ mod tests {
         };
         let at = |now| assess(&sealed, &bounds(50, None), &patient, now).first_uncleanable;
         assert_eq!((at(95), at(90), at(110)), (Offset(20), Offset(20), Offset(40)));
-        let hasty = LogConfig {
+        let quota_policy = LogConfig {
             max_compaction_lag: Some(Duration::from_millis(100)),
             min_cleanable_dirty_ratio: 1.0,
             ..LogConfig::default()
         };
-        let due = |now| assess(&sealed, &bounds(50, Some(30)), &hasty, now).is_due(&hasty);
+        let due = |now| assess(&sealed, &bounds(50, Some(30)), &quota_policy, now).is_due(&quota_policy);
         assert_eq!((due(130), due(131)), (false, true));
     }
 

@@ -9,13 +9,13 @@ const BUCKETS_MAX: u64 = 1 << 20;
 
 /// A set of offsets in bounded memory. In a long range neighbours share a bucket, which errs towards reading a batch.
 #[derive(Debug)]
-pub(crate) struct Survivors {
+pub(crate) struct RetainedOffsetSet {
     known: Range<Offset>,
     offsets_per_bucket: u64,
     buckets: Vec<bool>,
 }
 
-impl Survivors {
+impl RetainedOffsetSet {
     /// Within `known`, nothing survives but `offsets`.
     pub(crate) fn new(known: Range<Offset>, offsets: impl Iterator<Item = Offset>) -> Self {
         let len = known.end.distance_from(known.start).unwrap_or(0);
@@ -57,7 +57,7 @@ mod tests {
 
     #[test]
     fn only_what_is_known_and_has_no_survivor_is_passed_over() {
-        let survivors = Survivors::new(Offset(10)..Offset(20), [Offset(15)].into_iter());
+        let survivors = RetainedOffsetSet::new(Offset(10)..Offset(20), [Offset(15)].into_iter());
         let none_in = |(start, end)| survivors.none_in(Offset(start)..Offset(end));
         assert_eq!([(10, 15), (16, 20)].map(none_in), [true; 2]);
         assert_eq!([(9, 12), (14, 16), (15, 16), (18, 21)].map(none_in), [false; 4]);
@@ -71,7 +71,7 @@ mod tests {
     #[test]
     fn a_long_range_loses_no_survivor() {
         let offsets = [0, 1 << 40, i64::MAX - 1].map(Offset);
-        let survivors = Survivors::new(Offset(0)..Offset(i64::MAX), offsets.into_iter());
+        let survivors = RetainedOffsetSet::new(Offset(0)..Offset(i64::MAX), offsets.into_iter());
         assert!(
             offsets
                 .iter()

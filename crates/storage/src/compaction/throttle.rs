@@ -10,22 +10,22 @@ const BURST: Duration = Duration::from_millis(300);
 
 /// A rate limiter for bytes read and written, shared by all threads that do the same work.
 #[derive(Debug)]
-pub struct Throttle {
-    state: Mutex<State>,
+pub struct IoThrottler {
+    state: Mutex<ThrottlerState>,
 }
 
 #[derive(Debug)]
-struct State {
+struct ThrottlerState {
     bytes_per_second: f64,
     /// When everything taken so far is paid off.
     paid_at: Option<Instant>,
 }
 
-impl Throttle {
+impl IoThrottler {
     /// At most so many bytes a second; infinity for no bound.
     pub fn new(bytes_per_second: f64) -> Self {
         Self {
-            state: Mutex::new(State {
+            state: Mutex::new(ThrottlerState {
                 bytes_per_second,
                 paid_at: None,
             }),
@@ -36,7 +36,7 @@ impl Throttle {
     pub fn set_rate(&self, bytes_per_second: f64) {
         let mut state = self.state.lock();
         if state.bytes_per_second.total_cmp(&bytes_per_second).is_ne() {
-            *state = State {
+            *state = ThrottlerState {
                 bytes_per_second,
                 paid_at: None,
             };
@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn bytes_are_paid_off_at_the_rate() {
-        let throttle = Throttle::new(1000.0);
+        let throttle = IoThrottler::new(1000.0);
         let start = Instant::now();
         assert_eq!(throttle.take(300, start), Duration::ZERO, "a burst is free");
         assert_eq!(throttle.take(500, start), Duration::from_millis(500));
@@ -94,7 +94,7 @@ mod tests {
 
     #[test]
     fn who_waits_before_the_work_is_told_what_is_owed_and_another_rate_forgives_it() {
-        let throttle = Throttle::new(1.0);
+        let throttle = IoThrottler::new(1.0);
         let now = Instant::now();
         assert_eq!(throttle.owed(now), Duration::ZERO);
         throttle.take(1 << 20, now);

@@ -8,18 +8,18 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use protocol::{Offset, ProducerId, batch::BatchHeader};
 
-use crate::format::AbortedEntry;
+use crate::format::TransactionIndexEntry;
 
 /// How a transaction ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Marker {
+pub(crate) enum MarkerType {
     Abort,
     Commit,
     /// A control record that ends no transaction.
     Other,
 }
 
-impl Marker {
+impl MarkerType {
     /// By a control record's key: version i16, type i16.
     pub(crate) fn of_key(key: Option<&[u8]>) -> Self {
         match key.and_then(|key| key.get(2..4)) {
@@ -31,27 +31,27 @@ impl Marker {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Aborted {
-    entry: AbortedEntry,
+struct TrackedAbortedTransaction {
+    entry: TransactionIndexEntry,
     /// One of its batches was met.
     seen: bool,
 }
 
 /// A walk over batches in order of their offsets.
 #[derive(Debug, Default)]
-pub(crate) struct Transactions {
+pub(crate) struct CleanedTransactionTracker {
     /// Aborted ones that begin later, by their first offset.
-    ahead: BTreeMap<(Offset, ProducerId), AbortedEntry>,
-    aborted: HashMap<ProducerId, Aborted>,
+    ahead: BTreeMap<(Offset, ProducerId), TransactionIndexEntry>,
+    aborted: HashMap<ProducerId, TrackedAbortedTransaction>,
     /// Producers that have unaborted batches whose marker has not been reached yet.
     committed: HashSet<ProducerId>,
-    kept: Vec<AbortedEntry>,
+    kept: Vec<TransactionIndexEntry>,
 }
 
-impl Transactions {
+impl CleanedTransactionTracker {
     /// Of a log whose segments' indexes name these as aborted.
-    pub(crate) fn new(aborted: &[AbortedEntry]) -> Self {
-        let keyed = |&entry: &AbortedEntry| ((entry.first_offset, entry.producer_id), entry);
+    pub(crate) fn new(aborted: &[TransactionIndexEntry]) -> Self {
+        let keyed = |&entry: &TransactionIndexEntry| ((entry.first_offset, entry.producer_id), entry);
         Self {
             ahead: aborted.iter().map(keyed).collect(),
             ..Self::default()
@@ -74,27 +74,27 @@ impl Transactions {
 
     /// Processes the next control batch; `marker` is `None` if the batch is empty. Returns whether no batch of its
     /// transaction remains.
-    pub(crate) fn on_marker(&mut self, header: &BatchHeader, marker: Option<Marker>) -> bool {
+    pub(crate) fn on_marker(&mut self, header: &BatchHeader, marker: Option<MarkerType>) -> bool {
         self.advance(header.last_offset());
         let Some(producer_id) = header.producer_id else {
             return marker.is_none();
         };
         match marker {
             None => true,
-            Some(Marker::Abort) => match self.aborted.remove(&producer_id) {
+            Some(MarkerType::Abort) => match self.aborted.remove(&producer_id) {
                 Some(aborted) if aborted.seen => {
                     self.kept.push(aborted.entry);
                     false
                 }
                 _ => true,
             },
-            Some(Marker::Commit) => !self.committed.remove(&producer_id),
-            Some(Marker::Other) => false,
+            Some(MarkerType::Commit) => !self.committed.remove(&producer_id),
+            Some(MarkerType::Other) => false,
         }
     }
 
     /// The aborted transactions since the last call whose markers stay: the new segment's index.
-    pub(crate) fn take_kept(&mut self) -> Vec<AbortedEntry> {
+    pub(crate) fn take_kept(&mut self) -> Vec<TransactionIndexEntry> {
         std::mem::take(&mut self.kept)
     }
 
@@ -103,7 +103,7 @@ impl Transactions {
             let entry = next.remove();
             self.aborted
                 .entry(entry.producer_id)
-                .or_insert(Aborted { entry, seen: false });
+                .or_insert(TrackedAbortedTransaction { entry, seen: false });
         }
     }
 }
@@ -133,8 +133,8 @@ mod tests {
         header(offset, producer_id, 0x30)
     }
 
-    fn aborted(producer_id: i64, first: i64, last: i64) -> AbortedEntry {
-        AbortedEntry {
+    fn aborted(producer_id: i64, first: i64, last: i64) -> TransactionIndexEntry {
+        TransactionIndexEntry {
             producer_id: ProducerId(producer_id),
             first_offset: Offset(first),
             last_offset: Offset(last),
@@ -144,30 +144,30 @@ mod tests {
 
     #[test]
     fn a_marker_outlives_the_batches_of_its_transaction() {
-        let mut walk = Transactions::new(&[aborted(1, 0, 4), aborted(1, 10, 12)]);
+        let mut walk = CleanedTransactionTracker::new(&[aborted(1, 0, 4), aborted(1, 10, 12)]);
         assert!(walk.on_data(&data(0, 1)));
         assert!(!walk.on_data(&data(1, 2)));
         assert!(!walk.on_data(&header(2, 1, 0)), "not part of a transaction");
         assert!(
-            !walk.on_marker(&marker(4, 1), Some(Marker::Abort)),
+            !walk.on_marker(&marker(4, 1), Some(MarkerType::Abort)),
             "a batch was there"
         );
-        assert!(!walk.on_marker(&marker(5, 2), Some(Marker::Commit)));
+        assert!(!walk.on_marker(&marker(5, 2), Some(MarkerType::Commit)));
         assert_eq!(walk.take_kept(), [aborted(1, 0, 4)]);
         // Nothing is left of these.
-        assert!(walk.on_marker(&marker(6, 2), Some(Marker::Commit)));
-        assert!(walk.on_marker(&marker(12, 1), Some(Marker::Abort)));
+        assert!(walk.on_marker(&marker(6, 2), Some(MarkerType::Commit)));
+        assert!(walk.on_marker(&marker(12, 1), Some(MarkerType::Abort)));
         assert!(walk.on_marker(&marker(13, 1), None));
-        assert!(!walk.on_marker(&marker(14, 1), Some(Marker::Other)));
+        assert!(!walk.on_marker(&marker(14, 1), Some(MarkerType::Other)));
         assert!(walk.take_kept().is_empty());
     }
 
     #[test]
     fn markers_are_known_by_their_keys() {
-        assert_eq!(Marker::of_key(Some(&[0, 0, 0, 0])), Marker::Abort);
-        assert_eq!(Marker::of_key(Some(&[0, 0, 0, 1])), Marker::Commit);
-        assert_eq!(Marker::of_key(Some(&[0, 0, 0, 2])), Marker::Other);
-        assert_eq!(Marker::of_key(Some(&[0])), Marker::Other);
-        assert_eq!(Marker::of_key(None), Marker::Other);
+        assert_eq!(MarkerType::of_key(Some(&[0, 0, 0, 0])), MarkerType::Abort);
+        assert_eq!(MarkerType::of_key(Some(&[0, 0, 0, 1])), MarkerType::Commit);
+        assert_eq!(MarkerType::of_key(Some(&[0, 0, 0, 2])), MarkerType::Other);
+        assert_eq!(MarkerType::of_key(Some(&[0])), MarkerType::Other);
+        assert_eq!(MarkerType::of_key(None), MarkerType::Other);
     }
 }

@@ -5,13 +5,13 @@ use std::{fs::File, io::Write, os::unix::fs::FileExt, path::Path};
 use protocol::{
     Offset, ProducerId,
     batch::{BatchHeader, Compression, HEADER_LEN, TimestampType, verify_crc},
-    records::{Deltas, OpenBounds, RecordView, RecordWalk, open},
+    records::{DecompressionLimits, OffsetDeltaOrder, RecordIterator, RecordView, open},
 };
 
 use super::{DumpError, DumpOptions, DumpSummary};
 use crate::{
     error::StorageError,
-    scan::{ScanError, Scanner},
+    scan::{BatchScanner, ScanError},
 };
 
 pub(super) fn dump(
@@ -26,7 +26,7 @@ pub(super) fn dump(
     let mut summary = DumpSummary::default();
     writeln!(out, "Log starting offset: {base}")?;
     // Scan to the end of the file, so that the byte limit never splits a batch.
-    let mut scanner = Scanner::new(&file, 0, size);
+    let mut scanner = BatchScanner::new(&file, 0, size);
     while scanner.position() < end {
         match scanner.next_header() {
             Ok(None) => break,
@@ -121,18 +121,18 @@ fn print_records(
     let opened = header
         .compression()
         .ok()
-        .and_then(|codec| open(codec, body, OpenBounds::STORED).ok());
+        .and_then(|codec| open(codec, body, DecompressionLimits::STORED).ok());
     let Some(opened) = opened else {
         writeln!(out, "| the records are compressed and cannot be opened")?;
         return Ok(());
     };
-    let mut walk = RecordWalk::keeping(opened, header, Deltas::Ascending);
+    let mut walk = RecordIterator::keeping(opened, header, OffsetDeltaOrder::Ascending);
     loop {
         match walk.next_record() {
             Ok(Some(record)) => print_record(header, &record, walk.record(), options, out)?,
             Ok(None) => return Ok(()),
             Err(error) => {
-                writeln!(out, "| what follows in this batch is no record: {error}")?;
+                writeln!(out, "| the rest of this batch is not a valid record: {error}")?;
                 return Ok(());
             }
         }

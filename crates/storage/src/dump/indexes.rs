@@ -8,14 +8,14 @@ use protocol::Offset;
 use super::{DumpError, DumpOptions, DumpSummary};
 use crate::{
     error::StorageError,
-    format::{AbortedEntry, OffsetEntry, TimeEntry},
-    scan::{ScanError, Scanner},
+    format::{OffsetIndexEntry, TimeIndexEntry, TransactionIndexEntry},
+    scan::{BatchScanner, ScanError},
 };
 
 /// The position and max timestamp of each batch in a segment, by last offset.
-struct Batches(BTreeMap<i64, (u64, i64)>);
+struct BatchPositions(BTreeMap<i64, (u64, i64)>);
 
-impl Batches {
+impl BatchPositions {
     /// The batches of the segment's log, up to the first damage.
     fn beside(index: &Path, base: Offset) -> Result<Self, DumpError> {
         let path = super::log_beside(index, base);
@@ -26,7 +26,7 @@ impl Batches {
             });
         }
         let (file, size) = super::open(&path)?;
-        let mut scanner = Scanner::new(&file, 0, size);
+        let mut scanner = BatchScanner::new(&file, 0, size);
         let mut batches = BTreeMap::new();
         loop {
             match scanner.next_header() {
@@ -53,9 +53,9 @@ pub(super) fn dump_offsets(
     out: &mut dyn Write,
 ) -> Result<DumpSummary, DumpError> {
     let bytes = read(path)?;
-    let batches = Batches::beside(path, base)?;
-    let summary = dump(path, &bytes, options, out, OffsetEntry::LEN, |bytes| {
-        let entry = OffsetEntry::from_bytes(bytes)?;
+    let batches = BatchPositions::beside(path, base)?;
+    let summary = dump(path, &bytes, options, out, OffsetIndexEntry::LEN, |bytes| {
+        let entry = OffsetIndexEntry::from_bytes(bytes)?;
         let offset = base.0.saturating_add(i64::from(entry.relative));
         let fits = batches.has(offset, |position, _| position == u64::from(entry.position));
         Some((format!("offset: {offset} position: {}", entry.position), fits))
@@ -74,9 +74,9 @@ pub(super) fn dump_times(
     out: &mut dyn Write,
 ) -> Result<DumpSummary, DumpError> {
     let bytes = read(path)?;
-    let batches = Batches::beside(path, base)?;
-    dump(path, &bytes, options, out, TimeEntry::LEN, |bytes| {
-        let entry = TimeEntry::from_bytes(bytes)?;
+    let batches = BatchPositions::beside(path, base)?;
+    dump(path, &bytes, options, out, TimeIndexEntry::LEN, |bytes| {
+        let entry = TimeIndexEntry::from_bytes(bytes)?;
         let offset = base.0.saturating_add(i64::from(entry.relative));
         let fits = batches.has(offset, |_, timestamp| timestamp == entry.timestamp);
         Some((format!("timestamp: {} offset: {offset}", entry.timestamp), fits))
@@ -90,9 +90,9 @@ pub(super) fn dump_aborted(
     out: &mut dyn Write,
 ) -> Result<DumpSummary, DumpError> {
     let bytes = read(path)?;
-    dump(path, &bytes, options, out, AbortedEntry::LEN, |bytes| {
-        let entry = AbortedEntry::from_bytes(bytes)?;
-        let AbortedEntry {
+    dump(path, &bytes, options, out, TransactionIndexEntry::LEN, |bytes| {
+        let entry = TransactionIndexEntry::from_bytes(bytes)?;
+        let TransactionIndexEntry {
             producer_id,
             first_offset,
             last_offset,
@@ -127,7 +127,7 @@ fn dump(
                 summary.entries += 1;
                 summary.invalid += u64::from(!fits);
                 if !fits {
-                    writeln!(out, "{line} (no batch of the log is there)")?;
+                    writeln!(out, "{line} (the log has no batch at this position)")?;
                 } else if !options.verify_only {
                     writeln!(out, "{line}")?;
                 }

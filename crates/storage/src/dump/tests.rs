@@ -10,10 +10,10 @@ use protocol::{
 };
 
 use super::*;
-use crate::format::{AbortedEntry, producer_snapshot};
+use crate::format::{TransactionIndexEntry, producer_snapshot};
 use crate::log::{LeaderAppend, Log, OpenOptions};
 use crate::log_config::LogConfig;
-use crate::producers::{Origin, Permit};
+use crate::producers::{AppendOrigin, TransactionPermit};
 
 const T0: i64 = 1_700_000_000_000;
 
@@ -52,7 +52,7 @@ fn closed_log(dir: &Path) {
             leader_epoch: LeaderEpoch(3),
             now_ms: T0,
             log_append_time: None,
-            origin: Origin::Client(Permit::Inside),
+            origin: AppendOrigin::Client(TransactionPermit::Inside),
         })
         .expect("append");
     }
@@ -159,7 +159,10 @@ fn index_entries_are_compared_with_the_log() {
     };
     let (summary, lines) = dump(&index, &verify);
     assert_eq!((summary.invalid, summary.invalid_bytes), (1, 1));
-    assert_eq!(lines[1], "offset: 2 position: 89 (no batch of the log is there)");
+    assert_eq!(
+        lines[1],
+        "offset: 2 position: 89 (the log has no batch at this position)"
+    );
 }
 
 #[test]
@@ -211,7 +214,7 @@ fn compressed_records_are_opened() {
     fs::write(&path, garbage.build(b"no gzip", 1)).expect("write");
     assert_eq!(
         dump(&path, &options).1[3],
-        "| what follows in this batch is no record: the compressed data are damaged"
+        "| the rest of this batch is not a valid record: the compressed data is corrupt"
     );
 }
 
@@ -246,7 +249,7 @@ fn the_end_of_a_transaction_is_named() {
 fn aborted_transactions_are_printed_as_kafka_prints_them() {
     let dir = tempfile::tempdir().expect("temp dir");
     let path = file(dir.path(), "txnindex");
-    let aborted = |first_offset| AbortedEntry {
+    let aborted = |first_offset| TransactionIndexEntry {
         producer_id: ProducerId(7),
         first_offset: Offset(first_offset),
         last_offset: Offset(9),
@@ -291,22 +294,22 @@ fn a_missing_file_is_named() {
     let dir = tempfile::tempdir().expect("temp dir");
     for kind in ["log", "index", "timeindex", "txnindex", "snapshot"] {
         let absent = file(dir.path(), kind);
-        let said = refused(&absent);
-        assert!(said.contains(&absent.display().to_string()), "{said}");
+        let output = refused(&absent);
+        assert!(output.contains(&absent.display().to_string()), "{output}");
     }
 }
 
 #[test]
-fn an_index_without_its_log_is_refused() {
+fn an_index_without_its_log_is_rejected() {
     let dir = tempfile::tempdir().expect("temp dir");
     closed_log(dir.path());
     let log = file(dir.path(), "log");
     fs::remove_file(&log).expect("remove");
     for kind in ["index", "timeindex"] {
-        let said = refused(&file(dir.path(), kind));
+        let output = refused(&file(dir.path(), kind));
         assert!(
-            said.starts_with(&format!("{} is missing", log.display())),
-            "{said}"
+            output.starts_with(&format!("{} is missing", log.display())),
+            "{output}"
         );
     }
 }

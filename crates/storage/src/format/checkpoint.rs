@@ -60,7 +60,7 @@ pub enum CheckpointError {
         source: io::Error,
     },
     /// A version that this build does not know.
-    #[error("{} has version {version:?}, only 0 is known", path.display())]
+    #[error("{} has version {version:?}, but only 0 is supported", path.display())]
     Version {
         /// The file.
         path: PathBuf,

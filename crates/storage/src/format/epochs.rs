@@ -8,13 +8,13 @@ use protocol::{LeaderEpoch, Offset};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EpochCheckpointError {
     /// The first line is not a version that this build knows.
-    #[error("leader epoch checkpoint has version {0:?}, only 0 is known")]
+    #[error("leader epoch checkpoint has version {0:?}, but only 0 is supported")]
     Version(String),
     /// A line is not what it should be.
     #[error("leader epoch checkpoint line {0} is malformed")]
     Line(usize),
     /// Epochs or their start offsets do not increase.
-    #[error("leader epoch checkpoint line {0} does not follow the one before")]
+    #[error("leader epoch checkpoint line {0} is out of order")]
     Order(usize),
 }
 
@@ -64,16 +64,16 @@ impl EpochCache {
         self.latest().is_none_or(|latest| latest < epoch) && self.assign(epoch, base_offset)
     }
 
-    /// The largest epoch that is at most `asked`, and where it ends; `log_end` ends the latest. An
+    /// The largest epoch that is at most `requested`, and where it ends; `log_end` ends the latest. An
     /// epoch older than all that are known ends where the first known one begins, as in Kafka.
     /// `None`: no epoch is known.
-    pub fn end_offset(&self, asked: LeaderEpoch, log_end: Offset) -> Option<(LeaderEpoch, Offset)> {
-        let after = self.entries.partition_point(|&(epoch, _)| epoch <= asked);
+    pub fn end_offset(&self, requested: LeaderEpoch, log_end: Offset) -> Option<(LeaderEpoch, Offset)> {
+        let after = self.entries.partition_point(|&(epoch, _)| epoch <= requested);
         let end = self.entries.get(after).map_or(log_end, |&(_, start)| start);
         match after.checked_sub(1) {
             Some(at) => Some((self.entries[at].0, end)),
             None if self.entries.is_empty() => None,
-            None => Some((asked, end)),
+            None => Some((requested, end)),
         }
     }
 
@@ -179,7 +179,7 @@ mod tests {
     #[test]
     fn an_epoch_ends_where_the_next_begins() {
         let cache = cache(&[(2, 10), (5, 30), (6, 40)]);
-        let end = |asked| cache.end_offset(LeaderEpoch(asked), Offset(55));
+        let end = |requested| cache.end_offset(LeaderEpoch(requested), Offset(55));
         assert_eq!(end(6), Some((LeaderEpoch(6), Offset(55))));
         assert_eq!(end(9), Some((LeaderEpoch(6), Offset(55))));
         assert_eq!(end(5), Some((LeaderEpoch(5), Offset(40))));

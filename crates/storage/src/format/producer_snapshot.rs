@@ -43,7 +43,7 @@ pub enum SnapshotError {
         actual: usize,
     },
     /// A version that this build does not know.
-    #[error("producer snapshot has version {0}, only 1 is known")]
+    #[error("producer snapshot has version {0}, but only 1 is supported")]
     Version(i16),
     /// The checksum does not match.
     #[error("producer snapshot CRC is {actual:#010x}, its header says {stored:#010x}")]
@@ -54,7 +54,7 @@ pub enum SnapshotError {
         actual: u32,
     },
     /// An entry has a field that no writer produces.
-    #[error("producer snapshot entry {0} is impossible")]
+    #[error("producer snapshot entry {0} is invalid")]
     Entry(usize),
 }
 
@@ -80,9 +80,9 @@ pub struct SnapshotEntry {
 }
 
 /// Walks big-endian fields; the caller has checked the length.
-struct Fields<'a>(&'a [u8]);
+struct FieldReader<'a>(&'a [u8]);
 
-impl Fields<'_> {
+impl FieldReader<'_> {
     fn take<const N: usize>(&mut self) -> [u8; N] {
         let (head, rest) = self.0.split_at(N);
         self.0 = rest;
@@ -94,7 +94,7 @@ impl Fields<'_> {
 
 impl SnapshotEntry {
     fn read(bytes: &[u8]) -> Self {
-        let mut fields = Fields(bytes);
+        let mut fields = FieldReader(bytes);
         Self {
             producer_id: ProducerId(i64::from_be_bytes(fields.take())),
             epoch: ProducerEpoch(i16::from_be_bytes(fields.take())),
@@ -148,7 +148,7 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<SnapshotEntry>, SnapshotError> {
             actual: bytes.len(),
         });
     }
-    let mut fields = Fields(bytes);
+    let mut fields = FieldReader(bytes);
     let version = i16::from_be_bytes(fields.take());
     if version != VERSION {
         return Err(SnapshotError::Version(version));

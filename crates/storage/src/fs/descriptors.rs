@@ -40,8 +40,8 @@ pub fn low_limit_warning(limit: Option<u64>, partitions: usize) -> Option<String
     let wanted = PER_PARTITION.saturating_mul(partitions).saturating_add(RESERVE);
     (limit < wanted).then(|| {
         format!(
-            "this process may open {limit} files; {partitions} partitions want at least {wanted}: \
-             raise the limit (ulimit -n, LimitNOFILE=), or writes are refused when it is reached"
+            "this process may open {limit} files, but {partitions} partitions need at least {wanted}. Raise the \
+             limit (ulimit -n, LimitNOFILE=), or writes will be rejected when it is reached"
         )
     })
 }

@@ -208,7 +208,7 @@ pub(crate) fn write_again_if_present(path: &Path) -> Result<(), StorageError> {
 
 /// Replaces a small file, if it exists, with a copy, so that the next sync writes all of it. Until then a power loss
 /// may lose both, so use it only for files that can be rebuilt.
-pub(crate) fn copy_anew(path: &Path) -> Result<(), StorageError> {
+pub(crate) fn copy_again(path: &Path) -> Result<(), StorageError> {
     match durable_file::read_if_present(path).map_err(StorageError::io("read", path))? {
         Some(bytes) => replace(path, &bytes),
         None => Ok(()),

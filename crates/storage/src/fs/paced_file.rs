@@ -11,12 +11,12 @@ pub(crate) const SYNC_STEP: usize = 1 << 20;
 /// A file that is synced as it grows, so that another file's fsync never queues behind all of it. The caller must sync
 /// the final part.
 #[derive(Debug)]
-pub struct PacedFile {
+pub struct IncrementallySyncedFile {
     file: File,
     unsynced: usize,
 }
 
-impl PacedFile {
+impl IncrementallySyncedFile {
     /// Writes to `file`.
     pub fn new(file: File) -> Self {
         Self { file, unsynced: 0 }
@@ -28,7 +28,7 @@ impl PacedFile {
     }
 }
 
-impl Write for PacedFile {
+impl Write for IncrementallySyncedFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.unsynced == SYNC_STEP {
             self.file.sync_data()?;
@@ -53,7 +53,7 @@ mod tests {
     #[test]
     fn a_large_write_arrives_whole_with_only_its_end_unsynced() {
         let place = tempfile::NamedTempFile::new().expect("a file");
-        let mut file = PacedFile::new(place.reopen().expect("open"));
+        let mut file = IncrementallySyncedFile::new(place.reopen().expect("open"));
         let bytes: Vec<u8> = (0..2 * SYNC_STEP + 7).map(|at| (at % 251) as u8).collect();
         file.write_all(&bytes).expect("written");
         assert_eq!(file.unsynced, 7);

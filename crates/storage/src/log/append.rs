@@ -12,12 +12,12 @@ use protocol::{
     },
 };
 
-use super::{Log, Writer};
+use super::{Log, LogWriterState};
 use crate::error::StorageError;
 use crate::format::FileKind;
 use crate::fs::disk;
 use crate::producers::{
-    Origin, ProducerError, ProducerState, SequenceCheck, SequenceError, TransactionError,
+    AppendOrigin, ProducerError, ProducerState, SequenceCheck, SequenceError, TransactionError,
 };
 
 /// The length of the batch prefix with the fields that the leader assigns: base offset and leader epoch.
@@ -38,7 +38,7 @@ pub struct LeaderAppend {
     /// The timestamp to set if the topic uses LogAppendTime, in ms since 1970.
     pub log_append_time: Option<i64>,
     /// The source of the batches, which determines how they are validated.
-    pub origin: Origin,
+    pub origin: AppendOrigin,
 }
 
 /// The position of appended batches in the log.
@@ -80,7 +80,7 @@ pub enum AppendOutcome {
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
     /// A batch of an idempotent producer does not follow its last one.
-    #[error("producer {producer_id}: sequence {found} does not follow, {expected} is expected")]
+    #[error("producer {producer_id}: sequence {found} is out of order; expected {expected}")]
     OutOfOrderSequence {
         /// The producer id.
         producer_id: ProducerId,
@@ -125,7 +125,7 @@ pub enum AppendError {
         found: LeaderEpoch,
     },
     /// There are no offsets left for the batch.
-    #[error("the log's offsets are used up")]
+    #[error("the log's offsets are exhausted")]
     OffsetsExhausted,
     /// A disk operation failed, or the log has already failed.
     #[error(transparent)]
@@ -268,7 +268,7 @@ impl Log {
         writer.now_ms = writer.now_ms.max(append.now_ms);
         let mut info = self.write(&mut writer, &bytes, &batches)?;
         info.log_append_time = append.log_append_time;
-        if append.origin == Origin::Marker(TransactionVersion::V1) {
+        if append.origin == AppendOrigin::Marker(TransactionVersion::V1) {
             let mut producers = self.producers.lock();
             for PendingBatch { header, .. } in &batches {
                 if let Some(producer_id) = header.producer_id {
@@ -338,7 +338,7 @@ impl Log {
     /// Atomically writes validated batches at the end of the log and makes them visible.
     fn write(
         &self,
-        writer: &mut Writer,
+        writer: &mut LogWriterState,
         bytes: &Bytes,
         batches: &[PendingBatch],
     ) -> Result<AppendInfo, StorageError> {
@@ -411,7 +411,7 @@ impl Log {
 fn admit(
     producers: &ProducerState,
     batches: &[PendingBatch],
-    origin: Origin,
+    origin: AppendOrigin,
     leader_epoch: LeaderEpoch,
 ) -> Result<Option<SequenceCheck>, AppendError> {
     // A batch is validated against earlier batches of the same producer in this append. Clients send one batch per

@@ -15,10 +15,10 @@ use protocol::{
 use super::{
     AbortedTransaction, FileRange, Log, ReadRequest, Records, SegmentList,
     page_cache::read_if_cached,
-    read::{Hint, INDEX_SLACK},
+    read::{CachedReadPosition, INDEX_SLACK},
     transactions::{aborted_in_memory, has_no_transactions},
     verified::SegmentVersion,
-    window::{Selection, Window},
+    window::{BatchSelection, ReadWindow},
 };
 use crate::segment::Segment;
 
@@ -34,7 +34,7 @@ const HEADERS_MAX: u64 = 1024;
 
 /// How records are transferred to the reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Transfer {
+pub enum TransferMode {
     /// The reader needs the bytes, so the result is always [`Records::Memory`].
     Copy,
     /// The reader only forwards them to a socket, so the result is [`Records::File`] if that is cheaper.
@@ -99,9 +99,9 @@ impl CachedRead {
     }
 
     /// The batches, and the offset after them. Not blocking.
-    pub fn records(&self, transfer: Transfer) -> Option<(Records, Offset)> {
+    pub fn records(&self, transfer: TransferMode) -> Option<(Records, Offset)> {
         let file = self.segment.file_if_open()?;
-        let in_file = (transfer == Transfer::ZeroCopy).then(|| self.locate(&file));
+        let in_file = (transfer == TransferMode::ZeroCopy).then(|| self.locate(&file));
         let found = in_file.flatten().or_else(|| self.copy(&file))?;
         self.is_current().then_some(found)
     }
@@ -197,7 +197,7 @@ impl CachedRead {
         }
         let mut buffer = vec![0; len];
         self.read(file, start, &mut buffer)?;
-        let window = Window {
+        let window = ReadWindow {
             request: &self.request,
             upper: self.request.upper,
             log_end: self.log_end,
@@ -205,7 +205,7 @@ impl CachedRead {
             trusted: false,
         };
         match window.select(&buffer) {
-            Selection::Batches { range, next, .. } => {
+            BatchSelection::Batches { range, next, .. } => {
                 let bytes = start + range.start as u64..start + range.end as u64;
                 self.note_end(next, bytes.end);
                 self.log.note_verified(&self.segment, self.generation, bytes);
@@ -213,8 +213,8 @@ impl CachedRead {
                 *self.returned.lock() = Some((ReturnedBatches::Copied(batches.clone()), next));
                 Some((Records::Memory(batches), next))
             }
-            Selection::Nothing => Some(self.nothing()),
-            Selection::Further { .. } | Selection::Lost | Selection::Damaged { .. } => None,
+            BatchSelection::Nothing => Some(self.nothing()),
+            BatchSelection::Further { .. } | BatchSelection::Lost | BatchSelection::Damaged { .. } => None,
         }
     }
 
@@ -228,7 +228,7 @@ impl CachedRead {
     }
 
     fn note_end(&self, offset: Offset, position: u64) {
-        let hint = Hint {
+        let hint = CachedReadPosition {
             generation: self.generation,
             segment: self.segment.id(),
             offset,

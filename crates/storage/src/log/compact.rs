@@ -26,11 +26,11 @@ pub(super) use swap::complete as complete_swaps;
 use super::Log;
 use crate::{
     compaction::{
-        CompactionProgress, Dirtiness, FilterError, RemovalBounds, Throttle,
-        plan::{self, Bounds, SegmentFacts},
+        CompactionProgress, DirtyStats, FilterError, IoThrottler, RemovalBounds,
+        plan::{self, CleanableBounds, SegmentInfo},
     },
     error::StorageError,
-    scan::Scanner,
+    scan::BatchScanner,
     segment::Segment,
 };
 
@@ -44,7 +44,7 @@ pub struct CompactionResources<'a> {
     /// Bytes read, and written, at once.
     pub io_buffer: u64,
     /// The I/O rate limiter.
-    pub throttle: &'a Throttle,
+    pub throttle: &'a IoThrottler,
     /// Ms since 1970: tombstones that are met for the first time stay for `delete.retention.ms` from here on.
     pub tombstones_from_ms: i64,
     /// Set when the cleaning is to end before it is done.
@@ -53,7 +53,7 @@ pub struct CompactionResources<'a> {
 
 /// The statistics of one compaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Compacted {
+pub struct CompactionStats {
     /// Below, each key has one record now: where the dirty part begins.
     pub cleaned_to: Offset,
     /// Bytes read, for the map and for the copy.
@@ -78,7 +78,7 @@ pub struct Compacted {
 #[derive(Debug, thiserror::Error)]
 pub enum CompactError {
     /// It was stopped, or the log was truncated, trimmed, closed or failed meanwhile.
-    #[error("the cleaning was interrupted")]
+    #[error("the compaction was interrupted")]
     Interrupted,
     /// A disk operation failed, or the data is corrupt.
     #[error(transparent)]
@@ -94,7 +94,7 @@ pub enum CompactError {
         source: FilterError,
     },
     /// The compaction panicked.
-    #[error("the cleaning panicked: {0}")]
+    #[error("the compaction panicked: {0}")]
     Panicked(String),
 }
 
@@ -144,7 +144,7 @@ impl Log {
         stable: Offset,
         removal: RemovalBounds,
         now_ms: i64,
-    ) -> Result<Dirtiness, StorageError> {
+    ) -> Result<DirtyStats, StorageError> {
         self.check_open()?;
         // The generation is read first, so that `compact` detects any later truncation.
         let dirtiness = self.unless_crossed(|generation| self.dirtiness_at(generation, stable, now_ms))?;
@@ -156,11 +156,11 @@ impl Log {
         Ok(dirtiness.with_removal(removal, expired_below, &self.config()))
     }
 
-    fn dirtiness_at(&self, generation: u64, stable: Offset, now_ms: i64) -> Result<Dirtiness, StorageError> {
+    fn dirtiness_at(&self, generation: u64, stable: Offset, now_ms: i64) -> Result<DirtyStats, StorageError> {
         let config = self.config();
         let segments = self.segments.load_full();
         let (active, sealed) = segments.split_last().expect("a log has an active segment");
-        let bounds = Bounds {
+        let bounds = CleanableBounds {
             generation,
             log_start: self.log_start_offset(),
             log_end: self.log_end_offset(),
@@ -180,7 +180,7 @@ impl Log {
             }
             if config.max_compaction_lag_ms().is_some() {
                 let file = segment.file()?;
-                let first = Scanner::new(&file, 0, segment.size()).next_header();
+                let first = BatchScanner::new(&file, 0, segment.size()).next_header();
                 let first = first.map_err(|error| segment.scan_error(error, 0))?;
                 facts.first_ms = first.map(|(header, _)| header.max_timestamp).filter(|&t| t > 0);
             }
@@ -192,10 +192,10 @@ impl Log {
     /// `now_ms` (ms since 1970) is compared with delete horizons.
     pub fn compact(
         &self,
-        dirtiness: &Dirtiness,
+        dirtiness: &DirtyStats,
         now_ms: i64,
         resources: &CompactionResources<'_>,
-    ) -> Result<Compacted, CompactError> {
+    ) -> Result<CompactionStats, CompactError> {
         let generation = dirtiness.generation;
         let first = |log: &Self| log.segments.load()[0].base();
         let began_with = first(self);
@@ -235,8 +235,8 @@ impl Log {
     }
 }
 
-fn unread(segment: &Arc<Segment>) -> SegmentFacts {
-    SegmentFacts {
+fn unread(segment: &Arc<Segment>) -> SegmentInfo {
+    SegmentInfo {
         base: segment.base(),
         size: segment.size(),
         index_size: 0,

@@ -285,18 +285,18 @@ fn a_deletion_that_fails_half_way_is_finished_later() {
 
 /// Nor does it take a segment that begins where one of them began.
 #[test]
-fn a_deletion_that_failed_does_not_reach_a_log_that_begins_anew() {
+fn a_deletion_that_failed_does_not_reach_a_log_that_begins_again() {
     let TestLog { dir: _dir, log } = TestLog::new(small());
     for sequence in 0..40 {
         lead(&log, sequenced(1, 0, sequence), 0);
     }
     log.flush().expect("flush");
     let second = log.segments.load()[1].base();
-    let refuse = |operation: &'static str, _: &Path| match operation {
+    let reject = |operation: &'static str, _: &Path| match operation {
         "rename" => Err(Errno::NOSPC.into()),
         _ => Ok(()),
     };
-    assert!(faults::with(refuse, || log.advance_log_start(Offset(40))).is_err());
+    assert!(faults::with(reject, || log.advance_log_start(Offset(40))).is_err());
     log.truncate_fully_and_start_at(second).expect("begins anew");
     lead(&log, sequenced(1, 0, 40), 1);
     log.flush().expect("flush");
@@ -406,7 +406,7 @@ fn failing(
 }
 
 #[test]
-fn a_full_disk_refuses_the_write_and_nothing_else() {
+fn a_full_disk_rejects_the_write_and_nothing_else() {
     let log = TestLog::new(small());
     lead(&log, batch(3, 20), 0);
     let refused = faults::with(failing("write", ".log", 1, Errno::NOSPC), || {
@@ -428,7 +428,7 @@ fn a_full_disk_refuses_the_write_and_nothing_else() {
 }
 
 #[test]
-fn a_roll_that_finds_no_space_or_descriptor_refuses_the_append() {
+fn a_roll_that_finds_no_space_or_descriptor_rejects_the_append() {
     for (kind, ending, errno) in [
         ("create", ".log", Errno::MFILE),
         ("create", ".log", Errno::NOSPC),

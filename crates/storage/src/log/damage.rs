@@ -11,11 +11,11 @@ use protocol::{
     batch::{BatchHeader, HEADER_LEN, MAGIC},
 };
 
-use super::{Log, read::Hint};
+use super::{Log, read::CachedReadPosition};
 use crate::{
     error::StorageError,
     format::FileKind,
-    scan::{ScanError, Scanner},
+    scan::{BatchScanner, ScanError},
     segment::Segment,
 };
 
@@ -28,7 +28,7 @@ const VERIFIED_PER_BYTE: u64 = 16;
 
 /// The offset limits for a batch at which reading may resume.
 #[derive(Clone, Copy, Debug)]
-struct BatchCriteria {
+struct ResumeBatchCriteria {
     /// It does not end before this offset.
     from: Offset,
     /// No batch of the segment begins before this offset.
@@ -37,7 +37,7 @@ struct BatchCriteria {
     end: Offset,
 }
 
-impl BatchCriteria {
+impl ResumeBatchCriteria {
     fn is(self, header: &BatchHeader) -> bool {
         header.last_offset() >= self.from && self.may_be(header)
     }
@@ -50,7 +50,7 @@ impl BatchCriteria {
 
 /// Whether the data after a batch is consistent with it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum AfterBatch {
+enum TrailingDataCheck {
     /// A later batch, or the segment's end.
     Agrees,
     /// An apparently earlier batch, so one of the two base offsets is corrupt.
@@ -62,7 +62,7 @@ enum AfterBatch {
 /// Limits checksum work, because a record value may contain many fake headers of large batches. The budget allows any
 /// single batch that fits the segment. If such a value exhausts it, later batches are still found.
 #[derive(Clone, Copy, Debug)]
-struct Budget {
+struct ChecksumBudget {
     /// Bytes of the segment.
     left: u64,
     /// Positions that were looked at.
@@ -71,7 +71,7 @@ struct Budget {
     verified: u64,
 }
 
-impl Budget {
+impl ChecksumBudget {
     fn new(left: u64) -> Self {
         Self {
             left,
@@ -82,8 +82,8 @@ impl Budget {
 
     /// Whether the budget allows verifying `size` more bytes. If so, they are charged to it.
     fn allows(&mut self, size: u64) -> bool {
-        let most = self.left + self.searched * VERIFIED_PER_BYTE;
-        let allowed = self.verified + size <= most;
+        let limit = self.left + self.searched * VERIFIED_PER_BYTE;
+        let allowed = self.verified + size <= limit;
         if allowed {
             self.verified += size;
         }
@@ -92,7 +92,7 @@ impl Budget {
 }
 
 /// A segment's bytes.
-struct Bytes<'a> {
+struct SegmentBytes<'a> {
     file: &'a File,
     size: u64,
 }
@@ -116,8 +116,8 @@ impl Log {
         };
         for (i, segment) in segments.iter().enumerate().skip(at) {
             let (file, size) = (segment.file()?, segment.size());
-            let bytes = Bytes { file: &file, size };
-            let wanted = BatchCriteria {
+            let bytes = SegmentBytes { file: &file, size };
+            let wanted = ResumeBatchCriteria {
                 from,
                 base: segment.base(),
                 end: segments
@@ -145,7 +145,7 @@ impl Log {
 
     /// Leads the next read past the damage.
     fn note_position(&self, generation: u64, segment: &Segment, offset: Offset, position: u64) {
-        let hint = Hint {
+        let hint = CachedReadPosition {
             generation,
             segment: segment.id(),
             offset,
@@ -155,10 +155,10 @@ impl Log {
     }
 }
 
-impl Bytes<'_> {
+impl SegmentBytes<'_> {
     /// The first wanted batch, as its base offset and position, of a walk from `begin`, where the index says
     /// that a batch begins.
-    fn first(&self, begin: u64, wanted: BatchCriteria) -> io::Result<Option<(Offset, u64)>> {
+    fn first(&self, begin: u64, wanted: ResumeBatchCriteria) -> io::Result<Option<(Offset, u64)>> {
         // As in a normal read, ignore an incorrect index.
         let fits = |(header, _): (BatchHeader, u64)| header.base_offset <= wanted.from;
         let begin = if self.whole_at(begin)?.is_some_and(fits) {
@@ -167,7 +167,7 @@ impl Bytes<'_> {
             0
         };
         let mut scanner = self.scanner(begin);
-        let mut budget = Budget::new(self.size - begin.min(self.size));
+        let mut budget = ChecksumBudget::new(self.size - begin.min(self.size));
         loop {
             let position = scanner.position();
             // Only a checksum proves where a batch ends.
@@ -175,7 +175,7 @@ impl Bytes<'_> {
                 Ok(None) => return Ok(None),
                 Ok(Some((header, _))) => {
                     let end = scanner.position();
-                    if wanted.is(&header) && self.behind(&header, end)? != AfterBatch::Contradicts {
+                    if wanted.is(&header) && self.behind(&header, end)? != TrailingDataCheck::Contradicts {
                         return Ok(Some((header.base_offset, position)));
                     }
                 }
@@ -189,7 +189,12 @@ impl Bytes<'_> {
     }
 
     /// Where the first batch begins that may be one, at any position from `begin` on.
-    fn search(&self, begin: u64, wanted: BatchCriteria, budget: &mut Budget) -> io::Result<Option<u64>> {
+    fn search(
+        &self,
+        begin: u64,
+        wanted: ResumeBatchCriteria,
+        budget: &mut ChecksumBudget,
+    ) -> io::Result<Option<u64>> {
         let mut at = begin;
         let mut chunk = vec![0; CHUNK as usize];
         while at + HEADER_LEN as u64 <= self.size {
@@ -206,7 +211,7 @@ impl Bytes<'_> {
                     && header.size as u64 <= self.size - position
                     && wanted.may_be(&header)
                     // A record value inside a corrupt batch may itself look like a batch.
-                    && self.behind(&header, position + header.size as u64)? == AfterBatch::Agrees
+                    && self.behind(&header, position + header.size as u64)? == TrailingDataCheck::Agrees
                     && budget.allows(header.size as u64)
                     && self.whole_at(position)?.is_some()
                 {
@@ -229,17 +234,19 @@ impl Bytes<'_> {
     }
 
     /// What `end`, where the batch with `header` ends, says about it.
-    fn behind(&self, header: &BatchHeader, end: u64) -> io::Result<AfterBatch> {
+    fn behind(&self, header: &BatchHeader, end: u64) -> io::Result<TrailingDataCheck> {
         match self.scanner(end).reading(HEADER_LEN as u64).next_header() {
-            Ok(Some((next, _))) if next.base_offset < header.next_offset() => Ok(AfterBatch::Contradicts),
-            Ok(_) => Ok(AfterBatch::Agrees),
-            Err(ScanError::Damage(_)) => Ok(AfterBatch::Damaged),
+            Ok(Some((next, _))) if next.base_offset < header.next_offset() => {
+                Ok(TrailingDataCheck::Contradicts)
+            }
+            Ok(_) => Ok(TrailingDataCheck::Agrees),
+            Err(ScanError::Damage(_)) => Ok(TrailingDataCheck::Damaged),
             Err(ScanError::Io(error)) => Err(error),
         }
     }
 
-    fn scanner(&self, position: u64) -> Scanner<'_> {
-        Scanner::new(self.file, position, self.size).reading(CHUNK)
+    fn scanner(&self, position: u64) -> BatchScanner<'_> {
+        BatchScanner::new(self.file, position, self.size).reading(CHUNK)
     }
 }
 
@@ -247,7 +254,7 @@ impl Bytes<'_> {
 mod tests {
     use std::fs;
 
-    use protocol::batch::{BatchBuilder, Batches};
+    use protocol::batch::{BatchBuilder, BatchIterator};
 
     use super::*;
     use crate::{
@@ -291,16 +298,16 @@ mod tests {
         while from < log.log_end_offset() {
             match try_read(log, from.0, i64::MAX, 1 << 20) {
                 Ok(read) if read.first.is_some() => {
-                    let headers = Batches::new(read.bytes).map(|batch| batch.expect("whole").0);
+                    let headers = BatchIterator::new(read.bytes).map(|batch| batch.expect("whole").0);
                     all.extend(headers.map(|header| header.base_offset.0));
                     from = read.next_offset;
                     again = false;
                 }
                 // A base offset beyond the end is not told from a batch that is just being appended.
                 Ok(_) | Err(StorageError::Corrupt { .. }) => {
-                    let asked = if again { from.next() } else { from };
-                    let next = log.behind_damage(asked).expect("searched");
-                    assert!(next >= asked, "no progress at {from}");
+                    let requested = if again { from.next() } else { from };
+                    let next = log.behind_damage(requested).expect("searched");
+                    assert!(next >= requested, "no progress at {from}");
                     again = next == from;
                     from = next;
                 }
@@ -430,8 +437,11 @@ mod tests {
             / 5;
         overwrite(&log, 3 * size + 7, 3);
         assert_eq!(readable(&log), [0, 5, 20]);
-        for asked in 10..20 {
-            assert_eq!(log.behind_damage(Offset(asked)).expect("searched"), Offset(20));
+        for requested in 10..20 {
+            assert_eq!(
+                log.behind_damage(Offset(requested)).expect("searched"),
+                Offset(20)
+            );
         }
     }
 
@@ -447,10 +457,13 @@ mod tests {
                 1,
             );
         }
-        for asked in 0..10 {
-            assert_eq!(log.behind_damage(Offset(asked)).expect("searched"), Offset(asked));
-            let read = try_read(&log, asked, i64::MAX, 1 << 20).expect("whole");
-            assert_eq!(read.first, Some(Offset(asked / 5 * 5)));
+        for requested in 0..10 {
+            assert_eq!(
+                log.behind_damage(Offset(requested)).expect("searched"),
+                Offset(requested)
+            );
+            let read = try_read(&log, requested, i64::MAX, 1 << 20).expect("whole");
+            assert_eq!(read.first, Some(Offset(requested / 5 * 5)));
         }
     }
 
@@ -473,8 +486,8 @@ mod tests {
         log.flush().expect("flush");
         // A batch's length counts from behind itself.
         overwrite(&log, 11, (at - 12) as u8);
-        for asked in 0..2 {
-            assert_eq!(log.behind_damage(Offset(asked)).expect("searched"), Offset(1));
+        for requested in 0..2 {
+            assert_eq!(log.behind_damage(Offset(requested)).expect("searched"), Offset(1));
             let read = try_read(&log, 1, i64::MAX, 1 << 20).expect("whole");
             assert!(!read.bytes.windows(6).any(|window| window == b"forged"));
         }
@@ -507,13 +520,13 @@ mod tests {
 
         let file = File::open(FileKind::Log.path(&log.dir(), Offset(0))).expect("open");
         let size = file.metadata().expect("metadata").len();
-        let wanted = BatchCriteria {
+        let wanted = ResumeBatchCriteria {
             from: Offset(0),
             base: Offset(0),
             end: Offset(10),
         };
-        let mut budget = Budget::new(size);
-        let bytes = Bytes { file: &file, size };
+        let mut budget = ChecksumBudget::new(size);
+        let bytes = SegmentBytes { file: &file, size };
         assert!(bytes.search(1, wanted, &mut budget).expect("searched").is_some());
         assert!(budget.verified <= (1 + VERIFIED_PER_BYTE) * size, "{budget:?}");
         assert!(budget.verified > size, "it was put to the test: {budget:?}");

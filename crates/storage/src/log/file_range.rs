@@ -11,7 +11,7 @@ use std::{
 use bytes::Bytes;
 
 use super::{Log, page_cache::read_if_cached, verified::SegmentVersion};
-use crate::{scan::Scanner, segment::Segment};
+use crate::{scan::BatchScanner, segment::Segment};
 
 /// How much is verified at once after a page cache miss, rounded up to whole batches.
 const VERIFY_BYTES: u64 = 1 << 20;
@@ -106,7 +106,7 @@ impl FileRange {
         };
         // Other readers must not trust pages that this one brings back from the disk.
         self.log.verified.lock().forget(version);
-        let mut scanner = Scanner::new(file, self.verified.start, self.bytes.end);
+        let mut scanner = BatchScanner::new(file, self.verified.start, self.bytes.end);
         self.verified.end = self.verified.start;
         while scanner.position() < until.min(self.bytes.end) {
             if let Err(error) = scanner.next_verified() {

@@ -14,7 +14,8 @@ use parking_lot::{Mutex, RwLock};
 use protocol::Offset;
 
 use super::{
-    Log, SegmentList, Writer, compact, loss, own_checkpoint::OwnCheckpoint, sync_failure::SyncFailure,
+    Log, LogWriterState, SegmentList, compact, loss, own_checkpoint::PerLogCheckpoint,
+    sync_failure::SyncFailure,
 };
 use crate::error::StorageError;
 use crate::format::epochs::EpochCache;
@@ -23,8 +24,8 @@ use crate::fs::disk;
 use crate::fs::durable_file::read_if_present;
 use crate::log_config::LogConfig;
 use crate::producers::ProducerState;
-use crate::recovery::{Recovery, RecoveryReport, Tail};
-use crate::scan::Scanner;
+use crate::recovery::{ActiveSegmentState, LogRecovery, RecoveryReport};
+use crate::scan::BatchScanner;
 use crate::segment::{LogFiles, Segment, close_compacted_transactions, summary_base};
 
 /// The options for opening a log, mostly from its log directory's checkpoint files.
@@ -44,7 +45,7 @@ pub struct OpenOptions {
 }
 
 /// The files found in the log's directory.
-struct Found {
+struct FoundLogFiles {
     segments: SegmentList,
     epochs: Option<EpochCache>,
 }
@@ -63,7 +64,7 @@ impl Log {
         }
         let files = Arc::new(LogFiles::new(dir.to_owned()));
         let is_checkpointed = options.recovery_point.is_some();
-        let (own_checkpoint, options) = OwnCheckpoint::open(dir, options)?;
+        let (own_checkpoint, options) = PerLogCheckpoint::open(dir, options)?;
         let sync_failure = SyncFailure::load(dir)?;
         let options = sync_failure.map_or(options, |failure| failure.correct(options));
         let mut found = look(dir, compact::complete_swaps(dir)?, &files)?;
@@ -72,7 +73,7 @@ impl Log {
             forget_all_snapshots(dir)?;
             let first = Segment::create(&files, options.log_start_offset, config.index_interval_bytes)?;
             found.segments.push(Arc::new(first));
-            Opened::empty(found.segments, options)
+            RecoveredLogState::empty(found.segments, options)
         } else {
             open_segments(dir, &config, options, is_checkpointed, found)?
         };
@@ -102,7 +103,7 @@ impl Log {
             .segments
             .split_last()
             .map(|(_, sealed)| sealed.iter().filter(|s| s.is_held()).cloned().collect());
-        let writer = Writer {
+        let writer = LogWriterState {
             unsynced: unsynced.unwrap_or_default(),
             unsynced_snapshots: opened.unsynced_snapshots,
             active_dirty: opened.unsynced && !opened.active_synced,
@@ -152,8 +153,8 @@ impl Log {
         }
         // A standalone log is the only record of its loss, so it keeps reporting it.
         if !(log.is_alone && opened.report.lost) {
-            let believed = options.recovery_point;
-            log.own_checkpoint.tell_opened(dir, log.bounds(), believed)?;
+            let trusted = options.recovery_point;
+            log.own_checkpoint.log_opened(dir, log.bounds(), trusted)?;
         }
         if sync_failure.is_some() {
             SyncFailure::forget(dir)?;
@@ -194,9 +195,9 @@ impl Log {
 }
 
 /// The state recovered from a log's files.
-struct Opened {
+struct RecoveredLogState {
     segments: SegmentList,
-    tail: Tail,
+    tail: ActiveSegmentState,
     producers: ProducerState,
     epochs: EpochCache,
     report: RecoveryReport,
@@ -212,13 +213,13 @@ struct Opened {
     epochs_changed: bool,
 }
 
-impl Opened {
+impl RecoveredLogState {
     /// A new log, or one of which only the directory is left.
     fn empty(segments: SegmentList, options: OpenOptions) -> Self {
         let end = options.log_start_offset;
         Self {
             segments,
-            tail: Tail {
+            tail: ActiveSegmentState {
                 end,
                 first_timestamp: None,
             },
@@ -255,7 +256,7 @@ impl Opened {
             start,
             config.index_interval_bytes,
         )?)];
-        self.tail = Tail {
+        self.tail = ActiveSegmentState {
             end: start,
             first_timestamp: None,
         };
@@ -269,7 +270,7 @@ impl Opened {
 }
 
 /// Sorts the directory's entries, and removes what earlier runs left behind.
-fn look(dir: &Path, entries: Vec<DirEntry>, files: &Arc<LogFiles>) -> Result<Found, StorageError> {
+fn look(dir: &Path, entries: Vec<DirEntry>, files: &Arc<LogFiles>) -> Result<FoundLogFiles, StorageError> {
     let mut logs = Vec::new();
     let mut others = Vec::new();
     for entry in entries {
@@ -302,12 +303,12 @@ fn look(dir: &Path, entries: Vec<DirEntry>, files: &Arc<LogFiles>) -> Result<Fou
         |text| match EpochCache::from_text(&String::from_utf8_lossy(&text)) {
             Ok(epochs) => Some(epochs),
             Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "leader epochs are rebuilt from the batches");
+                tracing::warn!(path = %path.display(), %error, "rebuilding the leader epoch cache from the batches");
                 None
             }
         },
     );
-    Ok(Found {
+    Ok(FoundLogFiles {
         segments: logs
             .iter()
             .map(|&(base, size)| Arc::new(Segment::existing(files, base, size)))
@@ -321,9 +322,9 @@ fn open_segments(
     config: &LogConfig,
     options: OpenOptions,
     is_checkpointed: bool,
-    found: Found,
-) -> Result<Opened, StorageError> {
-    let Found { mut segments, epochs } = found;
+    found: FoundLogFiles,
+) -> Result<RecoveredLogState, StorageError> {
+    let FoundLogFiles { mut segments, epochs } = found;
     let first = segments[0].base();
     let reaches = |end: Offset| options.recovery_point.is_none_or(|synced| synced <= end);
     if options.clean_shutdown
@@ -334,7 +335,7 @@ fn open_segments(
         && at == tail.end
         && reaches(tail.end)
     {
-        return Ok(Opened {
+        return Ok(RecoveredLogState {
             segments,
             tail,
             producers,
@@ -366,7 +367,7 @@ fn open_segments(
     let begin = segments
         .partition_point(|segment| segment.base() <= walk_from)
         .saturating_sub(1);
-    let mut recovery = Recovery {
+    let mut recovery = LogRecovery {
         synced_below: options.recovery_point,
         replay_from,
         producers,
@@ -402,7 +403,7 @@ fn open_segments(
     }
     let clean =
         recovery.report.bytes_cut == 0 && !recovery.removed && options.recovery_point == Some(tail.end);
-    Ok(Opened {
+    Ok(RecoveredLogState {
         segments,
         tail,
         producers: recovery.producers,
@@ -450,14 +451,14 @@ fn forget_unsynced_indexes(below: &[Arc<Segment>], end: Offset, synced: Offset) 
 
 /// Finds the end of a cleanly closed log from its last segment's indexes and the few batches after them. Returns `None`
 /// if they are inconsistent.
-fn clean_tail(active: &Segment, config: &LogConfig) -> Result<Option<Tail>, StorageError> {
+fn clean_tail(active: &Segment, config: &LogConfig) -> Result<Option<ActiveSegmentState>, StorageError> {
     let Some(mut indexes) = active.stored_indexes(config.index_interval_bytes)? else {
         return Ok(None);
     };
     let file = active.hold_for_write()?;
-    let first = Scanner::new(&file, 0, active.size()).next_header();
+    let first = BatchScanner::new(&file, 0, active.size()).next_header();
     let Ok(first) = first else { return Ok(None) };
-    let mut scanner = Scanner::new(&file, indexes.resume_position(), active.size());
+    let mut scanner = BatchScanner::new(&file, indexes.resume_position(), active.size());
     let mut end = active.base();
     loop {
         match scanner.next_header() {
@@ -477,7 +478,7 @@ fn clean_tail(active: &Segment, config: &LogConfig) -> Result<Option<Tail>, Stor
     };
     active.set_indexes(indexes);
     active.set_aborted(aborted);
-    Ok(Some(Tail {
+    Ok(Some(ActiveSegmentState {
         end,
         first_timestamp: first.map(|(header, _)| header.max_timestamp).filter(|&t| t >= 0),
     }))

@@ -62,18 +62,18 @@ impl CheckpointOverride {
 
 /// A log's recovery point and log start offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Bounds {
+pub(super) struct CheckpointOffsets {
     pub(super) recovery_point: Offset,
     pub(super) log_start: Offset,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Content {
+struct CheckpointContent {
     recovery_point: CheckpointOverride,
     log_start: CheckpointOverride,
 }
 
-impl Content {
+impl CheckpointContent {
     fn to_text(self) -> String {
         let mut text = format!("{VERSION}\n");
         for (name, told) in [
@@ -116,22 +116,22 @@ impl Content {
 
 /// A log's own checkpoint file and its cached contents.
 #[derive(Debug)]
-pub(super) struct OwnCheckpoint {
-    content: Mutex<Option<Content>>,
+pub(super) struct PerLogCheckpoint {
+    content: Mutex<Option<CheckpointContent>>,
     /// The recovery point in the last directory checkpoint, as far as it is still valid.
     checkpointed: Mutex<Option<Offset>>,
 }
 
-impl OwnCheckpoint {
+impl PerLogCheckpoint {
     /// Loads the file from `dir` and applies its overrides to `options`.
     pub(super) fn open(dir: &Path, mut options: OpenOptions) -> Result<(Self, OpenOptions), StorageError> {
         let path = dir.join(OWN_CHECKPOINT_FILE);
         let text = read_if_present(&path).map_err(StorageError::io("read", &path))?;
         let mut checkpointed = options.recovery_point;
-        let content = text.map(|text| Content::parse(&String::from_utf8_lossy(&text)));
+        let content = text.map(|text| CheckpointContent::parse(&String::from_utf8_lossy(&text)));
         match content {
             None => {}
-            Some(Some(Content {
+            Some(Some(CheckpointContent {
                 recovery_point,
                 log_start,
             })) => {
@@ -153,16 +153,16 @@ impl OwnCheckpoint {
 
     /// Writes `bounds` for a newly opened, fully synced log if the file would otherwise override a directory checkpoint
     /// with those values.
-    pub(super) fn tell_opened(
+    pub(super) fn log_opened(
         &self,
         dir: &Path,
-        bounds: Bounds,
-        believed: Option<Offset>,
+        bounds: CheckpointOffsets,
+        trusted: Option<Offset>,
     ) -> Result<(), StorageError> {
         let end = bounds.recovery_point;
         let is_hidden = self.recovery_point_by(Some(end)) != Some(end);
-        if believed.is_some_and(|believed| believed > end) || is_hidden {
-            self.tell(dir, bounds, bounds)?;
+        if trusted.is_some_and(|trusted| trusted > end) || is_hidden {
+            self.notify(dir, bounds, bounds)?;
         }
         Ok(())
     }
@@ -198,7 +198,7 @@ impl OwnCheckpoint {
     }
 
     /// Whether the file has an offset above those in `now`.
-    pub(super) fn exceeds(&self, now: Bounds) -> bool {
+    pub(super) fn exceeds(&self, now: CheckpointOffsets) -> bool {
         self.content.lock().is_some_and(|content| {
             content.recovery_point.offset > now.recovery_point || content.log_start.offset > now.log_start
         })
@@ -216,10 +216,15 @@ impl OwnCheckpoint {
     }
 
     /// Durably records that the bounds of the log in `dir` change from `until_now` to `now`.
-    pub(super) fn tell(&self, dir: &Path, now: Bounds, until_now: Bounds) -> Result<(), StorageError> {
+    pub(super) fn notify(
+        &self,
+        dir: &Path,
+        now: CheckpointOffsets,
+        until_now: CheckpointOffsets,
+    ) -> Result<(), StorageError> {
         let mut content = self.content.lock();
         let earlier = *content;
-        let next = Content {
+        let next = CheckpointContent {
             recovery_point: CheckpointOverride::next(
                 earlier.map(|earlier| earlier.recovery_point),
                 now.recovery_point,
@@ -258,8 +263,8 @@ mod tests {
         }
     }
 
-    fn bounds(recovery_point: i64, log_start: i64) -> Bounds {
-        Bounds {
+    fn bounds(recovery_point: i64, log_start: i64) -> CheckpointOffsets {
+        CheckpointOffsets {
             recovery_point: Offset(recovery_point),
             log_start: Offset(log_start),
         }
@@ -268,16 +273,16 @@ mod tests {
     #[test]
     fn a_checkpoint_counts_only_where_it_is_newer() {
         let dir = tempfile::tempdir().expect("temp dir");
-        let (own, given) = OwnCheckpoint::open(dir.path(), options(None, 7)).expect("opens");
+        let (own, given) = PerLogCheckpoint::open(dir.path(), options(None, 7)).expect("opens");
         assert_eq!((given, own.is_unknown()), (options(None, 7), true));
         // A truncation from 100 to 60, and from 80 to 70 before any checkpoint was written.
-        own.tell(dir.path(), bounds(60, 20), bounds(100, 30))
+        own.notify(dir.path(), bounds(60, 20), bounds(100, 30))
             .expect("tells");
-        own.tell(dir.path(), bounds(70, 20), bounds(80, 20))
+        own.notify(dir.path(), bounds(70, 20), bounds(80, 20))
             .expect("tells");
         assert!(own.hides_start(Offset(25)) && own.hides_start(Offset(30)));
         assert!(!own.hides_start(Offset(20)) && !own.hides_start(Offset(31)));
-        let settled = |given| OwnCheckpoint::open(dir.path(), given).expect("opens").1;
+        let settled = |given| PerLogCheckpoint::open(dir.path(), given).expect("opens").1;
         for (given, settled_as) in [
             ((None, 0), (70, 20)),
             ((Some(40), 20), (70, 20)),
@@ -294,14 +299,14 @@ mod tests {
 
     #[test]
     fn what_is_not_whole_tells_nothing() {
-        let whole = Content {
+        let whole = CheckpointContent {
             recovery_point: told(60, 100),
             log_start: told(0, 0),
         };
         let text = whole.to_text();
-        assert_eq!(Content::parse(&text), Some(whole));
+        assert_eq!(CheckpointContent::parse(&text), Some(whole));
         for cut in 0..text.len() {
-            assert_eq!(Content::parse(&text[..cut]), None, "{cut}");
+            assert_eq!(CheckpointContent::parse(&text[..cut]), None, "{cut}");
         }
         for bad in [
             text.replace("60", "-1"),
@@ -310,11 +315,11 @@ mod tests {
             text.replacen('0', "1", 1),
             format!("{text}more\n"),
         ] {
-            assert_eq!(Content::parse(&bad), None, "{bad}");
+            assert_eq!(CheckpointContent::parse(&bad), None, "{bad}");
         }
         let dir = tempfile::tempdir().expect("temp dir");
         std::fs::write(dir.path().join(OWN_CHECKPOINT_FILE), &text[..10]).expect("write");
-        let (own, settled) = OwnCheckpoint::open(dir.path(), options(Some(5), 0)).expect("opens");
+        let (own, settled) = PerLogCheckpoint::open(dir.path(), options(Some(5), 0)).expect("opens");
         assert_eq!((settled, own.is_unknown()), (options(None, 0), true));
     }
 }

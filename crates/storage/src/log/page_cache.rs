@@ -36,12 +36,12 @@ pub(crate) fn try_evict(file: &File, position: u64) -> bool {
 
 /// How far the active segment's pages have been evicted.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Evicted {
+pub(super) struct EvictionProgress {
     segment: Offset,
     position: u64,
 }
 
-impl Evicted {
+impl EvictionProgress {
     /// The range to evict from a segment of `size` bytes, keeping the last `keep`.
     fn advance(&mut self, segment: Offset, size: u64, keep: u64) -> Range<u64> {
         let end = size.saturating_sub(keep) / STEP_BYTES * STEP_BYTES;
@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn each_step_goes_once_and_the_end_stays() {
-        let mut evicted = Evicted::default();
+        let mut evicted = EvictionProgress::default();
         let mut advance = |segment, size| evicted.advance(Offset(segment), size * MIB, 8 * MIB);
         assert!(advance(0, 9).is_empty());
         assert_eq!(advance(0, 13), 0..4 * MIB);

@@ -8,7 +8,7 @@ use super::{Log, OpenOptions, crash_tests::copy};
 use crate::AppendOutcome;
 use crate::format::{FileKind, SYNC_FAILURE_FILE};
 use crate::fs::disk::faults;
-use crate::fs::disk::power_loss::{Journal, Order};
+use crate::fs::disk::power_loss::{DirectoryWriteOrdering, PowerLossRecorder};
 use crate::test_support::{
     TestLog, batch, lead, read_all, sequenced, small, synced_below, try_lead, try_read,
 };
@@ -133,14 +133,14 @@ fn a_producer_snapshot_is_not_lost_while_it_is_written_again() {
     log.flush().expect("flush");
     log.advance_log_start(Offset(1)).expect("advance");
     log.remove_deleted();
-    let journal = Journal::of(&log.dir());
+    let journal = PowerLossRecorder::of(&log.dir());
     let moments = journal.moments(|| faults::with(journal.hook(), || log.close(true).expect("close")));
     assert!(moments.len() > 3, "{moments:?}");
     for moment in &moments {
         for seed in 0..20 {
             let dir = tempfile::tempdir().expect("temp dir");
             let path = dir.path().join("t-0");
-            moment.leave(Order::Files, seed, &path);
+            moment.leave(DirectoryWriteOrdering::Files, seed, &path);
             let options = OpenOptions {
                 log_start_offset: Offset(1),
                 ..synced_below(1)
@@ -257,7 +257,7 @@ fn a_log_that_is_alone_is_synced_up_to_its_last_segment() {
     let (log, _) = Log::open(&path, small(), options).expect("opens");
     lead(&log, sequenced(1, 0, 0), 0);
     log.flush().expect("flush");
-    let journal = Journal::of(&path);
+    let journal = PowerLossRecorder::of(&path);
     let moments = journal.moments(|| {
         faults::with(journal.hook(), || {
             for sequence in 1..4 {
@@ -272,7 +272,7 @@ fn a_log_that_is_alone_is_synced_up_to_its_last_segment() {
     for (moment, seed) in moments.iter().zip(0..) {
         let dir = tempfile::tempdir().expect("temp dir");
         let path = dir.path().join("t-0");
-        moment.leave(Order::Files, seed, &path);
+        moment.leave(DirectoryWriteOrdering::Files, seed, &path);
         let (log, report) = Log::open(&path, small(), options)
             .unwrap_or_else(|error| panic!("before {}: {error}", moment.before));
         assert!(!report.lost, "before {}", moment.before);
@@ -339,7 +339,7 @@ fn a_new_beginning_that_is_interrupted_is_no_loss() {
     log.flush().expect("flush");
     log.advance_log_start(Offset(3)).expect("advance");
     log.remove_deleted();
-    let journal = Journal::of(&path);
+    let journal = PowerLossRecorder::of(&path);
     let moments = journal.moments(|| {
         faults::with(journal.hook(), || {
             log.truncate_fully_and_start_at(Offset(100)).expect("begins anew");
@@ -350,7 +350,7 @@ fn a_new_beginning_that_is_interrupted_is_no_loss() {
         for seed in 0..10 {
             let dir = tempfile::tempdir().expect("temp dir");
             let path = dir.path().join("t-0");
-            moment.leave(Order::Directory, seed, &path);
+            moment.leave(DirectoryWriteOrdering::Directory, seed, &path);
             let options = OpenOptions {
                 log_start_offset: Offset(3),
                 ..options
@@ -397,11 +397,11 @@ fn a_log_that_lost_its_end_goes_by_what_is_left() {
 }
 
 /// A log of two batches, the second of which a failed sync was to write.
-fn with_a_failed_sync() -> (TestLog, Journal) {
+fn with_a_failed_sync() -> (TestLog, PowerLossRecorder) {
     let log = TestLog::new(small());
     lead(&log, sequenced(1, 0, 0), 0);
     log.flush().expect("flush");
-    let journal = Journal::of(&log.dir());
+    let journal = PowerLossRecorder::of(&log.dir());
     faults::with(journal.hook(), || {
         lead(&log, sequenced(1, 0, 1), 0);
         journal.fail_sync(Some(".log"));
@@ -428,7 +428,7 @@ fn end_after_a_failed_sync(options: OpenOptions) -> Offset {
     let after = tempfile::tempdir().expect("temp dir");
     let path = after.path().join("t-0");
     let end = moments.pop().expect("the end at least");
-    end.leave(Order::Files, 1, &path);
+    end.leave(DirectoryWriteOrdering::Files, 1, &path);
     assert!(!path.join(SYNC_FAILURE_FILE).exists());
     let (log, _) = Log::open(&path, small(), synced_below(1)).expect("opens");
     log.log_end_offset()
@@ -457,7 +457,7 @@ fn an_error_of_an_earlier_process_does_not_keep_a_log_closed() {
     lead(&log, sequenced(1, 0, 0), 0);
     let dir = log.dir();
     drop(log);
-    let journal = Journal::of(&dir);
+    let journal = PowerLossRecorder::of(&dir);
     journal.fail_sync(Some(".log"));
     let (log, _) = faults::with(journal.hook(), || {
         Log::open(&dir, small(), synced_below(0)).expect("opens")

@@ -7,7 +7,7 @@ use protocol::{Offset, batch::BatchError};
 
 use super::{
     Log,
-    window::{Selection, Window},
+    window::{BatchSelection, ReadWindow},
 };
 use crate::{
     error::StorageError,
@@ -49,27 +49,29 @@ pub struct ReadOutcome {
 
 /// Cached end positions of recent reads, which the sparse index does not have.
 #[derive(Debug, Default)]
-pub(super) struct Hints {
-    entries: Vec<Hint>,
+pub(super) struct ReadPositionCache {
+    entries: Vec<CachedReadPosition>,
     replace_next: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Hint {
+pub(super) struct CachedReadPosition {
     pub(super) generation: u64,
     pub(super) segment: SegmentId,
     pub(super) offset: Offset,
     pub(super) position: u64,
 }
 
-impl Hints {
+impl ReadPositionCache {
     pub(super) fn find(&self, generation: u64, segment: SegmentId, offset: Offset) -> Option<u64> {
-        let found = |h: &&Hint| h.offset == offset && h.segment == segment && h.generation == generation;
+        let found = |h: &&CachedReadPosition| {
+            h.offset == offset && h.segment == segment && h.generation == generation
+        };
         self.entries.iter().find(found).map(|hint| hint.position)
     }
 
     /// Notes where a read ended, in the place of the hint that the read began with.
-    pub(super) fn note(&mut self, began_at: Offset, hint: Hint) {
+    pub(super) fn note(&mut self, began_at: Offset, hint: CachedReadPosition) {
         if let Some(old) = self
             .entries
             .iter_mut()
@@ -86,7 +88,7 @@ impl Hints {
 }
 
 /// The result of one read attempt.
-enum Attempt {
+enum ReadAttempt {
     Done(ReadOutcome),
     /// The segment has no batch at or after the offset: compaction left a gap at its end.
     NextSegment,
@@ -153,8 +155,8 @@ impl Log {
         };
         for segment in &segments[at..] {
             match self.read_segment(segment, request, log_end, generation)? {
-                Attempt::Done(outcome) => return Ok(outcome),
-                Attempt::NextSegment => {}
+                ReadAttempt::Done(outcome) => return Ok(outcome),
+                ReadAttempt::NextSegment => {}
             }
         }
         Ok(nothing)
@@ -166,7 +168,7 @@ impl Log {
         request: &ReadRequest,
         log_end: Offset,
         generation: u64,
-    ) -> Result<Attempt, StorageError> {
+    ) -> Result<ReadAttempt, StorageError> {
         // Read the size after the log end offset, so that any extra bytes are at or above that offset.
         let size = segment.size();
         let upper = request.upper.min(log_end);
@@ -188,7 +190,7 @@ impl Log {
         let mut needed = 0;
         loop {
             if position >= size {
-                return Ok(Attempt::NextSegment);
+                return Ok(ReadAttempt::NextSegment);
             }
             let limit = position + (size - position).min(wanted.max(INDEX_SLACK) as u64);
             let useful = segment.read_end(position, limit, size, upper) - position;
@@ -203,7 +205,7 @@ impl Log {
                 };
                 return Err(segment.corrupt(position, error));
             }
-            let window = Window {
+            let window = ReadWindow {
                 request,
                 upper,
                 log_end,
@@ -211,8 +213,8 @@ impl Log {
                 trusted,
             };
             match window.select(&buffer) {
-                Selection::Batches { range, first, next } => {
-                    let hint = Hint {
+                BatchSelection::Batches { range, first, next } => {
+                    let hint = CachedReadPosition {
                         generation,
                         segment: segment.id(),
                         offset: next,
@@ -220,20 +222,20 @@ impl Log {
                     };
                     self.read_hints.lock().note(request.from, hint);
                     self.note_verified(segment, generation, position + range.start as u64..hint.position);
-                    return Ok(Attempt::Done(ReadOutcome {
+                    return Ok(ReadAttempt::Done(ReadOutcome {
                         bytes: Bytes::from(buffer).slice(range),
                         first: Some(first),
                         next_offset: next,
                     }));
                 }
-                Selection::Nothing => {
-                    return Ok(Attempt::Done(ReadOutcome {
+                BatchSelection::Nothing => {
+                    return Ok(ReadAttempt::Done(ReadOutcome {
                         bytes: Bytes::new(),
                         first: None,
                         next_offset: request.from,
                     }));
                 }
-                Selection::Further {
+                BatchSelection::Further {
                     skip,
                     needed: cut_off,
                 } => {
@@ -242,7 +244,7 @@ impl Log {
                     needed = cut_off as u64;
                     wanted = request.max_bytes.max(cut_off);
                 }
-                Selection::Lost => {
+                BatchSelection::Lost => {
                     // The index is wrong, so scan from the start of the segment.
                     tracing::warn!(segment = %segment.path(FileKind::Log).display(), position,
                         "segment index does not match its batches");
@@ -250,7 +252,7 @@ impl Log {
                     trusted = true;
                     needed = 0;
                 }
-                Selection::Damaged { at, damage } => {
+                BatchSelection::Damaged { at, damage } => {
                     return Err(segment.corrupt(position + at as u64, damage));
                 }
             }

@@ -25,17 +25,17 @@ use std::{
 use parking_lot::MutexGuard;
 use protocol::Offset;
 
-use super::{Log, SegmentList, Writer};
+use super::{Log, LogWriterState, SegmentList};
 use crate::error::StorageError;
 use crate::format::{DELETED_SUFFIX, FileKind, producer_snapshot};
 use crate::fs::disk;
 use crate::gradual_removal;
-use crate::scan::Scanner;
+use crate::scan::BatchScanner;
 use crate::segment::Segment;
 
 /// A renamed file that waits for its removal.
 #[derive(Debug)]
-pub(super) struct Deleted {
+pub(super) struct PendingFileDeletion {
     /// In the log's directory, which may get another name meanwhile.
     name: OsString,
     since: Instant,
@@ -43,7 +43,7 @@ pub(super) struct Deleted {
     segment: Weak<Segment>,
 }
 
-impl Deleted {
+impl PendingFileDeletion {
     /// Removes the file; returns whether it is gone.
     fn remove_from(&self, dir: &Path) -> bool {
         let path = dir.join(&self.name);
@@ -247,7 +247,7 @@ impl Log {
 
     /// Advances the start to `offset` if that is higher, and unlists the segments entirely below it. The caller must
     /// [`Self::discard`] them. Changes only memory; the caller also holds the structure lock.
-    fn lift_start(&self, writer: &mut Writer, offset: Offset) -> SegmentList {
+    fn lift_start(&self, writer: &mut LogWriterState, offset: Offset) -> SegmentList {
         // A segment may have been rolled after the start had reached its end, as on followers.
         if offset < self.log_start_offset() {
             return Vec::new();
@@ -289,7 +289,7 @@ impl Log {
         }
         if !self.own_checkpoint.covers(first) || self.own_checkpoint.hides_start(self.log_start_offset()) {
             let bounds = self.bounds();
-            match self.own_checkpoint.tell(&dir, bounds, bounds) {
+            match self.own_checkpoint.notify(&dir, bounds, bounds) {
                 Err(error) if error.is_exhaustion() => {
                     // Continue, because deleting is what frees space on a full disk.
                     tracing::warn!(log = %dir.display(), %error, "cannot persist the log start offset; deleting segments anyway");
@@ -316,7 +316,7 @@ impl Log {
             let mut name = path.file_name().unwrap_or_default().to_owned();
             name.push(DELETED_SUFFIX);
             if disk::rename(&path, &path.with_file_name(&name))? {
-                self.deleted.lock().push(Deleted {
+                self.deleted.lock().push(PendingFileDeletion {
                     name,
                     since: Instant::now(),
                     segment: Arc::downgrade(segment),
@@ -351,7 +351,7 @@ fn bytes_from(segments: &SegmentList, offset: Offset) -> Result<u64, StorageErro
     let later: u64 = segments[at + 1..].iter().map(|segment| segment.size()).sum();
     let indexed = holder.with_indexes(|indexes| indexes.position_for(offset))?;
     let (file, size) = (holder.file()?, holder.size());
-    let mut scanner = Scanner::new(&file, indexed.min(size), size);
+    let mut scanner = BatchScanner::new(&file, indexed.min(size), size);
     loop {
         match scanner.next_header() {
             Ok(Some((header, position))) if header.base_offset >= offset => {

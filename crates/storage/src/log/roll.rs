@@ -5,7 +5,7 @@ use std::{fs::File, sync::Arc};
 use protocol::{Offset, batch::BatchHeader};
 use rustix::fs::FallocateFlags;
 
-use super::{Bounds, Log, Writer};
+use super::{CheckpointOffsets, Log, LogWriterState};
 use crate::error::StorageError;
 use crate::format::{FileKind, MAX_RELATIVE};
 use crate::fs::disk;
@@ -42,7 +42,7 @@ impl Log {
     /// Rolls if `len` more bytes of these batches do not fit the active segment, by Kafka's rules.
     pub(super) fn roll_before<'a>(
         &self,
-        writer: &mut Writer,
+        writer: &mut LogWriterState,
         len: u64,
         headers: impl Iterator<Item = &'a BatchHeader>,
     ) -> Result<(), StorageError> {
@@ -56,7 +56,7 @@ impl Log {
             if too_far(active.base(), last) {
                 return Err(active.corrupt(
                     0,
-                    crate::Damage::TooFar {
+                    crate::CorruptionKind::TooFar {
                         base: active.base(),
                         offset: last,
                     },
@@ -87,7 +87,7 @@ impl Log {
     }
 
     /// Seals the active segment and begins the next. On an error the active segment stays active.
-    pub(super) fn roll_locked(&self, writer: &mut Writer) -> Result<(), StorageError> {
+    pub(super) fn roll_locked(&self, writer: &mut LogWriterState) -> Result<(), StorageError> {
         let active = self.active();
         if active.size() == 0 {
             return Ok(());
@@ -129,20 +129,20 @@ impl Log {
             disk::sync_dir(&dir)?;
             let file = active.hold_for_write()?;
             disk::sync_data(&file, &active.path(FileKind::Log)).map_err(|error| self.fail(&error))?;
-            let synced = Bounds {
+            let synced = CheckpointOffsets {
                 recovery_point: base,
                 ..now
             };
-            return self.own_checkpoint.tell(&dir, synced, now);
+            return self.own_checkpoint.notify(&dir, synced, now);
         }
         if self.own_checkpoint.is_unknown() {
-            self.own_checkpoint.tell(&dir, now, now)?;
+            self.own_checkpoint.notify(&dir, now, now)?;
         }
         Ok(())
     }
 
     /// Resets the writer's state for a new active segment.
-    pub(super) fn begin_active(&self, writer: &mut Writer) {
+    pub(super) fn begin_active(&self, writer: &mut LogWriterState) {
         writer.first_timestamp = None;
         writer.created_ms = writer.now_ms;
         writer.reserved = 0;
@@ -157,7 +157,11 @@ impl Log {
     /// Writes a producer snapshot at `offset`, which the next flush makes durable. A snapshot torn by a power loss
     /// fails its checksum, and the previous one is used. One that replaces another is synced immediately, because it
     /// may be the only record of deleted batches.
-    pub(super) fn write_snapshot(&self, writer: &mut Writer, offset: Offset) -> Result<(), StorageError> {
+    pub(super) fn write_snapshot(
+        &self,
+        writer: &mut LogWriterState,
+        offset: Offset,
+    ) -> Result<(), StorageError> {
         let path = self.files.path(FileKind::ProducerSnapshot, offset);
         let bytes = self.producers.lock().snapshot_bytes();
         if path.exists() {
@@ -169,7 +173,7 @@ impl Log {
     }
 
     /// Reserves disk space ahead of a write that ends at `end`, in steps that grow with the segment.
-    pub(super) fn reserve(&self, writer: &mut Writer, file: &File, end: u64) {
+    pub(super) fn reserve(&self, writer: &mut LogWriterState, file: &File, end: u64) {
         if end <= writer.reserved || end < RESERVE_FROM {
             return;
         }
@@ -182,11 +186,11 @@ impl Log {
 
     /// Preallocates without changing the file's length. If preallocation is unsupported or the disk is full, the write
     /// itself reports any error.
-    fn reserve_up_to(&self, writer: &mut Writer, file: &File, target: u64) {
+    fn reserve_up_to(&self, writer: &mut LogWriterState, file: &File, target: u64) {
         let from = writer.reserved;
         writer.reserved = target;
         if let Err(error) = rustix::fs::fallocate(file, FallocateFlags::KEEP_SIZE, from, target - from) {
-            tracing::debug!(log = %self.files.dir().display(), %error, "space could not be reserved");
+            tracing::debug!(log = %self.files.dir().display(), %error, "failed to preallocate the segment");
         }
     }
 }

@@ -4,7 +4,7 @@ use std::{fs::File, path::Path, sync::Arc, sync::atomic::Ordering};
 
 use protocol::Offset;
 
-use super::{Log, Writer};
+use super::{Log, LogWriterState};
 use crate::error::StorageError;
 use crate::format::{EPOCH_CHECKPOINT_FILE, FileKind};
 use crate::fs::disk;
@@ -12,7 +12,7 @@ use crate::segment::Segment;
 
 /// What one flush has to sync, as of the moment it began.
 #[derive(Debug)]
-struct Work {
+struct FlushPlan {
     generation: u64,
     end: Offset,
     records: u64,
@@ -72,7 +72,7 @@ impl Log {
         writer.unflushed_records >= config.flush_messages || too_long || !writer.unsynced.is_empty()
     }
 
-    fn take_work(&self, writer: &mut Writer) -> Result<Option<Work>, StorageError> {
+    fn take_work(&self, writer: &mut LogWriterState) -> Result<Option<FlushPlan>, StorageError> {
         let dirty = writer.active_dirty
             || writer.directory_dirty
             || writer.epochs_dirty
@@ -94,7 +94,7 @@ impl Log {
         writer.unsynced.clear();
         writer.active_dirty = false;
         writer.unflushed_since_ms = None;
-        Ok(Some(Work {
+        Ok(Some(FlushPlan {
             generation: self.generation(),
             end: self.log_end_offset(),
             records: std::mem::take(&mut writer.unflushed_records),
@@ -109,10 +109,10 @@ impl Log {
 
     /// Rewrites indexes and snapshots after a failed sync, because the next sync would treat their cached pages as
     /// clean. Runs under the writer lock, because a truncation removes some of these files.
-    fn write_small_files_again(&self, writer: &Writer) -> Result<(), StorageError> {
+    fn write_small_files_again(&self, writer: &LogWriterState) -> Result<(), StorageError> {
         for segment in &writer.unsynced {
-            disk::copy_anew(&segment.path(FileKind::OffsetIndex))?;
-            disk::copy_anew(&segment.path(FileKind::TimeIndex))?;
+            disk::copy_again(&segment.path(FileKind::OffsetIndex))?;
+            disk::copy_again(&segment.path(FileKind::TimeIndex))?;
         }
         let snapshots = writer.unsynced_snapshots.iter();
         snapshots
@@ -120,7 +120,7 @@ impl Log {
             .try_for_each(|path| disk::write_again_if_present(&path))
     }
 
-    fn sync(&self, work: &Work) -> Result<(), SyncError> {
+    fn sync(&self, work: &FlushPlan) -> Result<(), SyncError> {
         // Start with the steps that can fail for lack of file descriptors or disk space, which can be retried.
         if let Some(epochs) = &work.epochs {
             let path = self.files.dir().join(EPOCH_CHECKPOINT_FILE);
@@ -154,7 +154,7 @@ impl Log {
     pub(super) fn publish_synced(&self, end: Offset) -> Offset {
         debug_assert!(
             end <= self.log_end_offset(),
-            "nothing beyond the end can be durable"
+            "the durable offset cannot exceed the log end offset"
         );
         self.recovery_point.fetch_max(end.0, Ordering::AcqRel);
         self.durable.fetch_max(end.0, Ordering::AcqRel);
@@ -162,7 +162,7 @@ impl Log {
     }
 
     /// Marks dirty again what a flush could not sync, unless a truncation has dealt with it.
-    fn give_back(&self, writer: &mut Writer, work: Work) {
+    fn give_back(&self, writer: &mut LogWriterState, work: FlushPlan) {
         writer.unflushed_records += work.records;
         writer.epochs_dirty |= work.epochs.is_some();
         writer.directory_dirty |= work.directory;

@@ -9,7 +9,7 @@ use protocol::{
 };
 
 use super::Log;
-use crate::{error::StorageError, format::FileKind, scan::Scanner, segment::Segment};
+use crate::{error::StorageError, format::FileKind, scan::BatchScanner, segment::Segment};
 
 /// A record that was found by its timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,7 +72,7 @@ fn largest_in(segment: &Segment, log_start: Offset) -> Result<Option<i64>, Stora
     let position = segment.with_indexes(|indexes| indexes.position_for(log_start))?;
     // The index does not show whether its newest record is below the log start offset.
     let file = segment.file()?;
-    let mut scanner = Scanner::new(&file, position, segment.size());
+    let mut scanner = BatchScanner::new(&file, position, segment.size());
     let mut largest = None;
     while largest < newest {
         let (header, position) = match scanner.next_header() {
@@ -103,7 +103,7 @@ fn search(
 ) -> Result<Option<TimestampedOffset>, StorageError> {
     let file = segment.file()?;
     let position = segment.with_indexes(|indexes| indexes.position_for(from))?;
-    let mut scanner = Scanner::new(&file, position, segment.size());
+    let mut scanner = BatchScanner::new(&file, position, segment.size());
     loop {
         let (header, position) = match scanner.next_header() {
             Ok(Some(found)) => found,

@@ -8,7 +8,7 @@ use protocol::{
 use super::{Log, ReadOutcome, ReadRequest, SegmentList};
 use crate::{
     error::StorageError,
-    format::AbortedEntry,
+    format::TransactionIndexEntry,
     producers::{OpenTransaction, ProducerEntry, SequenceError, TransactionVerification},
     segment::Segment,
 };
@@ -143,9 +143,9 @@ fn aborted_within<E>(
     segments: &SegmentList,
     from: Offset,
     until: Offset,
-    with_aborted: impl Fn(&Segment, &mut dyn FnMut(&[AbortedEntry]) -> bool) -> Result<bool, E>,
+    with_aborted: impl Fn(&Segment, &mut dyn FnMut(&[TransactionIndexEntry]) -> bool) -> Result<bool, E>,
 ) -> Result<Vec<AbortedTransaction>, E> {
-    let mut aborted: Vec<AbortedEntry> = Vec::new();
+    let mut aborted: Vec<TransactionIndexEntry> = Vec::new();
     if from >= until {
         return Ok(Vec::new());
     }

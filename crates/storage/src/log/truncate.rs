@@ -4,12 +4,12 @@ use std::sync::{Arc, atomic::Ordering};
 
 use protocol::Offset;
 
-use super::{Bounds, Log, SegmentList, Writer};
+use super::{CheckpointOffsets, Log, LogWriterState, SegmentList};
 use crate::error::StorageError;
 use crate::format::{FileKind, producer_snapshot};
 use crate::fs::disk;
 use crate::producers::ProducerState;
-use crate::scan::Scanner;
+use crate::scan::BatchScanner;
 use crate::segment::{Segment, close_compacted_transactions};
 
 impl Log {
@@ -88,12 +88,12 @@ impl Log {
         // Every batch is about to go, and a crash on the way is no loss.
         let until_now = self.bounds();
         let log_start = until_now.log_start.min(offset);
-        let nothing_synced = Bounds {
+        let nothing_synced = CheckpointOffsets {
             recovery_point: until_now.recovery_point.min(log_start),
             log_start,
         };
         self.own_checkpoint
-            .tell(&self.files.dir(), nothing_synced, until_now)?;
+            .notify(&self.files.dir(), nothing_synced, until_now)?;
         let old = self.segments.load_full();
         self.start.store(offset.0, Ordering::Release);
         self.lower_end(&mut writer, offset);
@@ -128,19 +128,19 @@ impl Log {
     /// Overrides the directory checkpoints written before the truncation to `end`.
     fn tell_before_end(&self, end: Offset) -> Result<(), StorageError> {
         let until_now = self.bounds();
-        let now = Bounds {
+        let now = CheckpointOffsets {
             recovery_point: until_now.recovery_point.min(end),
             log_start: until_now.log_start.min(end),
         };
         if now == until_now && !self.own_checkpoint.exceeds(now) {
             return Ok(());
         }
-        self.own_checkpoint.tell(&self.files.dir(), now, until_now)
+        self.own_checkpoint.notify(&self.files.dir(), now, until_now)
     }
 
     /// Publishes the truncated offsets. A reader that sees the next generation sees them, and files change only
     /// afterwards. A reader that began in an older generation retries.
-    fn lower_end(&self, writer: &mut Writer, end: Offset) {
+    fn lower_end(&self, writer: &mut LogWriterState, end: Offset) {
         self.durable
             .store(self.durable_offset().min(end).0, Ordering::Release);
         self.recovery_point
@@ -175,7 +175,7 @@ impl Log {
         {
             let file = segment.file()?;
             let start = segment.with_indexes(|indexes| indexes.position_for(from))?;
-            let mut scanner = Scanner::new(&file, start, segment.size());
+            let mut scanner = BatchScanner::new(&file, start, segment.size());
             loop {
                 match scanner.next_header() {
                     Ok(Some((header, _))) if header.base_offset >= end => break,
@@ -195,7 +195,7 @@ impl Log {
 }
 
 /// The position of a truncation in a segment, and the segment's state after it.
-struct Cut {
+struct TruncationPoint {
     position: u64,
     /// The offset after the last batch kept; the segment's base offset when none is.
     end: Offset,
@@ -203,21 +203,21 @@ struct Cut {
     first_timestamp: Option<i64>,
 }
 
-fn find_cut(segment: &Segment, offset: Offset, interval: u32) -> Result<Cut, StorageError> {
+fn find_cut(segment: &Segment, offset: Offset, interval: u32) -> Result<TruncationPoint, StorageError> {
     let file = segment.file()?;
     let mut indexes = segment.with_indexes(Clone::clone)?;
     indexes.cut(offset);
     indexes.set_interval(interval);
-    let first = Scanner::new(&file, 0, segment.size())
+    let first = BatchScanner::new(&file, 0, segment.size())
         .next_header()
         .map_err(|error| segment.scan_error(error, 0))?;
-    let mut cut = Cut {
+    let mut cut = TruncationPoint {
         position: indexes.resume_position(),
         end: segment.base(),
         indexes,
         first_timestamp: first.map(|(header, _)| header.max_timestamp).filter(|&t| t >= 0),
     };
-    let mut scanner = Scanner::new(&file, cut.position, segment.size());
+    let mut scanner = BatchScanner::new(&file, cut.position, segment.size());
     loop {
         match scanner.next_header() {
             Ok(Some((header, position))) if header.last_offset() < offset => {

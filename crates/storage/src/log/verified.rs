@@ -26,18 +26,18 @@ pub(super) struct SegmentVersion {
 
 /// Runs of whole batches, oldest first.
 #[derive(Debug, Default)]
-pub(super) struct Verified(Vec<Run>);
+pub(super) struct VerifiedRangeCache(Vec<VerifiedRange>);
 
 #[derive(Debug)]
-struct Run {
+struct VerifiedRange {
     of: SegmentVersion,
     bytes: Range<u64>,
     since: Instant,
 }
 
-impl Verified {
+impl VerifiedRangeCache {
     fn note(&mut self, of: SegmentVersion, bytes: Range<u64>, now: Instant) {
-        let grows = |run: &&mut Run| {
+        let grows = |run: &&mut VerifiedRange| {
             run.of == of
                 && (run.bytes.start..=run.bytes.end).contains(&bytes.start)
                 && now < run.since + GROWS_FOR
@@ -50,7 +50,7 @@ impl Verified {
         if self.0.len() == RUNS_MAX {
             self.0.remove(0);
         }
-        self.0.push(Run {
+        self.0.push(VerifiedRange {
             of,
             bytes,
             since: now,
@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn runs_join_up_to_a_gap_and_expire_with_their_oldest_byte() {
-        let (mut verified, of, began) = (Verified::default(), segment(), Instant::now());
+        let (mut verified, of, began) = (VerifiedRangeCache::default(), segment(), Instant::now());
         let later = began + GROWS_FOR;
         verified.note(of, 0..10, began);
         verified.note(of, 10..20, began + GROWS_FOR / 2);
@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn scattered_reads_take_bounded_memory() {
-        let (mut verified, of, now) = (Verified::default(), segment(), Instant::now());
+        let (mut verified, of, now) = (VerifiedRangeCache::default(), segment(), Instant::now());
         for start in (0..1000).step_by(2) {
             verified.note(of, start..start + 1, now);
         }

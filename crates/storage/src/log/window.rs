@@ -12,11 +12,11 @@ use protocol::{
 };
 
 use super::ReadRequest;
-use crate::error::Damage;
+use crate::error::CorruptionKind;
 
 /// The context in which a buffer is validated.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Window<'a> {
+pub(super) struct ReadWindow<'a> {
     pub(super) request: &'a ReadRequest,
     /// Batches end before this offset.
     pub(super) upper: Offset,
@@ -30,7 +30,7 @@ pub(super) struct Window<'a> {
 
 /// The result of selecting batches from a buffer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Selection {
+pub(super) enum BatchSelection {
     /// Return these bytes.
     Batches {
         range: Range<usize>,
@@ -44,7 +44,7 @@ pub(super) enum Selection {
     /// An untrusted buffer does not fit: read again from the segment's beginning.
     Lost,
     /// The batch at `at` is not what was written.
-    Damaged { at: usize, damage: Damage },
+    Damaged { at: usize, damage: CorruptionKind },
 }
 
 /// The batches chosen so far.
@@ -57,9 +57,9 @@ struct SelectedBatches {
     next: Offset,
 }
 
-impl Window<'_> {
+impl ReadWindow<'_> {
     /// Selects the batches to return. Batches before any damage are returned, and the next read reports the damage.
-    pub(super) fn select(&self, buffer: &[u8]) -> Selection {
+    pub(super) fn select(&self, buffer: &[u8]) -> BatchSelection {
         let mut taken = None;
         let mut at = 0;
         let stopped = self.walk(buffer, &mut taken, &mut at);
@@ -69,22 +69,22 @@ impl Window<'_> {
                     begin, first, next, ..
                 }),
                 _,
-            ) => Selection::Batches {
+            ) => BatchSelection::Batches {
                 range: begin..at,
                 first,
                 next,
             },
-            (None, Selection::Damaged { .. }) if !self.trusted => Selection::Lost,
+            (None, BatchSelection::Damaged { .. }) if !self.trusted => BatchSelection::Lost,
             (None, stopped) => stopped,
         }
     }
 
     /// Walks to where the buffer, the request or the sound batches end, and tells which.
-    fn walk(&self, buffer: &[u8], taken: &mut Option<SelectedBatches>, at: &mut usize) -> Selection {
+    fn walk(&self, buffer: &[u8], taken: &mut Option<SelectedBatches>, at: &mut usize) -> BatchSelection {
         let mut passed: Option<(Range<usize>, Offset)> = None;
         let mut last_but_one = None;
         while *at < buffer.len() {
-            let damaged = |at, damage: Damage| Selection::Damaged { at, damage };
+            let damaged = |at, damage: CorruptionKind| BatchSelection::Damaged { at, damage };
             let header = match BatchHeader::parse(&buffer[*at..]) {
                 Ok(header) => header,
                 Err(BatchError::Truncated { needed, .. }) if (*at + needed) as u64 <= self.left => {
@@ -96,7 +96,7 @@ impl Window<'_> {
                 .map(|taken| taken.next)
                 .or_else(|| passed.as_ref().map(|(_, next)| *next));
             if let Err(damage) = self.check_order(&header, expected) {
-                if let (Damage::OffsetWentBack { .. }, Some(last)) = (&damage, *taken) {
+                if let (CorruptionKind::OffsetWentBack { .. }, Some(last)) = (&damage, *taken) {
                     // One of the two base offsets is corrupt, so neither batch is returned.
                     *at = last.last;
                     *taken = last_but_one;
@@ -110,7 +110,7 @@ impl Window<'_> {
                 continue;
             }
             if header.last_offset() >= self.upper || !self.fits(&range, *taken) {
-                return Selection::Nothing;
+                return BatchSelection::Nothing;
             }
             if let Err(error) = verify_crc(&buffer[range.clone()]) {
                 return damaged(*at, error.into());
@@ -129,25 +129,25 @@ impl Window<'_> {
             });
             *at = range.end;
         }
-        passed_damage(buffer, passed).unwrap_or(Selection::Further { skip: *at, needed: 0 })
+        passed_damage(buffer, passed).unwrap_or(BatchSelection::Further { skip: *at, needed: 0 })
     }
 
-    fn check_order(&self, header: &BatchHeader, expected: Option<Offset>) -> Result<(), Damage> {
+    fn check_order(&self, header: &BatchHeader, expected: Option<Offset>) -> Result<(), CorruptionKind> {
         let found = header.base_offset;
         if let Some(expected) = expected
             && found < expected
         {
-            return Err(Damage::OffsetWentBack { expected, found });
+            return Err(CorruptionKind::OffsetWentBack { expected, found });
         }
         if expected.is_none() && !self.trusted && found > self.request.from {
             // The index should have led to a batch at or before the wanted one.
-            return Err(Damage::OffsetWentBack {
+            return Err(CorruptionKind::OffsetWentBack {
                 expected: found,
                 found: self.request.from,
             });
         }
         if found < self.log_end && header.last_offset() >= self.log_end {
-            return Err(Damage::BeyondEnd {
+            return Err(CorruptionKind::BeyondEnd {
                 log_end: self.log_end,
                 offset: header.last_offset(),
             });
@@ -169,25 +169,25 @@ impl Window<'_> {
         at: usize,
         needed: usize,
         passed: Option<(Range<usize>, Offset)>,
-    ) -> Selection {
+    ) -> BatchSelection {
         if let Ok(header) = BatchHeader::parse_header(&buffer[at..]) {
             if let Err(damage) = self.check_order(&header, passed.as_ref().map(|(_, next)| *next)) {
-                return Selection::Damaged { at, damage };
+                return BatchSelection::Damaged { at, damage };
             }
             let wanted = header.last_offset() >= self.request.from;
             if wanted && (header.last_offset() >= self.upper || !self.fits(&(at..at + needed), None)) {
-                return Selection::Nothing;
+                return BatchSelection::Nothing;
             }
         }
-        passed_damage(buffer, passed).unwrap_or(Selection::Further { skip: at, needed })
+        passed_damage(buffer, passed).unwrap_or(BatchSelection::Further { skip: at, needed })
     }
 }
 
 /// Whether a batch that was passed over is damaged.
-fn passed_damage(buffer: &[u8], passed: Option<(Range<usize>, Offset)>) -> Option<Selection> {
+fn passed_damage(buffer: &[u8], passed: Option<(Range<usize>, Offset)>) -> Option<BatchSelection> {
     let (range, _) = passed?;
     let error = verify_crc(&buffer[range.clone()]).err()?;
-    Some(Selection::Damaged {
+    Some(BatchSelection::Damaged {
         at: range.start,
         damage: error.into(),
     })
@@ -208,14 +208,14 @@ mod tests {
         builder.build_records(&vec![(None, Some(&b"value"[..])); records])
     }
 
-    fn select(buffer: &[u8], from: i64, upper: i64, max_bytes: usize) -> Selection {
+    fn select(buffer: &[u8], from: i64, upper: i64, max_bytes: usize) -> BatchSelection {
         let request = ReadRequest {
             from: Offset(from),
             upper: Offset(upper),
             max_bytes,
             min_one_batch: false,
         };
-        let window = Window {
+        let window = ReadWindow {
             request: &request,
             upper: Offset(upper),
             log_end: Offset(6),
@@ -229,7 +229,7 @@ mod tests {
     fn whole_batches_within_the_bounds() {
         let buffer = [batch(0, 2), batch(2, 2), batch(4, 2)].concat();
         let one = buffer.len() / 3;
-        let batches = |range, first, next| Selection::Batches {
+        let batches = |range, first, next| BatchSelection::Batches {
             range,
             first: Offset(first),
             next: Offset(next),
@@ -238,10 +238,10 @@ mod tests {
         assert_eq!(select(&buffer, 3, 6, 9999), batches(one..3 * one, 2, 6));
         assert_eq!(select(&buffer, 3, 5, 9999), batches(one..2 * one, 2, 4));
         assert_eq!(select(&buffer, 0, 6, 2 * one), batches(0..2 * one, 0, 4));
-        assert_eq!(select(&buffer, 0, 6, one - 1), Selection::Nothing);
+        assert_eq!(select(&buffer, 0, 6, one - 1), BatchSelection::Nothing);
         assert_eq!(
             select(&buffer[..one], 2, 6, 9999),
-            Selection::Further { skip: one, needed: 0 }
+            BatchSelection::Further { skip: one, needed: 0 }
         );
     }
 
@@ -252,23 +252,23 @@ mod tests {
         buffer[26] = 0;
         assert!(matches!(
             select(&buffer, 1, 6, 9999),
-            Selection::Damaged { at: 0, .. }
+            BatchSelection::Damaged { at: 0, .. }
         ));
         // One that became larger would make the reader wait for good.
         let mut buffer = batch(4, 2);
         buffer[25] = 1;
         assert!(matches!(
             select(&buffer, 4, 6, 9999),
-            Selection::Damaged { at: 0, .. }
+            BatchSelection::Damaged { at: 0, .. }
         ));
         // A base offset, which no checksum covers, that became larger.
         let mut buffer = [batch(0, 2), batch(2, 2), batch(4, 2)].concat();
         let one = buffer.len() / 3;
         buffer[one + 7] = 4;
-        assert!(matches!(select(&buffer, 2, 6, 9999), Selection::Damaged { at, .. } if at == one));
+        assert!(matches!(select(&buffer, 2, 6, 9999), BatchSelection::Damaged { at, .. } if at == one));
         assert!(matches!(
             select(&buffer, 0, 6, 9999),
-            Selection::Batches { next: Offset(2), .. }
+            BatchSelection::Batches { next: Offset(2), .. }
         ));
     }
 }

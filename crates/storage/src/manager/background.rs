@@ -11,7 +11,7 @@ use std::{
 use parking_lot::{Condvar, Mutex};
 use protocol::{Offset, TopicPartition};
 
-use super::{LogManager, Monotonic, deletion_clock::wall_clock_ms, directory::DataDirectory, remover};
+use super::{LogManager, MonotonicClock, deletion_clock::wall_clock_ms, directory::DataDirectory, remover};
 use crate::{
     compaction::RemovalBounds,
     error::StorageError,
@@ -30,13 +30,13 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A background thread and its stop signal.
 #[derive(Debug, Default)]
-pub(super) struct Background {
-    signal: Arc<Signal>,
+pub(super) struct BackgroundThread {
+    signal: Arc<WakeSignal>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Signal {
+pub(super) struct WakeSignal {
     state: Mutex<SignalState>,
     changed: Condvar,
 }
@@ -47,9 +47,9 @@ struct SignalState {
     woken: bool,
 }
 
-impl Background {
+impl BackgroundThread {
     /// Starts the thread, unless it runs.
-    fn start(&self, name: &str, run: impl FnOnce(&Signal) + Send + 'static) -> io::Result<()> {
+    fn start(&self, name: &str, run: impl FnOnce(&WakeSignal) + Send + 'static) -> io::Result<()> {
         let mut thread = self.thread.lock();
         if thread.is_none() {
             let signal = Arc::clone(&self.signal);
@@ -80,13 +80,13 @@ impl Background {
     }
 }
 
-impl Drop for Background {
+impl Drop for BackgroundThread {
     fn drop(&mut self) {
         self.stop();
     }
 }
 
-impl Signal {
+impl WakeSignal {
     /// Ends all current and future waits.
     pub(super) fn stop(&self) {
         self.state.lock().stopped = true;
@@ -100,7 +100,7 @@ impl Signal {
     }
 
     /// Waits until `until`, or until woken; `false` when it is time to end.
-    pub(super) fn wait(&self, until: Monotonic) -> bool {
+    pub(super) fn wait(&self, until: MonotonicClock) -> bool {
         let mut state = self.state.lock();
         while !state.stopped && !state.woken {
             if self.changed.wait_until(&mut state, until).timed_out() {
@@ -114,12 +114,12 @@ impl Signal {
 
 /// The next due time of each maintenance task.
 #[derive(Debug)]
-struct Schedule {
-    probe: Monotonic,
-    settling: Monotonic,
-    sizes: Monotonic,
-    checkpoint: Monotonic,
-    retention: Monotonic,
+struct MaintenanceSchedule {
+    probe: MonotonicClock,
+    settling: MonotonicClock,
+    sizes: MonotonicClock,
+    checkpoint: MonotonicClock,
+    retention: MonotonicClock,
 }
 
 /// How far retention and compaction may go in one log.
@@ -136,16 +136,16 @@ pub struct CleanupBounds {
     pub removal: RemovalBounds,
 }
 
-pub(super) type BoundsLookup = dyn Fn(TopicPartition) -> Option<CleanupBounds> + Send + Sync;
+pub(super) type CleanupBoundsLookup = dyn Fn(TopicPartition) -> Option<CleanupBounds> + Send + Sync;
 
-struct Maintenance {
+struct MaintenanceTask {
     manager: Weak<LogManager>,
-    bounds: Arc<BoundsLookup>,
-    started: Monotonic,
-    schedule: Schedule,
+    bounds: Arc<CleanupBoundsLookup>,
+    started: MonotonicClock,
+    schedule: MaintenanceSchedule,
 }
 
-impl fmt::Debug for Maintenance {
+impl fmt::Debug for MaintenanceTask {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Maintenance")
             .field("schedule", &self.schedule)
@@ -161,13 +161,13 @@ impl LogManager {
         self: &Arc<Self>,
         bounds: impl Fn(TopicPartition) -> Option<CleanupBounds> + Send + Sync + 'static,
     ) -> io::Result<()> {
-        let now = Monotonic::now();
-        let bounds: Arc<BoundsLookup> = Arc::new(bounds);
-        let upkeep = Maintenance {
+        let now = MonotonicClock::now();
+        let bounds: Arc<CleanupBoundsLookup> = Arc::new(bounds);
+        let maintenance = MaintenanceTask {
             manager: Arc::downgrade(self),
             bounds: Arc::clone(&bounds),
             started: now,
-            schedule: Schedule {
+            schedule: MaintenanceSchedule {
                 probe: now,
                 settling: now + SETTLING_INTERVAL,
                 sizes: now,
@@ -176,7 +176,7 @@ impl LogManager {
             },
         };
         self.background
-            .start("ottla-log-upkeep", |signal| upkeep.run(signal))?;
+            .start("ottla-log-upkeep", |signal| maintenance.run(signal))?;
         let manager = Arc::downgrade(self);
         self.remover
             .thread
@@ -192,7 +192,7 @@ impl LogManager {
 
     /// Deletes what retention no longer keeps and forgets producers that were idle for too long.
     /// `even_ms` is the time of any evenly running clock.
-    pub(super) fn expire(&self, even_ms: i64, bounds: &BoundsLookup) {
+    pub(super) fn expire(&self, even_ms: i64, bounds: &CleanupBoundsLookup) {
         let now_ms = self.config.deletion_clock.now_ms();
         for (partition, log) in self.logs() {
             log.expire_producers(even_ms, self.config.producer_expiration);
@@ -253,13 +253,13 @@ struct NoopFlushListener;
 impl FlushListener for NoopFlushListener {
     fn flushed(&self, result: Result<Offset, FlushFailed>) {
         if let Err(error) = result {
-            tracing::debug!(?error, "a flush by time failed");
+            tracing::debug!(?error, "a scheduled flush (flush.ms) failed");
         }
     }
 }
 
-impl Maintenance {
-    fn run(mut self, signal: &Signal) {
+impl MaintenanceTask {
+    fn run(mut self, signal: &WakeSignal) {
         loop {
             let Some(manager) = self.manager.upgrade() else {
                 return;
@@ -274,7 +274,7 @@ impl Maintenance {
     }
 
     /// Does what is due at `now`; returns when something is due next.
-    fn tick(&mut self, manager: &LogManager, now: Monotonic) -> Monotonic {
+    fn tick(&mut self, manager: &LogManager, now: MonotonicClock) -> MonotonicClock {
         if self.schedule.probe <= now {
             manager.directories.iter().for_each(DataDirectory::probe);
             manager.look_for_room();
@@ -305,7 +305,7 @@ impl Maintenance {
             self.schedule.checkpoint = next_round(now, manager.config.checkpoint_interval);
         }
         manager.retry_due(now);
-        let Schedule {
+        let MaintenanceSchedule {
             probe,
             settling,
             sizes,
@@ -318,6 +318,6 @@ impl Maintenance {
 }
 
 /// One `interval` from now, and never at once: an interval of zero would spin.
-fn next_round(now: Monotonic, interval: Duration) -> Monotonic {
+fn next_round(now: MonotonicClock, interval: Duration) -> MonotonicClock {
     now + interval.max(Duration::from_millis(1))
 }

@@ -10,10 +10,10 @@ use std::{path::PathBuf, sync::Arc};
 
 use protocol::{DirectoryId, Offset, TopicPartition};
 
-use super::delete::Disposal;
+use super::delete::ReplicaDisposal;
 use super::directory::PartitionOffsets;
 use super::strays::StrayReason;
-use super::{HostedLog, LogManager, Offline, Replicas};
+use super::{HostedLog, LogManager, OfflineReplica, ReplicaRegistry};
 use crate::error::StorageError;
 use crate::format::checkpoint::PartitionName;
 use crate::log::Log;
@@ -23,7 +23,7 @@ use crate::log_config::LogConfig;
 #[derive(Clone, Debug)]
 pub(super) enum ReplicaCopy {
     Open(HostedLog),
-    Closed(Offline),
+    Closed(OfflineReplica),
 }
 
 impl ReplicaCopy {
@@ -59,7 +59,7 @@ impl ReplicaCopy {
     }
 }
 
-impl Replicas {
+impl ReplicaRegistry {
     /// Records a directory's copy of a partition. A second copy makes the partition contested.
     pub(super) fn claim(&mut self, partition: TopicPartition, claim: ReplicaCopy) {
         if let Some(claims) = self.contested.get_mut(&partition) {
@@ -199,8 +199,8 @@ impl LogManager {
                         .map(ReplicaCopy::dir)
                         .unwrap_or_default(),
                     reason: format!(
-                        "the replica lies in {dirs}, and the metadata has it in {how_many} of these: \
-                         move all but one out of the log directories and restart the broker"
+                        "the replica exists in {dirs}, and the metadata has it in {how_many} of these: move all \
+                         but one out of the log directories and restart the broker"
                     ),
                 });
             }
@@ -228,9 +228,11 @@ impl LogManager {
                 used = %log.dir().display(),
                 "the metadata assigns the replica to another directory; marking this copy as stray"
             );
-            if let Err(error) =
-                self.put_claim_aside(partition, &claim, Disposal::Aside(StrayReason::LiesElsewhere))
-            {
+            if let Err(error) = self.mark_copy_stray(
+                partition,
+                &claim,
+                ReplicaDisposal::Aside(StrayReason::InOtherDirectory),
+            ) {
                 self.leave_where_it_is(partition, &claim, &error);
             }
         }
@@ -251,7 +253,7 @@ impl LogManager {
         match error {
             StorageError::Failed { path, reason } => StorageError::Failed {
                 path,
-                reason: format!("{reason}; the replica lies in {dirs}, and the metadata names this one"),
+                reason: format!("{reason}; the replica exists in {dirs}, and the metadata names this one"),
             },
             other => other,
         }
@@ -259,7 +261,7 @@ impl LogManager {
 
     /// Keeps an unselected copy that could not be renamed. The next startup resolves it again.
     fn leave_where_it_is(&self, partition: TopicPartition, claim: &ReplicaCopy, error: &StorageError) {
-        tracing::error!(%partition, dir = %claim.dir().display(), %error, "it could not be renamed and stays");
+        tracing::error!(%partition, dir = %claim.dir().display(), %error, "failed to rename the duplicate replica; leaving it in place");
         let ReplicaCopy::Open(HostedLog { log, name, directory }) = claim else {
             return;
         };

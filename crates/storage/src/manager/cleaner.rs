@@ -22,11 +22,11 @@ use parking_lot::Mutex;
 use protocol::TopicPartition;
 
 use super::{
-    LogManager, Monotonic,
-    background::{BoundsLookup, CleanupBounds, Signal},
+    LogManager, MonotonicClock,
+    background::{CleanupBounds, CleanupBoundsLookup, WakeSignal},
 };
 use crate::{
-    compaction::{Dirtiness, Throttle},
+    compaction::{DirtyStats, IoThrottler},
     error::StorageError,
     log::{CompactError, CompactionResources, Log},
     metric_names,
@@ -86,45 +86,45 @@ impl CleanerConfig {
 
 /// The cleaner threads and their shared state.
 #[derive(Debug)]
-pub(super) struct Cleaners {
+pub(super) struct CleanerThreads {
     config: ArcSwap<CleanerConfig>,
-    throttle: Throttle,
-    signal: Arc<Signal>,
+    throttle: IoThrottler,
+    signal: Arc<WakeSignal>,
     /// Interrupts the cleanings that go on.
     stopping: AtomicBool,
-    state: Mutex<State>,
+    state: Mutex<CleanerState>,
     threads: Mutex<BTreeMap<usize, JoinHandle<()>>>,
-    bounds: OnceLock<Bound>,
+    bounds: OnceLock<SharedCleanupBoundsLookup>,
 }
 
 /// The lookup for each log's cleanup bounds.
-struct Bound(Arc<BoundsLookup>);
+struct SharedCleanupBoundsLookup(Arc<CleanupBoundsLookup>);
 
-impl std::fmt::Debug for Bound {
+impl std::fmt::Debug for SharedCleanupBoundsLookup {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Bound")
     }
 }
 
 #[derive(Debug)]
-struct State {
+struct CleanerState {
     /// Logs that are being cleaned.
     busy: HashSet<TopicPartition>,
     /// Logs that cannot be cleaned, and why.
-    uncleanable: HashMap<TopicPartition, (Subject, String)>,
+    uncleanable: HashMap<TopicPartition, (LogInstanceKey, String)>,
     /// Logs whose cleaning has failed, and until when others come first.
-    postponed: HashMap<TopicPartition, (Subject, Monotonic)>,
+    postponed: HashMap<TopicPartition, (LogInstanceKey, MonotonicClock)>,
     last_run: Instant,
 }
 
 /// Identifies a log instance and generation. A failure does not carry over to a replacement log or past a truncation.
 #[derive(Clone, Debug)]
-struct Subject {
+struct LogInstanceKey {
     log: Weak<Log>,
     generation: u64,
 }
 
-impl Subject {
+impl LogInstanceKey {
     fn of(log: &Arc<Log>) -> Self {
         Self {
             log: Arc::downgrade(log),
@@ -137,13 +137,15 @@ impl Subject {
     }
 }
 
-impl State {
+impl CleanerState {
     fn may_clean(&self, partition: &TopicPartition, log: &Arc<Log>) -> bool {
         let cleanable = self
             .uncleanable
             .get(partition)
             .is_none_or(|(subject, _)| !subject.is(log));
-        let due = |(subject, until): &(Subject, Monotonic)| !subject.is(log) || *until <= Monotonic::now();
+        let due = |(subject, until): &(LogInstanceKey, MonotonicClock)| {
+            !subject.is(log) || *until <= MonotonicClock::now()
+        };
         !self.busy.contains(partition) && cleanable && self.postponed.get(partition).is_none_or(due)
     }
 }
@@ -152,18 +154,18 @@ impl State {
 struct CompactionJob {
     partition: TopicPartition,
     log: Arc<Log>,
-    subject: Subject,
-    dirtiness: Dirtiness,
+    subject: LogInstanceKey,
+    dirtiness: DirtyStats,
 }
 
-impl Cleaners {
+impl CleanerThreads {
     pub(super) fn new(config: CleanerConfig) -> Self {
         Self {
-            throttle: Throttle::new(config.max_bytes_per_second),
+            throttle: IoThrottler::new(config.max_bytes_per_second),
             config: ArcSwap::from_pointee(config),
             signal: Arc::default(),
             stopping: AtomicBool::new(false),
-            state: Mutex::new(State {
+            state: Mutex::new(CleanerState {
                 busy: HashSet::new(),
                 uncleanable: HashMap::new(),
                 postponed: HashMap::new(),
@@ -200,7 +202,7 @@ impl Cleaners {
     }
 }
 
-impl Drop for Cleaners {
+impl Drop for CleanerThreads {
     fn drop(&mut self) {
         self.stop();
     }
@@ -228,8 +230,8 @@ impl LogManager {
             .collect()
     }
 
-    pub(super) fn start_cleaners(self: &Arc<Self>, bounds: Arc<BoundsLookup>) -> io::Result<()> {
-        let _ = self.cleaners.bounds.set(Bound(bounds));
+    pub(super) fn start_cleaners(self: &Arc<Self>, bounds: Arc<CleanupBoundsLookup>) -> io::Result<()> {
+        let _ = self.cleaners.bounds.set(SharedCleanupBoundsLookup(bounds));
         self.spawn_cleaners()
     }
 
@@ -272,7 +274,7 @@ impl LogManager {
     }
 
     /// Compacts the dirtiest log that is due, if there is one. Returns whether there was.
-    pub(super) fn clean_dirtiest(&self, bounds: &BoundsLookup) -> bool {
+    pub(super) fn clean_dirtiest(&self, bounds: &CleanupBoundsLookup) -> bool {
         self.cleaners.state.lock().last_run = Instant::now();
         // Compaction also deletes by age: tombstones and the records that they delete.
         let Some(now_ms) = self.config.deletion_clock.now_ms() else {
@@ -294,7 +296,7 @@ impl LogManager {
     }
 
     /// Handles a failure to compact a log or to compute its dirtiness.
-    fn put_off(&self, partition: TopicPartition, log: &Log, subject: Subject, error: &CompactError) {
+    fn put_off(&self, partition: TopicPartition, log: &Log, subject: LogInstanceKey, error: &CompactError) {
         let dir = log.dir();
         let mut state = self.cleaners.state.lock();
         match error {
@@ -315,21 +317,21 @@ impl LogManager {
             }
             CompactError::Storage(_) => {
                 tracing::warn!(log = %dir.display(), %error, "compaction failed and will be retried");
-                let until = Monotonic::now() + POSTPONED_FOR;
+                let until = MonotonicClock::now() + POSTPONED_FOR;
                 state.postponed.insert(partition, (subject, until));
             }
         }
     }
 
     /// Reserves the dirtiest log that is due for the calling thread.
-    fn take_dirtiest(&self, now_ms: i64, bounds: &BoundsLookup) -> Option<CompactionJob> {
+    fn take_dirtiest(&self, now_ms: i64, bounds: &CleanupBoundsLookup) -> Option<CompactionJob> {
         let (mut dirtiest, mut largest): (Option<CompactionJob>, _) = (None, 0.0_f64);
         for (partition, log) in self.logs() {
             if !log.config().compact || log.has_failed() || self.is_moving(partition) {
                 continue;
             }
             // Capture the identity first, so that any failure is attributed to the log's current state.
-            let subject = Subject::of(&log);
+            let subject = LogInstanceKey::of(&log);
             let may_clean = self.cleaners.state.lock().may_clean(&partition, &log);
             let dirtiness = match caught(|| dirtiness_of(&log, now_ms, bounds(partition))) {
                 Ok(Some(dirtiness)) => dirtiness,
@@ -354,14 +356,14 @@ impl LogManager {
             }
         }
         let mut state = self.cleaners.state.lock();
-        let hosted = |partition: &TopicPartition, subject: &Subject| {
+        let hosted = |partition: &TopicPartition, subject: &LogInstanceKey| {
             let log = self.get(*partition);
             log.is_some_and(|log| subject.is(&log))
         };
         state
             .uncleanable
             .retain(|partition, (subject, _)| hosted(partition, subject));
-        let now = Monotonic::now();
+        let now = MonotonicClock::now();
         state
             .postponed
             .retain(|partition, (subject, until)| *until > now && hosted(partition, subject));
@@ -371,7 +373,7 @@ impl LogManager {
         dirtiest.filter(|chosen| state.busy.insert(chosen.partition))
     }
 
-    fn clean(&self, log: &Log, dirtiness: &Dirtiness, now_ms: i64) -> Result<(), CompactError> {
+    fn clean(&self, log: &Log, dirtiness: &DirtyStats, now_ms: i64) -> Result<(), CompactError> {
         let started = Instant::now();
         let config = self.cleaners.config.load();
         let resources = CompactionResources {
@@ -391,7 +393,7 @@ impl LogManager {
         tracing::info!(log = %log.dir().display(), ?done, elapsed = ?started.elapsed(), "compacted");
         if done.records_without_key > 0 {
             tracing::warn!(log = %log.dir().display(), records = done.records_without_key,
-                "records without a key were removed: a compacted topic keeps none");
+                "compaction removed records that have no key");
         }
         self.checkpoint();
         Ok(())
@@ -409,7 +411,7 @@ fn dirtiness_of(
     log: &Log,
     now_ms: i64,
     bounds: Option<CleanupBounds>,
-) -> Result<Option<Dirtiness>, CompactError> {
+) -> Result<Option<DirtyStats>, CompactError> {
     if let Err(error) = log.roll_if_due(now_ms) {
         tracing::debug!(log = %log.dir().display(), %error, "roll failed");
     }
@@ -443,7 +445,7 @@ fn message_of(payload: &(dyn Any + Send)) -> String {
         .unwrap_or_else(|| String::from("without a message"))
 }
 
-fn run(manager: &Weak<LogManager>, signal: &Signal, index: usize) {
+fn run(manager: &Weak<LogManager>, signal: &WakeSignal, index: usize) {
     loop {
         let Some(manager) = manager.upgrade() else {
             return;
@@ -451,7 +453,7 @@ fn run(manager: &Weak<LogManager>, signal: &Signal, index: usize) {
         if manager.retire_cleaner(index) {
             return;
         }
-        let Some(Bound(bounds)) = manager.cleaners.bounds.get() else {
+        let Some(SharedCleanupBoundsLookup(bounds)) = manager.cleaners.bounds.get() else {
             return;
         };
         let worked = manager.clean_dirtiest(&**bounds);
@@ -461,7 +463,7 @@ fn run(manager: &Weak<LogManager>, signal: &Signal, index: usize) {
         let backoff = manager.cleaners.config.load().backoff.max(BACKOFF_MIN);
         // The wait must not keep the manager alive.
         drop(manager);
-        if !worked && !signal.wait(Monotonic::now() + backoff) {
+        if !worked && !signal.wait(MonotonicClock::now() + backoff) {
             return;
         }
     }

@@ -18,10 +18,10 @@ const FILE: &str = "closed-segments";
 const MISSING: &str = "segments-missing";
 
 /// Base offset and bytes of each segment of a log, in order.
-pub(super) type Segments = Vec<(Offset, u64)>;
+pub(super) type SegmentSizes = Vec<(Offset, u64)>;
 
 /// The contents of the file.
-pub(super) type ClosedSegments = BTreeMap<PartitionName, Segments>;
+pub(super) type ClosedSegments = BTreeMap<PartitionName, SegmentSizes>;
 
 /// Writes the file of a log directory all of whose logs are closed; its checksum is for the marker.
 pub(super) fn store<'a>(
@@ -54,11 +54,11 @@ pub(super) fn take(dir: &Path, checksum: Option<u32>) -> ClosedSegments {
     entries.into_iter().flatten().collect()
 }
 
-fn parse(line: &str) -> Option<(PartitionName, Segments)> {
+fn parse(line: &str) -> Option<(PartitionName, SegmentSizes)> {
     let mut fields = line.split(' ');
     let topic = TopicName::new(fields.next()?).ok()?;
     let partition = PartitionIndex(fields.next()?.parse().ok()?);
-    let mut segments = Segments::new();
+    let mut segments = SegmentSizes::new();
     while let Some(base) = fields.next() {
         segments.push((Offset(base.parse().ok()?), fields.next()?.parse().ok()?));
     }
@@ -96,7 +96,7 @@ pub(super) fn note_missing(dir: &Path, missing: &[(Offset, Offset)]) -> io::Resu
 }
 
 /// The reason not to open this partition, if its directory records missing segments.
-pub(super) fn refusal(dir: &Path, (topic, partition): &PartitionName) -> Option<String> {
+pub(super) fn rejection(dir: &Path, (topic, partition): &PartitionName) -> Option<String> {
     let path = dir.join(MISSING);
     let text = read_if_present(&path).unwrap_or_else(|error| {
         tracing::warn!(path = %path.display(), %error, "cannot check whether segments are missing");
@@ -114,7 +114,7 @@ pub(super) fn refusal(dir: &Path, (topic, partition): &PartitionName) -> Option<
 mod tests {
     use super::*;
 
-    fn segments(all: &[(i64, u64)]) -> Segments {
+    fn segments(all: &[(i64, u64)]) -> SegmentSizes {
         all.iter().map(|&(base, size)| (Offset(base), size)).collect()
     }
 

@@ -4,12 +4,12 @@ use std::{fs, sync::Arc};
 
 use protocol::{DirectoryId, Offset, TopicName, TopicPartition};
 
-use super::delete::Disposal;
+use super::delete::ReplicaDisposal;
 use super::deletion_clock::wall_clock_ms;
 use super::directory::PartitionOffsets;
-use super::names::{Suffix, suffixed_dir};
+use super::names::{DirectorySuffix, suffixed_dir};
 use super::strays::{StrayReason, note_reason};
-use super::{HostedLog, LogManager, NewLog, Offline, closed_segments};
+use super::{HostedLog, LogManager, NewLog, OfflineReplica, closed_segments};
 use crate::error::StorageError;
 use crate::format::checkpoint::PartitionName;
 use crate::format::partition_metadata;
@@ -35,7 +35,7 @@ impl LogManager {
     ///   damaged](LogManager::mark_damaged), and only then is rebuilt. The same applies if its log has disappeared, or
     ///   if it is in several directories and none of them is `home`. If one of them is `home`, that copy is used.
     ///
-    /// A new log goes to the directory set by [`LogManager::wish`], otherwise to `home` if the metadata names one
+    /// A new log goes to the directory set by [`LogManager::requested_change`], otherwise to `home` if the metadata names one
     /// (KIP-858), otherwise to the directory with the fewest logs. Returns [`StorageError::Offline`] if the directory
     /// of the existing or new log is unusable, regardless of any preference, because a replica is not rebuilt while the
     /// old one may come back.
@@ -70,7 +70,7 @@ impl LogManager {
         }
         // A preferred directory does not override an offline one that may come back with the log.
         let directory = self.home_for(home)?;
-        let wished = self.wishes.take(name).and_then(|id| self.online(id));
+        let wished = self.requested_changes.take(name).and_then(|id| self.online(id));
         let new = NewLog {
             partition,
             topic: name.0.clone(),
@@ -87,7 +87,7 @@ impl LogManager {
         home: Option<DirectoryId>,
         config: &LogConfig,
     ) -> Result<ReplicaLookup, StorageError> {
-        self.refuse_when_closed()?;
+        self.reject_when_closed()?;
         if let Some(log) = self.found(partition, home)? {
             log.set_config(config.clone());
             return Ok(ReplicaLookup::Open(log));
@@ -107,7 +107,7 @@ impl LogManager {
             }
             None => {}
         }
-        self.put_aside_holder_of(name)?;
+        self.mark_holder_stray(name)?;
         if let Some((future, directory)) = self.future(partition) {
             if home == Some(directory) {
                 let log = self.finish_swap(partition)?;
@@ -120,31 +120,36 @@ impl LogManager {
                 // The source existed when the move began, so it was lost or a failed swap made it stray.
                 return Err(StorageError::Failed {
                     path: future.dir(),
-                    reason: "only a copy is left here of the log, which is gone from its own directory"
-                        .to_owned(),
+                    reason:
+                        "the log is missing from its directory, and only an incomplete future log remains"
+                            .to_owned(),
                 });
             }
             self.drop_future(partition)?;
         }
-        self.refuse_what_vanished(partition, name, home)?;
+        self.reject_what_vanished(partition, name, home)?;
         let taken_back = self.take_back(partition, name, home, config)?;
         Ok(taken_back.map_or(ReplicaLookup::Absent, ReplicaLookup::Open))
     }
 
     /// Whether the offline replica is a future log without a current log.
-    pub(super) fn is_future(&self, offline: &Offline) -> bool {
+    pub(super) fn is_future(&self, offline: &OfflineReplica) -> bool {
         offline.dir != self.directories[offline.directory].partition_dir(&offline.name)
     }
 
     /// Reopens a future log that failed for lack of disk space or file descriptors.
-    fn open_future_again(&self, partition: TopicPartition, offline: Offline) -> Result<(), StorageError> {
+    fn open_future_again(
+        &self,
+        partition: TopicPartition,
+        offline: OfflineReplica,
+    ) -> Result<(), StorageError> {
         let home = &self.directories[offline.directory];
         if home.is_offline() {
             return Err(StorageError::Offline { directory: home.id() });
         }
         let (log, _) = Log::open(&offline.dir, self.config.default_log.clone(), options(None, None))?;
         log.live_in(Arc::clone(home.health()));
-        let Offline { name, directory, .. } = offline;
+        let OfflineReplica { name, directory, .. } = offline;
         let log = Arc::new(log);
         let mut replicas = self.replicas.write();
         replicas.offline.remove(&partition);
@@ -201,21 +206,21 @@ impl LogManager {
             return Ok(());
         }
         let reason = match partition_metadata::load(&dir) {
-            Ok(Some(_)) => StrayReason::LiesElsewhere,
+            Ok(Some(_)) => StrayReason::InOtherDirectory,
             Ok(None) | Err(_) => StrayReason::Unidentified,
         };
         note_reason(&dir, name, reason, PartitionOffsets::default(), None);
-        let stray = suffixed_dir(home.path(), name, Suffix::Stray);
+        let stray = suffixed_dir(home.path(), name, DirectorySuffix::Stray);
         tracing::warn!(dir = %dir.display(), to = %stray.display(), "the directory is not a replica of this broker; marking it as stray");
         fs::rename(&dir, &stray).map_err(StorageError::io("rename", &dir))?;
-        self.note_aside(&stray, directory);
+        self.record_stray(&stray, directory);
         Ok(())
     }
 
     pub(super) fn open_again(
         &self,
         partition: TopicPartition,
-        offline: Offline,
+        offline: OfflineReplica,
         config: LogConfig,
     ) -> Result<Arc<Log>, StorageError> {
         let home = &self.directories[offline.directory];
@@ -229,8 +234,8 @@ impl LogManager {
                 reason: offline.reason,
             });
         }
-        if let Some(reason) = closed_segments::refusal(&dir, &offline.name) {
-            let refused = Offline {
+        if let Some(reason) = closed_segments::rejection(&dir, &offline.name) {
+            let refused = OfflineReplica {
                 reason: reason.clone(),
                 may_open: false,
                 ..offline
@@ -250,7 +255,7 @@ impl LogManager {
                 tracing::error!(dir = %dir.display(), %error, "replica is offline");
                 home.health().note(&error);
                 let reason = error.to_string();
-                let damaged = Offline {
+                let damaged = OfflineReplica {
                     reason: reason.clone(),
                     may_open: false,
                     ..offline
@@ -265,7 +270,7 @@ impl LogManager {
         if report.lost {
             // Only startup reports a loss so that the replica leaves the ISR. Nothing would report it now.
             let reason = "records that were durable are missing".to_owned();
-            let damaged = Offline {
+            let damaged = OfflineReplica {
                 reason: reason.clone(),
                 may_open: false,
                 ..offline
@@ -274,7 +279,7 @@ impl LogManager {
             return Err(StorageError::Failed { path: dir, reason });
         }
         tracing::info!(dir = %dir.display(), "replica is open again");
-        let Offline { name, directory, .. } = offline;
+        let OfflineReplica { name, directory, .. } = offline;
         let log = self.host(partition, log, name.clone(), directory)?;
         home.forget_offline(&name);
         Ok(log)
@@ -308,13 +313,13 @@ impl LogManager {
     }
 
     /// Frees a directory name that another topic's replica still has, hosted or offline.
-    fn put_aside_holder_of(&self, name: &PartitionName) -> Result<(), StorageError> {
+    fn mark_holder_stray(&self, name: &PartitionName) -> Result<(), StorageError> {
         let mut holders: Vec<_> = self.replicas.read().holders_of(name).collect();
         // A contested replica appears once per copy.
         holders.dedup();
         for holder in holders {
             tracing::warn!(%holder, topic = %name.0, partition = %name.1, "another topic needs its directory name");
-            self.put_aside(holder, Disposal::Aside(StrayReason::NameTaken))?;
+            self.rename_to_stray(holder, ReplicaDisposal::Aside(StrayReason::NameTaken))?;
         }
         Ok(())
     }

@@ -5,26 +5,26 @@ use std::{fs, io};
 use protocol::TopicPartition;
 
 use super::claims::{ReplicaCopy, offsets_of};
-use super::names::{Suffix, suffixed_dir};
+use super::names::{DirectorySuffix, suffixed_dir};
 use super::strays::{StrayReason, note_reason};
-use super::{HostedLog, LogManager, Monotonic, Offline};
+use super::{HostedLog, LogManager, MonotonicClock, OfflineReplica};
 use crate::error::StorageError;
 use crate::format::checkpoint::PartitionName;
 
 /// What happens to a replica that is taken out of service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Disposal {
+pub(super) enum ReplicaDisposal {
     /// It is removed after a delay.
     Deleted,
     /// It is kept as a stray.
     Aside(StrayReason),
 }
 
-impl Disposal {
-    pub(super) fn suffix(self) -> Suffix {
+impl ReplicaDisposal {
+    pub(super) fn suffix(self) -> DirectorySuffix {
         match self {
-            Self::Deleted => Suffix::Delete,
-            Self::Aside(_) => Suffix::Stray,
+            Self::Deleted => DirectorySuffix::Delete,
+            Self::Aside(_) => DirectorySuffix::Stray,
         }
     }
 }
@@ -34,57 +34,65 @@ impl LogManager {
     /// after `file.delete.delay.ms`. Remaining users of the log get [`StorageError::Closed`]. Deleting an absent
     /// partition succeeds.
     pub fn delete(&self, partition: TopicPartition) -> Result<(), StorageError> {
-        self.lock_and_put_aside(partition, Disposal::Deleted)
+        self.lock_and_mark_stray(partition, ReplicaDisposal::Deleted)
     }
 
     /// Marks a log as stray because the metadata does not assign it to this broker. It is renamed and closed like a
     /// deleted log, but kept in case the metadata is wrong. [`LogManager::create`] restores it;
-    /// [`LogManager::topic_deleted`] and [`LogManager::remove_aside`] remove it.
+    /// [`LogManager::topic_deleted`] and [`LogManager::remove_stray`] remove it.
     pub fn mark_stray(&self, partition: TopicPartition) -> Result<(), StorageError> {
-        self.lock_and_put_aside(partition, Disposal::Aside(StrayReason::UnknownToMetadata))
+        self.lock_and_mark_stray(partition, ReplicaDisposal::Aside(StrayReason::UnknownToMetadata))
     }
 
     /// Like [`LogManager::mark_stray`], for a replica that the metadata is known to have moved away from this broker.
     pub fn mark_reassigned(&self, partition: TopicPartition) -> Result<(), StorageError> {
-        self.lock_and_put_aside(partition, Disposal::Aside(StrayReason::Reassigned))
+        self.lock_and_mark_stray(partition, ReplicaDisposal::Aside(StrayReason::Reassigned))
     }
 
     /// Marks a damaged, lost or failed log as stray, so that [`LogManager::create`] can rebuild it. The cluster must no
     /// longer depend on it. Its files are kept and listed by [`LogManager::aside`].
     pub fn mark_damaged(&self, partition: TopicPartition) -> Result<(), StorageError> {
-        self.lock_and_put_aside(partition, Disposal::Aside(StrayReason::Damaged))
+        self.lock_and_mark_stray(partition, ReplicaDisposal::Aside(StrayReason::Damaged))
     }
 
     /// Marks a log as stray because a recovery restarted its partition with an empty log. [`LogManager::create`] never
     /// restores it, because it would be truncated to match the new leader.
     pub fn mark_superseded(&self, partition: TopicPartition) -> Result<(), StorageError> {
-        self.lock_and_put_aside(partition, Disposal::Aside(StrayReason::Superseded))
+        self.lock_and_mark_stray(partition, ReplicaDisposal::Aside(StrayReason::Superseded))
     }
 
-    fn lock_and_put_aside(&self, partition: TopicPartition, fate: Disposal) -> Result<(), StorageError> {
+    fn lock_and_mark_stray(
+        &self,
+        partition: TopicPartition,
+        disposition: ReplicaDisposal,
+    ) -> Result<(), StorageError> {
         let Some(name) = self.name_of(partition).or_else(|| self.wanted_name(partition)) else {
             return Ok(());
         };
         let _held = self.names.lock(&name);
         self.want_no_longer(partition);
-        self.put_aside(partition, fate)
+        self.rename_to_stray(partition, disposition)
     }
 
     /// As [`LogManager::delete`]; the caller holds the lock on the replica's name.
-    pub(super) fn put_aside(&self, partition: TopicPartition, fate: Disposal) -> Result<(), StorageError> {
-        if let Disposal::Aside(reason) = fate
+    pub(super) fn rename_to_stray(
+        &self,
+        partition: TopicPartition,
+        disposition: ReplicaDisposal,
+    ) -> Result<(), StorageError> {
+        if let ReplicaDisposal::Aside(reason) = disposition
             && self.is_unpaired_future(partition)
         {
-            return self.put_future_aside(partition, reason);
+            return self.mark_future_stray(partition, reason);
         }
         self.drop_future(partition)?;
         let was_contested = self.replicas.read().contested.contains_key(&partition);
-        let fate = match fate {
+        let disposition = match disposition {
             // It is not known which copy was the replica.
-            Disposal::Aside(
+            ReplicaDisposal::Aside(
                 StrayReason::UnknownToMetadata | StrayReason::Reassigned | StrayReason::NameTaken,
-            ) if was_contested => Disposal::Aside(StrayReason::LiesElsewhere),
-            fate => fate,
+            ) if was_contested => ReplicaDisposal::Aside(StrayReason::InOtherDirectory),
+            disposition => disposition,
         };
         loop {
             // A separate binding releases the lock before the rename.
@@ -92,7 +100,7 @@ impl LogManager {
             let Some(claim) = taken else {
                 return Ok(());
             };
-            if let Err(error) = self.put_claim_aside(partition, &claim, fate) {
+            if let Err(error) = self.mark_copy_stray(partition, &claim, disposition) {
                 let mut replicas = self.replicas.write();
                 if was_contested {
                     replicas.keep_contested(partition, claim);
@@ -105,11 +113,11 @@ impl LogManager {
     }
 
     /// Renames and closes one directory's copy of a partition. The copy is no longer in the replica maps.
-    pub(super) fn put_claim_aside(
+    pub(super) fn mark_copy_stray(
         &self,
         partition: TopicPartition,
         claim: &ReplicaCopy,
-        fate: Disposal,
+        disposition: ReplicaDisposal,
     ) -> Result<(), StorageError> {
         let (name, directory) = (claim.name(), claim.directory());
         let home = &self.directories[directory];
@@ -122,7 +130,7 @@ impl LogManager {
             }
             return Ok(());
         }
-        if let Disposal::Aside(reason) = fate {
+        if let ReplicaDisposal::Aside(reason) = disposition {
             let (offsets, end) = match claim {
                 ReplicaCopy::Open(HostedLog { log, .. }) => {
                     (offsets_of(partition, log), Some(log.log_end_offset()))
@@ -131,10 +139,10 @@ impl LogManager {
             };
             note_reason(&claim.dir(), name, reason, offsets, end);
         }
-        let to = suffixed_dir(home.path(), name, fate.suffix());
+        let to = suffixed_dir(home.path(), name, disposition.suffix());
         let renamed = match claim {
             ReplicaCopy::Open(hosted) => hosted.log.rename_dir(&to),
-            ReplicaCopy::Closed(Offline { dir, .. }) => match fs::rename(dir, &to) {
+            ReplicaCopy::Closed(OfflineReplica { dir, .. }) => match fs::rename(dir, &to) {
                 // It has vanished: that is why it is offline.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
                 renamed => renamed.map_err(StorageError::io("rename", dir)),
@@ -148,20 +156,20 @@ impl LogManager {
         tracing::info!(%partition, to = %to.display(), "put aside");
         if let ReplicaCopy::Open(hosted) = claim
             // A stray is flushed on close, unless the log has failed.
-            && let Err(error) = hosted.log.close(fate != Disposal::Deleted && !hosted.log.has_failed())
+            && let Err(error) = hosted.log.close(disposition != ReplicaDisposal::Deleted && !hosted.log.has_failed())
         {
             tracing::warn!(log = %to.display(), %error, "cannot close a stray or deleted log");
         }
-        match (fate, claim) {
-            (Disposal::Aside(_), _) => {
+        match (disposition, claim) {
+            (ReplicaDisposal::Aside(_), _) => {
                 if to.is_dir() {
-                    self.note_aside(&to, directory);
+                    self.record_stray(&to, directory);
                 }
             }
-            (Disposal::Deleted, ReplicaCopy::Open(hosted)) => self.schedule_removal_of(&hosted.log),
+            (ReplicaDisposal::Deleted, ReplicaCopy::Open(hosted)) => self.schedule_removal_of(&hosted.log),
             // Its settings were never read.
-            (Disposal::Deleted, ReplicaCopy::Closed(_)) => {
-                self.schedule_removal(to, Monotonic::now() + self.config.file_delete_delay);
+            (ReplicaDisposal::Deleted, ReplicaCopy::Closed(_)) => {
+                self.schedule_removal(to, MonotonicClock::now() + self.config.file_delete_delay);
             }
         }
         // The rename is not synced here. If a power loss undoes it, the directory still has its topic id and is renamed

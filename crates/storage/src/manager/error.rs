@@ -41,7 +41,7 @@ pub enum OpenError {
         id: DirectoryId,
     },
     /// Every directory failed while its logs were being opened.
-    #[error("no log directory can be used; the first: {0}")]
+    #[error("no log directory is usable; the first error: {0}")]
     AllOffline(String),
     /// Another process (or another part of this one) holds the directory's lock.
     #[error("log directory {} is in use by another process", .0.display())]

@@ -7,16 +7,16 @@ use std::collections::BTreeSet;
 use protocol::{DirectoryId, Offset, TopicPartition};
 
 use super::{
-    HostedLog, LogManager, Offline,
+    HostedLog, LogManager, OfflineReplica,
     claims::ReplicaCopy,
-    directory::{CheckpointedOffsets, DataDirectory, Listing},
+    directory::{CheckpointedOffsets, DataDirectory, DirectoryListing},
 };
 use crate::error::StorageError;
 use crate::format::checkpoint::PartitionName;
 
 impl DataDirectory {
     /// Records the partitions that are in the checkpoint files but not in `listing`.
-    pub(super) fn miss_what_vanished(&self, listing: &Listing, checkpoints: &CheckpointedOffsets) {
+    pub(super) fn miss_what_vanished(&self, listing: &DirectoryListing, checkpoints: &CheckpointedOffsets) {
         for name in checkpoints.names() {
             if listing.partitions.binary_search(name).is_ok() {
                 continue;
@@ -93,7 +93,7 @@ impl LogManager {
     /// Fails a replica whose log has disappeared from its assigned directory, because an empty replacement would be
     /// trusted like the original. It stays offline until it is deleted or marked stray. A missing log that belonged to
     /// an earlier topic with the same name is forgotten.
-    pub(super) fn refuse_what_vanished(
+    pub(super) fn reject_what_vanished(
         &self,
         partition: TopicPartition,
         name: &PartitionName,
@@ -124,7 +124,7 @@ impl LogManager {
     }
 
     /// Represents a missing replica as an offline one.
-    fn missed(&self, directory: usize, name: &PartitionName) -> Offline {
+    fn missed(&self, directory: usize, name: &PartitionName) -> OfflineReplica {
         let home = &self.directories[directory];
         let dir = home.partition_dir(name);
         let reason = if home.may_hold(name) {
@@ -132,7 +132,7 @@ impl LogManager {
         } else {
             "its directory is gone, although this broker did not delete it"
         };
-        Offline {
+        OfflineReplica {
             name: name.clone(),
             directory,
             dir,

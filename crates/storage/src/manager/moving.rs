@@ -14,12 +14,12 @@ use parking_lot::Mutex;
 use protocol::{DirectoryId, Offset, PartitionIndex, TopicName, TopicPartition};
 
 use super::claims::offsets_of;
-use super::delete::Disposal;
+use super::delete::ReplicaDisposal;
 use super::deletion_clock::wall_clock_ms;
 use super::describe::absolute;
-use super::names::{Suffix, may_have_future, suffixed_dir};
+use super::names::{DirectorySuffix, may_have_future, suffixed_dir};
 use super::strays::{StrayReason, forget_reason, note_reason};
-use super::{HostedLog, LogManager, Monotonic};
+use super::{HostedLog, LogManager, MonotonicClock};
 use crate::error::StorageError;
 use crate::format::checkpoint::PartitionName;
 use crate::format::partition_metadata;
@@ -27,7 +27,7 @@ use crate::fs::disk;
 use crate::log::{Log, OpenOptions};
 
 /// The maximum number of remembered directory preferences. Clients set them, possibly for partitions that never exist.
-const WISHES_MAX: usize = 10_000;
+const MAX_PREFERRED_DIRS: usize = 10_000;
 
 /// The preferred log directories of partitions that are not on this broker yet. As in Kafka, they are not persisted.
 #[derive(Debug, Default)]
@@ -44,16 +44,16 @@ impl PreferredLogDirs {
     }
 
     fn remember(&self, name: PartitionName, directory: DirectoryId) {
-        let mut wishes = self.0.lock();
-        if wishes.len() < WISHES_MAX || wishes.contains_key(&name) {
-            wishes.insert(name, directory);
+        let mut requested_changes = self.0.lock();
+        if requested_changes.len() < MAX_PREFERRED_DIRS || requested_changes.contains_key(&name) {
+            requested_changes.insert(name, directory);
         }
     }
 }
 
 /// The result of looking up a path in `log.dirs`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NamedDirectory {
+pub enum LogDirLookup {
     /// A directory that can be used.
     Online(DirectoryId),
     /// A configured directory that is offline.
@@ -64,13 +64,13 @@ pub enum NamedDirectory {
 
 impl LogManager {
     /// The log directory of this absolute path, written as [`DirectoryStatus`](super::DirectoryStatus) does.
-    pub fn directory_at(&self, path: &Path) -> NamedDirectory {
+    pub fn directory_at(&self, path: &Path) -> LogDirLookup {
         let at = |configured: &Path| absolute(configured).as_os_str() == path.as_os_str();
         match self.directories.iter().find(|home| at(home.path())) {
-            Some(home) if !home.is_offline() => NamedDirectory::Online(home.id()),
-            Some(_) => NamedDirectory::Offline,
-            None if self.unusable.iter().any(|(unusable, _)| at(unusable)) => NamedDirectory::Offline,
-            None => NamedDirectory::Unknown,
+            Some(home) if !home.is_offline() => LogDirLookup::Online(home.id()),
+            Some(_) => LogDirLookup::Offline,
+            None if self.unusable.iter().any(|(unusable, _)| at(unusable)) => LogDirLookup::Offline,
+            None => LogDirLookup::Unknown,
         }
     }
 
@@ -80,8 +80,9 @@ impl LogManager {
     }
 
     /// Sets the preferred directory of a partition that is not on this broker yet.
-    pub fn wish(&self, topic: &TopicName, partition: PartitionIndex, directory: DirectoryId) {
-        self.wishes.remember((topic.clone(), partition), directory);
+    pub fn requested_change(&self, topic: &TopicName, partition: PartitionIndex, directory: DirectoryId) {
+        self.requested_changes
+            .remember((topic.clone(), partition), directory);
     }
 
     /// The future log of a partition, and the directory that it lies in.
@@ -104,7 +105,7 @@ impl LogManager {
             return Err(self.not_here());
         };
         let _held = self.names.lock(&name);
-        self.refuse_when_closed()?;
+        self.reject_when_closed()?;
         if let Some((future, directory)) = self.future(partition) {
             return if directory == to {
                 Ok(future)
@@ -117,7 +118,7 @@ impl LogManager {
         let home = &self.directories[directory];
         // Clear the name now. At the swap it would be too late, because the metadata already names the new directory.
         self.free_place(directory, &name)?;
-        let dir = suffixed_dir(home.path(), &name, Suffix::Future);
+        let dir = suffixed_dir(home.path(), &name, DirectorySuffix::Future);
         let made = disk::create_dir(&dir)
             .and_then(|()| {
                 partition_metadata::store(&dir, partition.topic_id)
@@ -144,7 +145,7 @@ impl LogManager {
             }
         };
         log.live_in(Arc::clone(home.health()));
-        tracing::info!(%partition, to = %dir.display(), "a replica begins to move to another log directory");
+        tracing::info!(%partition, to = %dir.display(), "started moving the replica to another log directory");
         let future = HostedLog {
             log: Arc::clone(&log),
             name,
@@ -165,34 +166,38 @@ impl LogManager {
 
     /// As [`LogManager::cancel_move`]; the caller holds the lock on the partition's name.
     pub(super) fn drop_future(&self, partition: TopicPartition) -> Result<(), StorageError> {
-        self.end_future(partition, Disposal::Deleted)
+        self.end_future(partition, ReplicaDisposal::Deleted)
     }
 
     /// Renames and closes a future log, which is removed at once, or kept.
-    fn end_future(&self, partition: TopicPartition, fate: Disposal) -> Result<(), StorageError> {
+    fn end_future(
+        &self,
+        partition: TopicPartition,
+        disposition: ReplicaDisposal,
+    ) -> Result<(), StorageError> {
         let Some(future) = self.replicas.write().futures.remove(&partition) else {
             return Ok(());
         };
         let home = &self.directories[future.directory];
-        tracing::info!(%partition, dir = %future.log.dir().display(), "the replica's move ends");
+        tracing::info!(%partition, dir = %future.log.dir().display(), "stopped the replica's log directory move");
         if !home.is_offline() {
-            if let Disposal::Aside(reason) = fate {
+            if let ReplicaDisposal::Aside(reason) = disposition {
                 let offsets = offsets_of(partition, &future.log);
                 note_reason(&future.log.dir(), &future.name, reason, offsets, None);
             }
-            let to = suffixed_dir(home.path(), &future.name, fate.suffix());
+            let to = suffixed_dir(home.path(), &future.name, disposition.suffix());
             if let Err(error) = future.log.rename_dir(&to) {
                 home.health().note(&error);
                 self.replicas.write().futures.insert(partition, future);
                 return Err(error);
             }
-            match fate {
-                Disposal::Deleted => self.schedule_removal(to, Monotonic::now()),
-                Disposal::Aside(_) => self.note_aside(&to, future.directory),
+            match disposition {
+                ReplicaDisposal::Deleted => self.schedule_removal(to, MonotonicClock::now()),
+                ReplicaDisposal::Aside(_) => self.record_stray(&to, future.directory),
             }
         }
         if let Err(error) = future.log.close(false) {
-            tracing::debug!(%partition, %error, "a future log did not close");
+            tracing::debug!(%partition, %error, "failed to close a future log");
         }
         Ok(())
     }
@@ -213,7 +218,7 @@ impl LogManager {
             return Err(self.not_here());
         };
         let _held = self.names.lock(&name);
-        self.refuse_when_closed()?;
+        self.reject_when_closed()?;
         let (current, future) = {
             let replicas = self.replicas.read();
             let current = replicas.hosted.get(&partition).cloned();
@@ -239,7 +244,7 @@ impl LogManager {
             offsets,
             Some(end),
         );
-        let aside = suffixed_dir(old_home.path(), &name, Suffix::Stray);
+        let aside = suffixed_dir(old_home.path(), &name, DirectorySuffix::Stray);
         current
             .log
             .rename_dir(&aside)
@@ -312,17 +317,17 @@ impl LogManager {
     /// one intact.
     fn discard_moved_away(&self, moved_away: &HostedLog, aside: &Path, durable: bool) {
         let HostedLog { log, name, directory } = moved_away;
-        let to = suffixed_dir(self.directories[*directory].path(), name, Suffix::Delete);
+        let to = suffixed_dir(self.directories[*directory].path(), name, DirectorySuffix::Delete);
         match durable.then(|| log.rename_dir(&to)) {
             Some(Ok(())) => self.schedule_removal_of(log),
             Some(Err(error)) => {
-                tracing::warn!(dir = %aside.display(), %error, "a log that was moved away is kept for longer");
-                self.note_aside(aside, *directory);
+                tracing::warn!(dir = %aside.display(), %error, "postponed the removal of a moved log's old copy");
+                self.record_stray(aside, *directory);
             }
-            None => self.note_aside(aside, *directory),
+            None => self.record_stray(aside, *directory),
         }
         if let Err(error) = log.close(false) {
-            tracing::debug!(dir = %log.dir().display(), %error, "a log that was moved away did not close");
+            tracing::debug!(dir = %log.dir().display(), %error, "failed to close a moved log's old copy");
         }
     }
 
@@ -334,13 +339,13 @@ impl LogManager {
 
     /// Marks a future log without a current log as stray, and clears the current log's missing state. The caller holds
     /// the name lock.
-    pub(super) fn put_future_aside(
+    pub(super) fn mark_future_stray(
         &self,
         partition: TopicPartition,
         reason: StrayReason,
     ) -> Result<(), StorageError> {
         let name = self.name_of(partition);
-        self.end_future(partition, Disposal::Aside(reason))?;
+        self.end_future(partition, ReplicaDisposal::Aside(reason))?;
         if let Some(name) = name {
             self.miss_no_longer(partition, &name);
         }
@@ -373,7 +378,7 @@ impl LogManager {
             .rename_dir(&place)
             .and_then(|()| home.sync())
             .inspect_err(|error| home.health().note(error))?;
-        tracing::info!(%partition, dir = %place.display(), "the replica's move is finished");
+        tracing::info!(%partition, dir = %place.display(), "completed the replica's log directory move");
         self.miss_no_longer(partition, &future.name);
         let log = Arc::clone(&future.log);
         {

@@ -22,7 +22,7 @@ const METADATA_PARTITION: &str = "__cluster_metadata-0";
 
 /// Why a directory does not have its partition's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Suffix {
+pub(super) enum DirectorySuffix {
     /// Deleted, to be removed.
     Delete,
     /// A stray replica, kept until its topic is deleted or the metadata assigns it again.
@@ -33,7 +33,7 @@ pub(super) enum Suffix {
     Future,
 }
 
-impl Suffix {
+impl DirectorySuffix {
     const ALL: [Self; 4] = [Self::Delete, Self::Stray, Self::New, Self::Future];
 
     const fn text(self) -> &'static str {
@@ -48,14 +48,14 @@ impl Suffix {
 
 /// What an entry of a log directory is, by its name.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Entry {
+pub(super) enum LogDirEntry {
     Partition(PartitionName),
-    Suffixed(Suffix),
+    Suffixed(DirectorySuffix),
     /// Anything that is not a partition directory: checkpoint and identity files, the metadata log and unknown entries.
     Other,
 }
 
-impl Entry {
+impl LogDirEntry {
     pub(super) fn of(name: &str) -> Self {
         if name == METADATA_PARTITION {
             return Self::Other;
@@ -63,8 +63,8 @@ impl Entry {
         if let Some(partition) = parse_partition(name) {
             return Self::Partition(partition);
         }
-        let suffixed = |suffix: &Suffix| name.ends_with(suffix.text()) && name.contains('.');
-        Suffix::ALL
+        let suffixed = |suffix: &DirectorySuffix| name.ends_with(suffix.text()) && name.contains('.');
+        DirectorySuffix::ALL
             .into_iter()
             .find(suffixed)
             .map_or(Self::Other, Self::Suffixed)
@@ -83,22 +83,22 @@ fn parse_partition(name: &str) -> Option<PartitionName> {
 
 /// The partition that a future directory of this name belongs to.
 pub(super) fn parse_future(name: &str) -> Option<PartitionName> {
-    parse_suffixed(name, Suffix::Future)
+    parse_suffixed(name, DirectorySuffix::Future)
 }
 
 /// The partition of which [`suffixed_dir`] made `name`; `None` also where it may have been cut to fit.
-pub(super) fn parse_suffixed(name: &str, suffix: Suffix) -> Option<PartitionName> {
+pub(super) fn parse_suffixed(name: &str, suffix: DirectorySuffix) -> Option<PartitionName> {
     let (partition, _) = name.strip_suffix(suffix.text())?.rsplit_once('.')?;
-    (name.len() < NAME_MAX || suffix == Suffix::Future)
+    (name.len() < NAME_MAX || suffix == DirectorySuffix::Future)
         .then(|| parse_partition(partition))
         .flatten()
 }
 
 /// The name under which a stray directory waits for its removal.
 pub(super) fn as_deleted(stray: &str) -> String {
-    let stem = stray.strip_suffix(Suffix::Stray.text()).unwrap_or(stray);
+    let stem = stray.strip_suffix(DirectorySuffix::Stray.text()).unwrap_or(stray);
     let (partition, id) = stem.rsplit_once('.').unwrap_or((stem, ""));
-    let tail = format!(".{id}{}", Suffix::Delete.text());
+    let tail = format!(".{id}{}", DirectorySuffix::Delete.text());
     let mut partition = partition.to_owned();
     while partition.len() + tail.len() > NAME_MAX && partition.pop().is_some() {}
     partition + &tail
@@ -107,17 +107,17 @@ pub(super) fn as_deleted(stray: &str) -> String {
 /// Whether `name` is what [`suffixed_dir`] made of the partition's name, which may have been cut to fit.
 pub(super) fn is_suffixed_of(name: &str, (topic, partition): &PartitionName) -> bool {
     let full = format!("{topic}-{partition}");
-    let of = |suffix: &Suffix| {
+    let of = |suffix: &DirectorySuffix| {
         let stem = name.strip_suffix(suffix.text())?.rsplit_once('.')?.0;
         Some(stem == full || (name.len() == NAME_MAX && full.starts_with(stem)))
     };
-    Suffix::ALL.iter().any(|suffix| of(suffix) == Some(true))
+    DirectorySuffix::ALL.iter().any(|suffix| of(suffix) == Some(true))
 }
 
 /// Whether the name of the partition's future directory fits without truncation, so that it can be parsed back.
 pub(super) fn may_have_future((topic, partition): &PartitionName) -> bool {
     let id_len = Uuid::nil().simple().to_string().len();
-    let tail_len = ".".len() + id_len + Suffix::Future.text().len();
+    let tail_len = ".".len() + id_len + DirectorySuffix::Future.text().len();
     format!("{topic}-{partition}").len() + tail_len <= NAME_MAX
 }
 
@@ -127,7 +127,11 @@ pub(super) fn partition_dir(log_dir: &Path, (topic, partition): &PartitionName) 
 }
 
 /// A fresh name for the partition's directory under `suffix`; a long topic name is cut to fit.
-pub(super) fn suffixed_dir(log_dir: &Path, (topic, partition): &PartitionName, suffix: Suffix) -> PathBuf {
+pub(super) fn suffixed_dir(
+    log_dir: &Path,
+    (topic, partition): &PartitionName,
+    suffix: DirectorySuffix,
+) -> PathBuf {
     let tail = format!(".{}{}", Uuid::new_v4().simple(), suffix.text());
     let mut name = format!("{topic}-{partition}");
     name.truncate(NAME_MAX - tail.len());
@@ -152,7 +156,10 @@ mod tests {
         ] {
             let path = partition_dir(Path::new(""), &partition(topic, index));
             let name = path.to_str().expect("ASCII");
-            assert_eq!(Entry::of(name), Entry::Partition(partition(topic, index)));
+            assert_eq!(
+                LogDirEntry::of(name),
+                LogDirEntry::Partition(partition(topic, index))
+            );
         }
         for name in [
             "__cluster_metadata-0",
@@ -168,18 +175,18 @@ mod tests {
             "hints",
             "",
         ] {
-            assert_eq!(Entry::of(name), Entry::Other, "{name}");
+            assert_eq!(LogDirEntry::of(name), LogDirEntry::Other, "{name}");
         }
     }
 
     #[test]
     fn suffixed_names_fit_and_are_fresh() {
         let longest = partition(&"x".repeat(249), 12345);
-        for suffix in Suffix::ALL {
+        for suffix in DirectorySuffix::ALL {
             let path = suffixed_dir(Path::new(""), &longest, suffix);
             let name = path.to_str().expect("ASCII");
             assert!(name.len() <= NAME_MAX);
-            assert_eq!(Entry::of(name), Entry::Suffixed(suffix));
+            assert_eq!(LogDirEntry::of(name), LogDirEntry::Suffixed(suffix));
             assert_ne!(path, suffixed_dir(Path::new(""), &longest, suffix));
             assert!(is_suffixed_of(name, &longest));
             let short = suffixed_dir(Path::new(""), &partition("a", 1), suffix);
@@ -192,17 +199,20 @@ mod tests {
     #[test]
     fn what_is_stray_keeps_its_partition_when_it_is_deleted() {
         let short = partition("a.b", 3);
-        let path = suffixed_dir(Path::new(""), &short, Suffix::Stray);
+        let path = suffixed_dir(Path::new(""), &short, DirectorySuffix::Stray);
         let name = path.to_str().expect("ASCII");
-        assert_eq!(parse_suffixed(name, Suffix::Stray), Some(short.clone()));
+        assert_eq!(parse_suffixed(name, DirectorySuffix::Stray), Some(short.clone()));
         let deleted = as_deleted(name);
-        assert_eq!(Entry::of(&deleted), Entry::Suffixed(Suffix::Delete));
+        assert_eq!(
+            LogDirEntry::of(&deleted),
+            LogDirEntry::Suffixed(DirectorySuffix::Delete)
+        );
         assert!(is_suffixed_of(&deleted, &short));
         // Cut to fit, it may look like another partition's.
         let long = partition(&format!("{}-12345678", "x".repeat(208)), 1);
-        let path = suffixed_dir(Path::new(""), &long, Suffix::Stray);
+        let path = suffixed_dir(Path::new(""), &long, DirectorySuffix::Stray);
         let name = path.to_str().expect("ASCII");
-        assert_eq!(parse_suffixed(name, Suffix::Stray), None);
+        assert_eq!(parse_suffixed(name, DirectorySuffix::Stray), None);
         let deleted = as_deleted(name);
         assert!(deleted.len() <= NAME_MAX && is_suffixed_of(&deleted, &long));
     }
@@ -210,7 +220,7 @@ mod tests {
     #[test]
     fn a_future_names_its_partition_or_is_not_made() {
         let dotted = partition("a.b-1", 7);
-        let path = suffixed_dir(Path::new(""), &dotted, Suffix::Future);
+        let path = suffixed_dir(Path::new(""), &dotted, DirectorySuffix::Future);
         assert_eq!(parse_future(path.to_str().expect("ASCII")), Some(dotted));
         for name in ["a-0", "a-0-future", "a-x.0123-future", "a-0.0123-delete"] {
             assert_eq!(parse_future(name), None, "{name}");
@@ -219,7 +229,7 @@ mod tests {
         for (len, may) in [(213, true), (214, false), (249, false)] {
             let name = partition(&"x".repeat(len), 0);
             assert_eq!(may_have_future(&name), may, "{len}");
-            let path = suffixed_dir(Path::new(""), &name, Suffix::Future);
+            let path = suffixed_dir(Path::new(""), &name, DirectorySuffix::Future);
             let parsed = parse_future(path.to_str().expect("ASCII"));
             assert_eq!(parsed.as_ref() == Some(&name), may);
         }

@@ -13,9 +13,9 @@ use std::{
 use protocol::{DirectoryId, TopicName, TopicPartition};
 
 use super::{
-    LogManager, Offline,
+    LogManager, OfflineReplica,
     create::{ReplicaLookup, options},
-    names::{Suffix, suffixed_dir},
+    names::{DirectorySuffix, suffixed_dir},
 };
 use crate::error::StorageError;
 use crate::format::checkpoint::PartitionName;
@@ -25,7 +25,7 @@ use crate::log::Log;
 use crate::log_config::LogConfig;
 
 /// The minimum number of logs that justifies a `syncfs`, which also waits for all other writes to the file system.
-pub(super) const FEWEST_TOGETHER: usize = 128;
+pub(super) const MIN_BATCH_SIZE: usize = 128;
 
 /// A replica that the metadata has given to this broker.
 #[derive(Clone, Debug)]
@@ -75,10 +75,10 @@ impl LogManager {
     pub fn create_ahead(&self, home: DirectoryId, logs: Vec<NewLog>) {
         let directory = self.online(home).filter(|&at| self.directories[at].has_syncfs());
         if let Some(directory) = directory
-            && logs.len() >= FEWEST_TOGETHER
+            && logs.len() >= MIN_BATCH_SIZE
             && let Err(error) = self.create_together(directory, logs)
         {
-            tracing::warn!(%error, "new logs are created one by one");
+            tracing::warn!(%error, "batch creation of logs failed; creating them one by one");
         }
     }
 
@@ -132,7 +132,7 @@ impl LogManager {
             let replicas = self.replicas.read();
             replicas.has_current(log.partition) || replicas.futures.contains_key(&log.partition)
         };
-        if is_known || self.wishes.has(&name) {
+        if is_known || self.requested_changes.has(&name) {
             return false;
         }
         let home = Some(self.directories[directory].id());
@@ -168,7 +168,7 @@ impl LogManager {
             self.checkpoint_directory(directory)?;
         }
         self.free_place(directory, name)?;
-        let path = suffixed_dir(home.path(), name, Suffix::New);
+        let path = suffixed_dir(home.path(), name, DirectorySuffix::New);
         disk::create_dir(&path)?;
         Ok(TemporaryLogDir(Some(path)))
     }
@@ -184,7 +184,7 @@ impl LogManager {
     /// Records a replica whose directory and topic id exist but whose log failed to open.
     fn leave_unopened(&self, directory: usize, log: &NewLog, error: &StorageError) {
         let (home, name) = (&self.directories[directory], log.name());
-        let offline = Offline {
+        let offline = OfflineReplica {
             dir: home.partition_dir(&name),
             name,
             directory,

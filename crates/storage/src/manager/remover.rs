@@ -11,8 +11,8 @@ use std::{
 use parking_lot::Mutex;
 
 use super::{
-    LogManager, Monotonic,
-    background::{Background, Signal},
+    LogManager, MonotonicClock,
+    background::{BackgroundThread, WakeSignal},
 };
 use crate::fs::disk;
 use crate::gradual_removal;
@@ -23,25 +23,25 @@ const REST: Duration = Duration::from_secs(3600);
 
 /// The thread and its work.
 #[derive(Debug, Default)]
-pub(super) struct Remover {
-    pub(super) thread: Background,
-    directories: Mutex<Vec<Removal>>,
+pub(super) struct DirectoryRemover {
+    pub(super) thread: BackgroundThread,
+    directories: Mutex<Vec<ScheduledRemoval>>,
     /// Logs with deleted segments whose delay may have passed.
     logs: Mutex<Vec<Weak<Log>>>,
 }
 
 /// A renamed directory that is scheduled for removal.
 #[derive(Debug)]
-struct Removal {
+struct ScheduledRemoval {
     path: PathBuf,
-    due: Monotonic,
+    due: MonotonicClock,
     /// Its log, if known. Remaining holders may still be reading it.
     log: Option<Weak<Log>>,
     /// An attempt has failed, so the next one waits even if the disk is full.
     is_retry: bool,
 }
 
-impl Remover {
+impl DirectoryRemover {
     /// Replaces the list of logs to check for deleted segments.
     pub(super) fn look_at(&self, logs: Vec<Weak<Log>>) {
         if !logs.is_empty() {
@@ -50,19 +50,19 @@ impl Remover {
         }
     }
 
-    fn schedule(&self, removal: Removal) {
+    fn schedule(&self, removal: ScheduledRemoval) {
         self.directories.lock().push(removal);
         self.thread.wake();
     }
 
-    fn next_due(&self) -> Monotonic {
+    fn next_due(&self) -> MonotonicClock {
         let next = self.directories.lock().iter().map(|removal| removal.due).min();
-        next.unwrap_or_else(|| Monotonic::now() + REST)
+        next.unwrap_or_else(|| MonotonicClock::now() + REST)
     }
 }
 
 /// Until the manager is closed or gone.
-pub(super) fn run(manager: &Weak<LogManager>, signal: &Signal) {
+pub(super) fn run(manager: &Weak<LogManager>, signal: &WakeSignal) {
     while let Some(manager) = manager.upgrade() {
         let logs = std::mem::take(&mut *manager.remover.logs.lock());
         for log in logs
@@ -72,7 +72,7 @@ pub(super) fn run(manager: &Weak<LogManager>, signal: &Signal) {
         {
             log.remove_deleted();
         }
-        manager.remove_due(Monotonic::now());
+        manager.remove_due(MonotonicClock::now());
         let next = manager.remover.next_due();
         // The wait must not keep the manager alive.
         drop(manager);
@@ -83,8 +83,8 @@ pub(super) fn run(manager: &Weak<LogManager>, signal: &Signal) {
 }
 
 impl LogManager {
-    pub(super) fn schedule_removal(&self, path: PathBuf, due: Monotonic) {
-        self.remover.schedule(Removal {
+    pub(super) fn schedule_removal(&self, path: PathBuf, due: MonotonicClock) {
+        self.remover.schedule(ScheduledRemoval {
             path,
             due,
             log: None,
@@ -94,16 +94,16 @@ impl LogManager {
 
     /// Of a log whose directory has been renamed, after its `file.delete.delay.ms`.
     pub(super) fn schedule_removal_of(&self, log: &Arc<Log>) {
-        self.remover.schedule(Removal {
+        self.remover.schedule(ScheduledRemoval {
             path: log.dir(),
-            due: Monotonic::now() + log.config().file_delete_delay,
+            due: MonotonicClock::now() + log.config().file_delete_delay,
             log: Some(Arc::downgrade(log)),
             is_retry: false,
         });
     }
 
     /// Ends the delay of deleted partitions on full disks, because producers are waiting for their space.
-    pub(super) fn expedite_removals(&self, now: Monotonic) {
+    pub(super) fn expedite_removals(&self, now: MonotonicClock) {
         for home in self
             .directories
             .iter()
@@ -126,8 +126,8 @@ impl LogManager {
 
     /// Removes the directories that are due at `now`, and reschedules those that fail. The next startup finds any that
     /// remain at shutdown.
-    pub(super) fn remove_due(&self, now: Monotonic) {
-        let due: Vec<Removal> = {
+    pub(super) fn remove_due(&self, now: MonotonicClock) {
+        let due: Vec<ScheduledRemoval> = {
             let mut removals = self.remover.directories.lock();
             removals.extract_if(.., |removal| removal.due <= now).collect()
         };
@@ -145,7 +145,7 @@ impl LogManager {
                 Err(error) => {
                     tracing::warn!(dir = %removal.path.display(), %error, "removal failed; will retry");
                     let due = now + self.config.file_delete_delay;
-                    self.remover.directories.lock().push(Removal {
+                    self.remover.directories.lock().push(ScheduledRemoval {
                         due,
                         is_retry: true,
                         ..removal
@@ -157,7 +157,7 @@ impl LogManager {
 
     /// Removes the files gradually if they have no readers. The directory's removal handles the rest and reports
     /// errors.
-    fn remove_files_gradually(&self, Removal { path, log, .. }: &Removal) {
+    fn remove_files_gradually(&self, ScheduledRemoval { path, log, .. }: &ScheduledRemoval) {
         if log.as_ref().is_none_or(|log| log.strong_count() > 0) {
             return;
         }

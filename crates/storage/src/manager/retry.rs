@@ -13,7 +13,7 @@ use std::{
 use parking_lot::Mutex;
 use protocol::{DirectoryId, TopicPartition};
 
-use super::{LogManager, Monotonic};
+use super::{LogManager, MonotonicClock};
 use crate::error::StorageError;
 use crate::format::checkpoint::PartitionName;
 use crate::log::Log;
@@ -28,18 +28,18 @@ struct PendingRetry {
     name: PartitionName,
     home: Option<DirectoryId>,
     config: LogConfig,
-    due: Monotonic,
+    due: MonotonicClock,
     pause: Duration,
 }
 
 /// The replicas to retry, and the listener to notify when one opens.
 #[derive(Default)]
-pub(super) struct Retries {
+pub(super) struct OpenRetryQueue {
     wanted: Mutex<HashMap<TopicPartition, PendingRetry>>,
     listener: OnceLock<Box<dyn Fn(TopicPartition) + Send + Sync>>,
 }
 
-impl fmt::Debug for Retries {
+impl fmt::Debug for OpenRetryQueue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Retries")
             .field("wanted", &self.wanted.lock().len())
@@ -73,7 +73,7 @@ impl LogManager {
             name: name.clone(),
             home,
             config: config.clone(),
-            due: Monotonic::now() + pause,
+            due: MonotonicClock::now() + pause,
             pause,
         };
         wanted.insert(partition, again);
@@ -93,12 +93,12 @@ impl LogManager {
     }
 
     /// When the next replica is to be tried again.
-    pub(super) fn next_retry(&self) -> Option<Monotonic> {
+    pub(super) fn next_retry(&self) -> Option<MonotonicClock> {
         self.retries.wanted.lock().values().map(|wanted| wanted.due).min()
     }
 
     /// Retries the next replica if it is due at `now`.
-    pub(super) fn retry_due(&self, now: Monotonic) {
+    pub(super) fn retry_due(&self, now: MonotonicClock) {
         let Some((partition, wanted)) = self.first_due(now) else {
             return;
         };
@@ -130,7 +130,7 @@ impl LogManager {
         }
     }
 
-    fn first_due(&self, now: Monotonic) -> Option<(TopicPartition, PendingRetry)> {
+    fn first_due(&self, now: MonotonicClock) -> Option<(TopicPartition, PendingRetry)> {
         let wanted = self.retries.wanted.lock();
         let due = wanted.iter().filter(|(_, wanted)| wanted.due <= now);
         let first = due.min_by_key(|(id, wanted)| (wanted.due, **id));
@@ -138,7 +138,7 @@ impl LogManager {
     }
 
     /// Doubles the replica's backoff, and applies the same delay to the others that lack the same resource.
-    fn postpone(&self, partition: TopicPartition, error: &StorageError, now: Monotonic) {
+    fn postpone(&self, partition: TopicPartition, error: &StorageError, now: MonotonicClock) {
         let full = match error {
             StorageError::NoSpace { path, .. } => {
                 let home = self.directories.iter().find(|home| path.starts_with(home.path()));

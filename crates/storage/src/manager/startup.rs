@@ -14,20 +14,20 @@ use std::{
     },
 };
 
-use damage::{put_aside, refuse_holes, restore_identity, return_identified, tell_loss};
+use damage::{log_loss, reject_holes, rename_to_stray, restore_identity, return_identified};
 use parking_lot::RwLock;
 use protocol::{BrokerEpoch, Offset, TopicPartition};
 
 use super::claims::ReplicaCopy;
-use super::cleaner::Cleaners;
+use super::cleaner::CleanerThreads;
 use super::deletion_clock::wall_clock_ms;
-use super::directory::{CheckpointedOffsets, DataDirectory, Found};
-use super::names::Suffix;
-use super::retry::Retries;
+use super::directory::{CheckpointedOffsets, DataDirectory, DirectoryStartupState};
+use super::names::DirectorySuffix;
+use super::retry::OpenRetryQueue;
 use super::strays::StrayReason;
 use super::{
-    Background, HostedLog, LogManager, ManagerConfig, Monotonic, NameLocks, Offline, OpenError, Replicas,
-    closed_segments, moving, names,
+    BackgroundThread, HostedLog, LogManager, LogManagerConfig, MonotonicClock, OfflineReplica, OpenError,
+    PartitionNameLocks, ReplicaRegistry, closed_segments, moving, names,
 };
 use crate::error::StorageError;
 use crate::flush::Flusher;
@@ -70,7 +70,7 @@ pub struct StartupReport {
 }
 
 /// The result of loading a partition directory.
-enum Loaded {
+enum PartitionLoadResult {
     Open(TopicPartition, Arc<Log>, RecoveryReport),
     Failed(TopicPartition, StorageError),
     Unidentified(PathBuf),
@@ -126,10 +126,10 @@ impl LogManager {
     /// Opens a broker's log directories and their logs, formatting empty directories. Fails before changing anything if
     /// a directory belongs to another node or cluster, is in use by another process, is non-empty without a
     /// `meta.properties`, or has the same id as another.
-    pub fn open(config: ManagerConfig, boot_id: &str) -> Result<(Arc<Self>, StartupReport), OpenError> {
+    pub fn open(config: LogManagerConfig, boot_id: &str) -> Result<(Arc<Self>, StartupReport), OpenError> {
         let limit = descriptors::raise_limit();
-        let bell = Arc::new(DirectoryChangeNotifier::default());
-        let (opened, mut offline_directories) = open_directories(&config, &bell)?;
+        let notifier = Arc::new(DirectoryChangeNotifier::default());
+        let (opened, mut offline_directories) = open_directories(&config, &notifier)?;
         let (mut directories, mut found) = (Vec::new(), Vec::new());
         for directory in opened {
             match directory.take_over(config.cluster_id.as_ref(), boot_id) {
@@ -148,7 +148,7 @@ impl LogManager {
             .map(|(path, error)| (path.clone(), error.to_string()))
             .collect();
         let mut report = StartupReport::new(&found, offline_directories);
-        let cleaners = Cleaners::new(config.cleaner.clone());
+        let cleaners = CleanerThreads::new(config.cleaner.clone());
         let manager = Self {
             flusher: Flusher::new(config.flush_threads).map_err(OpenError::Threads)?,
             config,
@@ -156,14 +156,14 @@ impl LogManager {
             unusable,
             boot_id: boot_id.to_owned(),
             broker_epoch: parking_lot::Mutex::default(),
-            bell,
-            replicas: RwLock::new(Replicas::default()),
-            names: NameLocks::default(),
-            wishes: moving::PreferredLogDirs::default(),
-            remover: super::remover::Remover::default(),
+            notifier,
+            replicas: RwLock::new(ReplicaRegistry::default()),
+            names: PartitionNameLocks::default(),
+            requested_changes: moving::PreferredLogDirs::default(),
+            remover: super::remover::DirectoryRemover::default(),
             aside: parking_lot::Mutex::default(),
-            retries: Retries::default(),
-            background: Background::default(),
+            retries: OpenRetryQueue::default(),
+            background: BackgroundThread::default(),
             cleaners,
         };
         manager.load_all(&found, &mut report)?;
@@ -181,7 +181,7 @@ impl LogManager {
         }
         for directory in 0..manager.directories.len() {
             match manager.checkpoint_directory(directory) {
-                Err(error) if error.is_exhaustion() => tracing::warn!(%error, "checkpoint put off"),
+                Err(error) if error.is_exhaustion() => tracing::warn!(%error, "postponed the checkpoint"),
                 // Only this directory and its replicas are offline.
                 Err(error) if error.is_failing_disk() => {}
                 other => other?,
@@ -208,7 +208,7 @@ impl LogManager {
         Ok((Arc::new(manager), report))
     }
 
-    fn load_all(&self, found: &[Found], report: &mut StartupReport) -> Result<(), OpenError> {
+    fn load_all(&self, found: &[DirectoryStartupState], report: &mut StartupReport) -> Result<(), OpenError> {
         let mut futures = Vec::new();
         std::thread::scope(|scope| {
             let loads: Vec<_> = found
@@ -226,7 +226,7 @@ impl LogManager {
                     Err(error) => return Err(error),
                 };
                 for (name, loaded) in loaded {
-                    if let Loaded::Future(partition, opened, dir) = loaded {
+                    if let PartitionLoadResult::Future(partition, opened, dir) = loaded {
                         futures.push((directory, name, partition, opened, dir));
                     } else {
                         self.register(directory, name, loaded, report);
@@ -247,8 +247,8 @@ impl LogManager {
     fn load_directory(
         &self,
         directory: usize,
-        found: &Found,
-    ) -> Result<Vec<(PartitionName, Loaded)>, OpenError> {
+        found: &DirectoryStartupState,
+    ) -> Result<Vec<(PartitionName, PartitionLoadResult)>, OpenError> {
         let home = &self.directories[directory];
         let mut listing = home.list()?;
         return_identified(home, &mut listing);
@@ -259,10 +259,14 @@ impl LogManager {
         let mut futures = Vec::new();
         for (suffix, path) in listing.suffixed {
             match suffix {
-                Suffix::New => fs::remove_dir_all(&path).map_err(StorageError::io("remove", &path))?,
-                Suffix::Delete => self.schedule_removal(path, Monotonic::now()),
-                Suffix::Stray => self.note_aside(&path, directory),
-                Suffix::Future => futures.extend(self.load_future(home, &path, found.clean.is_some())),
+                DirectorySuffix::New => {
+                    fs::remove_dir_all(&path).map_err(StorageError::io("remove", &path))?
+                }
+                DirectorySuffix::Delete => self.schedule_removal(path, MonotonicClock::now()),
+                DirectorySuffix::Stray => self.record_stray(&path, directory),
+                DirectorySuffix::Future => {
+                    futures.extend(self.load_future(home, &path, found.clean.is_some()))
+                }
             }
         }
         let loaded = in_parallel(
@@ -270,21 +274,26 @@ impl LogManager {
             &listing.partitions,
             |name| {
                 let loaded = self.load_partition(home, name, &checkpoints, found.clean.is_some());
-                refuse_holes(home, name, loaded, closed.get(name))
+                reject_holes(home, name, loaded, closed.get(name))
             },
         );
         for (name, loaded) in listing.partitions.iter().zip(&loaded) {
             match loaded {
-                Loaded::Failed(..) => home.keep_offline(name, checkpoints.of(name)),
+                PartitionLoadResult::Failed(..) => home.keep_offline(name, checkpoints.of(name)),
                 // Nothing can be served from it, so it counts as missing.
-                Loaded::Empty | Loaded::Unidentified(_) if checkpoints.recovery_points.contains_key(name) => {
+                PartitionLoadResult::Empty | PartitionLoadResult::Unidentified(_)
+                    if checkpoints.recovery_points.contains_key(name) =>
+                {
                     home.miss(name, checkpoints.of(name));
                 }
                 // It could not be renamed, and may belong to any topic.
-                Loaded::Unidentified(path) if *path == home.partition_dir(name) => {
+                PartitionLoadResult::Unidentified(path) if *path == home.partition_dir(name) => {
                     home.miss(name, checkpoints.of(name));
                 }
-                Loaded::Empty | Loaded::Unidentified(_) | Loaded::Open(..) | Loaded::Future(..) => {}
+                PartitionLoadResult::Empty
+                | PartitionLoadResult::Unidentified(_)
+                | PartitionLoadResult::Open(..)
+                | PartitionLoadResult::Future(..) => {}
             }
         }
         Ok(listing
@@ -301,13 +310,13 @@ impl LogManager {
         home: &DataDirectory,
         dir: &Path,
         clean_shutdown: bool,
-    ) -> Option<(PartitionName, Loaded)> {
+    ) -> Option<(PartitionName, PartitionLoadResult)> {
         let name = dir
             .file_name()
             .and_then(|name| name.to_str())
             .and_then(names::parse_future);
         let (Some(name), Ok(Some(topic_id))) = (name, partition_metadata::load(dir)) else {
-            self.schedule_removal(dir.to_owned(), Monotonic::now());
+            self.schedule_removal(dir.to_owned(), MonotonicClock::now());
             return None;
         };
         let partition = TopicPartition::new(topic_id, name.1);
@@ -323,7 +332,10 @@ impl LogManager {
         if let Err(error) = &opened {
             home.health().note(error);
         }
-        Some((name, Loaded::Future(partition, opened, dir.to_owned())))
+        Some((
+            name,
+            PartitionLoadResult::Future(partition, opened, dir.to_owned()),
+        ))
     }
 
     fn load_partition(
@@ -332,12 +344,12 @@ impl LogManager {
         name: &PartitionName,
         checkpoints: &CheckpointedOffsets,
         clean_shutdown: bool,
-    ) -> Loaded {
+    ) -> PartitionLoadResult {
         let dir = home.partition_dir(name);
         let known = checkpoints.topic_ids.get(name).copied();
         let (topic_id, restored) = match partition_metadata::load(&dir) {
             Ok(Some(topic_id)) => (topic_id, false),
-            Ok(None) if fs::remove_dir(&dir).is_ok() => return Loaded::Empty,
+            Ok(None) if fs::remove_dir(&dir).is_ok() => return PartitionLoadResult::Empty,
             unidentified @ (Ok(None) | Err(PartitionMetadataError::Malformed { .. })) => {
                 let reason = unidentified.map_or_else(
                     |error| error.to_string(),
@@ -345,20 +357,20 @@ impl LogManager {
                 );
                 match known.filter(|&known| restore_identity(&dir, known, &reason)) {
                     Some(topic_id) => (topic_id, true),
-                    None => return put_aside(home, name, &dir, StrayReason::Unidentified, &reason),
+                    None => return rename_to_stray(home, name, &dir, StrayReason::Unidentified, &reason),
                 }
             }
             Err(error @ PartitionMetadataError::Io { .. }) => {
                 tracing::error!(%error, "the partition's identity cannot be read; it stays closed");
                 let PartitionMetadataError::Io { path, source } = error else {
-                    return Loaded::Unidentified(dir);
+                    return PartitionLoadResult::Unidentified(dir);
                 };
                 let error = StorageError::io("read", &path)(source);
                 return match known {
                     Some(known) if error.is_exhaustion() => {
-                        Loaded::Failed(TopicPartition::new(known, name.1), error)
+                        PartitionLoadResult::Failed(TopicPartition::new(known, name.1), error)
                     }
-                    _ => Loaded::Unidentified(dir),
+                    _ => PartitionLoadResult::Unidentified(dir),
                 };
             }
         };
@@ -377,7 +389,7 @@ impl LogManager {
                 if let Err(error) = log.close(false) {
                     tracing::debug!(dir = %dir.display(), %error, "cannot close an unused log");
                 }
-                put_aside(
+                rename_to_stray(
                     home,
                     name,
                     &dir,
@@ -387,26 +399,32 @@ impl LogManager {
             }
             Ok((log, report)) => {
                 if report.lost {
-                    tell_loss(name, &log, offsets.recovery_point);
+                    log_loss(name, &log, offsets.recovery_point);
                 }
                 if let Some(offset) = offsets.first_dirty {
                     log.restore_first_dirty_offset(offset);
                 }
                 log.live_in(Arc::clone(home.health()));
-                Loaded::Open(partition, Arc::new(log), report)
+                PartitionLoadResult::Open(partition, Arc::new(log), report)
             }
             Err(error) => {
                 tracing::error!(dir = %dir.display(), %error, "replica is offline");
                 home.health().note(&error);
-                Loaded::Failed(partition, error)
+                PartitionLoadResult::Failed(partition, error)
             }
         }
     }
 
-    fn register(&self, directory: usize, name: PartitionName, loaded: Loaded, report: &mut StartupReport) {
+    fn register(
+        &self,
+        directory: usize,
+        name: PartitionName,
+        loaded: PartitionLoadResult,
+        report: &mut StartupReport,
+    ) {
         let mut replicas = self.replicas.write();
         match loaded {
-            Loaded::Open(partition, log, recovery) => {
+            PartitionLoadResult::Open(partition, log, recovery) => {
                 report.scanned_bytes += recovery.scanned_bytes;
                 report.rewritten_bytes += recovery.rewritten_bytes;
                 report.bytes_cut += recovery.bytes_cut;
@@ -417,8 +435,8 @@ impl LogManager {
                 }
                 replicas.claim(partition, ReplicaCopy::Open(HostedLog { log, name, directory }));
             }
-            Loaded::Failed(partition, error) => {
-                let offline = Offline {
+            PartitionLoadResult::Failed(partition, error) => {
+                let offline = OfflineReplica {
                     dir: self.directories[directory].partition_dir(&name),
                     name,
                     directory,
@@ -428,13 +446,13 @@ impl LogManager {
                 report.failed.push((partition, error));
                 replicas.claim(partition, ReplicaCopy::Closed(offline));
             }
-            Loaded::Unidentified(path) => {
+            PartitionLoadResult::Unidentified(path) => {
                 if path != self.directories[directory].partition_dir(&name) {
-                    self.note_aside(&path, directory);
+                    self.record_stray(&path, directory);
                 }
                 report.unidentified.push(path);
             }
-            Loaded::Empty | Loaded::Future(..) => {}
+            PartitionLoadResult::Empty | PartitionLoadResult::Future(..) => {}
         }
     }
 
@@ -461,9 +479,9 @@ impl LogManager {
                 }
                 if stale || replicas.futures.contains_key(&partition) {
                     if let Err(error) = log.close(false) {
-                        tracing::debug!(%partition, %error, "a future log did not close");
+                        tracing::debug!(%partition, %error, "failed to close a future log");
                     }
-                    self.schedule_removal(dir, Monotonic::now());
+                    self.schedule_removal(dir, MonotonicClock::now());
                     return;
                 }
                 replicas
@@ -472,10 +490,10 @@ impl LogManager {
             }
             Err(error) if is_copy => {
                 tracing::warn!(dir = %dir.display(), %error, "cannot open a future log; cancelling its move");
-                self.schedule_removal(dir, Monotonic::now());
+                self.schedule_removal(dir, MonotonicClock::now());
             }
             Err(error) => {
-                let offline = Offline {
+                let offline = OfflineReplica {
                     name,
                     directory,
                     dir,
@@ -492,11 +510,11 @@ impl LogManager {
 impl LogManager {
     /// The offset up to which the partition's current log is compacted; the highest one if it is contested. Tombstones
     /// below it may be gone, so a future log that ends earlier would keep deleted keys.
-    fn compacted_to(&self, replicas: &Replicas, partition: TopicPartition) -> Option<Offset> {
+    fn compacted_to(&self, replicas: &ReplicaRegistry, partition: TopicPartition) -> Option<Offset> {
         if let Some(hosted) = replicas.hosted.get(&partition) {
             return hosted.log.first_dirty_offset();
         }
-        let of_offline = |offline: &Offline| {
+        let of_offline = |offline: &OfflineReplica| {
             let home = &self.directories[offline.directory];
             home.offline_offsets(&offline.name).first_dirty
         };
@@ -517,9 +535,9 @@ impl LogManager {
 }
 
 impl StartupReport {
-    fn new(found: &[Found], offline_directories: Vec<(PathBuf, OpenError)>) -> Self {
-        let used: Vec<&Found> = found.iter().filter(|found| !found.new).collect();
-        let epoch = |found: &Found| found.clean.as_ref().and_then(|clean| clean.broker_epoch);
+    fn new(found: &[DirectoryStartupState], offline_directories: Vec<(PathBuf, OpenError)>) -> Self {
+        let used: Vec<&DirectoryStartupState> = found.iter().filter(|found| !found.new).collect();
+        let epoch = |found: &DirectoryStartupState| found.clean.as_ref().and_then(|clean| clean.broker_epoch);
         let first_epoch = used.first().and_then(|found| epoch(found));
         Self {
             damaged: Vec::new(),
@@ -538,17 +556,17 @@ impl StartupReport {
     }
 }
 
-type Failing = Vec<(PathBuf, OpenError)>;
+type FailedDirectories = Vec<(PathBuf, OpenError)>;
 
 /// Validates the identity of all directories before changing any. A directory on a failed disk is skipped if another is
 /// usable.
 fn open_directories(
-    config: &ManagerConfig,
-    bell: &Arc<DirectoryChangeNotifier>,
-) -> Result<(Vec<DataDirectory>, Failing), OpenError> {
-    let (mut opened, mut failing) = (Vec::new(), Failing::new());
+    config: &LogManagerConfig,
+    notifier: &Arc<DirectoryChangeNotifier>,
+) -> Result<(Vec<DataDirectory>, FailedDirectories), OpenError> {
+    let (mut opened, mut failing) = (Vec::new(), FailedDirectories::new());
     for path in &config.log_dirs {
-        match DataDirectory::open(path, config.cluster_id.as_ref(), config.node_id, bell) {
+        match DataDirectory::open(path, config.cluster_id.as_ref(), config.node_id, notifier) {
             Ok(directory) => opened.push(directory),
             Err(error) => leave_out(&mut failing, path, error)?,
         }
@@ -556,12 +574,12 @@ fn open_directories(
     if opened.is_empty() {
         return Err(none_usable(failing));
     }
-    refuse_copies(&opened)?;
+    reject_copies(&opened)?;
     Ok((opened, failing))
 }
 
 /// Rejects two directories with the same id, which the metadata could not tell apart.
-fn refuse_copies(directories: &[DataDirectory]) -> Result<(), OpenError> {
+fn reject_copies(directories: &[DataDirectory]) -> Result<(), OpenError> {
     for (at, second) in directories.iter().enumerate() {
         if let Some(first) = directories[..at].iter().find(|first| first.id() == second.id()) {
             return Err(OpenError::SameId {
@@ -575,7 +593,7 @@ fn refuse_copies(directories: &[DataDirectory]) -> Result<(), OpenError> {
 }
 
 /// Records a directory on a failed disk. Any other error aborts startup.
-fn leave_out(failing: &mut Failing, path: &Path, error: OpenError) -> Result<(), OpenError> {
+fn leave_out(failing: &mut FailedDirectories, path: &Path, error: OpenError) -> Result<(), OpenError> {
     if !error.is_failing_disk() {
         return Err(error);
     }
@@ -584,7 +602,7 @@ fn leave_out(failing: &mut Failing, path: &Path, error: OpenError) -> Result<(),
     Ok(())
 }
 
-fn none_usable(failing: Failing) -> OpenError {
+fn none_usable(failing: FailedDirectories) -> OpenError {
     let first = failing.into_iter().next().map(|(_, error)| error);
     first.unwrap_or(OpenError::NoDirectory)
 }

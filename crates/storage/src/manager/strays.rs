@@ -4,7 +4,7 @@
 //! Metadata that omits a replica may itself be wrong, for example if the quorum is empty or was restored from a backup.
 //! So the directory is only renamed to `topic-N.<id>-stray`, and a small file in it records the reason. If the metadata
 //! assigns the replica again, the directory is renamed back. Otherwise [`LogManager::aside`] lists it until
-//! [`LogManager::topic_deleted`] or [`LogManager::remove_aside`] removes it.
+//! [`LogManager::topic_deleted`] or [`LogManager::remove_stray`] removes it.
 
 use std::{
     fmt, fs,
@@ -16,10 +16,10 @@ use std::{
 use protocol::{DirectoryId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
 
 use super::{
-    LogManager, Monotonic, Offline,
+    LogManager, MonotonicClock, OfflineReplica,
     deletion_clock::wall_clock_ms,
     directory::PartitionOffsets,
-    names::{self, Suffix},
+    names::{self, DirectorySuffix},
 };
 use crate::error::StorageError;
 use crate::format::checkpoint::PartitionName;
@@ -47,7 +47,7 @@ pub enum StrayReason {
     NameTaken,
     /// The metadata named another log directory, or did not select one of several copies. It is restored if the
     /// metadata names this directory.
-    LiesElsewhere,
+    InOtherDirectory,
     /// The replica was damaged, lost or failed, and was rebuilt once nothing depended on it. It is never restored.
     Damaged,
     /// The replica moved to another log directory, and the new copy is not yet known to be safe.
@@ -61,7 +61,7 @@ impl StrayReason {
         Self::UnknownToMetadata,
         Self::Unidentified,
         Self::NameTaken,
-        Self::LiesElsewhere,
+        Self::InOtherDirectory,
         Self::Damaged,
         Self::MovedAway,
     ];
@@ -73,7 +73,7 @@ impl StrayReason {
             Self::UnknownToMetadata | Self::Reassigned => "unknown-to-metadata",
             Self::Unidentified => "unidentified",
             Self::NameTaken => "name-taken",
-            Self::LiesElsewhere => "lies-elsewhere",
+            Self::InOtherDirectory => "lies-elsewhere",
             Self::Damaged => "damaged",
             Self::MovedAway => "moved-away",
             Self::Superseded => "superseded",
@@ -92,7 +92,7 @@ impl fmt::Display for StrayReason {
             Self::Reassigned => "the replica was reassigned, and the other replicas are not all in sync yet",
             Self::Unidentified => "its topic id is unknown",
             Self::NameTaken => "another topic's replica took its name",
-            Self::LiesElsewhere => "the metadata did not have the replica in this log directory",
+            Self::InOtherDirectory => "the metadata did not have the replica in this log directory",
             Self::Damaged => "it was damaged, and the replica was rebuilt",
             Self::MovedAway => "the replica moved to another log directory",
             Self::Superseded => "the partition was recovered with an empty log; no replica has these records",
@@ -103,7 +103,7 @@ impl fmt::Display for StrayReason {
 /// A stray replica's directory.
 #[derive(Clone, Debug)]
 pub struct StrayLog {
-    /// The directory name, which [`LogManager::remove_aside`] takes.
+    /// The directory name, which [`LogManager::remove_stray`] takes.
     pub name: String,
     /// The directory's path.
     pub path: PathBuf,
@@ -143,7 +143,7 @@ impl StrayLog {
         let (topic, partition) = note
             .as_ref()
             .and_then(|note| note.partition.clone())
-            .or_else(|| names::parse_suffixed(&name, Suffix::Stray))
+            .or_else(|| names::parse_suffixed(&name, DirectorySuffix::Stray))
             .unzip();
         let reason = match topic_id {
             Some(_) => StrayReason::UnknownToMetadata,
@@ -186,7 +186,7 @@ impl StrayLog {
             | StrayReason::Reassigned
             | StrayReason::Unidentified
             | StrayReason::NameTaken => true,
-            StrayReason::LiesElsewhere
+            StrayReason::InOtherDirectory
             | StrayReason::MovedAway
             | StrayReason::Damaged
             | StrayReason::Superseded => false,
@@ -303,7 +303,7 @@ pub(super) fn forget_reason(dir: &Path) {
     }
 }
 
-/// The error of [`LogManager::remove_aside`].
+/// The error of [`LogManager::remove_stray`].
 #[derive(Debug, thiserror::Error)]
 pub enum RemoveStrayError {
     /// No stray replica has this name.
@@ -317,7 +317,7 @@ pub enum RemoveStrayError {
 impl LogManager {
     /// Lists the stray replicas in the online log directories, oldest first. Not blocking.
     pub fn aside(&self) -> Vec<StrayLog> {
-        self.aside_where(|_| true)
+        self.strays_where(|_| true)
     }
 
     /// The sizes of the directory's strays that are used again if their partition is assigned to this broker: at most
@@ -336,7 +336,7 @@ impl LogManager {
     }
 
     /// Like [`LogManager::aside`], but filtered, because there may be as many strays as replicas.
-    fn aside_where(&self, is_wanted: impl Fn(&StrayLog) -> bool) -> Vec<StrayLog> {
+    fn strays_where(&self, is_wanted: impl Fn(&StrayLog) -> bool) -> Vec<StrayLog> {
         let online = self.online_directories();
         let aside = self.aside.lock();
         let wanted = aside
@@ -349,32 +349,32 @@ impl LogManager {
     }
 
     /// Permanently removes the stray with this name. Its files are deleted in the background.
-    pub fn remove_aside(&self, name: &str) -> Result<StrayLog, RemoveStrayError> {
-        let Some(log) = self.aside_where(|log| log.name == name).pop() else {
+    pub fn remove_stray(&self, name: &str) -> Result<StrayLog, RemoveStrayError> {
+        let Some(log) = self.strays_where(|log| log.name == name).pop() else {
             return Err(RemoveStrayError::Unknown(name.to_owned()));
         };
-        self.discard_aside(&log, false)?;
+        self.discard_strays(&log, false)?;
         Ok(log)
     }
 
     /// Removes the strays of a topic that the metadata has deleted. Blocking.
     pub fn topic_deleted(&self, topic_id: TopicId) -> Result<(), StorageError> {
-        let of_topic = self.aside_where(|log| log.topic_id == Some(topic_id));
+        let of_topic = self.strays_where(|log| log.topic_id == Some(topic_id));
         of_topic
             .iter()
-            .map(|log| self.discard_aside(log, true))
+            .map(|log| self.discard_strays(log, true))
             .fold(Ok(()), Result::and)
     }
 
     /// Adds a directory to the list of strays.
-    pub(super) fn note_aside(&self, path: &Path, directory: usize) {
+    pub(super) fn record_stray(&self, path: &Path, directory: usize) {
         let log = StrayLog::load(path, self.directories[directory].id());
         self.aside.lock().push(log);
     }
 
     /// Renames a stray for removal. `counts` is true for a topic deletion, which also deletes the replica itself, so
     /// that the next startup does not report it as missing.
-    fn discard_aside(&self, log: &StrayLog, counts: bool) -> Result<(), StorageError> {
+    fn discard_strays(&self, log: &StrayLog, counts: bool) -> Result<(), StorageError> {
         let Some(home) = self.online(log.directory).map(|at| &self.directories[at]) else {
             return Err(StorageError::Offline {
                 directory: log.directory,
@@ -394,7 +394,7 @@ impl LogManager {
                     remove_durably(&identity).map_err(StorageError::io("remove", &identity))?;
                 }
                 tracing::info!(dir = %log.path.display(), bytes = log.bytes, "removed a stray replica");
-                self.schedule_removal(to, Monotonic::now());
+                self.schedule_removal(to, MonotonicClock::now());
             }
         }
         self.aside.lock().retain(|other| other.path != log.path);
@@ -414,7 +414,7 @@ impl LogManager {
             log.is_of(partition, name)
                 && !matches!(log.reason, StrayReason::Damaged | StrayReason::Superseded)
         };
-        let mut candidates = self.aside_where(may_return);
+        let mut candidates = self.strays_where(may_return);
         let named = candidates.iter().rposition(|log| Some(log.directory) == home);
         let Some(at) = named.or_else(|| candidates.iter().rposition(StrayLog::was_the_replica)) else {
             return Ok(None);
@@ -446,7 +446,7 @@ impl LogManager {
         };
         home.keep_offline(name, offsets);
         // From here on it is the replica, whether it opens or not.
-        let offline = Offline {
+        let offline = OfflineReplica {
             name: name.clone(),
             directory,
             dir,
@@ -461,7 +461,7 @@ impl LogManager {
     /// Removes the old copies of replicas that have moved to another directory and are intact there. They are left over
     /// if the process stopped or a disk operation failed before their removal.
     pub(super) fn discard_moved_away_copies(&self) {
-        for aside in self.aside_where(|log| log.reason == StrayReason::MovedAway) {
+        for aside in self.strays_where(|log| log.reason == StrayReason::MovedAway) {
             let id = aside.topic_id.zip(aside.partition);
             let partition = id.map(|(topic_id, index)| TopicPartition::new(topic_id, index));
             let hosted = partition.and_then(|id| self.replicas.read().hosted.get(&id).cloned());
@@ -473,7 +473,7 @@ impl LogManager {
             if home.id() != aside.directory
                 && has_all
                 && home.sync().is_ok()
-                && let Err(error) = self.discard_aside(&aside, false)
+                && let Err(error) = self.discard_strays(&aside, false)
             {
                 tracing::warn!(dir = %aside.path.display(), %error, "cannot remove the old copy of a moved log");
             }

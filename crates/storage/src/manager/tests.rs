@@ -15,7 +15,7 @@ use super::*;
 use crate::format::checkpoint::RECOVERY_POINTS;
 use crate::format::{checkpoint, meta_properties, partition_metadata};
 use crate::log::{AppendOutcome, LeaderAppend, ReadRequest};
-use crate::producers::{Origin, Permit};
+use crate::producers::{AppendOrigin, TransactionPermit};
 
 mod claims;
 mod cleaning;
@@ -32,10 +32,10 @@ mod strays;
 
 const BOOT: &str = "boot-1";
 
-fn config(dir: &Path) -> ManagerConfig {
-    ManagerConfig {
+fn config(dir: &Path) -> LogManagerConfig {
+    LogManagerConfig {
         flush_threads: 1,
-        ..ManagerConfig::new(vec![dir.to_owned()], BrokerId(1))
+        ..LogManagerConfig::new(vec![dir.to_owned()], BrokerId(1))
     }
 }
 
@@ -81,7 +81,7 @@ fn append(log: &Log, value: &str) -> Offset {
             leader_epoch: LeaderEpoch(0),
             now_ms: 1_000,
             log_append_time: None,
-            origin: Origin::Client(Permit::Inside),
+            origin: AppendOrigin::Client(TransactionPermit::Inside),
         })
         .expect("append");
     match outcome {

@@ -2,7 +2,7 @@
 //!
 //! The first batch of a transaction is accepted only if the coordinator has added the partition. Otherwise no marker
 //! would be written here, and consumers would wait forever. The transaction may end between that verification and the
-//! append. So the caller takes a [`TransactionGuard`] before verifying, and the append checks whether a marker has
+//! append. So the caller takes a [`VerificationGuard`] before verifying, and the append checks whether a marker has
 //! arrived since. A batch is therefore never appended after the end of its own transaction.
 
 use protocol::{
@@ -14,30 +14,30 @@ use super::{ProducerState, SequenceCheck, SequenceError};
 
 /// The source of a leader append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Origin {
+pub enum AppendOrigin {
     /// A producer. Its sequence is validated and duplicates are detected.
-    Client(Permit),
+    Client(TransactionPermit),
     /// A coordinator that writes its own records, such as committed offsets. In a transaction they carry the producer's
     /// id and epoch. Every batch has sequence 0, and none is treated as a duplicate.
-    Coordinator(Permit),
+    Coordinator(TransactionPermit),
     /// A transaction coordinator that writes a marker: one batch from [`EndMarker::batch`].
     Marker(TransactionVersion),
 }
 
 /// Whether a batch may begin a transaction in the partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Permit {
+pub enum TransactionPermit {
     /// It may not. The batch is non-transactional or belongs to a transaction that is already open here.
     Inside,
     /// The coordinator verified the partition after this guard was taken.
-    Begin(TransactionGuard),
+    Begin(VerificationGuard),
     /// Verification was skipped because `transaction.partition.verification.enable` is off.
     Unverified,
 }
 
 /// Records when a verification with the coordinator began. It is free to create and drop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TransactionGuard {
+pub struct VerificationGuard {
     producer_id: ProducerId,
     epoch: ProducerEpoch,
     version: TransactionVersion,
@@ -46,7 +46,7 @@ pub struct TransactionGuard {
     taken_at: Offset,
 }
 
-impl TransactionGuard {
+impl VerificationGuard {
     /// The leader epoch in which the guard was taken. It is valid only in that epoch.
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.leader_epoch
@@ -56,11 +56,11 @@ impl TransactionGuard {
 /// The verification that a transactional batch needs before it is appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransactionVerification {
-    /// Nothing: the producer's transaction is open here. Append with [`Permit::Inside`].
+    /// Nothing: the producer's transaction is open here. Append with [`TransactionPermit::Inside`].
     Open,
     /// Ask the coordinator whether the partition belongs to the transaction (or have it added), then append with
-    /// [`Permit::Begin`].
-    Ask(TransactionGuard),
+    /// [`TransactionPermit::Begin`].
+    Ask(VerificationGuard),
 }
 
 /// The reason why a batch failed transaction validation.
@@ -104,9 +104,9 @@ pub enum TransactionError {
     },
     /// On the wire: `NOT_LEADER_OR_FOLLOWER`: the batch may be sent again.
     #[error(
-        "the coordinator was asked in leader epoch {taken_in}, but the current leader epoch is {leader_epoch}"
+        "the transaction was verified in leader epoch {taken_in}, but the current leader epoch is {leader_epoch}"
     )]
-    LedAnew {
+    NewLeadership {
         /// The guard's leader epoch.
         taken_in: LeaderEpoch,
         /// The append's leader epoch.
@@ -145,7 +145,7 @@ impl ProducerState {
         Ok(if is_open {
             TransactionVerification::Open
         } else {
-            TransactionVerification::Ask(TransactionGuard {
+            TransactionVerification::Ask(VerificationGuard {
                 producer_id,
                 epoch,
                 version,
@@ -160,10 +160,10 @@ impl ProducerState {
         &self,
         header: &BatchHeader,
         marker: Option<EndMarker>,
-        origin: Origin,
+        origin: AppendOrigin,
         leader_epoch: LeaderEpoch,
     ) -> Result<SequenceCheck, ProducerError> {
-        let is_marker = matches!(origin, Origin::Marker(_));
+        let is_marker = matches!(origin, AppendOrigin::Marker(_));
         if header.is_control() != is_marker {
             return Err(TransactionError::ControlRecords.into());
         }
@@ -171,12 +171,12 @@ impl ProducerState {
             return Ok(SequenceCheck::New);
         };
         let permit = match origin {
-            Origin::Marker(version) => {
+            AppendOrigin::Marker(version) => {
                 let marker = marker.ok_or(TransactionError::ControlRecords)?;
                 self.check_marker(producer_id, header.producer_epoch, marker, version)?;
                 return Ok(SequenceCheck::New);
             }
-            Origin::Client(permit) => {
+            AppendOrigin::Client(permit) => {
                 let checked = self.check(header)?;
                 if checked != SequenceCheck::New {
                     return Ok(checked);
@@ -184,7 +184,7 @@ impl ProducerState {
                 self.check_beginning(producer_id, header, permit)?;
                 permit
             }
-            Origin::Coordinator(permit) => {
+            AppendOrigin::Coordinator(permit) => {
                 self.check_epoch(producer_id, header.producer_epoch)?;
                 permit
             }
@@ -219,9 +219,10 @@ impl ProducerState {
         &self,
         producer_id: ProducerId,
         header: &BatchHeader,
-        permit: Permit,
+        permit: TransactionPermit,
     ) -> Result<(), SequenceError> {
-        let is_v2 = matches!(permit, Permit::Begin(guard) if guard.version == TransactionVersion::V2);
+        let is_v2 =
+            matches!(permit, TransactionPermit::Begin(guard) if guard.version == TransactionVersion::V2);
         if is_v2 && header.base_sequence != 0 && self.get(producer_id).is_none() {
             return Err(SequenceError::OutOfOrder {
                 producer_id,
@@ -236,15 +237,15 @@ impl ProducerState {
         &self,
         producer_id: ProducerId,
         header: &BatchHeader,
-        permit: Permit,
+        permit: TransactionPermit,
         leader_epoch: LeaderEpoch,
     ) -> Result<(), TransactionError> {
         // Markers written by other leaders do not invalidate guards here, so the open transaction may be later than the
         // verified one.
-        if let Permit::Begin(guard) = permit
+        if let TransactionPermit::Begin(guard) = permit
             && guard.leader_epoch != leader_epoch
         {
-            return Err(TransactionError::LedAnew {
+            return Err(TransactionError::NewLeadership {
                 taken_in: guard.leader_epoch,
                 leader_epoch,
             });
@@ -254,7 +255,7 @@ impl ProducerState {
         let is_current = known.is_some_and(|producer| producer.entry.epoch == header.producer_epoch);
         // A guard taken before a transaction ended verified that transaction, not the one open now. Under V1 both have
         // the same epoch.
-        let is_void = |guard: TransactionGuard| match known {
+        let is_void = |guard: VerificationGuard| match known {
             Some(producer) => is_current && producer.guards_void_at >= Some(guard.taken_at),
             None => self.expired_marker >= Some(guard.taken_at),
         };
@@ -263,7 +264,7 @@ impl ProducerState {
                 producer_id,
                 first_offset,
             }),
-            Some(_) if matches!(permit, Permit::Begin(guard) if is_void(guard)) => {
+            Some(_) if matches!(permit, TransactionPermit::Begin(guard) if is_void(guard)) => {
                 Err(TransactionError::NotBegun { producer_id })
             }
             Some(_) if is_current => Ok(()),
@@ -274,14 +275,16 @@ impl ProducerState {
             }),
             None if !header.is_transactional() => Ok(()),
             None => match permit {
-                Permit::Unverified => Ok(()),
-                Permit::Begin(guard)
+                TransactionPermit::Unverified => Ok(()),
+                TransactionPermit::Begin(guard)
                     if (guard.producer_id, guard.epoch) == (producer_id, header.producer_epoch)
                         && !is_void(guard) =>
                 {
                     Ok(())
                 }
-                Permit::Begin(_) | Permit::Inside => Err(TransactionError::NotBegun { producer_id }),
+                TransactionPermit::Begin(_) | TransactionPermit::Inside => {
+                    Err(TransactionError::NotBegun { producer_id })
+                }
             },
         }
     }

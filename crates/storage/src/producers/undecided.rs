@@ -13,11 +13,11 @@ pub(super) struct UndecidedTransactions {
     /// Transactions whose marker was not below the last reported high watermark.
     ended: BTreeSet<Offset>,
     /// The same, in the order of their markers.
-    markers: VecDeque<Ended>,
+    markers: VecDeque<EndedTransaction>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Ended {
+struct EndedTransaction {
     first: Offset,
     marker: Offset,
 }
@@ -38,7 +38,7 @@ impl UndecidedTransactions {
     pub(super) fn end(&mut self, first: Offset, marker: Offset) {
         self.open.remove(&first);
         self.ended.insert(first);
-        self.markers.push_back(Ended { first, marker });
+        self.markers.push_back(EndedTransaction { first, marker });
     }
 
     /// Drops the transactions whose markers are below `high_watermark` and therefore committed.

@@ -2,7 +2,7 @@
 //! `.txnindex`, if there are any, once it is sealed.
 //!
 //! A `read_committed` consumer must not miss one. So the file, or its absence, is trusted only if the segment's
-//! [`Summary`] confirms it. Otherwise it is rebuilt from the batches on first use.
+//! [`SegmentSummary`] confirms it. Otherwise it is rebuilt from the batches on first use.
 
 use std::{
     io,
@@ -11,61 +11,64 @@ use std::{
 
 use protocol::Offset;
 
-use super::{Segment, summary::Summary};
+use super::{Segment, summary::SegmentSummary};
 use crate::error::StorageError;
-use crate::format::{AbortedEntry, FileKind};
+use crate::format::{FileKind, TransactionIndexEntry};
 use crate::fs::disk;
 use crate::fs::durable_file::read_if_present;
 use crate::producers::ProducerState;
 
 /// Where a segment's aborted transactions are.
 #[derive(Debug)]
-pub(super) enum AbortedIndex {
+pub(super) enum AbortedTransactionIndex {
     /// All of them, in the order of their markers.
-    InMemory(Vec<AbortedEntry>),
+    InMemory(Vec<TransactionIndexEntry>),
     /// In the file, if there is one.
     InFile,
 }
 
-fn parse(bytes: &[u8]) -> Option<Vec<AbortedEntry>> {
+fn parse(bytes: &[u8]) -> Option<Vec<TransactionIndexEntry>> {
     bytes
-        .chunks(AbortedEntry::LEN)
-        .map(AbortedEntry::from_bytes)
+        .chunks(TransactionIndexEntry::LEN)
+        .map(TransactionIndexEntry::from_bytes)
         .collect()
 }
 
-fn encode(entries: &[AbortedEntry]) -> Vec<u8> {
+fn encode(entries: &[TransactionIndexEntry]) -> Vec<u8> {
     entries.iter().flat_map(|entry| entry.to_bytes()).collect()
 }
 
 impl Segment {
     /// Notes a transaction whose marker was just written to the active segment.
-    pub(crate) fn add_aborted(&self, entry: AbortedEntry) {
+    pub(crate) fn add_aborted(&self, entry: TransactionIndexEntry) {
         match &mut *self.aborted.write() {
-            AbortedIndex::InMemory(entries) => entries.push(entry),
-            AbortedIndex::InFile => {
+            AbortedTransactionIndex::InMemory(entries) => entries.push(entry),
+            AbortedTransactionIndex::InFile => {
                 debug_assert!(false, "an active segment has its aborted transactions in memory");
             }
         }
     }
 
     /// Replaces the segment's aborted transactions. The file is stale until the segment is sealed.
-    pub(crate) fn set_aborted(&self, entries: Vec<AbortedEntry>) {
-        *self.aborted.write() = AbortedIndex::InMemory(entries);
+    pub(crate) fn set_aborted(&self, entries: Vec<TransactionIndexEntry>) {
+        *self.aborted.write() = AbortedTransactionIndex::InMemory(entries);
     }
 
     /// Bytes that its transaction index takes or will take, as far as that is in memory.
     pub(super) fn aborted_bytes(&self) -> usize {
         match &*self.aborted.read() {
-            AbortedIndex::InMemory(entries) => entries.len() * AbortedEntry::LEN,
-            AbortedIndex::InFile => 0,
+            AbortedTransactionIndex::InMemory(entries) => entries.len() * TransactionIndexEntry::LEN,
+            AbortedTransactionIndex::InFile => 0,
         }
     }
 
     /// Calls `look` with the aborted transactions in marker order, rebuilding the index if necessary. Returns a "not
     /// found" error if the segment's files were removed or replaced.
-    pub(crate) fn with_aborted<T>(&self, look: impl FnOnce(&[AbortedEntry]) -> T) -> Result<T, StorageError> {
-        if let AbortedIndex::InMemory(entries) = &*self.aborted.read() {
+    pub(crate) fn with_aborted<T>(
+        &self,
+        look: impl FnOnce(&[TransactionIndexEntry]) -> T,
+    ) -> Result<T, StorageError> {
+        if let AbortedTransactionIndex::InMemory(entries) = &*self.aborted.read() {
             return Ok(look(entries));
         }
         if let Some(entries) = self.stored_aborted()? {
@@ -77,8 +80,8 @@ impl Segment {
     }
 
     /// Its aborted transactions, unless their index has to be rebuilt.
-    pub(crate) fn stored_aborted(&self) -> Result<Option<Vec<AbortedEntry>>, StorageError> {
-        if let AbortedIndex::InMemory(entries) = &*self.aborted.read() {
+    pub(crate) fn stored_aborted(&self) -> Result<Option<Vec<TransactionIndexEntry>>, StorageError> {
+        if let AbortedTransactionIndex::InMemory(entries) = &*self.aborted.read() {
             return Ok(Some(entries.clone()));
         }
         let path = self.path(FileKind::TransactionIndex);
@@ -88,7 +91,7 @@ impl Segment {
             .summary()?
             .is_some_and(|summary| summary.matches_aborted(&bytes));
         let mut aborted = self.aborted.write();
-        if let AbortedIndex::InMemory(entries) = &*aborted {
+        if let AbortedTransactionIndex::InMemory(entries) = &*aborted {
             return Ok(Some(entries.clone()));
         }
         if self.has_given_up_names() {
@@ -96,14 +99,17 @@ impl Segment {
         }
         if is_confirmed && bytes.is_empty() {
             // Most segments have none, and are not asked again.
-            *aborted = AbortedIndex::InMemory(Vec::new());
+            *aborted = AbortedTransactionIndex::InMemory(Vec::new());
         }
         drop(aborted);
         Ok(parse(&bytes).filter(|_| is_confirmed))
     }
 
     /// Derives its aborted transactions from the batches of `log`, and replaces the index and the summary.
-    pub(crate) fn rebuild_aborted(&self, log: &[Arc<Self>]) -> Result<Vec<AbortedEntry>, StorageError> {
+    pub(crate) fn rebuild_aborted(
+        &self,
+        log: &[Arc<Self>],
+    ) -> Result<Vec<TransactionIndexEntry>, StorageError> {
         let _turn = self.rebuilding.lock();
         if let Some(entries) = self.stored_aborted()? {
             return Ok(entries);
@@ -113,7 +119,7 @@ impl Segment {
         let (entries, newest) = self.scan_aborted(log)?;
         let _files = self.files.index_files.lock();
         let mut aborted = self.aborted.write();
-        if let AbortedIndex::InMemory(entries) = &*aborted {
+        if let AbortedTransactionIndex::InMemory(entries) = &*aborted {
             return Ok(entries.clone());
         }
         if self.has_given_up_names() || rewritten != self.rewritten.load(Ordering::Acquire) {
@@ -130,9 +136,9 @@ impl Segment {
             tracing::warn!(%error, "the rebuilt transaction index is kept in memory only");
         }
         // If the files could not be written, every read would scan the segment again.
-        let is_stored = written.is_ok() && self.write_summary(Summary::new(size, newest, &bytes));
+        let is_stored = written.is_ok() && self.write_summary(SegmentSummary::new(size, newest, &bytes));
         if entries.is_empty() || !is_stored {
-            *aborted = AbortedIndex::InMemory(entries.clone());
+            *aborted = AbortedTransactionIndex::InMemory(entries.clone());
         }
         Ok(entries)
     }
@@ -142,10 +148,13 @@ impl Segment {
     }
 
     /// [`Segment::with_aborted`], where that needs no file. Not blocking.
-    pub(crate) fn with_aborted_in_memory<T>(&self, look: impl FnOnce(&[AbortedEntry]) -> T) -> Option<T> {
+    pub(crate) fn with_aborted_in_memory<T>(
+        &self,
+        look: impl FnOnce(&[TransactionIndexEntry]) -> T,
+    ) -> Option<T> {
         match &*self.aborted.try_read()? {
-            AbortedIndex::InMemory(entries) => Some(look(entries)),
-            AbortedIndex::InFile => None,
+            AbortedTransactionIndex::InMemory(entries) => Some(look(entries)),
+            AbortedTransactionIndex::InFile => None,
         }
     }
 
@@ -167,7 +176,7 @@ impl Segment {
     }
 
     /// Its aborted transactions whose marker lies below `end`.
-    pub(crate) fn aborted_below(&self, end: Offset) -> Result<Vec<AbortedEntry>, StorageError> {
+    pub(crate) fn aborted_below(&self, end: Offset) -> Result<Vec<TransactionIndexEntry>, StorageError> {
         self.with_aborted(|entries| {
             let below = entries.iter().take_while(|entry| entry.last_offset < end);
             below.copied().collect()
@@ -177,7 +186,7 @@ impl Segment {
     /// Durably writes the in-memory entries to the file. Returns the file's contents, unless the entries are not in
     /// memory.
     pub(super) fn write_aborted(&self) -> Result<Option<Vec<u8>>, StorageError> {
-        let AbortedIndex::InMemory(entries) = &*self.aborted.read() else {
+        let AbortedTransactionIndex::InMemory(entries) = &*self.aborted.read() else {
             return Ok(None);
         };
         let bytes = encode(entries);
@@ -190,8 +199,8 @@ impl Segment {
     /// Frees the in-memory entries that are in the file.
     pub(super) fn drop_aborted(&self) {
         let mut aborted = self.aborted.write();
-        if matches!(&*aborted, AbortedIndex::InMemory(entries) if !entries.is_empty()) {
-            *aborted = AbortedIndex::InFile;
+        if matches!(&*aborted, AbortedTransactionIndex::InMemory(entries) if !entries.is_empty()) {
+            *aborted = AbortedTransactionIndex::InFile;
         }
     }
 }

@@ -7,26 +7,26 @@ use protocol::Offset;
 
 use super::Segment;
 use crate::error::StorageError;
-use crate::format::{FileKind, MAX_RELATIVE, TimeEntry};
+use crate::format::{FileKind, MAX_RELATIVE, TimeIndexEntry};
 use crate::fs::disk;
 use crate::index::SegmentIndexes;
-use crate::scan::Scanner;
+use crate::scan::BatchScanner;
 
 /// The largest timestamp (ms since 1970) and the last offset of the first batch that has it; `None` where no record has
 /// a timestamp.
-pub(crate) type Newest = Option<(i64, Offset)>;
+pub(crate) type MaxTimestamp = Option<(i64, Offset)>;
 
 /// A sealed segment's cached largest timestamp, with the rewrite count at which it was read.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CachedMaxTimestamp {
     rewritten: u64,
-    newest: Newest,
+    newest: MaxTimestamp,
 }
 
 impl Segment {
     /// The segment's largest timestamp. For a sealed segment, only one index entry is read, once, because an index may
     /// be megabytes.
-    pub(crate) fn newest(&self) -> Result<Newest, StorageError> {
+    pub(crate) fn newest(&self) -> Result<MaxTimestamp, StorageError> {
         if let Some(indexes) = &*self.indexes.read() {
             return Ok(indexes.newest());
         }
@@ -52,7 +52,7 @@ impl Segment {
     }
 
     /// The largest timestamp of a segment without a summary, whose time index ends with `indexed`.
-    fn verify_newest(&self, indexed: Newest) -> Result<Newest, StorageError> {
+    fn verify_newest(&self, indexed: MaxTimestamp) -> Result<MaxTimestamp, StorageError> {
         if self.has_nothing_newer(indexed) {
             return Ok(indexed);
         }
@@ -66,14 +66,14 @@ impl Segment {
 
     /// Whether the batches confirm `indexed`. An entry covers the batches up to its own, so only later ones are read:
     /// usually the last few kilobytes.
-    fn has_nothing_newer(&self, indexed: Newest) -> bool {
+    fn has_nothing_newer(&self, indexed: MaxTimestamp) -> bool {
         let (timestamp, offset) = indexed.unwrap_or((-1, self.base));
         let position = self.with_indexes(|indexes| indexes.position_for(offset));
         // Not kept open: retention asks every partition, idle ones too.
         let (Ok(position), Ok(file)) = (position, disk::open(&self.path(FileKind::Log))) else {
             return false;
         };
-        let mut scanner = Scanner::new(&file, position, self.size());
+        let mut scanner = BatchScanner::new(&file, position, self.size());
         loop {
             match scanner.next_header() {
                 Ok(Some((header, _))) if header.max_timestamp <= timestamp || header.record_count == 0 => {}
@@ -84,14 +84,14 @@ impl Segment {
     }
 
     /// The last entry of the time index. `None` if it is missing or incomplete, in which case the batches must be read.
-    fn last_time_entry(&self) -> Option<TimeEntry> {
+    fn last_time_entry(&self) -> Option<TimeIndexEntry> {
         let file = disk::open(&self.path(FileKind::TimeIndex)).ok()?;
         let size = file.metadata().ok()?.len();
-        let at = size.checked_sub(TimeEntry::LEN as u64)?;
-        let mut bytes = [0; TimeEntry::LEN];
+        let at = size.checked_sub(TimeIndexEntry::LEN as u64)?;
+        let mut bytes = [0; TimeIndexEntry::LEN];
         file.read_exact_at(&mut bytes, at).ok()?;
-        let whole = at.is_multiple_of(TimeEntry::LEN as u64);
-        TimeEntry::from_bytes(&bytes).filter(|entry| whole && u64::from(entry.relative) <= MAX_RELATIVE)
+        let whole = at.is_multiple_of(TimeIndexEntry::LEN as u64);
+        TimeIndexEntry::from_bytes(&bytes).filter(|entry| whole && u64::from(entry.relative) <= MAX_RELATIVE)
     }
 }
 
@@ -155,8 +155,8 @@ mod tests {
             segment.remove_summary();
             let path = segment.path(FileKind::TimeIndex);
             let whole = fs::read(&path).expect("it is there");
-            assert_eq!(whole.len(), 3 * TimeEntry::LEN);
-            fs::write(&path, &whole[..entries * TimeEntry::LEN]).expect("cut");
+            assert_eq!(whole.len(), 3 * TimeIndexEntry::LEN);
+            fs::write(&path, &whole[..entries * TimeIndexEntry::LEN]).expect("cut");
             assert_eq!(segment.newest().expect("verified"), Some((40, Offset(10))));
             assert_eq!(segment.last_time_entry().map(|entry| entry.timestamp), Some(40));
             // A rebuilt index has the default interval, and so fewer entries.

@@ -7,12 +7,12 @@ use protocol::{
     batch::{BatchHeader, EndMarker, TransactionEnd},
 };
 
-use super::{Segment, newest::Newest};
+use super::{Segment, newest::MaxTimestamp};
 use crate::error::StorageError;
-use crate::format::{AbortedEntry, producer_snapshot};
+use crate::format::{TransactionIndexEntry, producer_snapshot};
 use crate::index::SegmentIndexes;
 use crate::producers::ProducerState;
-use crate::scan::Scanner;
+use crate::scan::BatchScanner;
 
 impl Segment {
     /// Visits each batch's header, and its marker if it is one.
@@ -21,7 +21,7 @@ impl Segment {
         mut visit: impl FnMut(&BatchHeader, Option<EndMarker>) -> ControlFlow<()>,
     ) -> Result<(), StorageError> {
         let file = self.file()?;
-        let mut scanner = Scanner::new(&file, 0, self.size());
+        let mut scanner = BatchScanner::new(&file, 0, self.size());
         loop {
             let next = scanner.next_header();
             let Some((header, position)) =
@@ -42,7 +42,7 @@ impl Segment {
     pub(super) fn scan_aborted(
         &self,
         log: &[Arc<Self>],
-    ) -> Result<(Vec<AbortedEntry>, Newest), StorageError> {
+    ) -> Result<(Vec<TransactionIndexEntry>, MaxTimestamp), StorageError> {
         let mut indexes = SegmentIndexes::new(self.base, u32::MAX);
         let mut has_abort = false;
         self.walk(|header, marker| {
@@ -79,7 +79,7 @@ impl Segment {
         &self,
         producers: &mut ProducerState,
         from: Offset,
-        mut on_abort: impl FnMut(AbortedEntry),
+        mut on_abort: impl FnMut(TransactionIndexEntry),
     ) -> Result<(), StorageError> {
         self.walk(|header, marker| {
             if header.base_offset >= from {

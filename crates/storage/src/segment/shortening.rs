@@ -30,9 +30,9 @@ use crate::log::page_cache;
 /// The position below which bytes of a segment may have been handed to a socket. Senders share the lock, and a
 /// [`PendingTruncation`] excludes them.
 #[derive(Debug)]
-pub(super) struct SentBytes(RwLock<AtomicU64>);
+pub(super) struct SendfileWatermark(RwLock<AtomicU64>);
 
-impl SentBytes {
+impl SendfileWatermark {
     /// `size`: what an earlier process may have sent.
     pub(super) fn new(size: u64) -> Self {
         Self(RwLock::new(AtomicU64::new(size)))
@@ -45,18 +45,18 @@ pub(crate) struct PendingTruncation<'a> {
     segment: &'a Segment,
     file: Arc<File>,
     len: u64,
-    copy: Option<PrefixCopy>,
+    copy: Option<SegmentPrefixCopy>,
     _no_senders: RwLockWriteGuard<'a, AtomicU64>,
 }
 
 /// A temporary file with the bytes that stay.
 #[derive(Debug)]
-struct PrefixCopy {
+struct SegmentPrefixCopy {
     file: Arc<File>,
     path: PathBuf,
 }
 
-impl Drop for PrefixCopy {
+impl Drop for SegmentPrefixCopy {
     fn drop(&mut self) {
         // After the rename there is nothing to remove. After an error, the next start removes it.
         let _ = disk::remove(&self.path);
@@ -89,12 +89,12 @@ impl Segment {
         })
     }
 
-    fn copy_prefix(&self, from: &File, len: u64) -> Result<PrefixCopy, StorageError> {
+    fn copy_prefix(&self, from: &File, len: u64) -> Result<SegmentPrefixCopy, StorageError> {
         let source = self.path(FileKind::Log);
         let mut path = source.clone().into_os_string();
         path.push(TEMP_SUFFIX);
         let path = PathBuf::from(path);
-        let copy = PrefixCopy {
+        let copy = SegmentPrefixCopy {
             file: Arc::new(disk::create(&path)?),
             path,
         };

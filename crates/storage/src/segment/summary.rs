@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use protocol::Offset;
 
 use super::Segment;
-use super::newest::Newest;
+use super::newest::MaxTimestamp;
 use crate::error::StorageError;
 use crate::format::FileKind;
 use crate::fs::durable_file::read_if_present;
@@ -21,16 +21,16 @@ const EXTENSION: &str = "summary";
 
 /// The summary of a segment of a given size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Summary {
+pub(super) struct SegmentSummary {
     size: u64,
     largest_timestamp: i64,
     aborted_len: u64,
     aborted_crc: u32,
 }
 
-impl Summary {
+impl SegmentSummary {
     /// `aborted` is the content of the transaction index, empty if there is none.
-    pub(super) fn new(size: u64, newest: Newest, aborted: &[u8]) -> Self {
+    pub(super) fn new(size: u64, newest: MaxTimestamp, aborted: &[u8]) -> Self {
         Self {
             size,
             largest_timestamp: largest_timestamp(newest),
@@ -43,7 +43,7 @@ impl Summary {
         (self.aborted_len, self.aborted_crc) == (aborted.len() as u64, crc32c::crc32c(aborted))
     }
 
-    pub(super) fn matches_newest(&self, newest: Newest) -> bool {
+    pub(super) fn matches_newest(&self, newest: MaxTimestamp) -> bool {
         self.largest_timestamp == largest_timestamp(newest)
     }
 
@@ -72,7 +72,7 @@ impl Summary {
     }
 }
 
-fn largest_timestamp(newest: Newest) -> i64 {
+fn largest_timestamp(newest: MaxTimestamp) -> i64 {
     newest.map_or(-1, |(timestamp, _)| timestamp)
 }
 
@@ -89,18 +89,18 @@ impl Segment {
     }
 
     /// The stored summary, unless it is missing, damaged, or from when the segment had another size.
-    pub(super) fn summary(&self) -> Result<Option<Summary>, StorageError> {
+    pub(super) fn summary(&self) -> Result<Option<SegmentSummary>, StorageError> {
         if self.size() == 0 {
-            return Ok(Some(Summary::new(0, None, &[])));
+            return Ok(Some(SegmentSummary::new(0, None, &[])));
         }
         let path = self.summary_path();
         let bytes = read_if_present(&path).map_err(StorageError::io("read", &path))?;
-        let summary = bytes.as_deref().and_then(Summary::from_bytes);
+        let summary = bytes.as_deref().and_then(SegmentSummary::from_bytes);
         Ok(summary.filter(|summary| summary.size == self.size()))
     }
 
     /// Returns whether it succeeded. An empty segment needs no file.
-    pub(super) fn write_summary(&self, summary: Summary) -> bool {
+    pub(super) fn write_summary(&self, summary: SegmentSummary) -> bool {
         if summary.size == 0 {
             return true;
         }
@@ -121,12 +121,16 @@ impl Segment {
     pub(crate) fn summarize_compacted(&self) {
         let aborted = read_if_present(&self.path(FileKind::TransactionIndex));
         if let (Ok(aborted), Ok(newest)) = (aborted, self.newest()) {
-            self.write_summary(Summary::new(self.size(), newest, &aborted.unwrap_or_default()));
+            self.write_summary(SegmentSummary::new(
+                self.size(),
+                newest,
+                &aborted.unwrap_or_default(),
+            ));
         }
     }
 
     /// Whether a valid summary confirms the largest timestamp of the indexes.
-    pub(crate) fn confirms_newest(&self, newest: Newest) -> Result<bool, StorageError> {
+    pub(crate) fn confirms_newest(&self, newest: MaxTimestamp) -> Result<bool, StorageError> {
         Ok(self
             .summary()?
             .is_some_and(|summary| summary.matches_newest(newest)))

@@ -7,8 +7,8 @@ use protocol::{
     batch::{BatchBuilder, BatchHeader, TransactionVersion},
 };
 use storage::{
-    AppendError, AppendInfo, AppendOutcome, LeaderAppend, Log, LogConfig, OpenOptions, Origin, Permit,
-    ReadOutcome, ReadRequest, StorageError,
+    AppendError, AppendInfo, AppendOrigin, AppendOutcome, LeaderAppend, Log, LogConfig, OpenOptions,
+    ReadOutcome, ReadRequest, StorageError, TransactionPermit,
 };
 use tempfile::TempDir;
 
@@ -125,15 +125,15 @@ pub(crate) fn try_lead(log: &Log, batches: Bytes, epoch: i32) -> Result<AppendOu
     let header = BatchHeader::parse(&batches);
     // Control records are a transaction's end; and nobody asks a coordinator about its beginning.
     let origin = match header {
-        Ok(header) if header.is_control() => Origin::Marker(TransactionVersion::V1),
-        _ => Origin::Client(Permit::Unverified),
+        Ok(header) if header.is_control() => AppendOrigin::Marker(TransactionVersion::V1),
+        _ => AppendOrigin::Client(TransactionPermit::Unverified),
     };
     append_from(log, origin, batches, epoch)
 }
 
 pub(crate) fn append_from(
     log: &Log,
-    origin: Origin,
+    origin: AppendOrigin,
     batches: Bytes,
     epoch: i32,
 ) -> Result<AppendOutcome, AppendError> {
@@ -173,7 +173,7 @@ pub(crate) fn read(log: &Log, from: i64) -> ReadOutcome {
 
 /// Base offset, last offset and epoch of each batch.
 pub(crate) fn headers(bytes: &Bytes) -> Vec<(i64, i64, i32)> {
-    protocol::batch::Batches::new(bytes.clone())
+    protocol::batch::BatchIterator::new(bytes.clone())
         .map(|batch| {
             let (header, _): (BatchHeader, Bytes) = batch.expect("whole batch");
             (

@@ -5,7 +5,7 @@
 //! must also be one DER value.
 
 use cbc::cipher::block_padding::Pkcs7;
-use cbc::cipher::{BlockCipherDecrypt, BlockModeDecrypt, KeyInit, KeyIvInit};
+use cbc::cipher::{BlockCipherDecrypt, BlockModeDecrypt, KeyInit, KeyIvInit, StreamCipher};
 use der::asn1::ObjectIdentifier;
 use der::{AnyRef, Decode, Encode};
 use md5::Md5;
@@ -54,6 +54,8 @@ pub(super) fn decrypt(
         pkcs12::PKCS_12_PBE_WITH_SHAAND2_KEY_TRIPLE_DES_CBC => (cbc::<des::TdesEde2>, 16),
         pkcs12::PKCS_12_PBE_WITH_SHAAND128_BIT_RC2_CBC => (cbc::<rc2::Rc2>, 16),
         pkcs12::PKCS_12_PBEWITH_SHAAND40_BIT_RC2_CBC => (cbc::<rc2::Rc2>, 5),
+        pkcs12::PKCS_12_PBE_WITH_SHAAND128_BIT_RC4 => (rc4, 16),
+        pkcs12::PKCS_12_PBE_WITH_SHAAND40_BIT_RC4 => (rc4, 5),
         other => {
             return Err(StoreError::Unsupported(format!(
                 "the encryption algorithm {other}"
@@ -130,6 +132,13 @@ fn cbc<C: BlockCipherDecrypt + KeyInit>(key: &[u8], iv: &[u8], data: &[u8]) -> O
         .decrypt_padded_vec::<Pkcs7>(data)
         .ok()
         .filter(|plain| is_der(plain))
+}
+
+/// Recipes for Kafka's PEM stores choose RC4, because older Java versions cannot read PBES2. It has no initialization vector.
+fn rc4(key: &[u8], _iv: &[u8], data: &[u8]) -> Option<Vec<u8>> {
+    let mut plain = data.to_vec();
+    rc4::Rc4::new_from_slice(key).ok()?.apply_keystream(&mut plain);
+    is_der(&plain).then_some(plain)
 }
 
 fn is_der(plain: &[u8]) -> bool {

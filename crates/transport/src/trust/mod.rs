@@ -25,8 +25,8 @@ use x509_parser::prelude::{X509Certificate, X509Version};
 
 use crate::StoreContents;
 use crate::material::{TlsError, provider};
-use crate::source::{Source, Texts};
-use crate::validation::{Usage, check_usage, is_issuer, parse};
+use crate::source::{TlsFileContents, TlsMaterialSource};
+use crate::validation::{CertificateUsage, check_usage, is_issuer, parse};
 
 pub(crate) use verifiers::{AnyServer, ClientVerifier, HostCheck, ServerVerifier};
 
@@ -46,7 +46,10 @@ pub(crate) struct TrustAnchors {
 
 impl TrustAnchors {
     /// `None` if no trust store is configured.
-    pub(crate) fn read(source: &Source, texts: &Texts) -> Result<Option<Arc<Self>>, TlsError> {
+    pub(crate) fn read(
+        source: &TlsMaterialSource,
+        texts: &TlsFileContents,
+    ) -> Result<Option<Arc<Self>>, TlsError> {
         let place = source.trust_place();
         let certificates = match &texts.trust {
             _ if source.trust == Some(TrustStore::System) => {
@@ -104,7 +107,7 @@ impl TrustAnchors {
         &self,
         leaf: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-        usage: Usage,
+        usage: CertificateUsage,
         now: UnixTime,
     ) -> Result<(), Error> {
         match parse(leaf) {
@@ -119,10 +122,10 @@ impl TrustAnchors {
         }
         match (usage, &self.client_verifier) {
             (_, None) => Err(CertificateError::UnknownIssuer.into()),
-            (Usage::Client, Some(verifier)) => {
+            (CertificateUsage::Client, Some(verifier)) => {
                 verifier.verify_client_cert(leaf, intermediates, now).map(drop)
             }
-            (Usage::Server, Some(_)) => {
+            (CertificateUsage::Server, Some(_)) => {
                 let leaf = ParsedCertificate::try_from(leaf)?;
                 verify_server_cert_signed_by_trust_anchor(
                     &leaf,

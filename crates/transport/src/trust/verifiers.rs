@@ -15,7 +15,7 @@ use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, 
 use super::{TrustAnchors, host_name, version1};
 use crate::Certificate;
 use crate::rejected_client::explain;
-use crate::validation::{Usage, parse};
+use crate::validation::{CertificateUsage, parse};
 
 /// How a client checks that the server's certificate is for the host that it connected to.
 #[derive(Clone, Copy, Debug)]
@@ -105,7 +105,8 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.trust.verify(leaf, intermediates, Usage::Server, now)?;
+        self.trust
+            .verify(leaf, intermediates, CertificateUsage::Server, now)?;
         let is_node = || Certificate::read(leaf).is_ok_and(|peer| peer.node().is_some());
         let is_strict = self.host_check.expects_node && !is_node();
         if self.host_check.enabled || is_strict {
@@ -150,7 +151,7 @@ impl ClientCertVerifier for ClientVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         self.trust
-            .verify(leaf, intermediates, Usage::Client, now)
+            .verify(leaf, intermediates, CertificateUsage::Client, now)
             .inspect_err(|error| explain(error, leaf, now, &self.place))?;
         Ok(ClientCertVerified::assertion())
     }

@@ -2,7 +2,7 @@
 
 use security::Secret;
 use security::tls::{KeyStore, StorePasswords};
-use transport::{Renewed, ServerTls, StoreContents, StoreError, TlsError, key_store_as_pem};
+use transport::{ReloadOutcome, ServerTls, StoreContents, StoreError, TlsError, key_store_as_pem};
 
 use crate::support::{CA, LOCALHOST, PASSWORD, Pki, handshake};
 
@@ -137,6 +137,7 @@ async fn openssl_stores_and_encrypted_keys_are_read() {
         "pkcs8 -topk8 -scrypt -scrypt_N 16",
         "pkcs8 -topk8 -v1 PBE-SHA1-3DES",
         "pkcs8 -topk8 -v1 PBE-MD5-DES -provider legacy -provider default",
+        "pkcs8 -topk8 -v1 PBE-SHA1-RC4-128 -provider legacy -provider default",
         "rsa -traditional -des3",
         "rsa -traditional -aes256",
     ] {
@@ -218,9 +219,12 @@ async fn a_renewed_binary_store_is_reloaded_and_a_truncated_one_is_not() {
     pki.issue_with("localhost", "ca", "", "rsa:2048", 9);
     export(&pki, "localhost", "next", "");
     pki.write("store", &pki.read("next")[..500]);
-    assert!(matches!(server.renew(), Renewed::Refused(TlsError::Store { .. })));
+    assert!(matches!(
+        server.renew(),
+        ReloadOutcome::Refused(TlsError::Store { .. })
+    ));
     pki.join("store", "next");
-    assert!(matches!(server.renew(), Renewed::Yes));
+    assert!(matches!(server.renew(), ReloadOutcome::Yes));
     assert!(server.certificate().not_after > before);
     handshake(&server, &pki.client("store", "ca.crt"), "localhost")
         .await

@@ -8,7 +8,8 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use security::Secret;
 use security::tls::{
-    ClientAuth, ClientTlsSettings, KeyStore, Renewal, StorePasswords, TlsSettings, TlsVersion, TrustStore,
+    CertificateRenewalPolicy, ClientAuth, ClientTlsSettings, KeyStore, StorePasswords, TlsSettings,
+    TlsVersion, TrustStore,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -134,7 +135,7 @@ impl Pki {
             versions: TlsVersion::ALL.to_vec(),
             cipher_suites: Vec::new(),
             principal_rules: "DEFAULT".to_owned(),
-            renewal: Renewal::default(),
+            renewal: CertificateRenewalPolicy::default(),
         }
     }
 

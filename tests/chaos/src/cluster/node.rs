@@ -28,7 +28,7 @@ const LOOK: Duration = Duration::from_millis(50);
 const ORDERLY_END: Duration = Duration::from_secs(180);
 
 /// The prefix of the error message that a node prints when it cannot start.
-const REFUSAL: &str = "ottla: ";
+const REJECTION: &str = "ottla: ";
 
 /// The parameters of a node.
 #[derive(Debug)]
@@ -305,9 +305,9 @@ impl Node {
 
     /// The reason that the process printed when it refused to start or continue. Any exit other than code 1 with a
     /// message is an error.
-    pub(crate) fn refusal(&self, status: ExitStatus) -> anyhow::Result<String> {
+    pub(crate) fn rejection(&self, status: ExitStatus) -> anyhow::Result<String> {
         let words = self.last_words();
-        let reason = words.lines().rev().find_map(|line| line.strip_prefix(REFUSAL));
+        let reason = words.lines().rev().find_map(|line| line.strip_prefix(REJECTION));
         match reason {
             Some(reason) if status.code() == Some(1) => Ok(reason.to_owned()),
             _ => bail!("{} ended without a clear sentence: {status}\n{words}", self.name),

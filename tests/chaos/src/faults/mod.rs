@@ -37,7 +37,7 @@ pub(crate) struct Injector<'a> {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Done {
     /// The number of times that a node refused to start.
-    pub(crate) refused_starts: usize,
+    pub(crate) rejected_starts: usize,
     /// The age of the most outdated disk that came back.
     pub(crate) oldest_disk: Duration,
 }
@@ -192,7 +192,7 @@ impl<'a> Injector<'a> {
                     named => return Some(named),
                 };
                 let name = found.map_or_else(|| "nobody".to_owned(), |found| found.to_string());
-                self.recorder.say(&format!("  {victim} is {name}"));
+                self.recorder.log_message(&format!("  {victim} is {name}"));
                 found
             })
             .collect()

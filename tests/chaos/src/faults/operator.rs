@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// The timeout for a node that cannot start to exit with an error.
-const REFUSED: Duration = Duration::from_secs(60);
+const REJECTED: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_millis(20);
 
 impl Injector<'_> {
@@ -37,7 +37,7 @@ impl Injector<'_> {
             .with_context(|| format!("there is no copy of broker {broker}"))?
             .elapsed();
         self.recorder
-            .say(&format!("  the copy is {:.1} s old", age.as_secs_f64()));
+            .log_message(&format!("  the copy is {:.1} s old", age.as_secs_f64()));
         self.done.oldest_disk = self.done.oldest_disk.max(age);
         let node = cluster.broker(broker);
         end(node, how)?;
@@ -63,7 +63,7 @@ impl Injector<'_> {
         for &victim in &victims {
             node(cluster, victim).start()?;
         }
-        if !mistake.must_be_refused() {
+        if !mistake.must_be_rejected() {
             wait(for_ms);
         }
         // Checks and stops every victim before returning any error.
@@ -84,9 +84,9 @@ impl Injector<'_> {
 
     /// Stops a node that was started with a mistake, unless it has refused to start.
     fn end_mistake(&mut self, node: &mut Node, mistake: Mistake, how: End) -> anyhow::Result<()> {
-        let deadline = Instant::now() + REFUSED;
+        let deadline = Instant::now() + REJECTED;
         let mut ended = node.ended()?;
-        while ended.is_none() && mistake.must_be_refused() && Instant::now() < deadline {
+        while ended.is_none() && mistake.must_be_rejected() && Instant::now() < deadline {
             std::thread::sleep(LOOK);
             ended = node.ended()?;
         }
@@ -99,12 +99,13 @@ impl Injector<'_> {
             }
         }
         if let Some(status) = ended {
-            let reason = node.refusal(status)?;
-            self.recorder.say(&format!("  {} refuses: {reason}", node.name));
-            self.done.refused_starts += 1;
+            let reason = node.rejection(status)?;
+            self.recorder
+                .log_message(&format!("  {} refuses: {reason}", node.name));
+            self.done.rejected_starts += 1;
         }
         ensure!(
-            !(ran && mistake.must_be_refused()),
+            !(ran && mistake.must_be_rejected()),
             "{} runs although {mistake}",
             node.name
         );

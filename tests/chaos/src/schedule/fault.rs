@@ -172,7 +172,7 @@ impl Mistake {
     }
 
     /// Whether a node must refuse to start with this mistake.
-    pub(crate) const fn must_be_refused(self) -> bool {
+    pub(crate) const fn must_be_rejected(self) -> bool {
         matches!(self, Self::SwappedDisks { .. })
     }
 

@@ -32,7 +32,7 @@ const END_TXN: i16 = 5;
 const TRANSACTIONAL: i16 = 0x10;
 
 /// The timeout for retrying a request while the cluster recovers.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_millis(20);
 const PADDING: u64 = 400;
 
@@ -167,14 +167,14 @@ impl Client<'_> {
         match self.end(true) {
             Ok(()) => self
                 .account
-                .answered(values, &Outcome::Acknowledged { offset: None }),
+                .responded(values, &Outcome::Acknowledged { offset: None }),
             Err(Failure::MustAbort(_)) => {
                 self.account.aborted(values);
                 self.end(false)?;
             }
             Err(Failure::Over(error)) => {
                 let unknown = Outcome::Unknown { error: error.clone() };
-                self.account.answered(values, &unknown);
+                self.account.responded(values, &unknown);
                 return Err(Failure::Over(error));
             }
         }
@@ -186,10 +186,13 @@ impl Client<'_> {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(self.id.clone()))
             .with_transaction_timeout_ms(self.habits.timeout_ms);
-        self.producer = self.until_answered(|client| {
+        self.producer = self.until_responded(|client| {
             let coordinator = client.brokers.coordinator(&client.id.0)?;
-            let answer = client.brokers.call(coordinator, INIT_PRODUCER_ID, &request)?;
-            Ok((answer.error_code, (answer.producer_id, answer.producer_epoch)))
+            let response = client.brokers.call(coordinator, INIT_PRODUCER_ID, &request)?;
+            Ok((
+                response.error_code,
+                (response.producer_id, response.producer_epoch),
+            ))
         })?;
         Ok(())
     }
@@ -223,7 +226,7 @@ impl Client<'_> {
     /// Sends each batch to its partition's leader, retrying until all are acknowledged.
     fn produce(&mut self, mut batches: Batches, padding: usize) -> Result<(), Failure> {
         while !batches.is_empty() {
-            self.until_answered(|client| {
+            self.until_responded(|client| {
                 let leaders = client.brokers.leaders(&client.target.topic)?;
                 let mut by_leader: BTreeMap<BrokerId, Vec<i32>> = BTreeMap::new();
                 for &partition in batches.keys() {
@@ -233,12 +236,12 @@ impl Client<'_> {
                 }
                 let mut refused = ErrorCode::LeaderNotAvailable.code();
                 for (leader, partitions) in by_leader {
-                    let asked = partitions
+                    let requested = partitions
                         .into_iter()
                         .map(|partition| (partition, &batches[&partition][..]));
-                    let request = client.request(asked, padding);
-                    let answer = client.brokers.call(leader, PRODUCE, &request)?;
-                    for partition in answer
+                    let request = client.request(requested, padding);
+                    let response = client.brokers.call(leader, PRODUCE, &request)?;
+                    for partition in response
                         .responses
                         .into_iter()
                         .flat_map(|topic| topic.partition_responses)
@@ -297,10 +300,13 @@ impl Client<'_> {
             .with_producer_id(self.producer.0)
             .with_producer_epoch(self.producer.1)
             .with_committed(committed);
-        self.producer = self.until_answered(|client| {
+        self.producer = self.until_responded(|client| {
             let coordinator = client.brokers.coordinator(&client.id.0)?;
-            let answer = client.brokers.call(coordinator, END_TXN, &request)?;
-            Ok((answer.error_code, (answer.producer_id, answer.producer_epoch)))
+            let response = client.brokers.call(coordinator, END_TXN, &request)?;
+            Ok((
+                response.error_code,
+                (response.producer_id, response.producer_epoch),
+            ))
         })?;
         self.sequences.clear();
         self.late.push(Late::End(request));
@@ -321,8 +327,8 @@ impl Client<'_> {
         let arrived = match late {
             Late::Batch(partition, request) => self.brokers.leaders(&self.target.topic).and_then(|leaders| {
                 let leader = leaders.get(&partition).copied().unwrap_or(BrokerId(-1));
-                let answer = self.brokers.call(leader, PRODUCE, &*request)?;
-                Ok(answer.responses[0].partition_responses[0].error_code)
+                let response = self.brokers.call(leader, PRODUCE, &*request)?;
+                Ok(response.responses[0].partition_responses[0].error_code)
             }),
             Late::End(request) => self
                 .brokers
@@ -330,7 +336,7 @@ impl Client<'_> {
                 .and_then(|coordinator| Ok(self.brokers.call(coordinator, END_TXN, &request)?.error_code)),
         };
         match arrived.map(error) {
-            Ok(answer) => self.account.note(&format!("came late: {answer:?}")),
+            Ok(response) => self.account.note(&format!("came late: {response:?}")),
             Err(error) => self
                 .account
                 .note(&format!("came late, and was not answered: {error:#}")),
@@ -339,15 +345,15 @@ impl Client<'_> {
 
     /// Retries a request on retriable errors until the timeout. `request` returns the response's error code and its
     /// result.
-    fn until_answered<T>(
+    fn until_responded<T>(
         &mut self,
         mut request: impl FnMut(&mut Self) -> anyhow::Result<(i16, T)>,
     ) -> Result<T, Failure> {
-        let give_up = Instant::now() + PATIENCE;
+        let give_up = Instant::now() + TIMEOUT;
         loop {
             let last = match request(self) {
-                Ok((code, answer)) => match error(code) {
-                    None => return Ok(answer),
+                Ok((code, response)) => match error(code) {
+                    None => return Ok(response),
                     Some(error) if error.is_retriable() => error.to_string(),
                     // The coordinator has aborted the transaction, or the leader knows a later epoch.
                     Some(

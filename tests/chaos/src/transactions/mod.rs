@@ -95,22 +95,22 @@ impl<'a> Account<'a> {
     }
 
     /// Records the outcome of these values' transaction.
-    pub(crate) fn answered(self, values: &[Sent], outcome: &Outcome) {
+    pub(crate) fn responded(self, values: &[Sent], outcome: &Outcome) {
         for &(partition, value) in values {
             let outcome = outcome.clone();
-            let answered = Event::Answered {
+            let responded = Event::Answered {
                 partition,
                 value,
                 outcome,
             };
-            self.recorder.record(self.process, answered);
+            self.recorder.record(self.process, responded);
         }
     }
 
     /// Records that these values' transaction was aborted or will never be committed.
     pub(crate) fn aborted(self, values: &[Sent]) {
         let error = ABORTED.to_owned();
-        self.answered(values, &Outcome::Refused { error });
+        self.responded(values, &Outcome::Refused { error });
     }
 
     pub(crate) fn note(self, text: &str) {

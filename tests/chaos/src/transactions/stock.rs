@@ -20,13 +20,13 @@ use super::{Account, Sent};
 use crate::{payload, producer::Target, random::Random, recorder::Recorder};
 
 /// The maximum number of records per transaction.
-const MOST_RECORDS: u64 = 12;
+const MAX_RECORDS: u64 = 12;
 /// One in this many transactions is aborted.
 const ABORTS: u64 = 5;
 /// The timeout of one call. librdkafka resumes the operation when it is called again.
 const CALL: Duration = Duration::from_secs(5);
 /// The timeout for retrying a call while the cluster recovers.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// After this long a producer is dropped in the middle of a transaction.
 const LIFE: Duration = Duration::from_secs(15);
 const PADDING: u64 = 400;
@@ -119,7 +119,7 @@ enum Ended {
 
 impl Client<'_> {
     fn live(&mut self, target: &Target, random: &mut Random, stop: &AtomicBool) -> Result<(), KafkaError> {
-        until_answered(|| self.producer.init_transactions(CALL))?;
+        until_responded(|| self.producer.init_transactions(CALL))?;
         let death = Instant::now() + LIFE;
         while !stop.load(Ordering::Relaxed) {
             self.producer.begin_transaction()?;
@@ -131,7 +131,7 @@ impl Client<'_> {
             }
             if random.one_in(ABORTS) {
                 self.account.aborted(&values);
-                until_answered(|| self.producer.abort_transaction(CALL))?;
+                until_responded(|| self.producer.abort_transaction(CALL))?;
             } else {
                 self.commit(&values)?;
             }
@@ -141,7 +141,7 @@ impl Client<'_> {
 
     /// Sends a random number of records and returns them.
     fn send(&mut self, target: &Target, random: &mut Random) -> Vec<Sent> {
-        let count = random.between(1, MOST_RECORDS);
+        let count = random.between(1, MAX_RECORDS);
         let mut values = Vec::new();
         for _ in 0..count {
             let partition = random.below(target.partitions as u64) as i32;
@@ -165,19 +165,19 @@ impl Client<'_> {
         let unknown = |error: &KafkaError| Outcome::Unknown {
             error: error.to_string(),
         };
-        match until_answered(|| self.producer.commit_transaction(CALL)) {
+        match until_responded(|| self.producer.commit_transaction(CALL)) {
             Ok(Ended::Done) => self
                 .account
-                .answered(values, &Outcome::Acknowledged { offset: None }),
-            Ok(Ended::MustAbort) => match until_answered(|| self.producer.abort_transaction(CALL)) {
+                .responded(values, &Outcome::Acknowledged { offset: None }),
+            Ok(Ended::MustAbort) => match until_responded(|| self.producer.abort_transaction(CALL)) {
                 Ok(_) => self.account.aborted(values),
                 Err(error) => {
-                    self.account.answered(values, &unknown(&error));
+                    self.account.responded(values, &unknown(&error));
                     return Err(error);
                 }
             },
             Err(error) => {
-                self.account.answered(values, &unknown(&error));
+                self.account.responded(values, &unknown(&error));
                 return Err(error);
             }
         }
@@ -186,8 +186,8 @@ impl Client<'_> {
 }
 
 /// Retries a call while librdkafka reports a retriable error, until the timeout.
-fn until_answered(call: impl Fn() -> Result<(), KafkaError>) -> Result<Ended, KafkaError> {
-    let give_up = Instant::now() + PATIENCE;
+fn until_responded(call: impl Fn() -> Result<(), KafkaError>) -> Result<Ended, KafkaError> {
+    let give_up = Instant::now() + TIMEOUT;
     loop {
         match call() {
             Ok(()) => return Ok(Ended::Done),
@@ -212,7 +212,7 @@ pub(crate) fn mark_ends(target: &Target, recorder: &Arc<Recorder>) -> anyhow::Re
             process,
             recorder: Arc::clone(recorder),
         })
-        .context("cannot make a producer")?;
+        .context("cannot create a producer")?;
     let account = Account::new(process, recorder);
     for (number, partition) in (0..).zip(0..target.partitions) {
         let payload = payload::encode(account.invoked(partition, number).1, 0);
@@ -226,6 +226,6 @@ pub(crate) fn mark_ends(target: &Target, recorder: &Arc<Recorder>) -> anyhow::Re
         }
     }
     producer
-        .flush(PATIENCE)
+        .flush(TIMEOUT)
         .context("the ends of the transactional topic cannot be written")
 }

@@ -8,11 +8,11 @@ use crate::broker::Broker;
 use crate::checker::Checker;
 
 /// Compares the `acks=1` acknowledgements with the healed cluster.
-pub(crate) fn tails(brokers: &[Broker], truth: &ClusterImage, checker: &mut Checker) {
+pub(crate) fn tails(brokers: &[Broker], actual: &ClusterImage, checker: &mut Checker) {
     let mut broken = None;
     for (&tp, history) in &checker.histories {
-        let log = leaders_log(brokers, truth, tp);
-        let (Some(_), Some(log)) = (truth.partition(tp), log) else {
+        let log = leaders_log(brokers, actual, tp);
+        let (Some(_), Some(log)) = (actual.partition(tp), log) else {
             continue;
         };
         let last_epoch = history.leaders.last_key_value().map(|(&epoch, _)| epoch);

@@ -6,10 +6,10 @@ use metadata::ClusterImage;
 use crate::broker::Broker;
 use crate::checker::Checker;
 
-pub(super) fn poll(brokers: &[Broker], truth: &ClusterImage, checker: &mut Checker) {
+pub(super) fn poll(brokers: &[Broker], actual: &ClusterImage, checker: &mut Checker) {
     for broker in brokers {
         for (&tp, log) in &broker.disk.logs {
-            let partition = truth.partition(tp);
+            let partition = actual.partition(tp);
             let in_sync =
                 partition.is_some_and(|partition| partition.isr.iter().any(|id| id.get() == broker.id));
             let history = checker.history(tp);

@@ -8,8 +8,8 @@ use protocol::{BrokerId, TopicPartition};
 use crate::broker::Broker;
 use crate::checker::Checker;
 
-pub(super) fn poll(brokers: &[Broker], truth: &ClusterImage, checker: &mut Checker) {
-    for (&id, topic) in &truth.topics {
+pub(super) fn poll(brokers: &[Broker], actual: &ClusterImage, checker: &mut Checker) {
+    for (&id, topic) in &actual.topics {
         for (&index, partition) in &topic.partitions {
             let tp = TopicPartition::new(id, index);
             let leads = |broker: &&Broker| partition.leader.is_some_and(|id| id.get() == broker.id);

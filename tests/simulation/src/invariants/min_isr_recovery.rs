@@ -8,14 +8,14 @@ use protocol::TopicPartition;
 use crate::broker::Broker;
 use crate::checker::Checker;
 
-pub(super) fn poll(brokers: &[Broker], truth: &ClusterImage, checker: &mut Checker) {
-    for (&id, topic) in &truth.topics {
+pub(super) fn poll(brokers: &[Broker], actual: &ClusterImage, checker: &mut Checker) {
+    for (&id, topic) in &actual.topics {
         for (&index, partition) in &topic.partitions {
             let lost = partition.replicas.iter().filter(|replica| {
                 let broker = brokers.iter().find(|broker| broker.id == replica.get());
                 broker.is_some_and(|broker| broker.hurt)
             });
-            let needed = min_insync_replicas(truth, &topic.name, partition);
+            let needed = min_insync_replicas(actual, &topic.name, partition);
             let candidates = partition.isr.len() + partition.elr.len();
             let tp = TopicPartition::new(id, index);
             if candidates + lost.count() < needed && !checker.history(tp).is_undecided() {

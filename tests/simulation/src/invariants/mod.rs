@@ -30,7 +30,7 @@ pub(crate) fn poll(world: &mut World) {
         brokers,
         actives,
         images,
-        truth,
+        actual,
         context,
         ..
     } = world;
@@ -38,12 +38,12 @@ pub(crate) fn poll(world: &mut World) {
     log_matching::poll(brokers, checker);
     high_watermark::poll(brokers, checker);
     idempotence::poll(checker);
-    isr_log_start::poll(brokers, truth, checker);
-    leader_candidates::poll(brokers, truth, checker);
-    leader_completeness::poll(brokers, truth, checker);
+    isr_log_start::poll(brokers, actual, checker);
+    leader_candidates::poll(brokers, actual, checker);
+    leader_completeness::poll(brokers, actual, checker);
     lease::poll(brokers, checker);
     metadata_log::poll(brokers, actives, images, checker);
-    min_isr_recovery::poll(brokers, truth, checker);
+    min_isr_recovery::poll(brokers, actual, checker);
     removal::poll(brokers, checker);
-    replication_quorum::poll(brokers, truth, checker);
+    replication_quorum::poll(brokers, actual, checker);
 }

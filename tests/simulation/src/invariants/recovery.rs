@@ -9,8 +9,8 @@ use crate::checker::Checker;
 use crate::disk::Log;
 
 /// Describes a partition that has not fully recovered, if there is one.
-pub(crate) fn missing(brokers: &[Broker], truth: &ClusterImage) -> Option<String> {
-    for (&id, topic) in &truth.topics {
+pub(crate) fn missing(brokers: &[Broker], actual: &ClusterImage) -> Option<String> {
+    for (&id, topic) in &actual.topics {
         for (&index, partition) in &topic.partitions {
             let tp = TopicPartition::new(id, index);
             if partition.leader.is_none() || partition.isr.len() < partition.replicas.len() {
@@ -49,22 +49,22 @@ pub(crate) fn missing(brokers: &[Broker], truth: &ClusterImage) -> Option<String
 /// The leader's log. After recovery all replicas are equal, but a former replica may still exist with fewer records.
 pub(super) fn leaders_log<'a>(
     brokers: &'a [Broker],
-    truth: &ClusterImage,
+    actual: &ClusterImage,
     tp: TopicPartition,
 ) -> Option<&'a Log> {
-    let leader = truth.partition(tp)?.leader?;
+    let leader = actual.partition(tp)?.leader?;
     let leader = brokers.iter().find(|broker| broker.id == leader.get())?;
     leader.disk.logs.get(&tp)
 }
 
 /// Checks that no acknowledged record is missing from the healed cluster.
-pub(crate) fn lost(brokers: &[Broker], truth: &ClusterImage, checker: &mut Checker) {
+pub(crate) fn lost(brokers: &[Broker], actual: &ClusterImage, checker: &mut Checker) {
     let mut lost = None;
     for (&tp, history) in &checker.histories {
-        if truth.partition(tp).is_none() {
+        if actual.partition(tp).is_none() {
             continue;
         }
-        let log = leaders_log(brokers, truth, tp);
+        let log = leaders_log(brokers, actual, tp);
         for (at, value) in history.acknowledged.range(Offset(history.deleted_below as i64)..) {
             let found = log
                 .and_then(|log| log.get(at.0 as usize))

@@ -6,11 +6,11 @@ use metadata::ClusterImage;
 use crate::broker::Broker;
 use crate::checker::Checker;
 
-pub(super) fn poll(brokers: &[Broker], truth: &ClusterImage, checker: &mut Checker) {
+pub(super) fn poll(brokers: &[Broker], actual: &ClusterImage, checker: &mut Checker) {
     for broker in brokers {
         let Some(process) = &broker.process else { continue };
         for (&tp, replica) in &process.replicas {
-            let (Ok(leader), Some(known)) = (replica.state.leader(), truth.partition(tp)) else {
+            let (Ok(leader), Some(known)) = (replica.state.leader(), actual.partition(tp)) else {
                 continue;
             };
             if leader.epoch() != known.leader_epoch || leader.is_under_min_isr() {

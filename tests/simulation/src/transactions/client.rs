@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coordinator::transaction::{
-    AddPartitions, EndTransaction, InitializeProducer, Partitions, Producer, TransactionRequest,
-    TransactionalId,
+    AddPartitions, EndTransaction, InitializeProducer, ProducerIdAndEpoch, TransactionPartitions,
+    TransactionRequest, TransactionalId,
 };
 use protocol::batch::{TransactionEnd, TransactionVersion};
 use protocol::{CONSUMER_OFFSETS, ErrorCode, PartitionIndex, ProducerId, TRANSACTION_STATE, TopicName};
@@ -18,7 +18,7 @@ pub(super) const PARTITIONS: usize = 3;
 /// The transaction timeout.
 pub(super) const TIMEOUT_MS: i32 = 4_000;
 /// The maximum number of records per transaction.
-const MOST: u64 = 4;
+const LIMIT: u64 = 4;
 
 /// A partition of the output topic, the offsets topic, the transaction state topic or a transient topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,7 +57,7 @@ impl Place {
         }
     }
 
-    pub(super) fn partitions(self) -> Partitions {
+    pub(super) fn partitions(self) -> TransactionPartitions {
         [self.name()].into_iter().collect()
     }
 }
@@ -66,7 +66,7 @@ impl Place {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Wish {
     /// Requests a producer id and epoch, passing the current ones if it has any.
-    Initialize(Option<Producer>),
+    Initialize(Option<ProducerIdAndEpoch>),
     /// Fetches the committed input position.
     Position,
     /// Adds a partition to the transaction. Only transaction protocol V1 does this.
@@ -100,10 +100,10 @@ pub(super) struct Client {
     /// Selects the transactional id, the group and the input. Several instances may share a name.
     pub(super) name: usize,
     pub(super) version: TransactionVersion,
-    pub(super) me: Option<Producer>,
+    pub(super) me: Option<ProducerIdAndEpoch>,
     pub(super) sequences: [i32; PARTITIONS],
     pub(super) transient_sequences: BTreeMap<Transient, i32>,
-    pub(super) wish: Wish,
+    pub(super) requested_change: Wish,
     /// The number of the current request. Responses to earlier requests are ignored.
     pub(super) attempt: u64,
     /// The offset of the next input record.
@@ -118,8 +118,8 @@ pub(super) struct Client {
 
 /// A response to a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Answer {
-    Producer(Producer),
+pub(super) enum Response {
+    Producer(ProducerIdAndEpoch),
     Position(u64),
     Done,
     Refused(ErrorCode),
@@ -148,7 +148,7 @@ impl Client {
             me: None,
             sequences: [0; PARTITIONS],
             transient_sequences: BTreeMap::new(),
-            wish: Wish::Initialize(None),
+            requested_change: Wish::Initialize(None),
             attempt: 0,
             position: 0,
             open: None,
@@ -165,8 +165,8 @@ impl Client {
     /// The request for the transaction coordinator, or `None` if the next operation goes elsewhere.
     pub(super) fn request(&self, fresh: ProducerId) -> Option<TransactionRequest> {
         let transactional_id = self.id();
-        let producer = self.me.unwrap_or_else(|| Producer::first(fresh));
-        match self.wish {
+        let producer = self.me.unwrap_or_else(|| ProducerIdAndEpoch::first(fresh));
+        match self.requested_change {
             Wish::Initialize(current) => Some(TransactionRequest::Initialize(InitializeProducer {
                 transactional_id,
                 timeout_ms: TIMEOUT_MS,
@@ -198,7 +198,7 @@ impl Client {
         transient: Option<Transient>,
         random: &mut Random,
     ) -> &Open {
-        let count = random.between(1, MOST);
+        let count = random.between(1, LIMIT);
         let records = (0..count).map(|index| {
             let input = self.position + index;
             (input as usize % PARTITIONS, value(number, self.name, input))
@@ -218,7 +218,7 @@ impl Client {
             },
             failed: false,
         };
-        self.wish = self.next_wish(&open);
+        self.requested_change = self.next_wish(&open);
         self.open.insert(open)
     }
 
@@ -240,27 +240,27 @@ impl Client {
     }
 
     /// Handles the response to the current operation.
-    pub(super) fn hear(&mut self, answer: Answer) -> Heard {
-        match answer {
-            Answer::Refused(code) => self.refused(code),
-            Answer::Position(position) => {
+    pub(super) fn on_message(&mut self, response: Response) -> Heard {
+        match response {
+            Response::Refused(code) => self.refused(code),
+            Response::Position(position) => {
                 self.position = position;
                 Heard::Next
             }
-            Answer::Producer(producer) => {
+            Response::Producer(producer) => {
                 if self.me.replace(producer) != Some(producer) {
                     self.sequences = [0; PARTITIONS];
                     self.transient_sequences.clear();
                 }
-                let Wish::End(end) = self.wish else {
-                    self.wish = Wish::Position;
+                let Wish::End(end) = self.requested_change else {
+                    self.requested_change = Wish::Position;
                     return Heard::Next;
                 };
                 let open = self.open.take().expect("only what is open is ended");
                 if end == TransactionEnd::Commit {
                     self.position += open.records.len() as u64;
                 }
-                self.wish = if open.failed && self.version == TransactionVersion::V1 {
+                self.requested_change = if open.failed && self.version == TransactionVersion::V1 {
                     // Earlier batches may still be in flight. A new epoch keeps them from being mistaken for later
                     // ones.
                     Wish::Initialize(self.me)
@@ -269,9 +269,9 @@ impl Client {
                 };
                 Heard::Ended(end)
             }
-            Answer::Done => {
+            Response::Done => {
                 let mut open = self.open.take().expect("this is asked within a transaction");
-                match self.wish {
+                match self.requested_change {
                     Wish::Add(place) => {
                         open.added.insert(place);
                     }
@@ -289,7 +289,7 @@ impl Client {
                         unreachable!("these are answered otherwise")
                     }
                 }
-                self.wish = self.next_wish(&open);
+                self.requested_change = self.next_wish(&open);
                 self.open = Some(open);
                 Heard::Next
             }
@@ -301,14 +301,14 @@ impl Client {
             && let Some(mut open) = self.open.take()
         {
             open.transient = None;
-            self.wish = self.next_wish(&open);
+            self.requested_change = self.next_wish(&open);
             self.open = Some(open);
             return Heard::Next;
         }
         if code.is_retriable() {
             return Heard::Again;
         }
-        let must_abort = match self.wish {
+        let must_abort = match self.requested_change {
             Wish::Write | Wish::CommitPosition => matches!(
                 code,
                 ErrorCode::TransactionAbortable
@@ -322,7 +322,7 @@ impl Client {
         match &mut self.open {
             Some(open) if must_abort => {
                 open.failed = true;
-                self.wish = Wish::End(TransactionEnd::Abort);
+                self.requested_change = Wish::End(TransactionEnd::Abort);
                 Heard::MustAbort
             }
             _ => Heard::Fatal(code),

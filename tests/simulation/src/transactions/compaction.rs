@@ -10,10 +10,10 @@ use std::time::Duration;
 use metadata::{ClusterImage, PartitionRegistration};
 use protocol::{BrokerEpoch, BrokerId, DirectoryId, LeaderEpoch, Offset, PartitionEpoch};
 use replication::{
-    Assignment, CompactionProgress, EpochLookup, EventContext, FetchVerdict, FollowerFetch, LogPosition,
-    LogView, Now, PartitionState,
+    CompactionProgress, EpochLookup, EventContext, FollowerFetch, FollowerFetchDecision, LogPosition,
+    LogView, MonotonicTime, PartitionAssignment, PartitionState,
 };
-use storage::format::AbortedEntry;
+use storage::format::TransactionIndexEntry;
 use storage::producers::ProducerState;
 
 use super::client::{copied, transaction_of};
@@ -50,7 +50,7 @@ struct ReplicaLog {
     batches: Vec<Stored>,
     end: Offset,
     producers: ProducerState,
-    aborted: Vec<AbortedEntry>,
+    aborted: Vec<TransactionIndexEntry>,
     compacted_to: Offset,
 }
 
@@ -81,8 +81,9 @@ impl ReplicaLog {
         for Stored { batch, .. } in &self.batches {
             let (offset, producer) = (batch.header.base_offset, batch.header.producer_id);
             let later = &self.aborted[self.aborted.partition_point(|entry| entry.last_offset < offset)..];
-            let is_aborted =
-                |entry: &AbortedEntry| Some(entry.producer_id) == producer && entry.first_offset <= offset;
+            let is_aborted = |entry: &TransactionIndexEntry| {
+                Some(entry.producer_id) == producer && entry.first_offset <= offset
+            };
             if let Content::Value(value) = batch.content
                 && offset < stable
                 && !later.iter().any(is_aborted)
@@ -252,7 +253,7 @@ impl CompactedPartition {
         let facts = EventContext {
             log: view(&replica.log),
             brokers: &self.brokers,
-            now: Now(self.now_ms),
+            now: MonotonicTime(self.now_ms),
         };
         Some(event(replica.state.as_mut()?, &facts))
     }
@@ -283,7 +284,7 @@ impl CompactedPartition {
             adding: Vec::new(),
             removing: Vec::new(),
         };
-        let assignment = Assignment {
+        let assignment = PartitionAssignment {
             registration: &registration,
             my_epoch: BrokerEpoch(1),
             may_lead: true,
@@ -335,7 +336,7 @@ impl CompactedPartition {
             (fetched.map(|(verdict, _)| verdict), state.removal_bounds())
         });
         let (verdict, bounds) = response.expect("the leader is up");
-        if !matches!(verdict, Ok(FetchVerdict::Continue { .. })) {
+        if !matches!(verdict, Ok(FollowerFetchDecision::Continue { .. })) {
             return Err((
                 "ReplicasAgree",
                 format!("replica {index} cannot go on at offset {end}: {verdict:?}"),

@@ -3,31 +3,34 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use coordinator::runtime::{Barrier, CoordinatorRecord, LogRecord, Now, Outcome, ReplyToken, Shard};
-use coordinator::transaction::Producer;
+use coordinator::runtime::{
+    CoordinatorRecord, CoordinatorResult, CoordinatorShard, EventTime, LogRecord, ReleaseCondition,
+    ReplyToken,
+};
+use coordinator::transaction::ProducerIdAndEpoch;
 use protocol::{ErrorCode, Offset};
 use replication::EndTransaction;
-use storage::producers::{Origin, Permit};
+use storage::producers::{AppendOrigin, TransactionPermit};
 
 use super::log::{Content, Log, Writer};
 
 /// A loaded shard. `A` identifies the sender of a request.
-pub(super) struct Host<S: Shard, A> {
+pub(super) struct Host<S: CoordinatorShard, A> {
     pub(super) shard: S,
     end: Offset,
     tokens: u64,
-    asked: BTreeMap<ReplyToken, A>,
+    requested: BTreeMap<ReplyToken, A>,
     waiting: VecDeque<(Offset, ReplyToken, S::Reply)>,
     ordered: VecDeque<(Offset, S::Command)>,
 }
 
 /// The replies and commands that a shard releases.
-pub(super) struct Leaving<S: Shard, A> {
+pub(super) struct Leaving<S: CoordinatorShard, A> {
     pub(super) replies: Vec<(A, Result<S::Reply, ErrorCode>)>,
     pub(super) orders: Vec<S::Command>,
 }
 
-impl<S: Shard, A> Default for Leaving<S, A> {
+impl<S: CoordinatorShard, A> Default for Leaving<S, A> {
     fn default() -> Self {
         Self {
             replies: Vec::new(),
@@ -37,7 +40,7 @@ impl<S: Shard, A> Default for Leaving<S, A> {
 }
 
 /// Builds a shard by replaying the log.
-pub(super) fn replay<S: Shard>(log: &Log, context: &S::Context) -> S {
+pub(super) fn replay<S: CoordinatorShard>(log: &Log, context: &S::Context) -> S {
     let mut shard = S::new(context);
     for batch in &log.batches {
         match (&batch.content, batch.header.producer_id) {
@@ -52,7 +55,7 @@ pub(super) fn replay<S: Shard>(log: &Log, context: &S::Context) -> S {
     shard
 }
 
-fn take_over<S: Shard>(
+fn take_over<S: CoordinatorShard>(
     shard: &mut S,
     base: Offset,
     transaction_of: Option<protocol::ProducerId>,
@@ -69,9 +72,9 @@ fn take_over<S: Shard>(
     }
 }
 
-impl<S: Shard, A> Host<S, A> {
+impl<S: CoordinatorShard, A> Host<S, A> {
     /// Loads a shard. Everything in the log is committed by then.
-    pub(super) fn load(log: &Log, context: &S::Context, now: Now) -> Self {
+    pub(super) fn load(log: &Log, context: &S::Context, now: EventTime) -> Self {
         let mut shard: S = replay(log, context);
         shard.follow(context);
         shard.lead(log.epoch);
@@ -80,23 +83,29 @@ impl<S: Shard, A> Host<S, A> {
             shard,
             end: log.end(),
             tokens: 0,
-            asked: BTreeMap::new(),
+            requested: BTreeMap::new(),
             waiting: VecDeque::new(),
             ordered: VecDeque::new(),
         }
     }
 
-    pub(super) fn ask(&mut self, log: &mut Log, now: Now, request: S::Request, asker: A) -> Leaving<S, A> {
+    pub(super) fn ask(
+        &mut self,
+        log: &mut Log,
+        now: EventTime,
+        request: S::Request,
+        requester: A,
+    ) -> Leaving<S, A> {
         self.tokens += 1;
         let token = ReplyToken(self.tokens);
-        self.asked.insert(token, asker);
+        self.requested.insert(token, requester);
         let writer = S::writer(&request);
         let outcome = self.shard.handle(now, token, request);
         let Some(writer) = writer.filter(|_| !outcome.records.is_empty()) else {
             return self.write(log, outcome);
         };
         // The log may legitimately reject this append, so the shard changes only after it succeeds.
-        let producer = Producer {
+        let producer = ProducerIdAndEpoch {
             id: writer.producer_id,
             epoch: writer.epoch,
         };
@@ -105,7 +114,7 @@ impl<S: Shard, A> Host<S, A> {
             sequence: 0,
         });
         let content = Content::Records(outcome.records.clone());
-        match log.append(Origin::Coordinator(writer.permit), in_whose_name, content) {
+        match log.append(AppendOrigin::Coordinator(writer.permit), in_whose_name, content) {
             Ok(placed) => {
                 take_over(&mut self.shard, placed.base, Some(producer.id), &outcome.records);
                 self.end = placed.end;
@@ -119,15 +128,17 @@ impl<S: Shard, A> Host<S, A> {
                     refused => refused,
                 };
                 let mut leaving = Leaving::default();
-                leaving
-                    .replies
-                    .extend(self.asked.remove(&token).map(|asker| (asker, Err(refused))));
+                leaving.replies.extend(
+                    self.requested
+                        .remove(&token)
+                        .map(|requester| (requester, Err(refused))),
+                );
                 leaving
             }
         }
     }
 
-    pub(super) fn tick(&mut self, log: &mut Log, now: Now) -> Leaving<S, A> {
+    pub(super) fn tick(&mut self, log: &mut Log, now: EventTime) -> Leaving<S, A> {
         let mut leaving = Leaving::default();
         while self
             .shard
@@ -154,31 +165,37 @@ impl<S: Shard, A> Host<S, A> {
         Ok(placed)
     }
 
-    fn write(&mut self, log: &mut Log, outcome: Outcome<S::Reply, S::Command>) -> Leaving<S, A> {
+    fn write(&mut self, log: &mut Log, outcome: CoordinatorResult<S::Reply, S::Command>) -> Leaving<S, A> {
         if !outcome.records.is_empty() {
             let content = Content::Records(outcome.records.clone());
-            let placed = log.append(Origin::Coordinator(Permit::Inside), None, content);
+            let placed = log.append(
+                AppendOrigin::Coordinator(TransactionPermit::Inside),
+                None,
+                content,
+            );
             self.end = placed.expect("a coordinator's own records are always taken").end;
         }
         self.leave(outcome)
     }
 
-    fn leave(&mut self, outcome: Outcome<S::Reply, S::Command>) -> Leaving<S, A> {
+    fn leave(&mut self, outcome: CoordinatorResult<S::Reply, S::Command>) -> Leaving<S, A> {
         let mut leaving = Leaving::default();
-        for answer in outcome.replies {
-            match answer.after {
-                Barrier::Now => leaving.replies.extend(
-                    self.asked
-                        .remove(&answer.token)
-                        .map(|asker| (asker, Ok(answer.reply))),
+        for response in outcome.replies {
+            match response.after {
+                ReleaseCondition::Now => leaving.replies.extend(
+                    self.requested
+                        .remove(&response.token)
+                        .map(|requester| (requester, Ok(response.reply))),
                 ),
-                Barrier::Committed => self.waiting.push_back((self.end, answer.token, answer.reply)),
+                ReleaseCondition::Committed => {
+                    self.waiting.push_back((self.end, response.token, response.reply))
+                }
             }
         }
         for order in outcome.commands {
             match order.after {
-                Barrier::Now => leaving.orders.push(order.command),
-                Barrier::Committed => self.ordered.push_back((self.end, order.command)),
+                ReleaseCondition::Now => leaving.orders.push(order.command),
+                ReleaseCondition::Committed => self.ordered.push_back((self.end, order.command)),
             }
         }
         leaving
@@ -193,9 +210,11 @@ impl<S: Shard, A> Host<S, A> {
             .is_some_and(|first| first.0 <= high_watermark)
             && let Some((_, token, reply)) = self.waiting.pop_front()
         {
-            leaving
-                .replies
-                .extend(self.asked.remove(&token).map(|asker| (asker, Ok(reply))));
+            leaving.replies.extend(
+                self.requested
+                    .remove(&token)
+                    .map(|requester| (requester, Ok(reply))),
+            );
         }
         while self
             .ordered
@@ -215,13 +234,13 @@ impl<S: Shard, A> Host<S, A> {
 
     /// Unloads the shard. Returns the senders that still wait, which must be told that the coordinator has moved.
     pub(super) fn resign(self) -> impl Iterator<Item = A> {
-        self.asked.into_values()
+        self.requested.into_values()
     }
 }
 
 /// Writes the marker that ends a transaction. Returns the offset after it.
 pub(super) fn mark(log: &mut Log, end: &EndTransaction) -> Result<Offset, ErrorCode> {
-    let producer = Producer {
+    let producer = ProducerIdAndEpoch {
         id: end.producer_id,
         epoch: end.producer_epoch,
     };
@@ -230,7 +249,7 @@ pub(super) fn mark(log: &mut Log, end: &EndTransaction) -> Result<Offset, ErrorC
         sequence: -1,
     };
     let placed = log.append(
-        Origin::Marker(end.version),
+        AppendOrigin::Marker(end.version),
         Some(writer),
         Content::Marker(end.marker),
     )?;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coordinator::transaction::Producer;
+use coordinator::transaction::ProducerIdAndEpoch;
 use protocol::batch::TransactionEnd;
 use protocol::{Offset, ProducerEpoch, ProducerId};
 
@@ -58,9 +58,9 @@ impl Judge {
         self.transactions[transaction].told = Some(end);
     }
 
-    pub(super) fn given(&mut self, producer: Producer) {
+    pub(super) fn given(&mut self, producer: ProducerIdAndEpoch) {
         let last = self.given.insert(producer.id, producer.epoch);
-        if last.is_some_and(|last| last > producer.epoch) || producer.epoch > Producer::LAST_EPOCH {
+        if last.is_some_and(|last| last > producer.epoch) || producer.epoch > ProducerIdAndEpoch::LAST_EPOCH {
             self.fail("EpochsNeverFall", format!("{producer}, after {last:?}"));
         }
     }

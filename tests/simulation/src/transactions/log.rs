@@ -5,9 +5,9 @@ use bytes::Bytes;
 use coordinator::runtime::CoordinatorRecord;
 use protocol::batch::{BatchBuilder, BatchHeader, EndMarker, TransactionVersion};
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, ProducerId};
-use storage::format::AbortedEntry;
+use storage::format::TransactionIndexEntry;
 use storage::producers::{
-    Origin, ProducerError, ProducerState, SequenceCheck, SequenceError, TransactionError,
+    AppendOrigin, ProducerError, ProducerState, SequenceCheck, SequenceError, TransactionError,
 };
 
 use super::Fault;
@@ -41,7 +41,7 @@ pub(super) struct Placed {
 /// The producer and sequence with which a batch is written.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Writer {
-    pub(super) producer: coordinator::transaction::Producer,
+    pub(super) producer: coordinator::transaction::ProducerIdAndEpoch,
     pub(super) sequence: i32,
 }
 
@@ -56,7 +56,7 @@ pub(super) struct Log {
     /// The offset up to which batches were sent to the followers.
     pub(super) sent: Offset,
     /// The aborted transactions, as in `.txnindex`.
-    aborted: Vec<AbortedEntry>,
+    aborted: Vec<TransactionIndexEntry>,
     fault: Option<Fault>,
 }
 
@@ -83,7 +83,7 @@ impl Log {
     /// Appends a batch as the leader. A duplicate is not appended again.
     pub(super) fn append(
         &mut self,
-        origin: Origin,
+        origin: AppendOrigin,
         writer: Option<Writer>,
         content: Content,
     ) -> Result<Placed, ErrorCode> {
@@ -116,7 +116,7 @@ impl Log {
             Err(refused) => return Err(code_of(refused)),
         }
         self.take_in(&header, marker);
-        if origin == Origin::Marker(TransactionVersion::V1)
+        if origin == AppendOrigin::Marker(TransactionVersion::V1)
             && let Some(producer) = header.producer_id
         {
             self.producers.void_guards(producer, header.base_offset);
@@ -133,7 +133,7 @@ impl Log {
         &self,
         header: &BatchHeader,
         marker: Option<EndMarker>,
-        origin: Origin,
+        origin: AppendOrigin,
     ) -> Result<SequenceCheck, ProducerError> {
         if self.fault == Some(Fault::MarkersUnfenced) && marker.is_some() {
             return Ok(SequenceCheck::New);
@@ -205,7 +205,7 @@ impl Log {
     /// batches, from the first one up to its marker.
     pub(super) fn read_committed(&mut self) -> Vec<u64> {
         let until = self.last_stable_offset();
-        let mut aborted: Vec<&AbortedEntry> = self.aborted.iter().collect();
+        let mut aborted: Vec<&TransactionIndexEntry> = self.aborted.iter().collect();
         aborted.retain(|entry| entry.first_offset < until);
         aborted.sort_by_key(|entry| std::cmp::Reverse(entry.first_offset));
         let mut passed_over: Vec<ProducerId> = Vec::new();
@@ -252,7 +252,7 @@ fn code_of(refused: ProducerError) -> ErrorCode {
             }
             TransactionError::StillOpen { .. } => ErrorCode::ConcurrentTransactions,
             TransactionError::CoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,
-            TransactionError::LedAnew { .. } => ErrorCode::NotLeaderOrFollower,
+            TransactionError::NewLeadership { .. } => ErrorCode::NotLeaderOrFollower,
             TransactionError::ControlRecords => ErrorCode::InvalidRecord,
         },
     }

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use coordinator::group::{Caller, GroupReply, GroupRequest, GroupShard, VisibleTopics};
+use coordinator::group::{GroupClient, GroupReply, GroupRequest, GroupShard, VisibleTopics};
 use coordinator::group_runtime::{GroupCall, GroupContext};
-use coordinator::runtime::{Now, ReplyToken, TransactionWriter};
+use coordinator::runtime::{EventTime, ReplyToken, TransactionWriter};
 use coordinator::transaction::{
-    AddPartitions, MarkerReport, Partitions, Producer, TransactionReply, TransactionRequest,
-    TransactionShard, TransactionalId, VerifyPartitions,
+    AddPartitions, MarkerReport, ProducerIdAndEpoch, TransactionPartitions, TransactionReply,
+    TransactionRequest, TransactionShard, TransactionalId, VerifyPartitions,
 };
 use kafka_protocol::messages::TxnOffsetCommitRequest;
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
@@ -18,13 +18,13 @@ use kafka_protocol::protocol::StrBytes;
 use protocol::batch::TransactionVersion;
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicId, TopicPartition};
 use replication::EndTransaction;
-use storage::producers::{Origin, Permit, TransactionVerification};
+use storage::producers::{AppendOrigin, TransactionPermit, TransactionVerification};
 
 use super::Fault;
-use super::client::{Answer, Place};
+use super::client::{Place, Response};
 use super::host::{Host, Leaving, mark, replay};
 use super::log::{Content, Log, Writer};
-use super::pending::{LeaderLocation, PendingMarkers, Place as Named, Sending};
+use super::pending::{InFlightMarker, LeaderLocation, NamedPartition as Named, PendingMarkers};
 use super::topics::Topics;
 use super::world::{Event, Sender, World};
 
@@ -48,12 +48,12 @@ pub(super) struct Entering {
     from: Sender,
     id: TransactionalId,
     place: Place,
-    producer: Producer,
+    producer: ProducerIdAndEpoch,
     version: TransactionVersion,
     what: What,
-    permit: Permit,
+    permit: TransactionPermit,
     /// The number of requests sent to the coordinator.
-    asked: u32,
+    requested: u32,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -71,7 +71,7 @@ impl Entering {
         from: Sender,
         id: TransactionalId,
         place: Place,
-        producer: Producer,
+        producer: ProducerIdAndEpoch,
         version: TransactionVersion,
         what: What,
     ) -> Self {
@@ -82,8 +82,8 @@ impl Entering {
             producer,
             version,
             what,
-            permit: Permit::Inside,
-            asked: 0,
+            permit: TransactionPermit::Inside,
+            requested: 0,
         }
     }
 }
@@ -100,7 +100,7 @@ pub(super) enum Asker {
 #[derive(Clone, Debug)]
 pub(super) enum Waiter {
     Client(Sender),
-    Marker(u64, Box<Sending>),
+    Marker(u64, Box<InFlightMarker>),
 }
 
 /// A broker that sends transaction markers.
@@ -122,18 +122,20 @@ fn group(name: usize) -> StrBytes {
 }
 
 impl World {
-    pub(super) fn serve(&mut self, sender: Sender, asked: Asked) {
-        match asked {
+    pub(super) fn serve(&mut self, sender: Sender, requested: Asked) {
+        match requested {
             Asked::Transaction(TransactionRequest::Add(add))
                 if !self.coordinator_knows(&add.partitions, None) =>
             {
-                self.answer(sender, Answer::Refused(ErrorCode::UnknownTopicOrPartition));
+                self.response(sender, Response::Refused(ErrorCode::UnknownTopicOrPartition));
             }
             Asked::Transaction(request) => self.ask_coordinator(Asker::Client(sender), request),
-            Asked::Write(entering) => self.enter(entering),
+            Asked::Write(pending_batch) => self.enter(pending_batch),
             Asked::Position(name) => {
-                let answer = self.position(name).map_or_else(Answer::Refused, Answer::Position);
-                self.answer(sender, answer);
+                let response = self
+                    .position(name)
+                    .map_or_else(Response::Refused, Response::Position);
+                self.response(sender, response);
             }
         }
     }
@@ -141,50 +143,53 @@ impl World {
     // Partitions.
 
     /// Appends a write, first verifying it with the coordinator if necessary.
-    fn enter(&mut self, mut entering: Entering) {
-        let log = &self.logs[&entering.place];
-        if log.leader.is_none() && self.topics.is_deleted(entering.place) {
-            return self.refuse(&entering, ErrorCode::UnknownTopicOrPartition);
+    fn enter(&mut self, mut pending_batch: Entering) {
+        let log = &self.logs[&pending_batch.place];
+        if log.leader.is_none() && self.topics.is_deleted(pending_batch.place) {
+            return self.reject(&pending_batch, ErrorCode::UnknownTopicOrPartition);
         }
         if log.leader.is_none() {
-            return self.refuse(&entering, ErrorCode::NotLeaderOrFollower);
+            return self.reject(&pending_batch, ErrorCode::NotLeaderOrFollower);
         }
-        let Producer { id, epoch } = entering.producer;
-        match log.producers.join(id, epoch, entering.version, log.epoch) {
-            Err(_) => self.refuse(&entering, ErrorCode::InvalidProducerEpoch),
-            Ok(TransactionVerification::Open) => self.append(&entering),
+        let ProducerIdAndEpoch { id, epoch } = pending_batch.producer;
+        match log.producers.join(id, epoch, pending_batch.version, log.epoch) {
+            Err(_) => self.reject(&pending_batch, ErrorCode::InvalidProducerEpoch),
+            Ok(TransactionVerification::Open) => self.append(&pending_batch),
             Ok(TransactionVerification::Ask(_)) if self.fault == Some(Fault::NobodyAsks) => {
-                entering.permit = Permit::Unverified;
-                self.append(&entering);
+                pending_batch.permit = TransactionPermit::Unverified;
+                self.append(&pending_batch);
             }
             Ok(TransactionVerification::Ask(guard)) => {
-                entering.permit = Permit::Begin(guard);
-                self.send_question(entering, 0);
+                pending_batch.permit = TransactionPermit::Begin(guard);
+                self.send_question(pending_batch, 0);
             }
         }
     }
 
-    fn send_question(&mut self, mut entering: Entering, pause: u64) {
-        entering.asked += 1;
-        let entering = Box::new(entering);
+    fn send_question(&mut self, mut pending_batch: Entering, pause: u64) {
+        pending_batch.requested += 1;
+        let pending_batch = Box::new(pending_batch);
         let delay = pause + self.delay();
         if self.is_lost() {
             self.after(
                 delay + 1_000,
-                Event::Joined(entering, Err(ErrorCode::RequestTimedOut)),
+                Event::Joined(pending_batch, Err(ErrorCode::RequestTimedOut)),
             );
         } else {
-            self.after(delay, Event::Ask(entering));
+            self.after(delay, Event::Ask(pending_batch));
         }
     }
 
-    pub(super) fn ask_for_leader(&mut self, entering: Box<Entering>) {
-        let transactional_id = entering.id.clone();
-        let (producer, partitions) = (entering.producer, entering.place.partitions());
-        if !self.coordinator_knows(&partitions, Some(entering.place)) {
-            return self.tell(Asker::Leader(entering), Err(ErrorCode::UnknownTopicOrPartition));
+    pub(super) fn ask_for_leader(&mut self, pending_batch: Box<Entering>) {
+        let transactional_id = pending_batch.id.clone();
+        let (producer, partitions) = (pending_batch.producer, pending_batch.place.partitions());
+        if !self.coordinator_knows(&partitions, Some(pending_batch.place)) {
+            return self.notify(
+                Asker::Leader(pending_batch),
+                Err(ErrorCode::UnknownTopicOrPartition),
+            );
         }
-        let request = match entering.version {
+        let request = match pending_batch.version {
             TransactionVersion::V1 => TransactionRequest::Verify(VerifyPartitions {
                 transactional_id,
                 producer,
@@ -197,12 +202,16 @@ impl World {
                 version,
             }),
         };
-        self.ask_coordinator(Asker::Leader(entering), request);
+        self.ask_coordinator(Asker::Leader(pending_batch), request);
     }
 
     /// Handles the coordinator's response like the broker's `coordinators::joining`.
-    pub(super) fn joined(&mut self, entering: Entering, answer: Result<Partitions, ErrorCode>) {
-        let is_elsewhere = |code| {
+    pub(super) fn joined(
+        &mut self,
+        pending_batch: Entering,
+        response: Result<TransactionPartitions, ErrorCode>,
+    ) {
+        let is_coordinator_error = |code| {
             matches!(
                 code,
                 ErrorCode::NotCoordinator
@@ -210,50 +219,58 @@ impl World {
                     | ErrorCode::CoordinatorLoadInProgress
             )
         };
-        match answer {
-            Ok(missing) if missing.is_empty() => self.append(&entering),
-            Ok(_) => self.refuse(&entering, ErrorCode::TransactionAbortable),
+        match response {
+            Ok(missing) if missing.is_empty() => self.append(&pending_batch),
+            Ok(_) => self.reject(&pending_batch, ErrorCode::TransactionAbortable),
             Err(code)
-                if entering.asked < ASKED_AT_MOST
-                    && (is_elsewhere(code)
+                if pending_batch.requested < ASKED_AT_MOST
+                    && (is_coordinator_error(code)
                         || code == ErrorCode::ConcurrentTransactions
-                            && entering.version == TransactionVersion::V2) =>
+                            && pending_batch.version == TransactionVersion::V2) =>
             {
-                self.send_question(entering, ASK_AGAIN);
+                self.send_question(pending_batch, ASK_AGAIN);
             }
             Err(code) => {
-                let told = match (code, entering.version) {
+                let told = match (code, pending_batch.version) {
                     (ErrorCode::ConcurrentTransactions, TransactionVersion::V1)
                     | (ErrorCode::RequestTimedOut | ErrorCode::UnknownTopicOrPartition, _) => {
                         ErrorCode::NotEnoughReplicas
                     }
-                    (code, _) if is_elsewhere(code) => ErrorCode::NotEnoughReplicas,
+                    (code, _) if is_coordinator_error(code) => ErrorCode::NotEnoughReplicas,
                     (ErrorCode::ProducerFenced, _) => ErrorCode::InvalidProducerEpoch,
                     (code, _) => code,
                 };
-                self.refuse(&entering, told);
+                self.reject(&pending_batch, told);
             }
         }
     }
 
-    fn refuse(&mut self, entering: &Entering, code: ErrorCode) {
-        self.answer(entering.from, Answer::Refused(code));
+    fn reject(&mut self, pending_batch: &Entering, code: ErrorCode) {
+        self.response(pending_batch.from, Response::Refused(code));
     }
 
-    fn append(&mut self, entering: &Entering) {
-        let (sequence, value) = match entering.what {
+    fn append(&mut self, pending_batch: &Entering) {
+        let (sequence, value) = match pending_batch.what {
             What::Record { sequence, value } => (sequence, value),
-            What::Position(name, position) => return self.commit_position(entering, name, position),
+            What::Position(name, position) => return self.commit_position(pending_batch, name, position),
         };
-        let producer = entering.producer;
-        let log = self.log(entering.place);
+        let producer = pending_batch.producer;
+        let log = self.log(pending_batch.place);
         if log.leader.is_none() {
-            return self.refuse(entering, ErrorCode::NotLeaderOrFollower);
+            return self.reject(pending_batch, ErrorCode::NotLeaderOrFollower);
         }
         let writer = Some(Writer { producer, sequence });
-        match log.append(Origin::Client(entering.permit), writer, Content::Value(value)) {
-            Ok(placed) => self.wait(entering.place, placed.end, Waiter::Client(entering.from)),
-            Err(code) => self.refuse(entering, code),
+        match log.append(
+            AppendOrigin::Client(pending_batch.permit),
+            writer,
+            Content::Value(value),
+        ) {
+            Ok(placed) => self.wait(
+                pending_batch.place,
+                placed.end,
+                Waiter::Client(pending_batch.from),
+            ),
+            Err(code) => self.reject(pending_batch, code),
         }
     }
 
@@ -295,7 +312,7 @@ impl World {
         *waiters = waiting;
         for (_, waiter) in done {
             match waiter {
-                Waiter::Client(sender) => self.answer(sender, Answer::Done),
+                Waiter::Client(sender) => self.response(sender, Response::Done),
                 Waiter::Marker(seat, sending) => self.after(1, Event::Marked(seat, sending, Ok(()))),
             }
         }
@@ -324,7 +341,7 @@ impl World {
         for (_, waiter) in self.waiters.insert(place, Vec::new()).unwrap_or_default() {
             let code = ErrorCode::NotLeaderOrFollower;
             match waiter {
-                Waiter::Client(sender) => self.answer(sender, Answer::Refused(code)),
+                Waiter::Client(sender) => self.response(sender, Response::Refused(code)),
                 Waiter::Marker(seat, sending) => self.after(1, Event::Marked(seat, sending, Err(code))),
             }
         }
@@ -332,12 +349,12 @@ impl World {
             Place::Output(_) | Place::Transient(_) => {}
             Place::Offsets => {
                 for sender in self.groups.take().into_iter().flat_map(Host::resign) {
-                    self.answer(sender, Answer::Refused(ErrorCode::NotCoordinator));
+                    self.response(sender, Response::Refused(ErrorCode::NotCoordinator));
                 }
             }
             Place::State => {
-                for asker in self.transactions.take().into_iter().flat_map(Host::resign) {
-                    self.tell(asker, Err(ErrorCode::NotCoordinator));
+                for requester in self.transactions.take().into_iter().flat_map(Host::resign) {
+                    self.notify(requester, Err(ErrorCode::NotCoordinator));
                 }
             }
         }
@@ -426,12 +443,12 @@ impl World {
         }
     }
 
-    fn ask_coordinator(&mut self, asker: Asker, request: TransactionRequest) {
+    fn ask_coordinator(&mut self, requester: Asker, request: TransactionRequest) {
         let now = self.now();
         let (Some(host), Some(log)) = (&mut self.transactions, self.logs.get_mut(&Place::State)) else {
-            return self.tell(asker, Err(ErrorCode::NotCoordinator));
+            return self.notify(requester, Err(ErrorCode::NotCoordinator));
         };
-        let leaving = host.ask(log, now, request, asker);
+        let leaving = host.ask(log, now, request, requester);
         self.replicate(Place::State);
         self.tell_of_transactions(leaving);
         // Replies that depend only on committed records can be released now.
@@ -439,8 +456,8 @@ impl World {
     }
 
     fn tell_of_transactions(&mut self, leaving: Leaving<TransactionShard, Asker>) {
-        for (asker, reply) in leaving.replies {
-            self.tell(asker, reply.and_then(|reply| reply));
+        for (requester, reply) in leaving.replies {
+            self.notify(requester, reply.and_then(|reply| reply));
         }
         let (seat, now) = (self.coordinating(), self.instant());
         if leaving.orders.is_empty() {
@@ -455,23 +472,23 @@ impl World {
         self.attend(seat);
     }
 
-    fn tell(&mut self, asker: Asker, reply: Result<TransactionReply, ErrorCode>) {
-        match asker {
+    fn notify(&mut self, requester: Asker, reply: Result<TransactionReply, ErrorCode>) {
+        match requester {
             Asker::Client(sender) => {
-                let answer = match reply {
-                    Ok(TransactionReply::Producer(producer)) => Answer::Producer(producer),
-                    Ok(_) => Answer::Done,
-                    Err(code) => Answer::Refused(code),
+                let response = match reply {
+                    Ok(TransactionReply::Producer(producer)) => Response::Producer(producer),
+                    Ok(_) => Response::Done,
+                    Err(code) => Response::Refused(code),
                 };
-                self.answer(sender, answer);
+                self.response(sender, response);
             }
-            Asker::Leader(entering) => {
+            Asker::Leader(pending_batch) => {
                 let missing = reply.map(|reply| match reply {
                     TransactionReply::Missing(missing) => missing,
-                    _ => Partitions::default(),
+                    _ => TransactionPartitions::default(),
                 });
                 let delay = self.delay();
-                self.after(delay, Event::Joined(entering, missing));
+                self.after(delay, Event::Joined(pending_batch, missing));
             }
             Asker::Seat(seat, report) => {
                 self.after(1, Event::Reported(seat, report, reply.map(drop)));
@@ -493,7 +510,7 @@ impl World {
         let now = self.now();
         let host = self.groups.as_mut().ok_or(ErrorCode::NotCoordinator)?;
         let outcome = host.shard.handle(now, &caller(8), ReplyToken(u64::MAX), request);
-        let reply = outcome.replies.into_iter().next().map(|answer| answer.reply);
+        let reply = outcome.replies.into_iter().next().map(|response| response.reply);
         let Some(GroupReply::FetchOffsets(reply)) = reply else {
             unreachable!("an answer about offsets");
         };
@@ -504,8 +521,8 @@ impl World {
         }
     }
 
-    fn commit_position(&mut self, entering: &Entering, name: usize, position: u64) {
-        let Producer { id, epoch } = entering.producer;
+    fn commit_position(&mut self, pending_batch: &Entering, name: usize, position: u64) {
+        let ProducerIdAndEpoch { id, epoch } = pending_batch.producer;
         let partition = TxnOffsetCommitRequestPartition::default().with_committed_offset(position as i64);
         let topic = TxnOffsetCommitRequestTopic::default()
             .with_name(text("input").into())
@@ -519,32 +536,32 @@ impl World {
             writer: TransactionWriter {
                 producer_id: id,
                 epoch,
-                permit: entering.permit,
+                permit: pending_batch.permit,
             },
         };
         let (now, caller) = (self.now(), caller(5));
         let (Some(host), Some(log)) = (&mut self.groups, self.logs.get_mut(&Place::Offsets)) else {
-            return self.refuse(entering, ErrorCode::NotCoordinator);
+            return self.reject(pending_batch, ErrorCode::NotCoordinator);
         };
-        let leaving = host.ask(log, now, GroupCall { caller, request }, entering.from);
+        let leaving = host.ask(log, now, GroupCall { caller, request }, pending_batch.from);
         self.tell_of_groups(leaving);
         self.replicate(Place::Offsets);
     }
 
     fn tell_of_groups(&mut self, leaving: Leaving<GroupShard, Sender>) {
         for (sender, reply) in leaving.replies {
-            let answer = match reply {
+            let response = match reply {
                 Ok(GroupReply::CommitInTransaction(reply)) => {
                     let code = reply.topics[0].partitions[0].error_code;
                     match ErrorCode::from_code(code) {
-                        Some(ErrorCode::None) => Answer::Done,
-                        code => Answer::Refused(code.unwrap_or(ErrorCode::UnknownServerError)),
+                        Some(ErrorCode::None) => Response::Done,
+                        code => Response::Refused(code.unwrap_or(ErrorCode::UnknownServerError)),
                     }
                 }
                 Ok(other) => unreachable!("nobody asked for {other:?}"),
-                Err(code) => Answer::Refused(code),
+                Err(code) => Response::Refused(code),
             };
-            self.answer(sender, answer);
+            self.response(sender, response);
         }
     }
 
@@ -609,7 +626,7 @@ impl World {
         }
     }
 
-    fn send_marker(&mut self, seat: u64, sending: Box<Sending>) {
+    fn send_marker(&mut self, seat: u64, sending: Box<InFlightMarker>) {
         let delay = self.delay();
         if !self.is_lost() {
             return self.after(delay, Event::Mark(sending, Some(seat)));
@@ -625,7 +642,7 @@ impl World {
     }
 
     /// A marker reaches the leader of its partition.
-    pub(super) fn mark(&mut self, sending: Box<Sending>, seat: Option<u64>) {
+    pub(super) fn mark(&mut self, sending: Box<InFlightMarker>, seat: Option<u64>) {
         let transient = self.topics.place_of(sending.tp);
         let place = transient.unwrap_or_else(|| Place::of(&sending.place.0, sending.place.1));
         let end = EndTransaction {
@@ -650,25 +667,25 @@ impl World {
         }
     }
 
-    pub(super) fn marked(&mut self, seat: u64, sending: &Sending, answer: Result<(), ErrorCode>) {
+    pub(super) fn marked(&mut self, seat: u64, sending: &InFlightMarker, response: Result<(), ErrorCode>) {
         let now = self.instant();
         if let Some(Seat { markers, .. }) = self.seats.get_mut(&seat) {
-            markers.answered(sending, answer, now);
+            markers.responded(sending, response, now);
             self.attend(seat);
         }
     }
 
-    pub(super) fn reported(&mut self, seat: u64, report: &MarkerReport, answer: Result<(), ErrorCode>) {
+    pub(super) fn reported(&mut self, seat: u64, report: &MarkerReport, response: Result<(), ErrorCode>) {
         let now = self.instant();
         if let Some(Seat { markers, .. }) = self.seats.get_mut(&seat) {
-            markers.reported(report, answer, now);
+            markers.reported(report, response, now);
             self.attend(seat);
         }
     }
 }
 
-fn caller(api_version: i16) -> Caller {
-    Caller {
+fn caller(api_version: i16) -> GroupClient {
+    GroupClient {
         client_id: text("copier"),
         client_host: text("/127.0.0.1"),
         api_version,
@@ -696,14 +713,14 @@ fn find(
 
 /// The coordinator's description of a copier's transaction. It omits the partitions that still lack a marker, because
 /// the log does not record those.
-fn describe(shard: &mut TransactionShard, name: usize, now: Now) -> String {
+fn describe(shard: &mut TransactionShard, name: usize, now: EventTime) -> String {
     let id = TransactionalId::from(format!("copier-{name}").as_str());
     let outcome = shard.handle(now, ReplyToken(u64::MAX), TransactionRequest::Describe(id));
-    let reply = outcome.replies.into_iter().next().map(|answer| answer.reply);
+    let reply = outcome.replies.into_iter().next().map(|response| response.reply);
     match reply {
         Some(Ok(TransactionReply::Described(mut view))) => {
             if view.status.ending().is_some() {
-                view.partitions = Partitions::default();
+                view.partitions = TransactionPartitions::default();
             }
             format!("{view:?}")
         }

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use coordinator::transaction::Partitions;
+use coordinator::transaction::TransactionPartitions;
 use metadata::{ClusterImage, PartitionRegistration, records};
 use protocol::grpc::v1::metadata_record::Record;
 use protocol::grpc::v1::{MetadataRecord, RemoveTopicRecord};
@@ -187,7 +187,11 @@ impl World {
 
     /// Whether the coordinator accepts these partitions. `leader` is the partition whose leader sends the request, or
     /// `None` if a client does.
-    pub(super) fn coordinator_knows(&self, partitions: &Partitions, leader: Option<Place>) -> bool {
+    pub(super) fn coordinator_knows(
+        &self,
+        partitions: &TransactionPartitions,
+        leader: Option<Place>,
+    ) -> bool {
         let is_transient = |(topic, _): (&TopicName, _)| Place::is_transient(topic);
         if !partitions.iter().any(is_transient) {
             return true;

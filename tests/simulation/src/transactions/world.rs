@@ -4,21 +4,21 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
 use coordinator::group::GroupShard;
-use coordinator::runtime::Now;
+use coordinator::runtime::EventTime;
 use coordinator::transaction::{
-    FeatureLevel, MarkerReport, Partitions, Producer, Status, Transaction, TransactionConfig,
-    TransactionRequest, TransactionShard, record,
+    MarkerReport, ProducerIdAndEpoch, TransactionConfig, TransactionFeatureLevel, TransactionMetadata,
+    TransactionPartitions, TransactionRequest, TransactionShard, TransactionStatus, record,
 };
 use protocol::batch::{TransactionEnd, TransactionVersion};
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-use storage::producers::{Origin, Permit};
+use storage::producers::{AppendOrigin, TransactionPermit};
 
-use super::client::{Answer, Client, Heard, PARTITIONS, Place, TIMEOUT_MS, Wish};
+use super::client::{Client, Heard, PARTITIONS, Place, Response, TIMEOUT_MS, Wish};
 use super::compaction::CompactedPartition;
 use super::host::Host;
 use super::judge::Judge;
 use super::log::{Content, Log};
-use super::pending::{MetadataCheck, Sending};
+use super::pending::{InFlightMarker, MetadataCheck};
 use super::serving::{Asked, Asker, Entering, Seat, Waiter, What};
 use super::topics::Topics;
 use super::{Counts, Fault, Report};
@@ -30,7 +30,7 @@ const HEALED: u64 = 15_000;
 const STOPPED: u64 = HEALED + 30_000;
 const AT_REST: u64 = STOPPED + 30_000;
 /// The request timeout (ms), after which a client retries.
-const PATIENCE: u64 = 1_500;
+const TIMEOUT: u64 = 1_500;
 const COPIERS: usize = 4;
 /// The wall-clock time at the start of a run.
 const BEGAN_MS: i64 = 1_700_000_000_000;
@@ -48,16 +48,16 @@ pub(super) enum Event {
     Act(Sender),
     GiveUp(Sender),
     Arrive(Sender, Box<Asked>),
-    Answer(Sender, Answer),
+    Response(Sender, Response),
     /// A leader's verification request reaches the coordinator. `Joined` delivers the response.
     Ask(Box<Entering>),
-    Joined(Box<Entering>, Result<Partitions, ErrorCode>),
+    Joined(Box<Entering>, Result<TransactionPartitions, ErrorCode>),
     /// The followers have replicated up to this offset.
     Replicated(Place, LeaderEpoch, Offset),
     /// A marker reaches the partition's leader.
-    Mark(Box<Sending>, Option<u64>),
+    Mark(Box<InFlightMarker>, Option<u64>),
     /// The result of writing a marker reaches the broker that sent it.
-    Marked(u64, Box<Sending>, Result<(), ErrorCode>),
+    Marked(u64, Box<InFlightMarker>, Result<(), ErrorCode>),
     Reported(u64, MarkerReport, Result<(), ErrorCode>),
     Attend(u64),
     Tick,
@@ -119,7 +119,7 @@ pub(super) struct World {
     pub(super) topics: Topics,
     compacted: CompactedPartition,
     pub(super) counts: Counts,
-    judge: Judge,
+    validate: Judge,
 }
 
 pub(super) fn run(seed: u64, fault: Option<Fault>) -> Report {
@@ -128,7 +128,7 @@ pub(super) fn run(seed: u64, fault: Option<Fault>) -> Report {
     if let Some(idle) = world.committed_ms.iter().position(|&at| at < HEALED) {
         let client = world.clients.iter().rfind(|client| client.name == idle);
         let what = format!("copier {idle} has committed nothing since faults ended: {client:?}");
-        world.judge.fail("EventuallyCommits", what);
+        world.validate.fail("EventuallyCommits", what);
     }
     for client in &mut world.clients {
         client.gone = true;
@@ -137,7 +137,7 @@ pub(super) fn run(seed: u64, fault: Option<Fault>) -> Report {
     world.at_rest();
     Report {
         counts: world.counts,
-        violation: world.judge.broken,
+        violation: world.validate.broken,
     }
 }
 
@@ -170,7 +170,7 @@ impl World {
             topics: Topics::new(),
             compacted: CompactedPartition::new(seed, fault),
             counts: Counts::default(),
-            judge: Judge::default(),
+            validate: Judge::default(),
             random,
         };
         for name in 0..COPIERS {
@@ -205,17 +205,17 @@ impl World {
     fn begin_near_the_last_epoch(&mut self) {
         let known = (0..COPIERS).map(|name| {
             let epoch = ProducerEpoch(32_750 + self.random.between(0, 16) as i16);
-            let producer = Producer {
+            let producer = ProducerIdAndEpoch {
                 id: ProducerId(name as i64 + 1),
                 epoch,
             };
-            let known = Transaction {
+            let known = TransactionMetadata {
                 producer,
                 previous_producer_id: None,
                 next_producer_id: None,
                 timeout_ms: TIMEOUT_MS,
-                status: Status::Empty,
-                partitions: Partitions::default(),
+                status: TransactionStatus::Empty,
+                partitions: TransactionPartitions::default(),
                 updated_ms: BEGAN_MS - 1,
                 started_ms: None,
                 version: TransactionVersion::V1,
@@ -223,9 +223,11 @@ impl World {
             record::encode(&self.clients[name].id(), Some(&known), self.config.level)
         });
         let content = Content::Records(known.collect());
-        let written = self
-            .log(Place::State)
-            .append(Origin::Coordinator(Permit::Inside), None, content);
+        let written = self.log(Place::State).append(
+            AppendOrigin::Coordinator(TransactionPermit::Inside),
+            None,
+            content,
+        );
         assert!(written.is_ok());
     }
 
@@ -257,9 +259,9 @@ impl World {
         self.logs.get_mut(&place).expect("every partition has a log")
     }
 
-    pub(super) fn now(&self) -> Now {
+    pub(super) fn now(&self) -> EventTime {
         let wall_ms = BEGAN_MS + self.now_ms as i64;
-        Now {
+        EventTime {
             instant_ms: self.now_ms,
             wall_ms,
             deletion_ms: Some(wall_ms),
@@ -272,7 +274,7 @@ impl World {
     }
 
     fn run_until(&mut self, until: u64) {
-        while self.judge.broken.is_none()
+        while self.validate.broken.is_none()
             && self.queue.peek().is_some_and(|Reverse(due)| due.0 <= until)
             && let Some(Reverse(Due(at, _, event))) = self.queue.pop()
         {
@@ -287,18 +289,18 @@ impl World {
         match event {
             Event::Act(sender) => self.act(sender),
             Event::GiveUp(sender) => self.again(sender, 0),
-            Event::Answer(sender, answer) => self.answered(sender, answer),
-            Event::Arrive(sender, asked) => {
-                if !self.is_harmful(sender, &asked) {
-                    self.serve(sender, *asked);
+            Event::Response(sender, response) => self.responded(sender, response),
+            Event::Arrive(sender, requested) => {
+                if !self.is_harmful(sender, &requested) {
+                    self.serve(sender, *requested);
                 }
             }
-            Event::Ask(entering) => self.ask_for_leader(entering),
-            Event::Joined(entering, answer) => self.joined(*entering, answer),
+            Event::Ask(pending_batch) => self.ask_for_leader(pending_batch),
+            Event::Joined(pending_batch, response) => self.joined(*pending_batch, response),
             Event::Replicated(place, epoch, offset) => self.replicated(place, epoch, offset),
             Event::Mark(sending, seat) => self.mark(sending, seat),
-            Event::Marked(seat, sending, answer) => self.marked(seat, &sending, answer),
-            Event::Reported(seat, report, answer) => self.reported(seat, &report, answer),
+            Event::Marked(seat, sending, response) => self.marked(seat, &sending, response),
+            Event::Reported(seat, report, response) => self.reported(seat, &report, response),
             Event::Attend(seat) => self.attend_in_time(seat),
             Event::Tick => {
                 self.tick();
@@ -308,7 +310,7 @@ impl World {
                 self.read();
                 self.after(200, Event::Read);
             }
-            Event::Trouble => self.trouble(),
+            Event::Trouble => self.problem(),
             Event::ChangeTopics => self.change_topics(),
             Event::ApplyDeletion(place) => self.resign(place),
             Event::CatchUp(seat) => self.catch_up(seat),
@@ -324,10 +326,10 @@ impl World {
 
     /// Whether a request is so late that the protocol cannot guard against it. This is the case if a client has
     /// continued in the same epoch, or if a dead process's request would fence its successor.
-    fn is_harmful(&self, sender: Sender, asked: &Asked) -> bool {
+    fn is_harmful(&self, sender: Sender, requested: &Asked) -> bool {
         let client = &self.clients[sender.client];
         let is_repeated = client.attempt != sender.attempt;
-        if matches!(asked, Asked::Transaction(TransactionRequest::Initialize(_))) {
+        if matches!(requested, Asked::Transaction(TransactionRequest::Initialize(_))) {
             is_repeated || client.gone
         } else {
             is_repeated && !client.gone && client.version == TransactionVersion::V1
@@ -365,7 +367,7 @@ impl World {
         let Some(client) = self.current(sender) else {
             return;
         };
-        let asked = match (client.request(fresh), &client.open, client.me) {
+        let requested = match (client.request(fresh), &client.open, client.me) {
             (Some(request), ..) => Asked::Transaction(request),
             (None, Some(open), Some(producer)) => {
                 let (place, what) = match (open.transient, open.records.get(open.written)) {
@@ -394,27 +396,27 @@ impl World {
             }
             (None, ..) => Asked::Position(client.name),
         };
-        if let (Wish::End(TransactionEnd::Commit), Some(open)) = (client.wish, &client.open) {
+        if let (Wish::End(TransactionEnd::Commit), Some(open)) = (client.requested_change, &client.open) {
             let number = open.number;
-            self.judge.commit_asked(number);
+            self.validate.commit_asked(number);
         }
         if !self.is_lost() {
             let delay = self.delay();
-            self.after(delay, Event::Arrive(sender, Box::new(asked)));
+            self.after(delay, Event::Arrive(sender, Box::new(requested)));
         }
-        self.after(PATIENCE, Event::GiveUp(sender));
+        self.after(TIMEOUT, Event::GiveUp(sender));
     }
 
-    pub(super) fn answer(&mut self, sender: Sender, answer: Answer) {
+    pub(super) fn response(&mut self, sender: Sender, response: Response) {
         if !self.is_lost() {
             let delay = self.delay();
-            self.after(delay, Event::Answer(sender, answer));
+            self.after(delay, Event::Response(sender, response));
         }
     }
 
-    fn answered(&mut self, sender: Sender, answer: Answer) {
+    fn responded(&mut self, sender: Sender, response: Response) {
         let now_ms = self.now_ms;
-        if answer == Answer::Done {
+        if response == Response::Done {
             self.note_transient_record(sender);
         }
         let Some(client) = self.current(sender) else {
@@ -426,18 +428,19 @@ impl World {
             .as_ref()
             .is_some_and(|open| took_too_long(open.began_ms));
         let (open, is_excused) = (client.open.as_ref().map(|open| open.number), client.excused);
-        let heard = client.hear(answer);
-        let (name, goes_on) = (client.name, client.wish == Wish::Position);
-        if let (Answer::Producer(producer), false) = (answer, is_excused) {
-            self.judge.given(producer);
+        let received = client.on_message(response);
+        let (name, goes_on) = (client.name, client.requested_change == Wish::Position);
+        if let (Response::Producer(producer), false) = (response, is_excused) {
+            self.validate.given(producer);
         }
-        match heard {
+        match received {
             Heard::Again => return self.again(sender, 20),
             Heard::Fatal(code) => return self.fenced(sender, code),
             Heard::Next => {}
             Heard::MustAbort => self.counts.forced_aborts += 1,
             Heard::Ended(end) => {
-                self.judge.told(open.expect("a transaction that was open"), end);
+                self.validate
+                    .told(open.expect("a transaction that was open"), end);
                 match end {
                     TransactionEnd::Commit => {
                         self.counts.committed += 1;
@@ -447,13 +450,13 @@ impl World {
                 }
             }
         }
-        let knows_position = matches!(answer, Answer::Position(_))
-            || heard == Heard::Ended(TransactionEnd::Commit) && goes_on && self.random.chance(60);
+        let knows_position = matches!(response, Response::Position(_))
+            || received == Heard::Ended(TransactionEnd::Commit) && goes_on && self.random.chance(60);
         if knows_position {
-            let number = self.judge.next_transaction();
+            let number = self.validate.next_transaction();
             let transient = self.topics.newest().filter(|_| self.random.chance(50));
             let open = self.clients[sender.client].begin(number, now_ms, transient, &mut self.random);
-            self.judge.begun(open.records.clone());
+            self.validate.begun(open.records.clone());
         }
         let pause = self.random.between(0, 20);
         self.again(sender, pause);
@@ -461,7 +464,9 @@ impl World {
 
     /// If the client was waiting for a write to a transient partition, that record is part of its transaction.
     fn note_transient_record(&mut self, sender: Sender) {
-        let writing = self.current(sender).filter(|client| client.wish == Wish::Write);
+        let writing = self
+            .current(sender)
+            .filter(|client| client.requested_change == Wish::Write);
         let open = writing.and_then(|client| client.open.as_ref());
         if let Some((number, value, Some(transient))) =
             open.map(|open| (open.number, open.records[0].1, open.transient))
@@ -471,15 +476,18 @@ impl World {
                 .iter()
                 .position(|&other| other == transient)
         {
-            self.judge.also_written(number, PARTITIONS + index, value);
+            self.validate.also_written(number, PARTITIONS + index, value);
         }
     }
 
     fn fenced(&mut self, sender: Sender, code: ErrorCode) {
         let client = &mut self.clients[sender.client];
         if !client.excused {
-            let what = format!("told {code} when it asked for {:?}: {client:?}", client.wish);
-            return self.judge.fail("InnocentProducerFenced", what);
+            let what = format!(
+                "told {code} when it asked for {:?}: {client:?}",
+                client.requested_change
+            );
+            return self.validate.fail("InnocentProducerFenced", what);
         }
         self.counts.fenced += 1;
         client.gone = true;
@@ -491,7 +499,7 @@ impl World {
 
     // Faults.
 
-    fn trouble(&mut self) {
+    fn problem(&mut self) {
         if !self.is_troubled() {
             return;
         }
@@ -528,7 +536,7 @@ impl World {
             self.compacted.settle(&mut self.counts)
         };
         if let Err((invariant, what)) = outcome {
-            self.judge.fail(invariant, what);
+            self.validate.fail(invariant, what);
         }
     }
 
@@ -572,7 +580,7 @@ impl World {
     }
 
     pub(super) fn fail(&mut self, invariant: &'static str, what: String) {
-        self.judge.fail(invariant, what);
+        self.validate.fail(invariant, what);
     }
 
     // Reads and final checks.
@@ -582,14 +590,14 @@ impl World {
             let log = self.log(Place::Output(partition));
             if log.leader.is_some() {
                 let (until, values) = (log.last_stable_offset(), log.read_committed());
-                self.judge.read(partition, until, values);
+                self.validate.read(partition, until, values);
                 self.counts.reads += 1;
             }
         }
     }
 
     fn at_rest(&mut self) {
-        if self.judge.broken.is_some() {
+        if self.validate.broken.is_some() {
             return;
         }
         self.read();
@@ -597,29 +605,33 @@ impl World {
         for (index, &transient) in self.topics.partitions.iter().enumerate() {
             if let Some(log) = self.logs.get_mut(&Place::Transient(transient)) {
                 let (until, values) = (log.last_stable_offset(), log.read_committed());
-                self.judge.read(PARTITIONS + index, until, values);
+                self.validate.read(PARTITIONS + index, until, values);
             }
         }
         for (&place, log) in &mut self.logs {
             let open = log.producers.open_transactions().next();
             if let Some(open) = open {
-                self.judge
+                self.validate
                     .fail("NoTransactionHangs", format!("in {place:?}: {open:?}"));
             }
         }
-        let census = self.transactions.as_ref().map(|host| host.shard.census());
-        let ids = census.expect("the coordinator is loaded").ids;
-        let unfinished = [Status::Ongoing, Status::PrepareCommit, Status::PrepareAbort];
+        let counts = self.transactions.as_ref().map(|host| host.shard.counts());
+        let ids = counts.expect("the coordinator is loaded").ids;
+        let unfinished = [
+            TransactionStatus::Ongoing,
+            TransactionStatus::PrepareCommit,
+            TransactionStatus::PrepareAbort,
+        ];
         if ids.keys().any(|status| unfinished.contains(status)) {
-            self.judge.fail("NoTransactionHangs", format!("{ids:?}"));
+            self.validate.fail("NoTransactionHangs", format!("{ids:?}"));
         }
         let positions: Vec<u64> = (0..COPIERS)
             .map(|name| self.position(name).unwrap_or(0))
             .collect();
-        self.judge.at_the_end(&positions);
+        self.validate.at_the_end(&positions);
     }
 }
 
-fn level(random: &mut Random) -> FeatureLevel {
-    FeatureLevel::new(random.between(0, 2) as i16)
+fn level(random: &mut Random) -> TransactionFeatureLevel {
+    TransactionFeatureLevel::new(random.between(0, 2) as i16)
 }

@@ -11,17 +11,17 @@ use protocol::grpc::v1::{
 };
 use security::Principal;
 use security::acl::{
-    ANY_HOST, AclBinding, AclFilter, Client, Operation, PatternFilter, PatternType, Permission, Resource,
-    ResourceType,
+    ANY_HOST, AclBinding, AclFilter, AclResource, AclSubject, Operation, PatternFilter, PatternType,
+    Permission, ResourceType,
 };
 use tonic::Status;
 
-use super::{patience, refused, status};
+use super::{refused, status, timeout};
 use crate::control_plane::controller_client::ControllerError;
-use crate::service::Service;
+use crate::service::ClientService;
 
 /// Lists the ACLs that match the request's filter.
-pub(super) fn list(service: &Service, request: ListAclsRequest) -> Result<ListAclsResponse, Status> {
+pub(super) fn list(service: &ClientService, request: ListAclsRequest) -> Result<ListAclsResponse, Status> {
     let filter = filter(request.filter.unwrap_or_default())?;
     let acls = match service.acls() {
         Ok(acls) => acls,
@@ -40,10 +40,10 @@ pub(super) fn list(service: &Service, request: ListAclsRequest) -> Result<ListAc
 }
 
 /// Adds ACLs. Each one succeeds or fails independently.
-pub(super) async fn add(service: &Service, request: AddAclsRequest) -> Result<AddAclsResponse, Status> {
+pub(super) async fn add(service: &ClientService, request: AddAclsRequest) -> Result<AddAclsResponse, Status> {
     let acls = request.acls.into_iter().map(binding);
     let acls = acls.map(|acl| acl.map(|acl| acl_to_wire(&acl)));
-    let (timeout_ms, deadline) = patience(None);
+    let (timeout_ms, deadline) = timeout(None);
     let create = CreateAclsRequest {
         acls: acls.collect::<Result<_, Status>>()?,
         timeout_ms,
@@ -58,11 +58,11 @@ pub(super) async fn add(service: &Service, request: AddAclsRequest) -> Result<Ad
 
 /// Removes the ACLs that match the request's filter.
 pub(super) async fn remove(
-    service: &Service,
+    service: &ClientService,
     request: RemoveAclsRequest,
 ) -> Result<RemoveAclsResponse, Status> {
     let filter = filter(request.filter.unwrap_or_default())?;
-    let (timeout_ms, deadline) = patience(None);
+    let (timeout_ms, deadline) = timeout(None);
     let delete = DeleteAclsRequest {
         filters: vec![filter_to_wire(&filter)],
         timeout_ms,
@@ -87,7 +87,7 @@ pub(super) async fn remove(
 
 /// Explains whether a principal may perform an operation, and why.
 pub(super) fn explain(
-    service: &Service,
+    service: &ClientService,
     request: &ExplainAccessRequest,
 ) -> Result<ExplainAccessResponse, Status> {
     let principal = principal(&request.principal)?;
@@ -95,11 +95,11 @@ pub(super) fn explain(
         "" => Ipv4Addr::LOCALHOST.into(),
         host => address(host)?,
     };
-    let client = Client {
+    let client = AclSubject {
         principal: &principal,
         address,
     };
-    let resource = Resource {
+    let resource = AclResource {
         resource_type: resource_type(&request.resource_type)?,
         name: &request.resource_name,
     };
@@ -182,7 +182,7 @@ fn principal(text: &str) -> Result<Principal, Status> {
 
 fn address(text: &str) -> Result<IpAddr, Status> {
     text.parse()
-        .map_err(|_| Status::invalid_argument(format!("{text:?} is no address")))
+        .map_err(|_| Status::invalid_argument(format!("{text:?} is not an IP address")))
 }
 
 /// Defines parsers for enum names. Their errors list the valid names.
@@ -192,7 +192,7 @@ macro_rules! words {
             <$word>::from_text(text).ok_or_else(|| {
                 let known: Vec<_> = <$word>::ALL_WORDS.iter().map(|word| word.as_str()).collect();
                 let known = known.join(", ");
-                Status::invalid_argument(format!("{text:?} is no {} of an ACL: {known}", $what))
+                Status::invalid_argument(format!("{text:?} is not a valid ACL {}; expected one of {known}", $what))
             })
         })*
     };

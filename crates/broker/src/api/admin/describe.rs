@@ -13,7 +13,7 @@ use protocol::{
 use security::acl::Operation;
 
 use crate::monitoring::stats::TopicStatsByName;
-use crate::service::{ForwardingPolicy, View};
+use crate::service::{AuthorizedMetadataView, ForwardingPolicy};
 
 pub(super) fn cluster(image: &ClusterImage, quorum: DescribeQuorumReply) -> DescribeClusterResponse {
     let controllers = quorum.voters.iter().map(|voter| ControllerNode {
@@ -58,7 +58,12 @@ pub(super) fn brokers(image: &ClusterImage) -> Vec<BrokerNode> {
 }
 
 fn node(broker: &BrokerRegistration) -> BrokerNode {
-    let listeners = broker.endpoints.iter().map(|endpoint| {
+    // Scripts and the console take these as the addresses for clients, which often cannot reach the inter-broker listener.
+    let is_listed = |endpoint: &&metadata::Endpoint| {
+        let address = transport::HostPort::new(endpoint.host.as_str(), endpoint.port);
+        broker.endpoints.len() == 1 || address.to_string() != broker.internal_address
+    };
+    let listeners = broker.endpoints.iter().filter(is_listed).map(|endpoint| {
         (
             endpoint.listener.clone(),
             format!("{}:{}", endpoint.host, endpoint.port),
@@ -78,7 +83,7 @@ fn node(broker: &BrokerRegistration) -> BrokerNode {
 }
 
 /// The topics that the caller may describe, sorted by name.
-pub(super) fn topics(view: &View, include_internal: bool) -> ListTopicsResponse {
+pub(super) fn topics(view: &AuthorizedMetadataView, include_internal: bool) -> ListTopicsResponse {
     let mut seen: Vec<_> = view
         .topics()
         .filter(|topic| include_internal || !topic.name.is_internal())
@@ -118,11 +123,7 @@ pub(super) fn topics(view: &View, include_internal: bool) -> ListTopicsResponse 
 
 /// Adds each topic's statistics. With `Here`, only topics with a partition led by this broker are kept, and the
 /// requesting broker sums the results.
-pub(super) fn add_figures(
-    listed: &mut ListTopicsResponse,
-    known: &TopicStatsByName,
-    reach: ForwardingPolicy,
-) {
+pub(super) fn add_stats(listed: &mut ListTopicsResponse, known: &TopicStatsByName, reach: ForwardingPolicy) {
     for topic in &mut listed.topics {
         topic.figures = known.topics.get(&topic.name).copied();
         if reach == ForwardingPolicy::Cluster {
@@ -133,7 +134,7 @@ pub(super) fn add_figures(
     listed.unavailable.clone_from(&known.unavailable);
 }
 
-pub(super) fn named_topic(view: &View, name: String) -> TopicDescription {
+pub(super) fn named_topic(view: &AuthorizedMetadataView, name: String) -> TopicDescription {
     let error = match TopicName::new(&name) {
         Err(error) => (ErrorCode::InvalidTopicException, error.to_string()),
         Ok(_) => match view.topic_named(&name, Operation::Describe) {
@@ -153,7 +154,7 @@ pub(super) fn named_topic(view: &View, name: String) -> TopicDescription {
     }
 }
 
-pub(super) fn topic(view: &View, topic: &Topic) -> TopicDescription {
+pub(super) fn topic(view: &AuthorizedMetadataView, topic: &Topic) -> TopicDescription {
     let ids = |ids: &[BrokerId]| ids.iter().map(|id| id.get()).collect();
     let partitions = topic
         .partitions

@@ -9,9 +9,9 @@ use protocol::grpc::v1::{
 };
 use tonic::Status;
 
-use super::{patience, refused, status};
+use super::{refused, status, timeout};
 use crate::control_plane::controller_client::ControllerError;
-use crate::service::Service;
+use crate::service::ClientService;
 
 /// Every feature that this broker's binary knows or the cluster has finalized.
 pub(super) fn describe(image: &ClusterImage) -> DescribeFeaturesResponse {
@@ -34,10 +34,10 @@ fn finalized(image: &ClusterImage, name: &str) -> i32 {
 /// Asks the active controller to finalize feature levels. If the request names none, it uses the highest levels that
 /// this broker supports and that this cluster can adopt.
 pub(super) async fn update(
-    service: &Service,
+    service: &ClientService,
     request: AdminUpdateFeaturesRequest,
 ) -> Result<AdminUpdateFeaturesResponse, Status> {
-    let (timeout_ms, deadline) = patience(None);
+    let (timeout_ms, deadline) = timeout(None);
     let image = super::whole(service)?;
     let has_groups = image.topic(CONSUMER_OFFSETS).is_some();
     let direction = |name: &str, level| {

@@ -24,14 +24,14 @@ use tokio::time::{Instant, timeout};
 use tonic::Status;
 
 use super::{denied, log_directories};
-use crate::service::{ForwardingPolicy, Service};
-use causes::Causes;
+use crate::service::{ClientService, ForwardingPolicy};
+use causes::OutOfSyncAnalyzer;
 use partitions::{PartitionProblemKind, PartitionProblems};
 
 /// The timeout for responses from brokers and controllers. A node that is slower is reported as a problem.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// The maximum number of problems listed. The counts still include all of them.
-const MOST_PROBLEMS: usize = 100;
+const MAX_PROBLEMS: usize = 100;
 /// The fractions of free disk space below which a disk is reported as a warning and as critical.
 const LITTLE_ROOM: (f64, f64) = (0.1, 0.05);
 /// The advice for a full disk.
@@ -39,14 +39,14 @@ const MAKE_ROOM: &str = "Lower `retention.ms` or `retention.bytes` of large topi
                          brokers. Deleted data frees its space after `file.delete.delay.ms`, or at once if the disk is full.";
 
 /// Each broker's log directories, or the reason why they are unknown.
-type Disks = Vec<(BrokerId, Result<Vec<BrokerLogDirectory>, String>)>;
+type LogDirsByBroker = Vec<(BrokerId, Result<Vec<BrokerLogDirectory>, String>)>;
 
-pub(super) async fn describe(service: &Service) -> Result<DescribeHealthResponse, Status> {
+pub(super) async fn describe(service: &ClientService) -> Result<DescribeHealthResponse, Status> {
     let grant = service.authorize_cluster(Operation::Describe).map_err(denied)?;
     service.health(grant, look(service)).await
 }
 
-async fn look(service: &Service) -> Result<DescribeHealthResponse, Status> {
+async fn look(service: &ClientService) -> Result<DescribeHealthResponse, Status> {
     let image = super::whole(service)?;
     let brokers = image.live_brokers().map(|broker| broker.id);
     let disks = brokers.map(|id| async move {
@@ -55,22 +55,24 @@ async fn look(service: &Service) -> Result<DescribeHealthResponse, Status> {
             ..DescribeBrokerRequest::default()
         };
         let described = timeout(
-            PATIENCE,
+            TIMEOUT,
             log_directories::describe_broker(service, request, ForwardingPolicy::Cluster),
         );
-        let described = described.await.map_err(|_| "it does not answer".to_owned());
+        let described = described
+            .await
+            .map_err(|_| "the broker does not respond".to_owned());
         let described = described.and_then(|known| known.map_err(|status| status.message().to_owned()));
         (id, described.map(|known| known.log_directories))
     });
     let (quorum, disks, figures) = tokio::join!(
-        service.describe_quorum(Instant::now() + PATIENCE),
+        service.describe_quorum(Instant::now() + TIMEOUT),
         join_all(disks),
         service.figures(ForwardingPolicy::Cluster),
     );
     let quorum = quorum.ok();
     let leader = quorum.as_ref().map(|quorum| BrokerId(quorum.leader_id));
     let voters = quorum.iter().flat_map(|quorum| &quorum.voters);
-    let seen = Seen {
+    let seen = HealthObservations {
         image: &image,
         controller: leader.filter(|leader| leader.get() >= 0),
         voters: voters.map(|voter| BrokerId(voter.node_id)).collect(),
@@ -78,18 +80,18 @@ async fn look(service: &Service) -> Result<DescribeHealthResponse, Status> {
         disks,
         traffic: figures.total(),
     };
-    Ok(seen.judge())
+    Ok(seen.validate())
 }
 
 /// The observations from which the health report is computed.
-struct Seen<'a> {
+struct HealthObservations<'a> {
     image: &'a ClusterImage,
     controller: Option<BrokerId>,
     /// Empty if no controller responded.
     voters: BTreeSet<BrokerId>,
     /// How many voters this broker's `controller.quorum.voters` lists.
     configured_voters: usize,
-    disks: Disks,
+    disks: LogDirsByBroker,
     traffic: TopicFigures,
 }
 
@@ -132,19 +134,19 @@ fn argument(topic: &str) -> String {
     format!("{separator}{topic}")
 }
 
-impl Seen<'_> {
-    fn judge(&self) -> DescribeHealthResponse {
+impl HealthObservations<'_> {
+    fn validate(&self) -> DescribeHealthResponse {
         let image = self.image;
         let mut problems = Vec::new();
         if self.controller.is_none() {
             problems.push(problem(
                 HealthLevel::Critical,
                 "no-controller",
-                "No controller is active: nothing about the cluster can change, and no partition gets another leader.",
-                "Start controllers until most of them run; `controller.quorum.voters` names them.",
+                "No controller is active: metadata cannot change, and no new partition leaders can be elected.",
+                "Start controllers until a majority is running; `controller.quorum.voters` lists them.",
             ));
         }
-        let causes = Causes::new(image, &self.disks);
+        let causes = OutOfSyncAnalyzer::new(image, &self.disks);
         let mut found = PartitionProblems::find(image, &causes);
         problems.append(&mut found.problems);
         let fenced: Vec<i32> = image
@@ -178,8 +180,8 @@ impl Seen<'_> {
                         ..problem(
                             HealthLevel::Warning,
                             "silent-broker",
-                            format!("Broker {id} does not say how its disks are: {why}."),
-                            "Look at its log, and whether its internal port can be reached from the other brokers.",
+                            format!("Broker {id} did not report the state of its disks: {why}."),
+                            "Check its log, and whether the other brokers can reach its internal port.",
                         )
                     });
                 }
@@ -191,7 +193,7 @@ impl Seen<'_> {
             .chain(partitions::throttled_moves(image, &causes))
             .partition(|found| found.level() == HealthLevel::Ok);
         problems.extend(warnings);
-        notes.truncate(MOST_PROBLEMS);
+        notes.truncate(MAX_PROBLEMS);
         if self.controller.is_none() {
             for found in problems
                 .iter_mut()
@@ -241,7 +243,7 @@ impl Seen<'_> {
             blamed_brokers: found.blamed.iter().map(|id| id.get()).collect(),
         };
         health.summary = summary(&health);
-        health.problems.truncate(MOST_PROBLEMS);
+        health.problems.truncate(MAX_PROBLEMS);
         health
     }
 
@@ -286,7 +288,7 @@ fn of_disk(id: BrokerId, directory: &BrokerLogDirectory) -> Option<HealthProblem
             HealthLevel::Critical,
             "full-disk",
             format!(
-                "Broker {id} refuses records for {path}: {}.",
+                "Broker {id} rejects writes to {path}: {}.",
                 directory.full.trim_end_matches('.')
             ),
             MAKE_ROOM,
@@ -328,8 +330,8 @@ fn summary(health: &DescribeHealthResponse) -> String {
         ),
         (
             health.under_min_isr_partitions,
-            "partition refuses records with acks=all.",
-            "partitions refuse records with acks=all.",
+            "partition rejects writes with acks=all.",
+            "partitions reject writes with acks=all.",
         ),
     ] {
         if partitions > 0 {

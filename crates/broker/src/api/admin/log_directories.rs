@@ -15,11 +15,11 @@ use storage::{RemoveStrayError, StrayLog};
 use tonic::{Code, Status};
 
 use super::{QUESTION, denied, describe};
-use crate::service::{ForwardingPolicy, NotRemoved, Service};
+use crate::service::{ClientService, ForwardingPolicy, RemoveStrayLogError};
 
 /// Describes a broker and its log directories.
 pub(super) async fn describe_broker(
-    service: &Service,
+    service: &ClientService,
     request: DescribeBrokerRequest,
     reach: ForwardingPolicy,
 ) -> Result<DescribeBrokerResponse, Status> {
@@ -31,9 +31,7 @@ pub(super) async fn describe_broker(
         return Ok(described.map_err(|status| of_peer(id, &status))?.into_inner());
     }
     let directories = service.log_directories().await.map_err(|error| {
-        Status::unavailable(format!(
-            "broker {id} cannot look into its log directories: {error}"
-        ))
+        Status::unavailable(format!("broker {id} cannot inspect its log directories: {error}"))
     })?;
     Ok(DescribeBrokerResponse {
         broker: describe::brokers(&*super::whole(service)?)
@@ -42,7 +40,7 @@ pub(super) async fn describe_broker(
         log_directories: directories.iter().map(log_directory).collect(),
         sizes: sizes(&directories, &request.sizes_of),
         aside: service
-            .lying_aside()
+            .stray_series()
             .map_err(denied)?
             .iter()
             .map(aside_replica)
@@ -84,8 +82,8 @@ fn sizes(directories: &[LogDirectory], named: &[AssignedTopic]) -> Vec<ReplicaSi
 }
 
 /// Removes the named stray log, unless it may still be needed.
-pub(super) async fn remove_aside(
-    service: &Service,
+pub(super) async fn remove_stray(
+    service: &ClientService,
     request: RemoveAsideReplicaRequest,
     reach: ForwardingPolicy,
 ) -> Result<RemoveAsideReplicaResponse, Status> {
@@ -96,31 +94,36 @@ pub(super) async fn remove_aside(
         let removed = peer.remove_aside_replica(request).await;
         return Ok(removed.map_err(|status| of_peer(id, &status))?.into_inner());
     }
-    match service.remove_aside(request.name).await {
+    match service.remove_stray(request.name).await {
         Ok(log) => Ok(RemoveAsideReplicaResponse {
             removed: Some(aside_replica(&log)),
         }),
-        Err(NotRemoved::NotAllowed) => Err(denied(ErrorCode::ClusterAuthorizationFailed)),
-        Err(error @ NotRemoved::Needed { .. }) => Err(Status::failed_precondition(error.to_string())),
-        Err(error @ NotRemoved::Refused(RemoveStrayError::Unknown(_))) => Err(Status::not_found(format!(
-            "{error}: `ottla brokers describe {id}` shows the names"
-        ))),
-        Err(error @ NotRemoved::Refused(RemoveStrayError::Storage(_))) => {
+        Err(RemoveStrayLogError::NotAllowed) => Err(denied(ErrorCode::ClusterAuthorizationFailed)),
+        Err(error @ RemoveStrayLogError::Needed { .. }) => {
+            Err(Status::failed_precondition(error.to_string()))
+        }
+        Err(error @ RemoveStrayLogError::Refused(RemoveStrayError::Unknown(_))) => Err(Status::not_found(
+            format!("{error}: `ottla brokers describe {id}` shows the names"),
+        )),
+        Err(error @ RemoveStrayLogError::Refused(RemoveStrayError::Storage(_))) => {
             Err(Status::unavailable(error.to_string()))
         }
-        Err(error @ NotRemoved::Panicked(_)) => Err(Status::internal(error.to_string())),
+        Err(error @ RemoveStrayLogError::Panicked(_)) => Err(Status::internal(error.to_string())),
     }
 }
 
 /// Whether the request is for this broker. Fails if a forwarded request reached the wrong broker.
 pub(super) fn is_asked_here(
-    service: &Service,
+    service: &ClientService,
     id: BrokerId,
     reach: ForwardingPolicy,
 ) -> Result<bool, Status> {
     let me = service.broker_id();
     if id != me && reach == ForwardingPolicy::Here {
-        let why = format!("this is broker {me}, not {id}: its address leads to another broker");
+        let why = format!(
+            "the request for broker {id} reached broker {me}; check the brokers' advertised \
+         addresses"
+        );
         return Err(Status::failed_precondition(why));
     }
     Ok(id == me)
@@ -130,7 +133,7 @@ pub(super) fn is_asked_here(
 fn of_peer(id: BrokerId, status: &Status) -> Status {
     match status.code() {
         Code::Unimplemented => Status::unimplemented(format!(
-            "broker {id} is of an earlier release, which cannot say what lies in its log directories: upgrade it"
+            "broker {id} runs an older release that cannot list its log directories; upgrade it"
         )),
         code => Status::new(code, status.message()),
     }

@@ -60,7 +60,9 @@ use crate::context::BrokerContext;
 use crate::control_plane::controller_client::ControllerError;
 use crate::peers::admin;
 use crate::relay::kafka_error;
-use crate::service::{Confirmation, ForwardingPolicy, NoMetadataYet, NotDescribed, Service};
+use crate::service::{
+    ClientService, DescribeConfigsError, ForwardingPolicy, MetadataConfirmationMode, NoMetadataYet,
+};
 
 /// The timeout for a change if the caller gives none.
 const DEFAULT_TIMEOUT_MS: u32 = 30_000;
@@ -85,10 +87,10 @@ impl AdminService {
         Self { broker, listener }
     }
 
-    /// The [`Service`] for the request's sender.
-    fn service<T>(&self, request: &Request<T>) -> Service {
+    /// The [`ClientService`] for the request's sender.
+    fn service<T>(&self, request: &Request<T>) -> ClientService {
         let caller = Caller::over_grpc(request, &self.listener);
-        Service::new(Arc::clone(&self.broker), caller).telling(request)
+        ClientService::new(Arc::clone(&self.broker), caller).notifying(request)
     }
 
     /// The request's forwarding policy. A request from another broker is not forwarded again.
@@ -113,7 +115,7 @@ impl From<NoMetadataYet> for Status {
 }
 
 /// The unfiltered image, if the caller may describe the cluster.
-fn whole(service: &Service) -> Result<Arc<ClusterImage>, Status> {
+fn whole(service: &ClientService) -> Result<Arc<ClusterImage>, Status> {
     let grant = service.authorize_cluster(Operation::Describe).map_err(denied)?;
     Ok(Arc::clone(service.view().whole(grant)))
 }
@@ -124,8 +126,8 @@ fn denied(code: ErrorCode) -> Status {
 }
 
 /// Returns the timeout to send to the controller, and the local deadline.
-fn patience(asked: Option<u32>) -> (u32, Instant) {
-    let timeout_ms = asked.unwrap_or(DEFAULT_TIMEOUT_MS).min(LONGEST_TIMEOUT_MS);
+fn timeout(requested: Option<u32>) -> (u32, Instant) {
+    let timeout_ms = requested.unwrap_or(DEFAULT_TIMEOUT_MS).min(LONGEST_TIMEOUT_MS);
     (
         timeout_ms,
         Instant::now() + Duration::from_millis(timeout_ms.into()) + MARGIN,
@@ -206,7 +208,7 @@ impl Admin for AdminService {
     ) -> Result<Response<AdminCreateTopicsResponse>, Status> {
         let service = self.service(&request);
         let request = request.into_inner();
-        let (timeout_ms, deadline) = patience(request.timeout_ms);
+        let (timeout_ms, deadline) = timeout(request.timeout_ms);
         let create = CreateTopicsRequest {
             topics: request.topics.into_iter().map(convert::new_topic).collect(),
             validate_only: request.validate_only,
@@ -231,7 +233,7 @@ impl Admin for AdminService {
         let mut listed = describe::topics(&service.known_view()?, request.include_internal);
         if request.include_figures {
             let figures = service.figures(reach).await;
-            describe::add_figures(&mut listed, &figures, reach);
+            describe::add_stats(&mut listed, &figures, reach);
         }
         Ok(Response::new(listed))
     }
@@ -270,7 +272,7 @@ impl Admin for AdminService {
     ) -> Result<Response<AdminDeleteTopicsResponse>, Status> {
         let service = self.service(&request);
         let request = request.into_inner();
-        let (timeout_ms, deadline) = patience(request.timeout_ms);
+        let (timeout_ms, deadline) = timeout(request.timeout_ms);
         let topics = request
             .names
             .into_iter()
@@ -293,7 +295,7 @@ impl Admin for AdminService {
     ) -> Result<Response<AddPartitionsResponse>, Status> {
         let service = self.service(&request);
         let request = request.into_inner();
-        let (timeout_ms, deadline) = patience(request.timeout_ms);
+        let (timeout_ms, deadline) = timeout(request.timeout_ms);
         let topics = vec![NewPartitions {
             name: request.topic,
             count: request.total_count,
@@ -336,20 +338,20 @@ impl Admin for AdminService {
         }
         let described = match service.describe_configs(&resource) {
             Ok(described) => described,
-            Err(error @ NotDescribed::Refused(code)) => {
+            Err(error @ DescribeConfigsError::Refused(code)) => {
                 return Ok(Response::new(DescribeConfigsResponse {
                     error: Some(refused(code, error.to_string())),
                     configs: Vec::new(),
                 }));
             }
-            Err(error @ NotDescribed::NoSuchTopic(_)) => {
+            Err(error @ DescribeConfigsError::NoSuchTopic(_)) => {
                 let error = refused(ErrorCode::UnknownTopicOrPartition, error.to_string());
                 return Ok(Response::new(DescribeConfigsResponse {
                     error: Some(error),
                     configs: Vec::new(),
                 }));
             }
-            Err(NotDescribed::OfAnother { owner, .. }) => {
+            Err(DescribeConfigsError::OfAnother { owner, .. }) => {
                 return service
                     .peer(owner, QUESTION)
                     .await?
@@ -400,7 +402,7 @@ impl Admin for AdminService {
             validate_only: request.validate_only,
             replace_all: false,
         };
-        let (_, deadline) = patience(None);
+        let (_, deadline) = timeout(None);
         let reply = service
             .alter_configs(alter, deadline)
             .await
@@ -445,7 +447,7 @@ impl Admin for AdminService {
                 ..PartitionRef::default()
             })
             .collect();
-        let (_, deadline) = patience(None);
+        let (_, deadline) = timeout(None);
         let elect = ElectLeadersRequest {
             unclean: request.unclean,
             partitions,
@@ -473,7 +475,7 @@ impl Admin for AdminService {
     ) -> Result<Response<AdminRecoverPartitionsResponse>, Status> {
         let service = self.service(&request);
         let AdminRecoverPartitionsRequest { partitions } = request.into_inner();
-        let (_, deadline) = patience(None);
+        let (_, deadline) = timeout(None);
         let reply = service
             .recover_partitions(RecoverPartitionsRequest { partitions }, deadline)
             .await
@@ -490,7 +492,7 @@ impl Admin for AdminService {
         let service = self.service(&request);
         let request = request.into_inner();
         reassignments::check(&request)?;
-        let (_, deadline) = patience(None);
+        let (_, deadline) = timeout(None);
         let reply = service
             .alter_reassignments(reassignments::to_controller(request), deadline)
             .await
@@ -517,7 +519,7 @@ impl Admin for AdminService {
     ) -> Result<Response<AdminDrainBrokerResponse>, Status> {
         let service = self.service(&request);
         let AdminDrainBrokerRequest { broker_id, resume } = request.into_inner();
-        let (_, deadline) = patience(None);
+        let (_, deadline) = timeout(None);
         let drain = DrainBrokerRequest { broker_id, resume };
         let error = match service.drain_broker(drain, deadline).await {
             Ok(_) => None,
@@ -570,7 +572,7 @@ impl Admin for AdminService {
         let unregister = UnregisterBrokerRequest {
             broker_id: request.into_inner().broker_id,
         };
-        let (_, deadline) = patience(None);
+        let (_, deadline) = timeout(None);
         let error = match service.unregister_broker(unregister, deadline).await {
             Ok(_) => None,
             Err(ControllerError::Refused { code, message }) => Some(refused(code, message)),
@@ -595,7 +597,7 @@ impl Admin for AdminService {
     ) -> Result<Response<RemoveAsideReplicaResponse>, Status> {
         let service = self.service(&request);
         let reach = self.reach(&request);
-        let removed = log_directories::remove_aside(&service, request.into_inner(), reach).await?;
+        let removed = log_directories::remove_stray(&service, request.into_inner(), reach).await?;
         Ok(Response::new(removed))
     }
 
@@ -716,8 +718,8 @@ impl Admin for AdminService {
         let named = named.map(|query| (query.topic.as_str(), query.partition));
         let unconfirmed = service.confirm_partitions(named.collect()).await;
         let mut answers = service.find_offsets(queries, reach).await;
-        for answer in &mut answers {
-            unconfirmed.make_retriable(&answer.topic, answer.partition, &mut answer.error);
+        for response in &mut answers {
+            unconfirmed.make_retriable(&response.topic, response.partition, &mut response.error);
         }
         Ok(Response::new(AdminListOffsetsResponse { answers }))
     }
@@ -729,7 +731,7 @@ impl Admin for AdminService {
         let service = self.service(&request);
         service.known_view()?;
         let reach = self.reach(&request);
-        let confirmation = Confirmation::of_request(reach, request.metadata());
+        let confirmation = MetadataConfirmationMode::of_request(reach, request.metadata());
         let listed = service
             .list_every_transaction(request.into_inner(), reach, confirmation)
             .await?;
@@ -885,9 +887,9 @@ fn config_resource(
             ConfigResource::ClusterDefault,
         )),
         Ok(AdminConfigScope::Cluster) => Err(invalid(format!(
-            "the cluster-wide default has no name, found {name:?}"
+            "the cluster-wide default takes no resource name, but {name:?} was given"
         ))),
-        Ok(AdminConfigScope::Group) if name.is_empty() => Err(invalid("a group's id is empty".to_owned())),
+        Ok(AdminConfigScope::Group) if name.is_empty() => Err(invalid("the group id is empty".to_owned())),
         Ok(AdminConfigScope::Group) => Ok((
             ConfigResourceType::Group,
             name.to_owned(),

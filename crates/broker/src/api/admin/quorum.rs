@@ -8,9 +8,9 @@ use protocol::grpc::v1::{
 use protocol::{DirectoryId, ErrorCode};
 use tonic::Status;
 
-use super::{patience, refused, status};
+use super::{refused, status, timeout};
 use crate::control_plane::controller_client::ControllerError;
-use crate::service::Service;
+use crate::service::ClientService;
 
 /// The quorum as the active controller sees it.
 pub(super) fn describe(quorum: &DescribeQuorumReply) -> AdminDescribeQuorumResponse {
@@ -34,10 +34,10 @@ pub(super) fn describe(quorum: &DescribeQuorumReply) -> AdminDescribeQuorumRespo
 
 /// Adds the controller at the given address to the quorum.
 pub(super) async fn add(
-    service: &Service,
+    service: &ClientService,
     request: AddControllerRequest,
 ) -> Result<AddControllerResponse, Status> {
-    let (timeout_ms, deadline) = patience(request.timeout_ms);
+    let (timeout_ms, deadline) = timeout(request.timeout_ms);
     let add = AddVoterRequest {
         address: request.address,
         timeout_ms,
@@ -59,7 +59,7 @@ pub(super) async fn add(
 
 /// Removes a controller from the quorum.
 pub(super) async fn remove(
-    service: &Service,
+    service: &ClientService,
     request: &RemoveControllerRequest,
 ) -> Result<RemoveControllerResponse, Status> {
     let named = Some(&request.directory_id).filter(|id| !id.is_empty());
@@ -73,7 +73,7 @@ pub(super) async fn remove(
             });
         }
     };
-    let (_, deadline) = patience(None);
+    let (_, deadline) = timeout(None);
     let remove = RemoveVoterRequest {
         node_id: request.node_id,
         directory_id: directory_id.into(),

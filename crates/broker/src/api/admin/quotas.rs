@@ -8,17 +8,20 @@ use protocol::grpc::v1::{
 };
 use tonic::Status;
 
-use super::{patience, refused, status};
-use crate::service::{OtherParts, QuotaFilter, QuotaPart, Service};
+use super::{refused, status, timeout};
+use crate::service::{ClientService, QuotaFilter, QuotaFilterComponent, QuotaFilterStrictness};
 
 /// Lists the quotas of every entity that has the requested components.
-pub(super) fn list(service: &Service, request: ListQuotasRequest) -> Result<ListQuotasResponse, Status> {
+pub(super) fn list(
+    service: &ClientService,
+    request: ListQuotasRequest,
+) -> Result<ListQuotasResponse, Status> {
     let parts = entity_from_wire(&request.entity.unwrap_or_default());
     let filter = QuotaFilter {
-        user: parts.user.map(QuotaPart::Is),
-        client_id: parts.client_id.map(QuotaPart::Is),
-        ip: parts.ip.map(QuotaPart::Is),
-        others: OtherParts::May,
+        user: parts.user.map(QuotaFilterComponent::Is),
+        client_id: parts.client_id.map(QuotaFilterComponent::Is),
+        ip: parts.ip.map(QuotaFilterComponent::Is),
+        others: QuotaFilterStrictness::May,
     };
     let quotas = service.client_quotas().map_err(|error| status(&error))?;
     let meant = quotas.into_iter().filter(|(entity, _)| filter.matches(entity));
@@ -36,7 +39,7 @@ pub(super) fn list(service: &Service, request: ListQuotasRequest) -> Result<List
 
 /// Sets and removes quotas of one entity.
 pub(super) async fn alter(
-    service: &Service,
+    service: &ClientService,
     request: AlterQuotasRequest,
 ) -> Result<AlterQuotasResponse, Status> {
     let set = request.set.into_iter().map(|(key, value)| AlterQuotaValue {
@@ -47,7 +50,7 @@ pub(super) async fn alter(
         .remove
         .into_iter()
         .map(|key| AlterQuotaValue { key, value: None });
-    let (timeout_ms, deadline) = patience(None);
+    let (timeout_ms, deadline) = timeout(None);
     let alter = AlterClientQuotasRequest {
         entries: vec![AlterClientQuota {
             entity: request.entity,
@@ -61,7 +64,7 @@ pub(super) async fn alter(
     let unanswered = || {
         refused(
             ErrorCode::UnknownServerError,
-            "the controller did not say what became of it",
+            "the controller returned no result for this quota",
         )
     };
     Ok(AlterQuotasResponse {

@@ -13,14 +13,14 @@ use protocol::{BrokerId, TopicPartition};
 use tonic::Status;
 
 use super::log_directories::describe_broker;
-use crate::service::{ForwardingPolicy, Service};
+use crate::service::{ClientService, ForwardingPolicy};
 
 /// The timeout for fetching replica sizes from a broker.
 const SIZES: Duration = Duration::from_secs(3);
 
 /// Converts the request to the controller's format.
 pub(super) fn to_controller(request: AdminAlterReassignmentsRequest) -> AlterPartitionReassignmentsRequest {
-    let wish = |target: PartitionTarget| AlterReassignment {
+    let requested_change = |target: PartitionTarget| AlterReassignment {
         partition: Some(PartitionRef {
             name: target.topic,
             partition: target.partition,
@@ -36,14 +36,14 @@ pub(super) fn to_controller(request: AdminAlterReassignmentsRequest) -> AlterPar
         unpin: target.unpin,
     };
     AlterPartitionReassignmentsRequest {
-        partitions: request.partitions.into_iter().map(wish).collect(),
+        partitions: request.partitions.into_iter().map(requested_change).collect(),
         allow_replication_factor_change: request.allow_replication_factor_change,
     }
 }
 
 /// Lists ongoing reassignments, with their progress if the brokers report it.
 pub(super) async fn list(
-    service: &Service,
+    service: &ClientService,
     image: &ClusterImage,
     request: ListReassignmentsRequest,
 ) -> ListReassignmentsResponse {
@@ -93,18 +93,21 @@ pub(super) async fn list(
 }
 
 /// Replica sizes by broker, topic and partition.
-type Sizes = BTreeMap<(BrokerId, String, i32), ReplicaSize>;
+type ReplicaSizes = BTreeMap<(BrokerId, String, i32), ReplicaSize>;
 
 /// Fetches sizes concurrently from the leaders and the new replicas' brokers. Brokers that do not respond are omitted.
-async fn sizes(service: &Service, under_way: &[(TopicPartition, &str, &PartitionRegistration)]) -> Sizes {
-    let mut asked: BTreeMap<BrokerId, BTreeMap<&str, BTreeSet<i32>>> = BTreeMap::new();
+async fn sizes(
+    service: &ClientService,
+    under_way: &[(TopicPartition, &str, &PartitionRegistration)],
+) -> ReplicaSizes {
+    let mut requested: BTreeMap<BrokerId, BTreeMap<&str, BTreeSet<i32>>> = BTreeMap::new();
     for &(tp, name, partition) in under_way {
         for &id in partition.leader.iter().chain(&partition.adding) {
-            let topics = asked.entry(id).or_default();
+            let topics = requested.entry(id).or_default();
             topics.entry(name).or_default().insert(tp.partition.get());
         }
     }
-    let questions = asked.into_iter().map(|(id, topics)| async move {
+    let questions = requested.into_iter().map(|(id, topics)| async move {
         let topic = |(topic, partitions): (&str, BTreeSet<i32>)| AssignedTopic {
             topic: topic.to_owned(),
             partitions: partitions.into_iter().collect(),
@@ -113,12 +116,12 @@ async fn sizes(service: &Service, under_way: &[(TopicPartition, &str, &Partition
             broker_id: id.get(),
             sizes_of: topics.into_iter().map(topic).collect(),
         };
-        let answer = tokio::time::timeout(
+        let response = tokio::time::timeout(
             SIZES,
             describe_broker(service, request, ForwardingPolicy::Cluster),
         )
         .await;
-        match answer {
+        match response {
             Ok(Ok(described)) => described.sizes.into_iter().map(|size| (id, size)).collect(),
             Ok(Err(_)) | Err(_) => Vec::new(),
         }
@@ -135,7 +138,7 @@ pub(super) fn check(request: &AdminAlterReassignmentsRequest) -> Result<(), Stat
     };
     match request.partitions.iter().find(ambiguous) {
         Some(target) => Err(Status::invalid_argument(format!(
-            "partition {} of {} is given replicas and a replication factor or `unpin`: give one of them",
+            "partition {} of {} has both a replica list and a replication factor or `unpin`; give only one of them",
             target.partition, target.topic
         ))),
         None => Ok(()),

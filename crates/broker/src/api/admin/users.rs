@@ -9,11 +9,11 @@ use protocol::grpc::v1::{
 use security::scram::ScramMechanism;
 use tonic::Status;
 
-use super::{patience, status};
-use crate::service::Service;
+use super::{status, timeout};
+use crate::service::ClientService;
 
 /// Lists the users that have SCRAM credentials.
-pub(super) fn list(service: &Service) -> Result<ListUsersResponse, Status> {
+pub(super) fn list(service: &ClientService) -> Result<ListUsersResponse, Status> {
     let users = service.scram_users().map_err(|error| status(&error))?;
     let user = |name: &str| ScramUser {
         name: name.to_owned(),
@@ -33,7 +33,7 @@ pub(super) fn list(service: &Service) -> Result<ListUsersResponse, Status> {
 
 /// Sets a user's password, replacing all existing credentials.
 pub(super) async fn set_password(
-    service: &Service,
+    service: &ClientService,
     request: SetPasswordRequest,
 ) -> Result<SetPasswordResponse, Status> {
     if request.keys.is_empty() {
@@ -49,7 +49,7 @@ pub(super) async fn set_password(
             return Err(Status::invalid_argument(why));
         }
     }
-    let (timeout_ms, deadline) = patience(None);
+    let (timeout_ms, deadline) = timeout(None);
     let replaced: &[_] = if request.keep_other_mechanisms {
         &[]
     } else {
@@ -62,10 +62,10 @@ pub(super) async fn set_password(
 
 /// Removes a user's credentials for the named mechanisms, or else for all.
 pub(super) async fn remove(
-    service: &Service,
+    service: &ClientService,
     request: RemoveUserRequest,
 ) -> Result<RemoveUserResponse, Status> {
-    let (timeout_ms, deadline) = patience(None);
+    let (timeout_ms, deadline) = timeout(None);
     let named = request.mechanisms.iter().map(|name| mechanism(name));
     let named = named.collect::<Result<Vec<_>, _>>()?;
     let replaced: &[_] = if named.is_empty() {

@@ -11,7 +11,7 @@ use security::scram::{ScramCredentials, ScramMechanism};
 use tokio::time::{Instant, sleep_until};
 use tonic::Status;
 
-use super::Verifier;
+use super::CredentialVerifier;
 use crate::control_plane::session::ImageStore;
 
 /// The minimum re-authentication interval, which limits the signature checks per stream.
@@ -19,7 +19,7 @@ const MIN_REAUTH: Duration = Duration::from_millis(100);
 
 /// The credentials on which a login is based.
 #[derive(Debug)]
-pub(super) enum Evidence {
+pub(super) enum LoginCredentials {
     Password {
         user: String,
         /// The cluster's users when the password was checked.
@@ -32,9 +32,9 @@ pub(super) enum Evidence {
     },
 }
 
-impl Evidence {
+impl LoginCredentials {
     /// Completes when the login has become invalid, with the reason.
-    pub(super) async fn expired(self, verifier: Arc<Verifier>) -> Status {
+    pub(super) async fn expired(self, verifier: Arc<CredentialVerifier>) -> Status {
         let why = match self {
             Self::Password { user, users } => {
                 until_changed(verifier.images(), user, users).await;

@@ -17,12 +17,12 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 /// The timeout for the whole fetch, from connecting to the last byte.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why a page could not be fetched.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum FetchError {
-    #[error("no answer within {PATIENCE:?}")]
+    #[error("no response within {TIMEOUT:?}")]
     Late,
     #[error("{0}")]
     Connection(#[from] io::Error),
@@ -30,7 +30,7 @@ pub(super) enum FetchError {
     Tls(#[from] rustls::Error),
     #[error("{0}")]
     Http(#[from] hyper::Error),
-    #[error("the answer is {0}")]
+    #[error("the response has HTTP status {0}")]
     Status(StatusCode),
     #[error("the response is truncated, or larger than {0} bytes")]
     Body(usize),
@@ -79,14 +79,14 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-/// Fetches a page of at most `most` bytes. Redirects are not followed, so that keys come only from the configured URL.
-pub(super) async fn get(url: &HttpsUrl, roots: RootCertStore, most: usize) -> Result<Bytes, FetchError> {
-    timeout(PATIENCE, fetch(url, roots, most))
+/// Fetches a page of at most `limit` bytes. Redirects are not followed, so that keys come only from the configured URL.
+pub(super) async fn get(url: &HttpsUrl, roots: RootCertStore, limit: usize) -> Result<Bytes, FetchError> {
+    timeout(TIMEOUT, fetch(url, roots, limit))
         .await
         .unwrap_or(Err(FetchError::Late))
 }
 
-async fn fetch(url: &HttpsUrl, roots: RootCertStore, most: usize) -> Result<Bytes, FetchError> {
+async fn fetch(url: &HttpsUrl, roots: RootCertStore, limit: usize) -> Result<Bytes, FetchError> {
     let config = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
@@ -102,13 +102,13 @@ async fn fetch(url: &HttpsUrl, roots: RootCertStore, most: usize) -> Result<Byte
         .header(header::HOST, format!("{}:{}", url.host, url.port))
         .header(header::ACCEPT, "application/json")
         .body(Empty::<Bytes>::new())
-        .expect("the parts of an address make a request");
+        .expect("a parsed URL is a valid request target");
     let response = sender.send_request(request).await?;
     if response.status() != StatusCode::OK {
         return Err(FetchError::Status(response.status()));
     }
-    let body = Limited::new(response.into_body(), most).collect().await;
-    Ok(body.map_err(|_| FetchError::Body(most))?.to_bytes())
+    let body = Limited::new(response.into_body(), limit).collect().await;
+    Ok(body.map_err(|_| FetchError::Body(limit))?.to_bytes())
 }
 
 #[cfg(test)]
@@ -122,9 +122,9 @@ mod tests {
 
     use super::*;
 
-    /// Starts a local server that responds to one request with `answer`. Returns its URL and the root certificate to
+    /// Starts a local server that responds to one request with `response`. Returns its URL and the root certificate to
     /// trust.
-    async fn serve(answer: &'static str) -> (HttpsUrl, RootCertStore) {
+    async fn serve(response: &'static str) -> (HttpsUrl, RootCertStore) {
         let names = vec!["localhost".to_owned()];
         let CertifiedKey { cert, signing_key } = generate_simple_self_signed(names).expect("a certificate");
         let mut roots = RootCertStore::empty();
@@ -146,7 +146,7 @@ mod tests {
             let mut request = [0; 1024];
             let read = stream.read(&mut request).await?;
             assert!(request[..read].starts_with(b"GET /keys?a=b HTTP/1.1\r\n"));
-            stream.write_all(answer.as_bytes()).await?;
+            stream.write_all(response.as_bytes()).await?;
             stream.shutdown().await
         });
         let url = HttpsUrl::parse(&format!("https://localhost:{port}/keys?a=b"));

@@ -20,14 +20,15 @@ use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use prost_reflect::DescriptorPool;
 use tonic::Status;
 
-use crate::api::console::Failure;
+use crate::api::console::ConsoleApiError;
 
 /// A download is passed on in pieces of this size, because a piece cannot be interrupted.
 const PIECE_BYTES: usize = 64 << 10;
 
 /// The paths of gRPC methods that respond with a stream.
 static STREAMING: LazyLock<HashSet<String>> = LazyLock::new(|| {
-    let pool = DescriptorPool::decode(protocol::grpc::FILE_DESCRIPTOR_SET).expect("the build made it");
+    let pool = DescriptorPool::decode(protocol::grpc::FILE_DESCRIPTOR_SET)
+        .expect("the descriptor set is generated at build time");
     let mut paths = HashSet::new();
     for service in pool.services() {
         let methods = service
@@ -46,18 +47,18 @@ pub(super) async fn serve_until(
 ) -> Response {
     let end = end.boxed().shared();
     let is_grpc_stream = STREAMING.contains(request.uri().path());
-    let request = request.map(|body| Interruptible::wrap(body, Framing::Request, end.clone()));
+    let request = request.map(|body| InterruptibleBody::wrap(body, BodyFraming::Request, end.clone()));
     let response = next.run(request).await;
     let framing = if is_grpc_stream {
-        Framing::Grpc
+        BodyFraming::Grpc
     } else if has_type(response.headers(), "application/x-ndjson") {
-        Framing::JsonLines
+        BodyFraming::JsonLines
     } else if has_type(response.headers(), "application/octet-stream") {
-        Framing::Download
+        BodyFraming::Download
     } else {
         return response;
     };
-    response.map(|body| Interruptible::wrap(body, framing, end))
+    response.map(|body| InterruptibleBody::wrap(body, framing, end))
 }
 
 /// The response that gives `status` to the sender of these headers, as gRPC or as the console's JSON.
@@ -65,7 +66,7 @@ pub(super) fn rejection(request: &HeaderMap, status: Status) -> Response {
     if is_grpc(request) {
         status.into_http()
     } else {
-        Failure::of(&status).into_response()
+        ConsoleApiError::of(&status).into_response()
     }
 }
 
@@ -80,7 +81,7 @@ fn has_type(headers: &HeaderMap, prefix: &str) -> bool {
 
 /// What a body carries, which decides how it reports its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Framing {
+enum BodyFraming {
     Request,
     /// Each frame has whole messages.
     Grpc,
@@ -89,19 +90,19 @@ enum Framing {
     Download,
 }
 
-type End = Shared<BoxFuture<'static, Status>>;
+type InterruptSignal = Shared<BoxFuture<'static, Status>>;
 
-struct Interruptible {
+struct InterruptibleBody {
     inner: Body,
-    framing: Framing,
+    framing: BodyFraming,
     /// `None` once the body has ended.
-    end: Option<End>,
+    end: Option<InterruptSignal>,
     /// The part of a download's frame that has not been passed on.
     rest: Bytes,
 }
 
-impl Interruptible {
-    fn wrap(inner: Body, framing: Framing, end: End) -> Body {
+impl InterruptibleBody {
+    fn wrap(inner: Body, framing: BodyFraming, end: InterruptSignal) -> Body {
         if inner.is_end_stream() {
             return inner;
         }
@@ -115,14 +116,14 @@ impl Interruptible {
 
     fn last_frame(&self, status: Status) -> Result<Frame<Bytes>, axum::Error> {
         match self.framing {
-            Framing::Request | Framing::Download => Err(axum::Error::new(status)),
-            Framing::Grpc => {
+            BodyFraming::Request | BodyFraming::Download => Err(axum::Error::new(status)),
+            BodyFraming::Grpc => {
                 let mut trailers = HeaderMap::new();
                 status.add_header(&mut trailers).map_err(axum::Error::new)?;
                 Ok(Frame::trailers(trailers))
             }
-            Framing::JsonLines => {
-                let mut line = Failure::of(&status).line();
+            BodyFraming::JsonLines => {
+                let mut line = ConsoleApiError::of(&status).line();
                 line.push(b'\n');
                 Ok(Frame::data(line.into()))
             }
@@ -130,7 +131,7 @@ impl Interruptible {
     }
 }
 
-impl HttpBody for Interruptible {
+impl HttpBody for InterruptibleBody {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -149,7 +150,7 @@ impl HttpBody for Interruptible {
         if self.rest.is_empty() {
             let frame = ready!(Pin::new(&mut self.inner).poll_frame(cx));
             match frame.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref()) {
-                Some(data) if self.framing == Framing::Download => self.rest = data.clone(),
+                Some(data) if self.framing == BodyFraming::Download => self.rest = data.clone(),
                 Some(_) => return Poll::Ready(frame),
                 None => {
                     self.end = None;

@@ -11,6 +11,6 @@ mod stale;
 mod verifier;
 mod web;
 
-pub(crate) use stale::{StaleGuard, StaleMetadata};
-pub(crate) use verifier::Verifier;
+pub(crate) use stale::{StaleMetadataError, StaleMetadataGuard};
+pub(crate) use verifier::CredentialVerifier;
 pub(crate) use web::{authenticated, before_logins_work};

@@ -21,20 +21,20 @@ const MIN_REFRESH: Duration = Duration::from_secs(1);
 /// The longest time until a failed refresh is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 /// The maximum size of a key set. Providers publish only a few keys.
-const MOST_BYTES: usize = 1 << 20;
+const MAX_BYTES: usize = 1 << 20;
 
 /// The keys for verifying tokens could not be loaded. Without them the listener cannot tell valid tokens from invalid
 /// ones.
 #[derive(Debug, thiserror::Error)]
 #[error("sasl.oauthbearer.jwks.endpoint.url={url}: {why}")]
-pub(crate) struct KeysMissing {
+pub(crate) struct JwksUnavailable {
     url: String,
-    why: NoKeys,
+    why: JwksLoadError,
 }
 
 /// Why keys cannot be read.
 #[derive(Debug, thiserror::Error)]
-enum NoKeys {
+enum JwksLoadError {
     #[error("expected file:/path, or https://host/path")]
     Url,
     #[error("the file cannot be read: {0}")]
@@ -47,48 +47,48 @@ enum NoKeys {
 
 /// The identity provider's keys, loaded from a file or an HTTPS URL.
 #[derive(Debug)]
-pub(super) struct ProviderKeys {
-    read: watch::Receiver<Read>,
+pub(super) struct JwksCache {
+    read: watch::Receiver<LoadedJwks>,
     /// Asks the task for a read.
     wanted: Arc<Notify>,
     _task: AbortOnDropHandle<()>,
 }
 
 #[derive(Clone, Debug)]
-enum Source {
+enum JwksSource {
     File(PathBuf),
     Https(HttpsUrl),
 }
 
 #[derive(Debug)]
-struct Read {
+struct LoadedJwks {
     keys: Arc<KeySet>,
     /// When the last attempt ended.
     tried: Option<Instant>,
 }
 
-impl Read {
+impl LoadedJwks {
     fn is_recent(&self) -> bool {
         self.tried.is_some_and(|at| at.elapsed() < AGAIN_AFTER)
     }
 }
 
-impl ProviderKeys {
+impl JwksCache {
     /// Reads a key file immediately. An HTTPS provider may be down when the broker starts; all tokens are then rejected
     /// until its keys have been fetched.
-    pub(super) fn new(settings: &OAuthBearerSettings) -> Result<Self, KeysMissing> {
+    pub(super) fn new(settings: &OAuthBearerSettings) -> Result<Self, JwksUnavailable> {
         let url = settings.jwks_url.clone();
         let begin = || {
             if let Some(path) = url.strip_prefix("file:") {
                 // file:/path and file:///path are the same.
                 let path = path.strip_prefix("//").unwrap_or(path);
                 let keys = read_file(Path::new(path))?;
-                return Ok((Source::File(path.into()), keys, Some(Instant::now())));
+                return Ok((JwksSource::File(path.into()), keys, Some(Instant::now())));
             }
-            let source = HttpsUrl::parse(&url).ok_or(NoKeys::Url)?;
-            Ok((Source::Https(source), KeySet::default(), None))
+            let source = HttpsUrl::parse(&url).ok_or(JwksLoadError::Url)?;
+            Ok((JwksSource::Https(source), KeySet::default(), None))
         };
-        let (source, keys, tried) = begin().map_err(|why| KeysMissing {
+        let (source, keys, tried) = begin().map_err(|why| JwksUnavailable {
             url: url.clone(),
             why,
         })?;
@@ -96,21 +96,25 @@ impl ProviderKeys {
             let source = source.clone();
             async move {
                 match source {
-                    Source::File(path) => read_file(&path),
-                    Source::Https(url) => {
-                        let json = https::get(&url, https::machine_roots(), MOST_BYTES).await?;
+                    JwksSource::File(path) => read_file(&path),
+                    JwksSource::Https(url) => {
+                        let json = https::get(&url, https::machine_roots(), MAX_BYTES).await?;
                         Ok(KeySet::read(&json)?)
                     }
                 }
             }
         };
         let keys = Arc::new(keys);
-        Ok(Self::spawn(Read { keys, tried }, settings, fetch))
+        Ok(Self::spawn(LoadedJwks { keys, tried }, settings, fetch))
     }
 
-    fn spawn<F>(first: Read, settings: &OAuthBearerSettings, fetch: impl Fn() -> F + Send + 'static) -> Self
+    fn spawn<F>(
+        first: LoadedJwks,
+        settings: &OAuthBearerSettings,
+        fetch: impl Fn() -> F + Send + 'static,
+    ) -> Self
     where
-        F: Future<Output = Result<KeySet, NoKeys>> + Send + 'static,
+        F: Future<Output = Result<KeySet, JwksLoadError>> + Send + 'static,
     {
         let (sender, read) = watch::channel(first);
         let wanted = Arc::new(Notify::new());
@@ -141,8 +145,8 @@ impl ProviderKeys {
 }
 
 /// Reads the keys when a login asks for it, and periodically after the first time.
-async fn refresh<F: Future<Output = Result<KeySet, NoKeys>>>(
-    read: watch::Sender<Read>,
+async fn refresh<F: Future<Output = Result<KeySet, JwksLoadError>>>(
+    read: watch::Sender<LoadedJwks>,
     wanted: Arc<Notify>,
     settings: OAuthBearerSettings,
     fetch: impl Fn() -> F,
@@ -158,12 +162,16 @@ async fn refresh<F: Future<Output = Result<KeySet, NoKeys>>>(
         }
         let keys = match fetch().await {
             Ok(keys) => {
-                info!(url, keys = keys.len(), "read the keys of the identity provider");
+                info!(
+                    url,
+                    keys = keys.len(),
+                    "loaded the identity provider's signing keys"
+                );
                 pause = period;
                 Arc::new(keys)
             }
             // A well-formed set without a usable key withdraws all earlier keys.
-            Err(NoKeys::Invalid(error @ InvalidKeys::NoKey)) => {
+            Err(JwksLoadError::Invalid(error @ InvalidKeys::NoKey)) => {
                 warn!(url, %error, "all tokens are rejected until the identity provider publishes a key");
                 pause = period.min(RETRY_AFTER);
                 Arc::default()
@@ -175,11 +183,11 @@ async fn refresh<F: Future<Output = Result<KeySet, NoKeys>>>(
             }
         };
         let tried = Some(Instant::now());
-        read.send_replace(Read { keys, tried });
+        read.send_replace(LoadedJwks { keys, tried });
     }
 }
 
-fn read_file(path: &Path) -> Result<KeySet, NoKeys> {
+fn read_file(path: &Path) -> Result<KeySet, JwksLoadError> {
     Ok(KeySet::read(&std::fs::read(path)?)?)
 }
 
@@ -205,7 +213,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().expect("a file");
         let url = format!("file://{}", file.path().display());
         std::fs::write(&file, KEYS).expect("written");
-        let keys = ProviderKeys::new(&settings(&url)).expect("a key");
+        let keys = JwksCache::new(&settings(&url)).expect("a key");
         assert_eq!(keys.current().len(), 1);
 
         let two = KEYS.replace("]}", &format!(",{}", &KEYS[10..]));
@@ -228,7 +236,7 @@ mod tests {
     async fn a_set_without_usable_keys_withdraws_all_keys() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(&file, KEYS).expect("written");
-        let keys = ProviderKeys::new(&settings(&format!("file:{}", file.path().display()))).expect("a key");
+        let keys = JwksCache::new(&settings(&format!("file:{}", file.path().display()))).expect("a key");
         let only_secret = r#"{"keys": [{"kty": "oct"}]}"#;
         for (json, expected) in [(r#"{"keys": []}"#, 0), (KEYS, 1), (only_secret, 0)] {
             std::fs::write(&file, json).expect("written");
@@ -239,11 +247,11 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_silent_provider_delays_only_unknown_keys() {
-        let first = Read {
+        let first = LoadedJwks {
             keys: Arc::new(KeySet::read(KEYS.as_bytes()).expect("a key")),
             tried: Some(Instant::now()),
         };
-        let keys = ProviderKeys::spawn(first, &settings("https://provider/keys"), std::future::pending);
+        let keys = JwksCache::spawn(first, &settings("https://provider/keys"), std::future::pending);
         let day = Duration::from_secs(86_400);
         tokio::time::sleep(day).await;
         assert!(tokio::time::timeout(day, keys.newest()).await.is_err());
@@ -260,7 +268,7 @@ mod tests {
             ("http://localhost/keys", "expected file:"),
             ("", "expected file:"),
         ] {
-            let error = ProviderKeys::new(&settings(url)).expect_err(url).to_string();
+            let error = JwksCache::new(&settings(url)).expect_err(url).to_string();
             assert!(error.contains(says), "{error}");
         }
     }

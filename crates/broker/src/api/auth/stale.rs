@@ -14,7 +14,7 @@ use security::Principal;
 use security::acl::Authorizer;
 use tonic::Status;
 
-use super::{Verifier, interrupt};
+use super::{CredentialVerifier, interrupt};
 use crate::context::BrokerContext;
 use crate::control_plane::session::ImageStore;
 
@@ -41,10 +41,10 @@ const DIAGNOSIS: [&str; 10] = [
     "this broker has no contact with the controllers, so its ACLs and users may be out of date: retry, use another broker, \
      or run `ottla doctor` as a super user"
 )]
-pub(crate) struct StaleMetadata;
+pub(crate) struct StaleMetadataError;
 
-impl From<StaleMetadata> for Status {
-    fn from(error: StaleMetadata) -> Self {
+impl From<StaleMetadataError> for Status {
+    fn from(error: StaleMetadataError) -> Self {
         Self::unavailable(error.to_string())
     }
 }
@@ -63,15 +63,15 @@ pub(super) fn unverifiable_login(images: &ImageStore) -> Status {
 
 /// Rejects requests on one listener while the metadata that they depend on is stale.
 #[derive(Clone, Debug)]
-pub(crate) struct StaleGuard {
+pub(crate) struct StaleMetadataGuard {
     images: ImageStore,
     authorizer: Option<Arc<Authorizer>>,
     uses_cluster_users: bool,
 }
 
-impl StaleGuard {
+impl StaleMetadataGuard {
     /// Creates the guard for a listener. `verifier` is the listener's verifier if it uses SASL.
-    pub(crate) fn new(broker: &BrokerContext, verifier: Option<&Verifier>) -> Self {
+    pub(crate) fn new(broker: &BrokerContext, verifier: Option<&CredentialVerifier>) -> Self {
         Self {
             images: broker.images.clone(),
             authorizer: broker.config.authorizer.clone(),
@@ -80,12 +80,12 @@ impl StaleGuard {
     }
 
     /// Checks before a Kafka login, because clients treat a failed login as fatal.
-    pub(crate) fn check_login(&self) -> Result<(), StaleMetadata> {
+    pub(crate) fn check_login(&self) -> Result<(), StaleMetadataError> {
         self.check_if(self.uses_cluster_users)
     }
 
     /// Checks a Kafka request.
-    pub(crate) fn check(&self, principal: &Principal) -> Result<(), StaleMetadata> {
+    pub(crate) fn check(&self, principal: &Principal) -> Result<(), StaleMetadataError> {
         self.check_if(self.uses_cluster_users || self.uses_acls(principal))
     }
 
@@ -97,9 +97,9 @@ impl StaleGuard {
         router.layer(from_fn_with_state(self, guard))
     }
 
-    fn check_if(&self, needs_metadata: bool) -> Result<(), StaleMetadata> {
+    fn check_if(&self, needs_metadata: bool) -> Result<(), StaleMetadataError> {
         if needs_metadata && self.images.is_stale() {
-            return Err(StaleMetadata);
+            return Err(StaleMetadataError);
         }
         Ok(())
     }
@@ -126,18 +126,18 @@ impl StaleGuard {
     }
 }
 
-async fn guard(State(guard): State<StaleGuard>, request: Request, next: Next) -> Response {
+async fn guard(State(guard): State<StaleMetadataGuard>, request: Request, next: Next) -> Response {
     let principal = request.extensions().get::<Principal>().cloned();
     let principal = principal.unwrap_or_else(Principal::anonymous);
     if !guard.needs_current_metadata(&principal, request.uri().path()) {
         return next.run(request).await;
     }
     if guard.images.is_stale() {
-        return interrupt::rejection(request.headers(), StaleMetadata.into());
+        return interrupt::rejection(request.headers(), StaleMetadataError.into());
     }
     let stale = async move {
         guard.images.until_stale().await;
-        StaleMetadata.into()
+        StaleMetadataError.into()
     };
     interrupt::serve_until(request, next, stale).await
 }
@@ -147,17 +147,17 @@ mod tests {
     use std::time::Duration;
 
     use protocol::Offset;
-    use security::acl::WithoutAcl;
+    use security::acl::NoAclPolicy;
     use tokio::time::Instant;
 
     use super::*;
 
-    fn guard(has_authorizer: bool, uses_cluster_users: bool) -> StaleGuard {
+    fn guard(has_authorizer: bool, uses_cluster_users: bool) -> StaleMetadataGuard {
         let authorizer = Authorizer {
             super_users: [Principal::user("admin")].into(),
-            without_acl: WithoutAcl::Allow,
+            without_acl: NoAclPolicy::Allow,
         };
-        StaleGuard {
+        StaleMetadataGuard {
             images: ImageStore::new(),
             authorizer: has_authorizer.then(|| Arc::new(authorizer)),
             uses_cluster_users,
@@ -202,7 +202,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_failover_within_the_session_timeout_is_not_noticed() {
         let (guard, app, timeout) = (guard(true, true), Principal::user("app"), Duration::from_secs(3));
-        assert_eq!(guard.check(&app), Err(StaleMetadata), "no metadata yet");
+        assert_eq!(guard.check(&app), Err(StaleMetadataError), "no metadata yet");
         let mut image = metadata::ClusterImage::default();
         image.offset = Some(Offset::ZERO);
         guard.images.publish(Arc::new(image));
@@ -213,7 +213,7 @@ mod tests {
             assert_eq!(guard.check(&app), Ok(()));
         }
         guard.images.until_stale().await;
-        assert_eq!(guard.check_login(), Err(StaleMetadata));
+        assert_eq!(guard.check_login(), Err(StaleMetadataError));
         confirm();
         assert_eq!(guard.check(&app), Ok(()));
     }

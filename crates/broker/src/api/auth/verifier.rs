@@ -6,13 +6,15 @@ use std::time::{Duration, Instant, SystemTime};
 
 use rand::RngExt;
 use rand::distr::Alphanumeric;
-use security::sasl::{Finding, PasswordCheck, Question, SaslSettings, Token, TokenError, verify_token};
+use security::sasl::{
+    CredentialLookup, CredentialLookupResult, PasswordCheck, SaslSettings, Token, TokenError, verify_token,
+};
 use security::{Secret, scram};
 use server::login_failures::LoginFailures;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
-use super::provider_keys::{KeysMissing, ProviderKeys};
+use super::provider_keys::{JwksCache, JwksUnavailable};
 use crate::control_plane::session::ImageStore;
 
 /// The length of a nonce in characters, which gives more than 128 random bits.
@@ -20,20 +22,20 @@ const NONCE: usize = 24;
 
 /// Verifies credentials for one listener.
 #[derive(Debug)]
-pub(crate) struct Verifier {
+pub(crate) struct CredentialVerifier {
     settings: Arc<SaslSettings>,
     images: ImageStore,
-    keys: Option<ProviderKeys>,
+    keys: Option<JwksCache>,
     failures: LoginFailures,
     /// Limits concurrent password hashing to half of the cores. A hash takes milliseconds, and a burst of logins must
     /// not starve other clients.
     hashing: Semaphore,
 }
 
-impl Verifier {
+impl CredentialVerifier {
     /// Fails if OAUTHBEARER is configured and its key URL is invalid or its key file is unusable.
-    pub(crate) fn new(settings: SaslSettings, images: ImageStore) -> Result<Self, KeysMissing> {
-        let keys = settings.oauth.as_ref().map(ProviderKeys::new).transpose()?;
+    pub(crate) fn new(settings: SaslSettings, images: ImageStore) -> Result<Self, JwksUnavailable> {
+        let keys = settings.oauth.as_ref().map(JwksCache::new).transpose()?;
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Ok(Self {
             settings: Arc::new(settings),
@@ -53,22 +55,22 @@ impl Verifier {
     }
 
     /// Delays the response to a failed login, whatever the cause, to slow down guessing.
-    pub(crate) async fn delay_refusal(&self, address: IpAddr) {
+    pub(crate) async fn delay_rejection(&self, address: IpAddr) {
         let delay = self.settings.failure_delay;
         sleep(self.failures.note(address, delay, Instant::now())).await;
     }
 
-    pub(crate) async fn find_out(&self, question: Question) -> Finding {
+    pub(crate) async fn find_out(&self, question: CredentialLookup) -> CredentialLookupResult {
         match question {
-            Question::Credential { user, mechanism } => Finding::Credential {
+            CredentialLookup::Credential { user, mechanism } => CredentialLookupResult::Credential {
                 credential: scram::credential_for(&self.images.current().scram_credentials, &user, mechanism),
                 nonce: nonce(),
             },
-            Question::Password { user, password } => Finding::Password(
+            CredentialLookup::Password { user, password } => CredentialLookupResult::Password(
                 self.check_with(SaslSettings::check_password, user, password)
                     .await,
             ),
-            Question::Token(token) => Finding::Token(self.check_token(&token).await),
+            CredentialLookup::Token(token) => CredentialLookupResult::Token(self.check_token(&token).await),
         }
     }
 

@@ -15,17 +15,17 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use parking_lot::Mutex;
 use ring::hmac;
-use security::sasl::{Mechanism, PasswordCheck};
-use security::scram::http::{AUTHENTICATION_INFO, MECHANISMS, Parameters};
+use security::sasl::{PasswordCheck, SaslMechanism};
+use security::scram::http::{AUTHENTICATION_INFO, AuthHeaderParameters, MECHANISMS};
 use security::scram::{self, ScramChallenge, ScramCredentials, ScramMechanism, ScramServer};
 use security::{Principal, Secret};
 use tonic::Status;
 
-use super::expiry::Evidence;
+use super::expiry::LoginCredentials;
 use super::scram_exchanges::ScramExchanges;
 use super::stale::unverifiable_login;
 use super::verifier::nonce;
-use super::{Verifier, interrupt};
+use super::{CredentialVerifier, interrupt};
 use crate::metric_names;
 use server::log_limiter::LogRateLimiter;
 
@@ -35,14 +35,14 @@ const OPEN: [&str; 3] = ["/livez", "/readyz", "/grpc.health.v1.Health/"];
 const REMEMBERED: usize = 10_000;
 
 /// Requires authentication for `router`. Handlers find the caller's [`Principal`] in the request's extensions.
-pub(crate) fn authenticated(router: Router, verifier: Arc<Verifier>) -> Router {
-    let door = Arc::new(HttpAuthenticator {
+pub(crate) fn authenticated(router: Router, verifier: Arc<CredentialVerifier>) -> Router {
+    let authenticator = Arc::new(HttpAuthenticator {
         passwords: PasswordCache::new(),
         exchanges: Mutex::new(ScramExchanges::new()),
-        complaints: LogRateLimiter::new(),
+        log_limiter: LogRateLimiter::new(),
         verifier,
     });
-    router.layer(from_fn_with_state(door, enter))
+    router.layer(from_fn_with_state(authenticator, enter))
 }
 
 /// Guards a SASL listener while the broker opens its logs and cannot check logins. No gRPC service is mounted by then.
@@ -63,15 +63,15 @@ fn is_open(request: &Request) -> bool {
 
 #[derive(Debug)]
 struct HttpAuthenticator {
-    verifier: Arc<Verifier>,
+    verifier: Arc<CredentialVerifier>,
     passwords: PasswordCache,
-    exchanges: Mutex<ScramExchanges<PendingProof>>,
-    complaints: LogRateLimiter,
+    exchanges: Mutex<ScramExchanges<PendingScramExchange>>,
+    log_limiter: LogRateLimiter,
 }
 
 /// A SCRAM exchange after its first round trip.
 #[derive(Debug)]
-struct PendingProof {
+struct PendingScramExchange {
     mechanism: ScramMechanism,
     challenge: ScramChallenge,
     /// The credential that the challenge was made from.
@@ -79,19 +79,19 @@ struct PendingProof {
 }
 
 /// The result of a valid `Authorization` header.
-enum Accepted {
+enum AcceptedAuthorization {
     Login {
         principal: Principal,
-        evidence: Evidence,
+        evidence: LoginCredentials,
         /// For `Authentication-Info`.
-        server_proof: Option<Parameters>,
+        server_proof: Option<AuthHeaderParameters>,
     },
     /// The client has to respond to this `WWW-Authenticate`.
     Challenge(String),
 }
 
 async fn enter(
-    State(door): State<Arc<HttpAuthenticator>>,
+    State(authenticator): State<Arc<HttpAuthenticator>>,
     ConnectInfo(address): ConnectInfo<SocketAddr>,
     mut request: Request,
     next: Next,
@@ -99,72 +99,73 @@ async fn enter(
     if is_open(&request) {
         return next.run(request).await;
     }
-    match door.judge(request.headers()).await {
-        Ok(Accepted::Login {
+    match authenticator.validate(request.headers()).await {
+        Ok(AcceptedAuthorization::Login {
             principal,
             evidence,
             server_proof,
         }) => {
             request.extensions_mut().insert(principal);
-            let expired = evidence.expired(Arc::clone(&door.verifier));
+            let expired = evidence.expired(Arc::clone(&authenticator.verifier));
             let mut response = interrupt::serve_until(request, next, expired).await;
             if let Some(proof) = server_proof {
                 add_header(&mut response, AUTHENTICATION_INFO, &proof.to_string());
             }
             response
         }
-        Ok(Accepted::Challenge(challenge)) => {
+        Ok(AcceptedAuthorization::Challenge(challenge)) => {
             let mut response = unauthenticated(request.headers());
             add_header(&mut response, "www-authenticate", &challenge);
             response
         }
         Err(why) => {
             metrics::counter!(metric_names::LOGINS, "outcome" => "failed").increment(1);
-            if let Some(turn) = door.complaints.may_log() {
+            if let Some(turn) = authenticator.log_limiter.may_log() {
                 tracing::warn!(
                     path = request.uri().path(),
                     why,
-                    "a request without a login refused{turn}"
+                    "rejected an unauthenticated HTTP request{turn}"
                 );
             }
-            door.verifier.delay_refusal(address.ip()).await;
-            door.refusal(request.headers())
+            authenticator.verifier.delay_rejection(address.ip()).await;
+            authenticator.rejection(request.headers())
         }
     }
 }
 
 impl HttpAuthenticator {
-    async fn judge(&self, headers: &HeaderMap) -> Result<Accepted, String> {
+    async fn validate(&self, headers: &HeaderMap) -> Result<AcceptedAuthorization, String> {
         let authorization = headers.get(header::AUTHORIZATION);
-        let authorization = authorization.ok_or("it has no authorization header")?;
+        let authorization = authorization.ok_or("the request has no Authorization header")?;
         let text = authorization
             .to_str()
-            .map_err(|_| "its authorization is not ASCII")?;
+            .map_err(|_| "the Authorization header is not ASCII")?;
         let (scheme, credentials) = text.split_once(' ').unwrap_or((text, ""));
         let mechanisms = &self.verifier.settings().mechanisms;
         if scheme.eq_ignore_ascii_case("basic") && takes_passwords(mechanisms) {
             return self.basic(credentials.trim()).await;
         }
-        if scheme.eq_ignore_ascii_case("bearer") && mechanisms.contains(&Mechanism::OAuthBearer) {
+        if scheme.eq_ignore_ascii_case("bearer") && mechanisms.contains(&SaslMechanism::OAuthBearer) {
             return self.bearer(Secret::new(credentials.trim())).await;
         }
         match mechanisms
             .iter()
             .find(|known| scheme.eq_ignore_ascii_case(known.name()))
         {
-            Some(Mechanism::Scram(mechanism)) => self.scram(*mechanism, credentials),
+            Some(SaslMechanism::Scram(mechanism)) => self.scram(*mechanism, credentials),
             _ => Err(
-                "the listener's sasl.enabled.mechanisms do not have this kind of authorization".to_owned(),
+                "the Authorization scheme is not enabled by the listener's sasl.enabled.mechanisms"
+                    .to_owned(),
             ),
         }
     }
 
-    async fn bearer(&self, token: Secret) -> Result<Accepted, String> {
+    async fn bearer(&self, token: Secret) -> Result<AcceptedAuthorization, String> {
         let claims = self.verifier.check_token(&token).await;
         let claims = claims.map_err(|error| format!("token refused: {error}"))?;
-        Ok(Accepted::Login {
+        Ok(AcceptedAuthorization::Login {
             principal: Principal::user(&claims.subject),
-            evidence: Evidence::Token {
+            evidence: LoginCredentials::Token {
                 token,
                 checked: tokio::time::Instant::now(),
                 valid_for: claims.valid_for,
@@ -173,8 +174,8 @@ impl HttpAuthenticator {
         })
     }
 
-    async fn basic(&self, credentials: &str) -> Result<Accepted, String> {
-        let shape = "Basic authorization is user:password in Base64";
+    async fn basic(&self, credentials: &str) -> Result<AcceptedAuthorization, String> {
+        let shape = "Basic authorization must be user:password in Base64";
         let text = BASE64.decode(credentials).ok();
         let text = text
             .and_then(|bytes| String::from_utf8(bytes).ok())
@@ -199,9 +200,9 @@ impl HttpAuthenticator {
                 principal
             }
         };
-        Ok(Accepted::Login {
+        Ok(AcceptedAuthorization::Login {
             principal,
-            evidence: Evidence::Password {
+            evidence: LoginCredentials::Password {
                 user: user.to_owned(),
                 users,
             },
@@ -209,17 +210,17 @@ impl HttpAuthenticator {
         })
     }
 
-    fn scram(&self, mechanism: ScramMechanism, parameters: &str) -> Result<Accepted, String> {
-        let parameters = Parameters::parse(parameters);
-        let Parameters { sid, data } =
-            parameters.ok_or("SCRAM authorization is data=BASE64, of at most 2 KiB")?;
+    fn scram(&self, mechanism: ScramMechanism, parameters: &str) -> Result<AcceptedAuthorization, String> {
+        let parameters = AuthHeaderParameters::parse(parameters);
+        let AuthHeaderParameters { sid, data } =
+            parameters.ok_or("SCRAM authorization must be data=BASE64, with at most 2 KiB")?;
         let users = self.verifier.images().current().scram_credentials.clone();
         let Some(sid) = sid else {
             let server = ScramServer::begin(mechanism, &data).map_err(|error| error.to_string())?;
             let credential = scram::credential_for(&users, server.user(), mechanism);
             let challenge = server.challenge(credential.clone(), &nonce());
             let data = challenge.message().to_vec();
-            let pending = PendingProof {
+            let pending = PendingScramExchange {
                 mechanism,
                 challenge,
                 credential,
@@ -229,13 +230,13 @@ impl HttpAuthenticator {
                     .lock()
                     .insert(pending, rand::random(), Instant::now()),
             );
-            return Ok(Accepted::Challenge(
-                Parameters { sid, data }.with_scheme(mechanism),
+            return Ok(AcceptedAuthorization::Challenge(
+                AuthHeaderParameters { sid, data }.with_scheme(mechanism),
             ));
         };
         let pending = self.exchanges.lock().take(&sid, Instant::now());
         let pending = pending.filter(|pending| pending.mechanism == mechanism);
-        let pending = pending.ok_or("its SCRAM exchange is unknown, used or expired")?;
+        let pending = pending.ok_or("the SCRAM exchange is unknown, already used or expired")?;
         let user = pending.challenge.user().to_owned();
         let proof = pending.challenge.prove(&data);
         let data = proof.map_err(|error| format!("{error} (user {user:?})"))?;
@@ -244,15 +245,15 @@ impl HttpAuthenticator {
                 "the password of user {user:?} changed during the exchange"
             ));
         }
-        Ok(Accepted::Login {
+        Ok(AcceptedAuthorization::Login {
             principal: Principal::user(&user),
-            evidence: Evidence::Password { user, users },
-            server_proof: Some(Parameters { sid: Some(sid), data }),
+            evidence: LoginCredentials::Password { user, users },
+            server_proof: Some(AuthHeaderParameters { sid: Some(sid), data }),
         })
     }
 
     /// The response to a failed login, with the ways to log in.
-    fn refusal(&self, headers: &HeaderMap) -> Response {
+    fn rejection(&self, headers: &HeaderMap) -> Response {
         let settings = self.verifier.settings();
         // The user or its password may be newer than this broker's metadata.
         if headers.contains_key(header::AUTHORIZATION)
@@ -273,12 +274,12 @@ impl HttpAuthenticator {
         }
         // After Basic, because some clients read only the first challenge.
         for mechanism in &settings.mechanisms {
-            if let Mechanism::Scram(scram) = mechanism {
+            if let SaslMechanism::Scram(scram) = mechanism {
                 let challenge = format!("{} realm=\"ottla\"", scram.name());
                 add_header(&mut response, "www-authenticate", &challenge);
             }
         }
-        if settings.mechanisms.contains(&Mechanism::OAuthBearer) {
+        if settings.mechanisms.contains(&SaslMechanism::OAuthBearer) {
             add_header(&mut response, "www-authenticate", "Bearer realm=\"ottla\"");
         }
         response
@@ -287,7 +288,7 @@ impl HttpAuthenticator {
 
 /// 401, or UNAUTHENTICATED if the request was a gRPC call.
 fn unauthenticated(request: &HeaderMap) -> Response {
-    const WHY: &str = "authentication is needed: send an authorization header that is valid";
+    const WHY: &str = "authentication is required: send a valid Authorization header";
     if interrupt::is_grpc(request) {
         Status::unauthenticated(WHY).into_http()
     } else {
@@ -301,10 +302,10 @@ fn add_header(response: &mut Response, name: &'static str, value: &str) {
 }
 
 /// Browsers and most HTTP clients have no SCRAM, so a SCRAM user may send its password too.
-fn takes_passwords(mechanisms: &[Mechanism]) -> bool {
+fn takes_passwords(mechanisms: &[SaslMechanism]) -> bool {
     mechanisms
         .iter()
-        .any(|mechanism| *mechanism != Mechanism::OAuthBearer)
+        .any(|mechanism| *mechanism != SaslMechanism::OAuthBearer)
 }
 
 /// Caches verified passwords until the cluster's credentials change, because every request carries its password and a
@@ -312,11 +313,11 @@ fn takes_passwords(mechanisms: &[Mechanism]) -> bool {
 #[derive(Debug)]
 struct PasswordCache {
     key: hmac::Key,
-    known: Mutex<Known>,
+    known: Mutex<VerifiedPasswords>,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct VerifiedPasswords {
     /// The cluster's credentials against which the cached passwords were verified.
     against: ScramCredentials,
     users: HashMap<[u8; 32], Principal>,

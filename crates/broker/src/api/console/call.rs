@@ -20,10 +20,10 @@ use tonic::service::Routes;
 use tonic::{Code, Status, Streaming};
 
 use super::Console;
-use super::failure::Failure;
-use super::json::{JsonTranscoder, Method};
-use super::rights::Granted;
-use crate::service::MissingRight;
+use super::failure::ConsoleApiError;
+use super::json::{GrpcMethod, JsonTranscoder};
+use super::rights::GrantedConsoleAccess;
+use crate::service::MissingPermission;
 
 /// Services that can be called.
 const SERVICES: [&str; 2] = ["ottla.v1.Admin", "ottla.v1.Records"];
@@ -34,7 +34,7 @@ const READ_AT_A_TIME: usize = 16;
 /// The timeout for receiving a request body.
 const ARRIVAL: Duration = Duration::from_secs(30);
 /// The maximum size of a unary response. Converting it to JSON takes many times its size in memory.
-const ANSWER_BYTES: usize = 16 << 20;
+const RESPONSE_BYTES: usize = 16 << 20;
 /// The maximum size of a streamed message: a 64 MiB record plus overhead.
 const STREAMED_BYTES: usize = 72 << 20;
 /// The console's client id, which quotas use.
@@ -42,50 +42,53 @@ const CLIENT_ID: &str = "ottla-console";
 
 /// The state shared by all JSON calls on a broker.
 #[derive(Clone, Debug)]
-pub(crate) struct JsonCalls {
+pub(crate) struct JsonApiState {
     reading: Arc<Semaphore>,
-    workshop: JsonTranscoder,
+    transcoder: JsonTranscoder,
 }
 
-impl JsonCalls {
+impl JsonApiState {
     pub(crate) fn new() -> Self {
         Self {
             reading: Arc::new(Semaphore::new(READ_AT_A_TIME)),
-            workshop: JsonTranscoder::new(),
+            transcoder: JsonTranscoder::new(),
         }
     }
 
-    async fn read(&self, method: &Method, body: Body) -> Result<Vec<Bytes>, Failure> {
+    async fn read(&self, method: &GrpcMethod, body: Body) -> Result<Vec<Bytes>, ConsoleApiError> {
         // The semaphore is never closed.
         let _turn = self.reading.acquire().await;
         let arriving = Limited::new(body, REQUEST_BYTES).collect();
         let json = match timeout(ARRIVAL, arriving).await {
             Ok(Ok(body)) => body.to_bytes(),
             Ok(Err(error)) if error.is::<http_body_util::LengthLimitError>() => {
-                let why = format!("a request in JSON has at most {REQUEST_BYTES} bytes");
-                return Err(Failure::new(Code::ResourceExhausted, why));
+                let why = format!("a JSON request must not exceed {REQUEST_BYTES} bytes");
+                return Err(ConsoleApiError::new(Code::ResourceExhausted, why));
             }
-            Ok(Err(error)) => return Err(Failure::new(Code::Cancelled, error.to_string())),
+            Ok(Err(error)) => return Err(ConsoleApiError::new(Code::Cancelled, error.to_string())),
             Err(_) => {
-                return Err(Failure::new(
+                return Err(ConsoleApiError::new(
                     Code::DeadlineExceeded,
-                    "the request did not arrive in time",
+                    "timed out while reading the request body",
                 ));
             }
         };
         let method = method.clone();
         let read = self
-            .workshop
+            .transcoder
             .does(json.len(), move || method.read_requests(&json));
-        read.await.map_err(|why| Failure::new(Code::InvalidArgument, why))
+        read.await
+            .map_err(|why| ConsoleApiError::new(Code::InvalidArgument, why))
     }
 
-    async fn write(&self, method: &Method, message: Bytes) -> Result<Vec<u8>, Failure> {
+    async fn write(&self, method: &GrpcMethod, message: Bytes) -> Result<Vec<u8>, ConsoleApiError> {
         let method = method.clone();
         let written = self
-            .workshop
-            .does(message.len(), move || method.write_answer(message));
-        written.await.map_err(|why| Failure::new(Code::Internal, why))
+            .transcoder
+            .does(message.len(), move || method.write_response(message));
+        written
+            .await
+            .map_err(|why| ConsoleApiError::new(Code::Internal, why))
     }
 }
 
@@ -95,53 +98,53 @@ pub(super) async fn call(
     ConnectInfo(address): ConnectInfo<SocketAddr>,
     Path((service, name)): Path<(String, String)>,
     request: Request,
-) -> Result<Response, Failure> {
+) -> Result<Response, ConsoleApiError> {
     let known = SERVICES.contains(&service.as_str());
-    let method = known.then(|| Method::find(&service, &name)).flatten();
+    let method = known.then(|| GrpcMethod::find(&service, &name)).flatten();
     let method = method.ok_or_else(|| {
         let why =
             format!("there is no method {service}/{name}: see proto/ottla/v1 for the available methods");
-        Failure::new(Code::NotFound, why)
+        ConsoleApiError::new(Code::NotFound, why)
     })?;
     let granted = console.rights.of(address.ip(), request.headers());
-    if granted == Granted::Read && !method.only_reads() {
+    if granted == GrantedConsoleAccess::Read && !method.only_reads() {
         let why = format!(
-            "the console may only read here, and {name} changes something: that needs ottla.console.access=full, and \
-             ACLs (authorizer.class.name) or a browser on the broker's own machine"
+            "the console is read-only here, and {name} makes changes. Changes need ottla.console.access=full, and \
+             either ACLs (authorizer.class.name) or a browser on the broker's own machine"
         );
-        return Err(Failure::forbidden(why));
+        return Err(ConsoleApiError::forbidden(why));
     }
     let (parts, body) = request.into_parts();
     let messages = console.calls.read(&method, body).await?;
-    let lacking = MissingRight::default();
+    let lacking = MissingPermission::default();
     let mut extensions = parts.extensions;
     extensions.insert(lacking.clone());
     let inner = tonic::Request::from_parts(metadata(), extensions, stream::iter(messages));
     let path = format!("/{service}/{name}");
     let path = path
         .parse()
-        .map_err(|_| Failure::new(Code::NotFound, "no such method"))?;
-    let refused = |status: Status| Failure::of(&status).lacking(&lacking);
+        .map_err(|_| ConsoleApiError::new(Code::NotFound, "no such method"))?;
+    let refused = |status: Status| ConsoleApiError::of(&status).lacking(&lacking);
     if method.streams() {
         let answers = client(&console.grpc, STREAMED_BYTES)
             .await?
-            .streaming(inner, path, Raw)
+            .streaming(inner, path, PassthroughCodec)
             .await;
         let answers = answers.map_err(refused)?.into_inner();
         return Ok(lines(console.calls.clone(), method, answers));
     }
-    let answer = client(&console.grpc, ANSWER_BYTES)
+    let response = client(&console.grpc, RESPONSE_BYTES)
         .await?
-        .client_streaming(inner, path, Raw)
+        .client_streaming(inner, path, PassthroughCodec)
         .await;
-    let answer = answer.map_err(refused)?.into_inner();
-    let json = console.calls.write(&method, answer).await?;
+    let response = response.map_err(refused)?.into_inner();
+    let json = console.calls.write(&method, response).await?;
     let media_type = HeaderValue::from_static("application/json");
     Ok(([(header::CONTENT_TYPE, media_type)], json).into_response())
 }
 
 /// A client of the broker's own services.
-pub(super) async fn client(grpc: &Routes, largest: usize) -> Result<Grpc<Routes>, Failure> {
+pub(super) async fn client(grpc: &Routes, largest: usize) -> Result<Grpc<Routes>, ConsoleApiError> {
     let mut client = Grpc::new(grpc.clone()).max_decoding_message_size(largest);
     match client.ready().await {
         Ok(()) => Ok(client),
@@ -157,13 +160,13 @@ pub(super) fn metadata() -> MetadataMap {
 }
 
 /// Streams messages as newline-delimited JSON. A client disconnect drops the gRPC stream, which cancels its work.
-fn lines(calls: JsonCalls, method: Method, answers: Streaming<Bytes>) -> Response {
+fn lines(calls: JsonApiState, method: GrpcMethod, answers: Streaming<Bytes>) -> Response {
     let lines = stream::unfold(Some((calls, method, answers)), |state| async move {
         let (calls, method, mut answers) = state?;
         let line = match answers.message().await {
             Ok(Some(message)) => calls.write(&method, message).await,
             Ok(None) => return None,
-            Err(status) => Err(Failure::of(&status)),
+            Err(status) => Err(ConsoleApiError::of(&status)),
         };
         match line {
             Ok(line) => Some((
@@ -183,9 +186,9 @@ fn lines(calls: JsonCalls, method: Method, answers: Streaming<Bytes>) -> Respons
 
 /// A codec that passes encoded messages through unchanged.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Raw;
+pub(super) struct PassthroughCodec;
 
-impl Codec for Raw {
+impl Codec for PassthroughCodec {
     type Encode = Bytes;
     type Decode = Bytes;
     type Encoder = Self;
@@ -200,7 +203,7 @@ impl Codec for Raw {
     }
 }
 
-impl Encoder for Raw {
+impl Encoder for PassthroughCodec {
     type Item = Bytes;
     type Error = Status;
 
@@ -210,7 +213,7 @@ impl Encoder for Raw {
     }
 }
 
-impl Decoder for Raw {
+impl Decoder for PassthroughCodec {
     type Item = Bytes;
     type Error = Status;
 
@@ -231,7 +234,7 @@ mod tests {
     use tokio_util::sync::CancellationToken;
     use tower::ServiceExt;
 
-    use super::super::{About, AuthorizationMode, ConsoleRights, KnownHosts, Login};
+    use super::super::{AuthorizationMode, ConsoleBrokerInfo, ConsoleLoginMethod, ConsoleRights, KnownHosts};
     use super::*;
     use crate::config::ConsoleAccess;
     use crate::control_plane::identity::NodeIdentity;
@@ -243,14 +246,14 @@ mod tests {
             grpc: grpc.into(),
             rights: ConsoleRights {
                 access,
-                judged: AuthorizationMode::ByNobody,
+                validated: AuthorizationMode::Disabled,
             },
             names: KnownHosts::default(),
-            about: About {
+            about: ConsoleBrokerInfo {
                 identity: Arc::new(identity),
-                login: Login::None,
+                login: ConsoleLoginMethod::None,
             },
-            calls: JsonCalls::new(),
+            calls: JsonApiState::new(),
         };
         console.router()
     }
@@ -266,7 +269,7 @@ mod tests {
 
     /// A stream that sends one message and then waits until it is dropped.
     fn endless(ended: CancellationToken) -> Router {
-        let answer = move || {
+        let response = move || {
             let held = ended.clone().drop_guard();
             async move {
                 let message = FetchResponse::default().encode_to_vec();
@@ -282,15 +285,15 @@ mod tests {
                 (headers, Body::from_stream(futures::StreamExt::chain(first, rest)))
             }
         };
-        Router::new().fallback(answer)
+        Router::new().fallback(response)
     }
 
     #[tokio::test]
     async fn whoever_leaves_a_stream_ends_its_work() {
         let ended = CancellationToken::new();
         let console = console(ConsoleAccess::Full, endless(ended.clone()));
-        let answer = console.oneshot(post("/api/ottla.v1.Records/Fetch", "{}")).await;
-        let mut body = answer.expect("infallible").into_body();
+        let response = console.oneshot(post("/api/ottla.v1.Records/Fetch", "{}")).await;
+        let mut body = response.expect("infallible").into_body();
         let line = body
             .frame()
             .await
@@ -313,8 +316,8 @@ mod tests {
                 let mut statuses = Vec::new();
                 for method in ["Admin/ListTopics", "Admin/AdminDeleteTopics", "Records/Produce"] {
                     let request = post(&format!("/api/ottla.v1.{method}"), "{}");
-                    let answer = console.clone().oneshot(request).await.expect("infallible");
-                    statuses.push(answer.status().as_u16());
+                    let response = console.clone().oneshot(request).await.expect("infallible");
+                    statuses.push(response.status().as_u16());
                 }
                 statuses
             }
@@ -325,10 +328,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn large_requests_are_refused() {
+    async fn large_requests_are_rejected() {
         let console = console(ConsoleAccess::Full, Router::new());
         let body = vec![b' '; REQUEST_BYTES + 1];
-        let answer = console.oneshot(post("/api/ottla.v1.Records/Produce", body)).await;
-        assert_eq!(answer.expect("infallible").status(), 429);
+        let response = console.oneshot(post("/api/ottla.v1.Records/Produce", body)).await;
+        assert_eq!(response.expect("infallible").status(), 429);
     }
 }

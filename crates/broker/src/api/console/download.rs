@@ -15,9 +15,9 @@ use serde::Deserialize;
 use tonic::{Code, Status};
 
 use super::Console;
-use super::call::{Raw, client, metadata};
-use super::failure::Failure;
-use crate::service::MissingRight;
+use super::call::{PassthroughCodec, client, metadata};
+use super::failure::ConsoleApiError;
+use crate::service::MissingPermission;
 
 /// The maximum response size: a 64 MiB record plus overhead.
 const LARGEST: usize = 72 << 20;
@@ -28,17 +28,17 @@ pub(super) struct DownloadQuery {
     topic: String,
     partition: i32,
     offset: i64,
-    part: Part,
+    part: RecordPart,
 }
 
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum Part {
+enum RecordPart {
     Key,
     Value,
 }
 
-impl Part {
+impl RecordPart {
     const fn name(self) -> &'static str {
         match self {
             Self::Key => "key",
@@ -52,8 +52,9 @@ pub(super) async fn record(
     State(console): State<Arc<Console>>,
     wanted: Result<Query<DownloadQuery>, axum::extract::rejection::QueryRejection>,
     request: Request,
-) -> Result<Response, Failure> {
-    let Query(wanted) = wanted.map_err(|error| Failure::new(Code::InvalidArgument, error.body_text()))?;
+) -> Result<Response, ConsoleApiError> {
+    let Query(wanted) =
+        wanted.map_err(|error| ConsoleApiError::new(Code::InvalidArgument, error.body_text()))?;
     let bytes = find(&console, &wanted, request).await?;
     // The topic exists, so its name has only letters, digits, dots, `_` and `-` and needs no escaping.
     let DownloadQuery {
@@ -66,8 +67,8 @@ pub(super) async fn record(
         "attachment; filename=\"{topic}-{partition}-{offset}.{}\"",
         part.name()
     );
-    let name =
-        HeaderValue::from_str(&name).map_err(|error| Failure::new(Code::Internal, error.to_string()))?;
+    let name = HeaderValue::from_str(&name)
+        .map_err(|error| ConsoleApiError::new(Code::Internal, error.to_string()))?;
     let media_type = HeaderValue::from_static("application/octet-stream");
     let headers = [
         (header::CONTENT_TYPE, media_type),
@@ -76,7 +77,7 @@ pub(super) async fn record(
     Ok((headers, bytes).into_response())
 }
 
-async fn find(console: &Console, wanted: &DownloadQuery, request: Request) -> Result<Bytes, Failure> {
+async fn find(console: &Console, wanted: &DownloadQuery, request: Request) -> Result<Bytes, ConsoleApiError> {
     let fetch = FetchRequest {
         topic: wanted.topic.clone(),
         partitions: vec![FetchPartition {
@@ -87,17 +88,17 @@ async fn find(console: &Console, wanted: &DownloadQuery, request: Request) -> Re
         max_bytes: Some(1),
         ..FetchRequest::default()
     };
-    let lacking = MissingRight::default();
+    let lacking = MissingPermission::default();
     let (parts, _) = request.into_parts();
     let mut extensions = parts.extensions;
     extensions.insert(lacking.clone());
     let messages = stream::iter([Bytes::from(fetch.encode_to_vec())]);
     let inner = tonic::Request::from_parts(metadata(), extensions, messages);
     let path = PathAndQuery::from_static("/ottla.v1.Records/Fetch");
-    let refused = |status: Status| Failure::of(&status).lacking(&lacking);
+    let refused = |status: Status| ConsoleApiError::of(&status).lacking(&lacking);
     let found = client(&console.grpc, LARGEST)
         .await?
-        .streaming(inner, path, Raw)
+        .streaming(inner, path, PassthroughCodec)
         .await;
     let mut found = found.map_err(refused)?.into_inner();
     let missing = |what| {
@@ -107,23 +108,23 @@ async fn find(console: &Console, wanted: &DownloadQuery, request: Request) -> Re
             offset,
             ..
         } = wanted;
-        Failure::new(
+        ConsoleApiError::new(
             Code::NotFound,
             format!("{topic}-{partition} has no {what} at offset {offset}"),
         )
     };
     let message = found.message().await.map_err(refused)?;
     let message = message.ok_or_else(|| missing("record"))?;
-    let answer = FetchResponse::decode(message);
-    let answer = answer.map_err(|error| Failure::new(Code::Internal, error.to_string()))?;
-    let record = answer
+    let response = FetchResponse::decode(message);
+    let response = response.map_err(|error| ConsoleApiError::new(Code::Internal, error.to_string()))?;
+    let record = response
         .records
         .into_iter()
         .find(|record| record.offset == wanted.offset);
     let record = record.ok_or_else(|| missing("record"))?;
     let bytes = match wanted.part {
-        Part::Key => record.key,
-        Part::Value => record.value,
+        RecordPart::Key => record.key,
+        RecordPart::Value => record.value,
     };
     bytes.ok_or_else(|| missing(wanted.part.name()))
 }

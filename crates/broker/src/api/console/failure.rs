@@ -7,32 +7,32 @@ use serde::Serialize;
 use tonic::{Code, Status};
 
 use crate::api::records::status::kafka_error_of;
-use crate::service::MissingRight;
+use crate::service::MissingPermission;
 
 /// A failed call, serialized as `{"error":{…}}`.
 #[derive(Debug, Serialize)]
-pub(crate) struct Failure {
+pub(crate) struct ConsoleApiError {
     #[serde(skip)]
     code: Code,
     /// The code's name in `google.rpc.Code`.
     status: &'static str,
     message: String,
     #[serde(rename = "kafkaError", skip_serializing_if = "Option::is_none")]
-    kafka_error: Option<KafkaFailure>,
+    kafka_error: Option<KafkaErrorJson>,
 }
 
 #[derive(Debug, Serialize)]
-struct KafkaFailure {
+struct KafkaErrorJson {
     code: i32,
     message: String,
 }
 
 #[derive(Serialize)]
-struct Answer<'a> {
-    error: &'a Failure,
+struct ErrorBody<'a> {
+    error: &'a ConsoleApiError,
 }
 
-impl Failure {
+impl ConsoleApiError {
     pub(super) fn new(code: Code, message: impl Into<String>) -> Self {
         Self::of(&Status::new(code, message))
     }
@@ -48,27 +48,27 @@ impl Failure {
             code: status.code(),
             status: name(status.code()),
             message: status.message().to_owned(),
-            kafka_error: kafka_error.map(|KafkaError { code, message }| KafkaFailure { code, message }),
+            kafka_error: kafka_error.map(|KafkaError { code, message }| KafkaErrorJson { code, message }),
         }
     }
 
     /// Adds the missing permission to a `PERMISSION_DENIED` message.
-    pub(super) fn lacking(mut self, right: &MissingRight) -> Self {
+    pub(super) fn lacking(mut self, right: &MissingPermission) -> Self {
         if self.code == Code::PermissionDenied
             && let Some(right) = right.told()
         {
-            self.message = format!("{}; it needs {right}", self.message);
+            self.message = format!("{}; the required permission is {right}", self.message);
         }
         self
     }
 
     /// One line of JSON, without the newline.
     pub(crate) fn line(&self) -> Vec<u8> {
-        serde_json::to_vec(&Answer { error: self }).expect("its keys are text")
+        serde_json::to_vec(&ErrorBody { error: self }).expect("all JSON keys are strings")
     }
 }
 
-impl IntoResponse for Failure {
+impl IntoResponse for ConsoleApiError {
     fn into_response(self) -> Response {
         let mut body = self.line();
         body.push(b'\n');

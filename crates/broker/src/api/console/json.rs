@@ -15,25 +15,26 @@ use tokio::sync::Semaphore;
 
 /// The maximum number of keys, values and items in a request. Each takes at least a hundred bytes of memory, however
 /// short it is.
-const MOST_PARTS: usize = 100_000;
+const MAX_PARTS: usize = 100_000;
 /// Messages up to this size are converted inline, which takes well under a millisecond.
 const BRIEF: usize = 32 << 10;
 /// The maximum number of larger messages converted concurrently. Each takes many times its size in memory.
 const AT_A_TIME: usize = 2;
 
 /// Fields that are not `optional` are always written, as the console's pages expect.
-const ANSWERS: SerializeOptions = SerializeOptions::new().skip_default_fields(false);
+const RESPONSES: SerializeOptions = SerializeOptions::new().skip_default_fields(false);
 /// A misspelt field is an error, not a default.
 const REQUESTS: DeserializeOptions = DeserializeOptions::new().deny_unknown_fields(true);
 
-static DESCRIPTORS: LazyLock<DescriptorPool> =
-    LazyLock::new(|| DescriptorPool::decode(FILE_DESCRIPTOR_SET).expect("the build has made them"));
+static DESCRIPTORS: LazyLock<DescriptorPool> = LazyLock::new(|| {
+    DescriptorPool::decode(FILE_DESCRIPTOR_SET).expect("the descriptors are generated at build time")
+});
 
 /// A method of a public service.
 #[derive(Clone, Debug)]
-pub(super) struct Method(MethodDescriptor);
+pub(super) struct GrpcMethod(MethodDescriptor);
 
-impl Method {
+impl GrpcMethod {
     /// The method of `service` (a full name) that is called `name`.
     pub(super) fn find(service: &str, name: &str) -> Option<Self> {
         let service = DESCRIPTORS.get_service_by_name(service)?;
@@ -55,9 +56,9 @@ impl Method {
 
     /// Converts a JSON body to protobuf: one message, or a sequence of them for a client-streaming method.
     pub(super) fn read_requests(&self, json: &[u8]) -> Result<Vec<Bytes>, String> {
-        if parts(json) > MOST_PARTS {
+        if parts(json) > MAX_PARTS {
             return Err(format!(
-                "the request has more than {MOST_PARTS} keys, values and items"
+                "the request has more than {MAX_PARTS} keys, values and items"
             ));
         }
         let input = self.0.input();
@@ -65,7 +66,10 @@ impl Method {
         let mut rest = Deserializer::from_slice(json);
         while rest.end().is_err() {
             if messages.len() == 1 && !self.0.is_client_streaming() {
-                return Err(format!("{} takes one request, and there is more", self.0.name()));
+                return Err(format!(
+                    "{} takes one request, but the body has more",
+                    self.0.name()
+                ));
             }
             let message = DynamicMessage::deserialize_with_options(input.clone(), &mut rest, &REQUESTS);
             let message = message.map_err(|error| format!("not a {}: {error}", input.name()))?;
@@ -78,7 +82,7 @@ impl Method {
     }
 
     /// Converts one response message to a line of JSON, including the newline.
-    pub(super) fn write_answer(&self, message: Bytes) -> Result<Vec<u8>, String> {
+    pub(super) fn write_response(&self, message: Bytes) -> Result<Vec<u8>, String> {
         write(self.0.output(), message)
     }
 }
@@ -87,7 +91,7 @@ fn write(kind: MessageDescriptor, message: Bytes) -> Result<Vec<u8>, String> {
     let mut json = Vec::with_capacity(2 * message.len() + 2);
     let message = DynamicMessage::decode(kind, message).map_err(|error| error.to_string())?;
     message
-        .serialize_with_options(&mut Serializer::new(&mut json), &ANSWERS)
+        .serialize_with_options(&mut Serializer::new(&mut json), &RESPONSES)
         .map_err(|error| error.to_string())?;
     json.push(b'\n');
     Ok(json)
@@ -143,13 +147,13 @@ mod tests {
 
     const RECORDS: &str = "ottla.v1.Records";
 
-    fn method(service: &str, name: &str) -> Method {
-        Method::find(service, name).unwrap_or_else(|| panic!("{service}/{name}"))
+    fn method(service: &str, name: &str) -> GrpcMethod {
+        GrpcMethod::find(service, name).unwrap_or_else(|| panic!("{service}/{name}"))
     }
 
     #[test]
     fn numbers_bytes_and_nulls_are_exact() {
-        let answer = FetchResponse {
+        let response = FetchResponse {
             next_offset: 9_007_199_254_740_993,
             records: vec![FetchedRecord {
                 offset: i64::MAX,
@@ -164,7 +168,7 @@ mod tests {
             ..FetchResponse::default()
         };
         let json = method(RECORDS, "Fetch")
-            .write_answer(answer.encode_to_vec().into())
+            .write_response(response.encode_to_vec().into())
             .expect("sound");
         let json: serde_json::Value = serde_json::from_slice(&json).expect("JSON");
         assert_eq!(json["nextOffset"], "9007199254740993");
@@ -211,9 +215,9 @@ mod tests {
     }
 
     #[test]
-    fn many_small_things_are_refused_unread() {
+    fn many_small_things_are_rejected_unread() {
         assert_eq!(parts(br#"{"a":["},{",1],"b\"":{}}"#), 7);
-        let list = format!("{{\"names\":[{}\"\"]}}", "\"\",".repeat(MOST_PARTS));
+        let list = format!("{{\"names\":[{}\"\"]}}", "\"\",".repeat(MAX_PARTS));
         let error = method("ottla.v1.Admin", "DescribeTopics").read_requests(list.as_bytes());
         assert!(error.expect_err("too many").contains("100000"));
     }
@@ -240,7 +244,7 @@ mod tests {
                 ];
                 let bare = name.strip_prefix("Admin").unwrap_or(&name);
                 let expected = reads.iter().any(|word| bare.starts_with(word));
-                assert_eq!(Method(method).only_reads(), expected, "{service}/{name}");
+                assert_eq!(GrpcMethod(method).only_reads(), expected, "{service}/{name}");
             }
         }
     }

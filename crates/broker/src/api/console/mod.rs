@@ -20,11 +20,11 @@ use axum::middleware::from_fn_with_state;
 use axum::routing::{get, post};
 use tonic::service::Routes;
 
-pub(crate) use call::JsonCalls;
-pub(crate) use failure::Failure;
+pub(crate) use call::JsonApiState;
+pub(crate) use failure::ConsoleApiError;
 pub(crate) use rights::{AuthorizationMode, ConsoleRights};
 use server::http::origin::KnownHosts;
-pub(crate) use session::{About, Login};
+pub(crate) use session::{ConsoleBrokerInfo, ConsoleLoginMethod};
 
 /// The console of one listener.
 #[derive(Clone, Debug)]
@@ -34,8 +34,8 @@ pub(crate) struct Console {
     pub(crate) rights: ConsoleRights,
     /// The host names that browsers may use for this broker.
     pub(crate) names: KnownHosts,
-    pub(crate) about: About,
-    pub(crate) calls: JsonCalls,
+    pub(crate) about: ConsoleBrokerInfo,
+    pub(crate) calls: JsonApiState,
 }
 
 impl Console {

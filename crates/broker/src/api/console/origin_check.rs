@@ -17,7 +17,7 @@ use axum::response::{IntoResponse, Response};
 use server::http::origin::{KnownHosts, is_own_origin, split_authority};
 
 use super::Console;
-use super::failure::Failure;
+use super::failure::ConsoleApiError;
 
 /// The custom header that the console's pages and deliberate API clients send.
 const CONSOLE: HeaderName = HeaderName::from_static("ottla-console");
@@ -45,9 +45,9 @@ const HEADERS: [(HeaderName, &str); 5] = [
 
 /// Middleware that applies the origin check and adds the security headers.
 pub(super) async fn enter(State(console): State<Arc<Console>>, request: Request, next: Next) -> Response {
-    let refusal = refuse(&console.names, &request);
-    let mut response = match refusal {
-        Some(why) => Failure::forbidden(why).into_response(),
+    let rejection = reject(&console.names, &request);
+    let mut response = match rejection {
+        Some(why) => ConsoleApiError::forbidden(why).into_response(),
         None => next.run(request).await,
     };
     let headers = response.headers_mut();
@@ -61,7 +61,7 @@ pub(super) async fn enter(State(console): State<Arc<Console>>, request: Request,
 }
 
 /// The reason for rejecting a request, if any.
-fn refuse<B>(names: &KnownHosts, request: &http::Request<B>) -> Option<String> {
+fn reject<B>(names: &KnownHosts, request: &http::Request<B>) -> Option<String> {
     let headers = request.headers();
     // HTTP/2 carries the host in the URI's authority.
     let authority = request.uri().authority().map(ToString::to_string);
@@ -70,21 +70,19 @@ fn refuse<B>(names: &KnownHosts, request: &http::Request<B>) -> Option<String> {
     };
     let Some((name, _)) = split_authority(&host).filter(|(name, _)| names.has(name)) else {
         return Some(format!(
-            "this broker does not know itself as {host:?}: add the name to ottla.console.hosts, or use one of \
-             advertised.listeners"
+            "the host name {host:?} is not known to this broker: add it to ottla.console.hosts, or use a name \
+             from advertised.listeners"
         ));
     };
-    debug_assert!(!name.is_empty(), "no empty name is known");
+    debug_assert!(!name.is_empty(), "known host names are never empty");
     if let Some(origin) = text(headers, &header::ORIGIN)
         && !is_own_origin(&origin, &host)
     {
-        return Some(format!(
-            "a page of {origin:?} asks, which is not this broker's own page"
-        ));
+        return Some(format!("cross-origin request from {origin:?} rejected"));
     }
     let is_call = request.uri().path().starts_with("/api/");
     if is_call && text(headers, &FETCH_SITE).is_some_and(|site| site != "same-origin" && site != "none") {
-        return Some("another site's page asks".to_owned());
+        return Some("cross-site request rejected".to_owned());
     }
     if request.method() != Method::POST {
         return None;
@@ -116,7 +114,7 @@ mod tests {
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        refuse(&names, &request.body(()).expect("a request"))
+        reject(&names, &request.body(()).expect("a request"))
     }
 
     #[test]
@@ -151,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_of_others_are_refused() {
+    fn pages_of_others_are_rejected() {
         let host = ("host", "localhost:9092");
         for (origin, let_in) in [
             ("http://localhost:9092", true),
@@ -164,8 +162,8 @@ mod tests {
             ("null", false),
             ("", false),
         ] {
-            let refusal = refused("GET", "/api/session", &[host, ("origin", origin)]);
-            assert_eq!(refusal.is_none(), let_in, "{origin}");
+            let rejection = refused("GET", "/api/session", &[host, ("origin", origin)]);
+            assert_eq!(rejection.is_none(), let_in, "{origin}");
         }
         let behind_a_proxy = [("host", "kafka-1.example"), ("origin", "https://kafka-1.example")];
         assert_eq!(refused("GET", "/", &behind_a_proxy), None);
@@ -175,8 +173,8 @@ mod tests {
             ("same-site", false),
             ("cross-site", false),
         ] {
-            let refusal = refused("GET", "/api/record", &[host, ("sec-fetch-site", site)]);
-            assert_eq!(refusal.is_none(), let_in, "{site}");
+            let rejection = refused("GET", "/api/record", &[host, ("sec-fetch-site", site)]);
+            assert_eq!(rejection.is_none(), let_in, "{site}");
         }
         assert_eq!(
             refused("GET", "/", &[host, ("sec-fetch-site", "cross-site")]),

@@ -14,13 +14,13 @@ struct ConsoleFile {
     /// The URL path without its leading slash. Empty for the index page.
     path: &'static str,
     media_type: &'static str,
-    caching: Caching,
+    caching: CachePolicy,
     content: &'static [u8],
 }
 
 /// How long a browser may cache a file.
 #[derive(Clone, Copy)]
-enum Caching {
+enum CachePolicy {
     /// Its name changes with its content.
     Forever,
     AskEachTime,
@@ -40,22 +40,22 @@ fn gzip(content: &[u8]) -> Vec<u8> {
 
 /// `GET /`.
 pub(super) async fn first(headers: HeaderMap) -> Response {
-    answer("", &headers)
+    response("", &headers)
 }
 
 /// `GET /console/…`.
 pub(super) async fn file(Path(name): Path<String>, headers: HeaderMap) -> Response {
-    answer(&format!("console/{name}"), &headers)
+    response(&format!("console/{name}"), &headers)
 }
 
-fn answer(path: &str, headers: &HeaderMap) -> Response {
+fn response(path: &str, headers: &HeaderMap) -> Response {
     let Some(at) = FILES.iter().position(|file| file.path == path) else {
         return (StatusCode::NOT_FOUND, "this broker's console has no such file\n").into_response();
     };
     let file = &FILES[at];
     let caching = match file.caching {
-        Caching::Forever => "public, max-age=31536000, immutable",
-        Caching::AskEachTime => "no-cache",
+        CachePolicy::Forever => "public, max-age=31536000, immutable",
+        CachePolicy::AskEachTime => "no-cache",
     };
     let headers_of_all = [
         (header::CONTENT_TYPE, HeaderValue::from_static(file.media_type)),
@@ -99,12 +99,12 @@ mod tests {
 
     #[test]
     fn files_are_compressed_for_those_who_take_it() {
-        let asked = |encodings: &'static str| {
+        let requested = |encodings: &'static str| {
             let mut headers = HeaderMap::new();
             headers.insert(header::ACCEPT_ENCODING, HeaderValue::from_static(encodings));
             takes_gzip(&headers)
         };
-        assert!(asked("gzip, deflate, br") && asked("br;q=1.0, gzip;q=0.8"));
-        assert!(!asked("identity") && !asked("gzip;q=0") && !takes_gzip(&HeaderMap::new()));
+        assert!(requested("gzip, deflate, br") && requested("br;q=1.0, gzip;q=0.8"));
+        assert!(!requested("identity") && !requested("gzip;q=0") && !takes_gzip(&HeaderMap::new()));
     }
 }

@@ -10,26 +10,26 @@ use crate::config::ConsoleAccess;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AuthorizationMode {
     /// ACLs authorize requests.
-    ByAcls,
+    Acls,
     /// There is no authorizer, so every request is allowed.
-    ByNobody,
+    Disabled,
 }
 
 /// The access that the settings and the broker's ACLs allow console users.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ConsoleRights {
     pub(crate) access: ConsoleAccess,
-    pub(crate) judged: AuthorizationMode,
+    pub(crate) validated: AuthorizationMode,
 }
 
 /// The access that the console's own check grants one client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Granted {
+pub(super) enum GrantedConsoleAccess {
     Read,
     Full,
 }
 
-impl Granted {
+impl GrantedConsoleAccess {
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Read => "read",
@@ -47,13 +47,15 @@ impl ConsoleRights {
     }
 
     /// The access for a client with this address and these headers.
-    pub(super) fn of(self, address: IpAddr, headers: &HeaderMap) -> Granted {
+    pub(super) fn of(self, address: IpAddr, headers: &HeaderMap) -> GrantedConsoleAccess {
         let here = address.to_canonical().is_loopback();
         let for_another = OF_PROXIES.iter().any(|header| headers.contains_key(*header));
-        match (self.access, self.judged) {
-            (ConsoleAccess::Full, AuthorizationMode::ByAcls) => Granted::Full,
-            (ConsoleAccess::Full, AuthorizationMode::ByNobody) if here && !for_another => Granted::Full,
-            _ => Granted::Read,
+        match (self.access, self.validated) {
+            (ConsoleAccess::Full, AuthorizationMode::Acls) => GrantedConsoleAccess::Full,
+            (ConsoleAccess::Full, AuthorizationMode::Disabled) if here && !for_another => {
+                GrantedConsoleAccess::Full
+            }
+            _ => GrantedConsoleAccess::Read,
         }
     }
 }
@@ -68,48 +70,66 @@ mod tests {
     fn changes_need_acls_or_this_machine() {
         let (none, mut proxied) = (HeaderMap::new(), HeaderMap::new());
         proxied.insert("x-forwarded-for", HeaderValue::from_static("10.0.0.7"));
-        let granted = |access, judged, address: &str, headers: &HeaderMap| {
-            let rights = ConsoleRights { access, judged };
+        let granted = |access, validated, address: &str, headers: &HeaderMap| {
+            let rights = ConsoleRights { access, validated };
             rights.of(address.parse().expect("an address"), headers)
         };
         let (full, read) = (ConsoleAccess::Full, ConsoleAccess::Read);
-        for (access, judged, address, headers, expected) in [
+        for (access, validated, address, headers, expected) in [
             (
                 full,
-                AuthorizationMode::ByNobody,
+                AuthorizationMode::Disabled,
                 "127.0.0.1",
                 &none,
-                Granted::Full,
+                GrantedConsoleAccess::Full,
             ),
-            (full, AuthorizationMode::ByNobody, "::1", &none, Granted::Full),
             (
                 full,
-                AuthorizationMode::ByNobody,
+                AuthorizationMode::Disabled,
+                "::1",
+                &none,
+                GrantedConsoleAccess::Full,
+            ),
+            (
+                full,
+                AuthorizationMode::Disabled,
                 "::ffff:127.0.0.1",
                 &none,
-                Granted::Full,
+                GrantedConsoleAccess::Full,
             ),
             (
                 full,
-                AuthorizationMode::ByNobody,
+                AuthorizationMode::Disabled,
                 "127.0.0.1",
                 &proxied,
-                Granted::Read,
+                GrantedConsoleAccess::Read,
             ),
             (
                 full,
-                AuthorizationMode::ByNobody,
+                AuthorizationMode::Disabled,
                 "10.0.0.7",
                 &none,
-                Granted::Read,
+                GrantedConsoleAccess::Read,
             ),
-            (full, AuthorizationMode::ByAcls, "10.0.0.7", &none, Granted::Full),
-            (read, AuthorizationMode::ByAcls, "127.0.0.1", &none, Granted::Read),
+            (
+                full,
+                AuthorizationMode::Acls,
+                "10.0.0.7",
+                &none,
+                GrantedConsoleAccess::Full,
+            ),
+            (
+                read,
+                AuthorizationMode::Acls,
+                "127.0.0.1",
+                &none,
+                GrantedConsoleAccess::Read,
+            ),
         ] {
             assert_eq!(
-                granted(access, judged, address, headers),
+                granted(access, validated, address, headers),
                 expected,
-                "{access:?} {judged:?} {address}"
+                "{access:?} {validated:?} {address}"
             );
         }
     }

@@ -15,7 +15,7 @@ use crate::control_plane::identity::NodeIdentity;
 
 /// How browsers log in at a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Login {
+pub(crate) enum ConsoleLoginMethod {
     /// No authentication.
     None,
     /// With a client certificate, if the browser presents one.
@@ -26,7 +26,7 @@ pub(crate) enum Login {
     Token,
 }
 
-impl Login {
+impl ConsoleLoginMethod {
     const fn name(self) -> &'static str {
         match self {
             Self::None => "none",
@@ -39,14 +39,14 @@ impl Login {
 
 /// The broker details that the session endpoint reports.
 #[derive(Clone, Debug)]
-pub(crate) struct About {
+pub(crate) struct ConsoleBrokerInfo {
     pub(crate) identity: Arc<NodeIdentity>,
-    pub(crate) login: Login,
+    pub(crate) login: ConsoleLoginMethod,
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Session {
+struct ConsoleSession {
     /// `null` for an anonymous user.
     user: Option<String>,
     access: &'static str,
@@ -64,9 +64,9 @@ pub(super) async fn session(
     principal: Option<Extension<Principal>>,
     headers: HeaderMap,
 ) -> Response {
-    let About { identity, login } = &console.about;
+    let ConsoleBrokerInfo { identity, login } = &console.about;
     let known = principal.map(|Extension(principal)| principal);
-    let session = Session {
+    let session = ConsoleSession {
         user: known
             .filter(|principal| *principal != Principal::anonymous())
             .map(|user| user.to_string()),
@@ -76,7 +76,7 @@ pub(super) async fn session(
         broker_id: identity.node_id().get(),
         cluster_id: identity.cluster_id().map(ToString::to_string),
     };
-    let json = serde_json::to_vec(&session).expect("its keys are text");
+    let json = serde_json::to_vec(&session).expect("all JSON keys are strings");
     let media_type = HeaderValue::from_static("application/json");
     ([(header::CONTENT_TYPE, media_type)], json).into_response()
 }

@@ -44,6 +44,6 @@ pub(crate) fn failure(error: &ControllerError) -> (i16, Option<StrBytes>) {
 }
 
 /// The error code and message for an error that this broker raises itself.
-pub(crate) fn refusal(code: ErrorCode, message: impl Into<String>) -> (i16, Option<StrBytes>) {
+pub(crate) fn rejection(code: ErrorCode, message: impl Into<String>) -> (i16, Option<StrBytes>) {
     (code.code(), Some(StrBytes::from_string(message.into())))
 }

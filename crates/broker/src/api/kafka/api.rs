@@ -8,14 +8,14 @@ use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
 use protocol::ErrorCode;
 
-use super::Request;
-use super::dispatch::{Refused, Starting};
+use super::RequestContext;
+use super::dispatch::{FatalRequestError, RequestStartFuture};
 use super::handlers;
 use crate::metric_names;
 
 /// One Kafka API, with its versions and handler.
 #[derive(Clone, Copy, Debug)]
-pub struct Api {
+pub struct KafkaApi {
     /// The API key.
     pub key: ApiKey,
     /// The lowest version that ApiVersions advertises.
@@ -25,21 +25,21 @@ pub struct Api {
     /// Highest version, advertised and served.
     pub to: i16,
     /// Decodes a request body that has passed the guard, and starts its handler.
-    pub(crate) begin: Begin,
+    pub(crate) begin: RequestHandlerFn,
 }
 
 /// A function that decodes a request body and starts its handler.
-pub(crate) type Begin = fn(Request, Bytes) -> Result<Starting, Refused>;
+pub(crate) type RequestHandlerFn = fn(RequestContext, Bytes) -> Result<RequestStartFuture, FatalRequestError>;
 
 /// API names by key.
 static NAMES: LazyLock<BTreeMap<i16, String>> = LazyLock::new(|| {
-    let name = |api: &Api| (api.key as i16, format!("{:?}", api.key));
+    let name = |api: &KafkaApi| (api.key as i16, format!("{:?}", api.key));
     APIS.iter().map(name).collect()
 });
 
-impl Api {
+impl KafkaApi {
     /// An API whose advertised versions are all served.
-    pub(crate) const fn new(key: ApiKey, from: i16, to: i16, begin: Begin) -> Self {
+    pub(crate) const fn new(key: ApiKey, from: i16, to: i16, begin: RequestHandlerFn) -> Self {
         Self {
             key,
             advertised_from: from,
@@ -69,7 +69,7 @@ impl Api {
 }
 
 /// Every API that is served, by ascending key.
-pub const APIS: &[Api] = &[
+pub const APIS: &[KafkaApi] = &[
     handlers::produce::API,
     handlers::fetch::API,
     handlers::list_offsets::API,
@@ -130,7 +130,7 @@ pub const APIS: &[Api] = &[
 ];
 
 /// The API with this key, if it is served.
-pub fn find(key: i16) -> Option<&'static Api> {
+pub fn find(key: i16) -> Option<&'static KafkaApi> {
     APIS.iter().find(|api| api.key as i16 == key)
 }
 

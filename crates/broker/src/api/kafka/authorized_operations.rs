@@ -6,7 +6,7 @@ use security::acl::Operation::{
     Read, Write,
 };
 
-use crate::service::View;
+use crate::service::AuthorizedMetadataView;
 
 /// The client did not ask.
 pub(super) const NOT_REQUESTED: i32 = i32::MIN;
@@ -42,12 +42,12 @@ fn bits(operations: &[Operation], may: impl Fn(Operation) -> bool) -> i32 {
 }
 
 /// The client's authorized operations on a topic.
-pub(super) fn of_topic(view: &View, topic: &str) -> i32 {
+pub(super) fn of_topic(view: &AuthorizedMetadataView, topic: &str) -> i32 {
     bits(&OF_TOPIC, |operation| view.may_with_topic(topic, operation))
 }
 
 /// The client's authorized operations on the cluster. As in Kafka, the set is empty without Describe.
-pub(super) fn of_cluster(view: &View) -> i32 {
+pub(super) fn of_cluster(view: &AuthorizedMetadataView) -> i32 {
     if !view.may_with_cluster(Describe) {
         return 0;
     }
@@ -55,7 +55,7 @@ pub(super) fn of_cluster(view: &View) -> i32 {
 }
 
 /// The client's authorized operations on a group. They are omitted if not requested, or if describing the group failed.
-pub(super) fn of_group(view: &View, group: &str, requested: bool, error_code: i16) -> i32 {
+pub(super) fn of_group(view: &AuthorizedMetadataView, group: &str, requested: bool, error_code: i16) -> i32 {
     if !requested || error_code != 0 {
         return NOT_REQUESTED;
     }

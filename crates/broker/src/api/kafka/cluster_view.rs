@@ -4,7 +4,7 @@ use kafka_protocol::messages::BrokerId as WireBrokerId;
 use metadata::{BrokerRegistration, PartitionRegistration};
 use protocol::{BrokerId, ErrorCode, LeaderEpoch};
 
-use crate::service::Nodes;
+use crate::service::ClusterNodesView;
 
 /// A broker's advertised address.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub(crate) fn address(broker: &BrokerRegistration, listener: &str) -> Option<Nod
 }
 
 /// Every live broker that clients of `listener` can reach.
-pub(crate) fn live_nodes(nodes: Nodes<'_>, listener: &str) -> Vec<NodeAddress> {
+pub(crate) fn live_nodes(nodes: ClusterNodesView<'_>, listener: &str) -> Vec<NodeAddress> {
     nodes
         .live()
         .filter_map(|broker| address(broker, listener))
@@ -55,7 +55,7 @@ impl PartitionView {
 
 /// Builds the view of a partition for clients of `listener`.
 pub(crate) fn partition(
-    nodes: Nodes<'_>,
+    nodes: ClusterNodesView<'_>,
     listener: &str,
     partition: &PartitionRegistration,
 ) -> PartitionView {
@@ -92,7 +92,7 @@ pub(crate) fn leader_hint(partition: &PartitionRegistration) -> Option<(BrokerId
 
 /// The addresses of the brokers in `ids`, without duplicates.
 pub(crate) fn addresses_of(
-    nodes: Nodes<'_>,
+    nodes: ClusterNodesView<'_>,
     listener: &str,
     ids: impl IntoIterator<Item = BrokerId>,
 ) -> Vec<NodeAddress> {
@@ -106,7 +106,11 @@ pub(crate) fn addresses_of(
 
 /// The controller id reported to clients: this broker if it is live, otherwise any live broker. Every broker forwards
 /// admin requests to the real controller.
-pub(crate) fn stand_in_controller(nodes: Nodes<'_>, listener: &str, me: BrokerId) -> Option<BrokerId> {
+pub(crate) fn stand_in_controller(
+    nodes: ClusterNodesView<'_>,
+    listener: &str,
+    me: BrokerId,
+) -> Option<BrokerId> {
     let nodes = live_nodes(nodes, listener);
     nodes
         .iter()

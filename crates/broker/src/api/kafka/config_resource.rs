@@ -9,7 +9,7 @@ use protocol::{
     grpc::v1::{AlterConfig, AlterConfigsRequest, AlterConfigsResource, ConfigResourceType},
 };
 
-use super::{Request, admin};
+use super::{RequestContext, admin};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
@@ -28,13 +28,13 @@ pub(crate) fn parse(resource_type: i8, name: &str) -> Result<ConfigResource, (Er
             .map_err(|_| (ErrorCode::InvalidRequest, format!("{id:?} is not a broker id"))),
         (GROUP, "") => Err((
             ErrorCode::InvalidRequest,
-            "the resource names no group".to_owned(),
+            "the resource has no group id".to_owned(),
         )),
         (GROUP, id) => Ok(ConfigResource::Group(id.to_owned())),
         (other, _) => Err((
             ErrorCode::InvalidRequest,
             format!(
-                "configuration resource type {other} is not served: 2 is a topic, 4 a broker, 32 a group"
+                "configuration resource type {other} is not supported; use 2 (topic), 4 (broker) or 32 (group)"
             ),
         )),
     }
@@ -42,7 +42,7 @@ pub(crate) fn parse(resource_type: i8, name: &str) -> Result<ConfigResource, (Er
 
 /// The requested changes to one resource. One invalid entry rejects the whole resource.
 #[derive(Debug)]
-pub(crate) struct Alteration {
+pub(crate) struct ConfigAlteration {
     pub(crate) resource_type: i8,
     pub(crate) name: StrBytes,
     pub(crate) configs: Result<Vec<AlterConfig>, (ErrorCode, String)>,
@@ -50,7 +50,7 @@ pub(crate) struct Alteration {
 
 /// The result for one resource.
 #[derive(Debug)]
-pub(crate) struct Altered {
+pub(crate) struct AlterConfigsResult {
     pub(crate) resource_type: i8,
     pub(crate) name: String,
     pub(crate) code: i16,
@@ -59,18 +59,18 @@ pub(crate) struct Altered {
 
 /// Sends the valid alterations to the controller. Returns the results in request order.
 pub(crate) async fn alter(
-    request: &Request,
-    alterations: Vec<Alteration>,
+    request: &RequestContext,
+    alterations: Vec<ConfigAlteration>,
     validate_only: bool,
     replace_all: bool,
-) -> Vec<Altered> {
+) -> Vec<AlterConfigsResult> {
     let mut resources = Vec::new();
     let mut named: BTreeMap<(i8, String), usize> = BTreeMap::new();
     for alteration in &alterations {
         let key = (alteration.resource_type, alteration.name.to_string());
         *named.entry(key).or_default() += 1;
     }
-    let mut results: Vec<Altered> = alterations
+    let mut results: Vec<AlterConfigsResult> = alterations
         .into_iter()
         .map(|alteration| {
             let name = alteration.name.to_string();
@@ -83,7 +83,7 @@ pub(crate) async fn alter(
                 // Only brokers have a default resource with an empty name.
                 Err((
                     ErrorCode::InvalidRequest,
-                    "the resource names no topic".to_owned(),
+                    "the resource has no topic name".to_owned(),
                 ))
             } else {
                 parse(alteration.resource_type, &name).and(alteration.configs)
@@ -101,14 +101,14 @@ pub(crate) async fn alter(
                         configs,
                     });
                     // A placeholder that the controller's result replaces.
-                    admin::refusal(
+                    admin::rejection(
                         ErrorCode::RequestTimedOut,
-                        "the controller did not answer for this resource",
+                        "the controller returned no result for this resource",
                     )
                 }
-                Err((code, message)) => admin::refusal(code, message),
+                Err((code, message)) => admin::rejection(code, message),
             };
-            Altered {
+            AlterConfigsResult {
                 resource_type: alteration.resource_type,
                 name,
                 code,
@@ -125,7 +125,7 @@ pub(crate) async fn alter(
         validate_only,
         replace_all,
     };
-    let answered: Vec<(i32, String, (i16, Option<StrBytes>))> =
+    let responded: Vec<(i32, String, (i16, Option<StrBytes>))> =
         match request.service.alter_configs(alter, deadline).await {
             Ok(reply) => reply
                 .resources
@@ -149,8 +149,9 @@ pub(crate) async fn alter(
                 })
                 .collect(),
         };
-    for (kind, name, (code, message)) in answered {
-        let same = |result: &&mut Altered| i32::from(result.resource_type) == kind && result.name == name;
+    for (kind, name, (code, message)) in responded {
+        let same =
+            |result: &&mut AlterConfigsResult| i32::from(result.resource_type) == kind && result.name == name;
         if let Some(result) = results.iter_mut().find(same) {
             result.code = code;
             result.message = message;

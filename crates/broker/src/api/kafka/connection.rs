@@ -12,26 +12,26 @@ use futures::{
 use kafka_protocol::{messages::ApiKey, protocol::StrBytes};
 use parking_lot::Mutex;
 use security::Principal;
-use storage::Transfer;
+use storage::TransferMode;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::dispatch::{Checked, Classified, Pending, Refused};
+use super::dispatch::{ClassifiedRequest, FatalRequestError, ResponseFuture, ValidatedFrame};
 use super::frame::FrameError;
-use super::frames::{Frame, Frames};
+use super::frames::{FrameReader, RequestFrame};
 use super::handlers::api_versions;
 use super::login::{NotLoggedIn, SaslAuthenticator};
-use super::rejected_batches::RefusedBatches;
+use super::rejected_batches::RejectedBatches;
 use super::response_writer::ResponseWriter;
 use super::throttle::ThrottledRequest;
-use super::{Answer, Request, dispatch, throttle};
-use crate::api::auth::{StaleGuard, StaleMetadata, Verifier};
-use crate::clients::caller::{Caller, ClientConnection, Identity, QuotaViolationPolicy};
-use crate::clients::memory::Held;
-use crate::clients::quotas::{ClientQuotas, Used};
+use super::{EncodedResponse, RequestContext, dispatch, throttle};
+use crate::api::auth::{CredentialVerifier, StaleMetadataError, StaleMetadataGuard};
+use crate::clients::caller::{Caller, CallerIdentity, ClientConnection, QuotaViolationPolicy};
+use crate::clients::memory::MemoryReservation;
+use crate::clients::quotas::{ClientQuotas, RequestQuotaUsage};
 use crate::context::BrokerContext;
 use crate::metric_names;
-use crate::service::Service;
+use crate::service::ClientService;
 use server::listener::SniffedStream;
 use server::log_limiter::LogRateLimiter;
 
@@ -52,35 +52,35 @@ pub(crate) struct ConnectionInfo {
     /// The principal of the client certificate, or `User:ANONYMOUS` without one.
     pub(crate) principal: Principal,
     /// Verifies credentials, if the listener requires SASL.
-    pub(crate) verifier: Option<Arc<Verifier>>,
+    pub(crate) verifier: Option<Arc<CredentialVerifier>>,
     /// Rate-limits warnings about closed connections.
-    pub(crate) complaints: LogRateLimiter,
+    pub(crate) log_limiter: LogRateLimiter,
 }
 
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
-enum Ended {
+enum DisconnectReason {
     #[error(transparent)]
     Frame(#[from] FrameError),
     #[error(transparent)]
-    Refused(#[from] Refused),
-    #[error("answer could not be written: {0}")]
+    Refused(#[from] FatalRequestError),
+    #[error("failed to write the response: {0}")]
     Write(std::io::Error),
-    #[error("the client does not read its answers")]
+    #[error("the client is not reading its responses")]
     Unread,
-    #[error("idle, or not done with an answer, for connections.max.idle.ms")]
+    #[error("the connection was idle, or a response was unfinished, for connections.max.idle.ms")]
     Idle,
-    #[error("the handler said so")]
+    #[error("the request handler closed the connection")]
     Handler,
     #[error(transparent)]
     Login(#[from] NotLoggedIn),
-    #[error("the client did not log in again in time")]
+    #[error("the client did not re-authenticate before its session expired")]
     Expired,
     #[error(transparent)]
-    Stale(#[from] StaleMetadata),
+    Stale(#[from] StaleMetadataError),
 }
 
-impl From<std::io::Error> for Ended {
+impl From<std::io::Error> for DisconnectReason {
     fn from(error: std::io::Error) -> Self {
         match error.kind() {
             std::io::ErrorKind::TimedOut => Self::Unread,
@@ -97,17 +97,17 @@ pub(crate) async fn serve(
     info: ConnectionInfo,
     stop: CancellationToken,
 ) {
-    let (peer, complaints) = (info.peer, info.complaints.clone());
+    let (peer, log_limiter) = (info.peer, info.log_limiter.clone());
     match run(stream, broker, info, stop).await {
         Ok(()) => tracing::debug!(%peer, "connection closed by client"),
-        Err(Ended::Login(error @ (NotLoggedIn::Left | NotLoggedIn::Broke(_)))) => {
+        Err(DisconnectReason::Login(error @ (NotLoggedIn::Left | NotLoggedIn::Broke(_)))) => {
             tracing::debug!(%peer, %error, "connection closed");
         }
-        Err(Ended::Frame(FrameError::Io(error)) | Ended::Write(error)) => {
+        Err(DisconnectReason::Frame(FrameError::Io(error)) | DisconnectReason::Write(error)) => {
             tracing::debug!(%peer, %error, "connection broke");
         }
-        Err(Ended::Idle) => tracing::debug!(%peer, "idle connection closed"),
-        Err(error) => match complaints.may_log() {
+        Err(DisconnectReason::Idle) => tracing::debug!(%peer, "idle connection closed"),
+        Err(error) => match log_limiter.may_log() {
             Some(turn) => tracing::warn!(%peer, %error, "connection closed{turn}"),
             None => tracing::debug!(%peer, %error, "connection closed"),
         },
@@ -119,54 +119,54 @@ async fn run(
     broker: Arc<BrokerContext>,
     info: ConnectionInfo,
     stop: CancellationToken,
-) -> Result<(), Ended> {
+) -> Result<(), DisconnectReason> {
     let idle = broker.config.connections.idle;
-    let stale = StaleGuard::new(&broker, info.verifier.as_deref());
+    let stale = StaleMetadataGuard::new(&broker, info.verifier.as_deref());
     stale.check_login()?;
     let mut principal = info.principal;
     let mut client = Arc::new(ClientConnection {
         listener: Arc::clone(&info.listener),
         address: info.peer,
-        identity: Identity::Client(principal.clone()),
+        identity: CallerIdentity::Client(principal.clone()),
     });
     let transfer = stream
         .plain_socket()
-        .map_or(Transfer::Copy, |_| Transfer::ZeroCopy);
+        .map_or(TransferMode::Copy, |_| TransferMode::ZeroCopy);
     let bulk = broker.replicas.bulk_queue();
     let writer = ResponseWriter::new(&broker.memory, bulk);
     let largest = broker.config.socket_request_max_bytes;
-    let mut frames = Frames::new(stream, largest, broker.memory.clone(), bulk.clone());
-    let mut entrance = info
+    let mut frames = FrameReader::new(stream, largest, broker.memory.clone(), bulk.clone());
+    let mut authenticator = info
         .verifier
         .map(|verifier| SaslAuthenticator::new(verifier, info.peer.ip(), largest, idle));
-    if let Some(entrance) = &mut entrance {
+    if let Some(authenticator) = &mut authenticator {
         let nobody = Arc::clone(&client);
-        let versions = |checked| answer(&broker, &nobody, checked);
-        let login = entrance.log_in(None, &mut frames, versions);
+        let versions = |checked| response(&broker, &nobody, checked);
+        let login = authenticator.log_in(None, &mut frames, versions);
         let Some(logged_in) = stop.run_until_cancelled(login).await.transpose()? else {
             return Ok(());
         };
         principal = logged_in;
-        Arc::make_mut(&mut client).identity = Identity::Client(principal.clone());
+        Arc::make_mut(&mut client).identity = CallerIdentity::Client(principal.clone());
     }
-    let refused_batches = Arc::default();
+    let rejected_batches = Arc::default();
     // Only the oldest request is polled. Later appends proceed independently, and responses stay in order.
-    let mut in_flight: VecDeque<InFlight> = VecDeque::new();
+    let mut in_flight: VecDeque<InFlightRequest> = VecDeque::new();
     let mut bytes_in_flight = 0;
     let mut only_produce = true;
     // At most one request is starting at a time, so appends follow arrival order. Nothing is read meanwhile, so a
     // received batch is appended even if the client has disconnected.
-    let mut starting: Option<Start> = None;
-    let mut held: Option<Classified> = None;
-    let mut memory = Held::default();
+    let mut starting: Option<StartingRequest> = None;
+    let mut held: Option<ClassifiedRequest> = None;
+    let mut memory = MemoryReservation::default();
     let mut deadline = Instant::now() + idle;
     // A client over its quota gets the response immediately, and its connection is then muted (KIP-219).
     let mut muted_until: Option<Instant> = None;
 
     loop {
-        let may_start = |next: &mut Classified| match next {
-            Classified::UnknownApiVersions { .. } => true,
-            Classified::Request(next) => {
+        let may_start = |next: &mut ClassifiedRequest| match next {
+            ClassifiedRequest::UnknownApiVersions { .. } => true,
+            ClassifiedRequest::Request(next) => {
                 in_flight.is_empty()
                     || (only_produce
                         && next.api.key == ApiKey::Produce
@@ -176,36 +176,38 @@ async fn run(
         };
         if let Some(next) = held.take_if(may_start) {
             stale.check(&principal)?;
-            let again = entrance.as_mut();
-            let again = again.and_then(|entrance| entrance.begins_again(&next).then_some(entrance));
+            let again = authenticator.as_mut();
+            let again =
+                again.and_then(|authenticator| authenticator.begins_again(&next).then_some(authenticator));
             match (next, again) {
-                (Classified::Request(checked), Some(entrance)) => {
-                    let versions = |checked| answer(&broker, &client, checked);
-                    let login = entrance.log_in(Some(checked), &mut frames, versions);
+                (ClassifiedRequest::Request(checked), Some(authenticator)) => {
+                    let versions = |checked| response(&broker, &client, checked);
+                    let login = authenticator.log_in(Some(checked), &mut frames, versions);
                     if stop.run_until_cancelled(login).await.transpose()?.is_none() {
                         return Ok(());
                     }
                     deadline = Instant::now() + idle;
                 }
-                (Classified::Request(checked), None) => {
+                (ClassifiedRequest::Request(checked), None) => {
                     only_produce = checked.api.key == ApiKey::Produce;
                     let memory = std::mem::take(&mut memory);
-                    let refused = Arc::clone(&refused_batches);
+                    let refused = Arc::clone(&rejected_batches);
                     starting = Some(start(&broker, &client, checked, memory, transfer, refused)?);
                 }
-                (Classified::UnknownApiVersions { correlation_id }, _) => {
-                    let answer = api_versions::unsupported(correlation_id).map_err(Refused::from)?;
-                    in_flight.push_back(Box::pin(std::future::ready((0, Ok(Some(answer).into())))));
+                (ClassifiedRequest::UnknownApiVersions { correlation_id }, _) => {
+                    let response =
+                        api_versions::unsupported(correlation_id).map_err(FatalRequestError::from)?;
+                    in_flight.push_back(Box::pin(std::future::ready((0, Ok(Some(response).into())))));
                 }
             }
         }
-        let answered = in_flight.is_empty();
+        let responded = in_flight.is_empty();
         tokio::select! {
             biased;
             Some((bytes, served)) = OptionFuture::from(in_flight.front_mut()) => {
                 in_flight.pop_front();
                 bytes_in_flight -= bytes;
-                let Served { answer, wait } = served?;
+                let RequestOutcome { response, wait } = served?;
                 if !only_produce {
                     // A long poll may have begun before the metadata became stale.
                     stale.check(&principal)?;
@@ -213,12 +215,12 @@ async fn run(
                 if !wait.is_zero() {
                     muted_until = muted_until.max(Some(Instant::now() + wait));
                 }
-                if let Some(answer) = answer {
-                    let close = answer.close;
-                    let writing = writer.write(frames.stream(), answer);
-                    timeout_at(Instant::now() + idle, writing).await.map_err(|_| Ended::Idle)??;
+                if let Some(response) = response {
+                    let close = response.close;
+                    let writing = writer.write(frames.stream(), response);
+                    timeout_at(Instant::now() + idle, writing).await.map_err(|_| DisconnectReason::Idle)??;
                     if close {
-                        return Err(Ended::Handler);
+                        return Err(DisconnectReason::Handler);
                     }
                 }
                 deadline = Instant::now() + idle;
@@ -229,7 +231,7 @@ async fn run(
                 bytes_in_flight += bytes;
                 in_flight.push_back(pending);
             }
-            () = stop.cancelled(), if held.is_none() && starting.is_none() && answered => {
+            () = stop.cancelled(), if held.is_none() && starting.is_none() && responded => {
                 return Ok(());
             }
             () = sleep_until(muted_until.unwrap_or(deadline)), if muted_until.is_some() => {
@@ -240,7 +242,7 @@ async fn run(
                 if held.is_none() && starting.is_none() && muted_until.is_none() =>
             {
                 let frame = match frame {
-                    Err(_) if answered => return Err(Ended::Idle),
+                    Err(_) if responded => return Err(DisconnectReason::Idle),
                     // A connection with a request in flight, such as a long poll, is not idle.
                     Err(_) => {
                         deadline = Instant::now() + idle;
@@ -249,13 +251,13 @@ async fn run(
                     Ok(None) => return Ok(()),
                     Ok(Some(frame)) => frame?,
                 };
-                let Frame { bytes: frame, held: needs } = frame;
+                let RequestFrame { bytes: frame, held: needs } = frame;
                 memory = needs;
                 deadline = Instant::now() + idle;
                 metrics::counter!(metric_names::BYTES_IN).increment(frame.len() as u64 + 4);
                 let next = dispatch::classify(&frame)?;
-                if !next.is(ApiKey::SaslHandshake) && entrance.as_ref().is_some_and(SaslAuthenticator::is_expired) {
-                    return Err(Ended::Expired);
+                if !next.is(ApiKey::SaslHandshake) && authenticator.as_ref().is_some_and(SaslAuthenticator::is_expired) {
+                    return Err(DisconnectReason::Expired);
                 }
                 held = Some(next);
             }
@@ -264,35 +266,35 @@ async fn run(
 }
 
 /// A pending response, with the size of its request.
-type InFlight = BoxFuture<'static, (usize, Result<Served, Refused>)>;
+type InFlightRequest = BoxFuture<'static, (usize, Result<RequestOutcome, FatalRequestError>)>;
 
 /// The outcome of a request.
-struct Served {
-    answer: Option<Answer>,
+struct RequestOutcome {
+    response: Option<EncodedResponse>,
     /// The throttle time for exceeding a quota.
     wait: Duration,
 }
 
-impl From<Option<Answer>> for Served {
-    fn from(answer: Option<Answer>) -> Self {
+impl From<Option<EncodedResponse>> for RequestOutcome {
+    fn from(response: Option<EncodedResponse>) -> Self {
         let wait = Duration::ZERO;
-        Self { answer, wait }
+        Self { response, wait }
     }
 }
 
 /// A request in its ordered first phase. It resolves to the request's size and its pending response.
-type Start = BoxFuture<'static, Result<(usize, InFlight), Refused>>;
+type StartingRequest = BoxFuture<'static, Result<(usize, InFlightRequest), FatalRequestError>>;
 
 /// Starts a request, which holds `memory` until its response is ready. The returned future records request metrics.
 fn start(
     broker: &Arc<BrokerContext>,
     client: &Arc<ClientConnection>,
-    checked: Checked,
-    memory: Held,
-    transfer: Transfer,
-    refused_batches: Arc<Mutex<RefusedBatches>>,
-) -> Result<Start, Refused> {
-    let Checked {
+    checked: ValidatedFrame,
+    memory: MemoryReservation,
+    transfer: TransferMode,
+    rejected_batches: Arc<Mutex<RejectedBatches>>,
+) -> Result<StartingRequest, FatalRequestError> {
+    let ValidatedFrame {
         api,
         version,
         correlation_id,
@@ -302,17 +304,17 @@ fn start(
     let caller = Caller {
         connection: Arc::clone(client),
         client_id: StrBytes::from_string(client_id.unwrap_or_default()),
-        hasty: hasty(api.key, version),
+        quota_policy: quota_policy(api.key, version),
     };
-    let request = Request {
-        service: Service::new(Arc::clone(broker), caller.clone()),
+    let request = RequestContext {
+        service: ClientService::new(Arc::clone(broker), caller.clone()),
         key: api.key,
         transfer,
-        refused_batches,
+        rejected_batches,
         version,
         correlation_id,
     };
-    let answered = ThrottledRequest {
+    let responded = ThrottledRequest {
         api: api.key,
         version,
         correlation_id,
@@ -322,11 +324,11 @@ fn start(
     let starting = dispatch::begin(api, request, body)?;
     Ok(Box::pin(async move {
         let pending = starting.await?;
-        let measured: InFlight = Box::pin(async move {
+        let measured: InFlightRequest = Box::pin(async move {
             let served = if broker.quotas.are_set() {
-                within_quotas(&broker.quotas, &caller, answered, bytes, pending).await
+                within_quotas(&broker.quotas, &caller, responded, bytes, pending).await
             } else {
-                pending.await.map(Served::from)
+                pending.await.map(RequestOutcome::from)
             };
             let api = api.name();
             metrics::counter!(metric_names::REQUESTS, "request" => api).increment(1);
@@ -340,7 +342,7 @@ fn start(
 }
 
 /// Only request versions that support `THROTTLING_QUOTA_EXCEEDED` are rejected with it (KIP-599).
-fn hasty(api: ApiKey, version: i16) -> QuotaViolationPolicy {
+fn quota_policy(api: ApiKey, version: i16) -> QuotaViolationPolicy {
     match (api, version) {
         (ApiKey::CreateTopics, ..6) | (ApiKey::DeleteTopics, ..5) | (ApiKey::CreatePartitions, ..3) => {
             QuotaViolationPolicy::Delayed
@@ -353,13 +355,13 @@ fn hasty(api: ApiKey, version: i16) -> QuotaViolationPolicy {
 async fn within_quotas(
     quotas: &ClientQuotas,
     caller: &Caller,
-    answered: ThrottledRequest,
+    responded: ThrottledRequest,
     request_bytes: usize,
-    mut pending: Pending,
-) -> Result<Served, Refused> {
+    mut pending: ResponseFuture,
+) -> Result<RequestOutcome, FatalRequestError> {
     let mut busy = Duration::ZERO;
-    let change_debt = quotas.change_debt(caller, answered.api);
-    let answer = poll_fn(|context| {
+    let change_debt = quotas.change_debt(caller, responded.api);
+    let response = poll_fn(|context| {
         let began = std::time::Instant::now();
         let polled = pending.as_mut().poll(context);
         busy += began.elapsed();
@@ -368,28 +370,28 @@ async fn within_quotas(
     .await?;
     let given = quotas.settle(
         caller,
-        Used {
-            api: answered.api,
+        RequestQuotaUsage {
+            api: responded.api,
             request_bytes,
-            answer_bytes: answer.as_ref().map(Answer::size),
+            response_bytes: response.as_ref().map(EncodedResponse::size),
             busy,
             change_debt,
         },
     );
-    let answer = answer.map(|answer| throttle::tell(answered, answer, given));
-    Ok(Served {
-        answer: answer.transpose()?,
+    let response = response.map(|response| throttle::notify(responded, response, given));
+    Ok(RequestOutcome {
+        response: response.transpose()?,
         wait: given.wait(),
     })
 }
 
 /// Handles a request while no other is in flight.
-async fn answer(
+async fn response(
     broker: &Arc<BrokerContext>,
     client: &Arc<ClientConnection>,
-    checked: Checked,
-) -> Result<Option<Answer>, Refused> {
-    let (memory, refused) = (Held::default(), Arc::default());
-    let (_, pending) = start(broker, client, checked, memory, Transfer::Copy, refused)?.await?;
-    Ok(pending.await.1?.answer)
+    checked: ValidatedFrame,
+) -> Result<Option<EncodedResponse>, FatalRequestError> {
+    let (memory, refused) = (MemoryReservation::default(), Arc::default());
+    let (_, pending) = start(broker, client, checked, memory, TransferMode::Copy, refused)?.await?;
+    Ok(pending.await.1?.response)
 }

@@ -10,22 +10,22 @@ use kafka_protocol::{
 use protocol::guard;
 
 use super::{
-    Answer, Request,
-    api::{self, Api},
+    EncodedResponse, RequestContext,
+    api::{self, KafkaApi},
     request::EncodeError,
 };
 
 /// An error that closes the connection without a response, as in Kafka.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Refused {
+pub(crate) enum FatalRequestError {
     /// The guard found a length or count that does not fit the frame.
     #[error("malformed request: {0}")]
-    Malformed(#[from] guard::GuardError),
+    Malformed(#[from] guard::RequestValidationError),
     /// The API key is unknown or not served.
-    #[error("API key {0} is not served")]
+    #[error("API key {0} is not supported")]
     UnknownApi(i16),
     /// The API is served, but not in this version.
-    #[error("{key:?} is not served in version {version}")]
+    #[error("{key:?} version {version} is not supported")]
     UnsupportedVersion {
         /// The API key.
         key: ApiKey,
@@ -51,15 +51,17 @@ pub(crate) enum Refused {
 }
 
 /// The ordered first phase of a request. It resolves to the future that produces the response.
-pub(crate) type Starting = Pin<Box<dyn Future<Output = Result<Pending, Refused>> + Send>>;
+pub(crate) type RequestStartFuture =
+    Pin<Box<dyn Future<Output = Result<ResponseFuture, FatalRequestError>> + Send>>;
 
 /// A pending response. It resolves to `None` if the request has no response (acks=0).
-pub(crate) type Pending = Pin<Box<dyn Future<Output = Result<Option<Answer>, Refused>> + Send>>;
+pub(crate) type ResponseFuture =
+    Pin<Box<dyn Future<Output = Result<Option<EncodedResponse>, FatalRequestError>> + Send>>;
 
 /// A frame whose header was read and whose body the guard has passed.
 #[derive(Debug)]
-pub(crate) struct Checked {
-    pub(crate) api: &'static Api,
+pub(crate) struct ValidatedFrame {
+    pub(crate) api: &'static KafkaApi,
     pub(crate) version: i16,
     pub(crate) correlation_id: i32,
     pub(crate) client_id: Option<String>,
@@ -68,9 +70,9 @@ pub(crate) struct Checked {
 
 /// The kind of request in a frame.
 #[derive(Debug)]
-pub(crate) enum Classified {
+pub(crate) enum ClassifiedRequest {
     /// A request for a handler.
-    Request(Checked),
+    Request(ValidatedFrame),
     /// An ApiVersions request in an unsupported version. The broker responds without reading its body.
     UnknownApiVersions {
         /// Echoed in the response.
@@ -78,7 +80,7 @@ pub(crate) enum Classified {
     },
 }
 
-impl Classified {
+impl ClassifiedRequest {
     /// Whether it is a request of this API.
     pub(crate) fn is(&self, key: ApiKey) -> bool {
         matches!(self, Self::Request(checked) if checked.api.key == key)
@@ -86,20 +88,20 @@ impl Classified {
 }
 
 /// Reads a frame's header and lets the guard check its body.
-pub(crate) fn classify(frame: &Bytes) -> Result<Classified, Refused> {
+pub(crate) fn classify(frame: &Bytes) -> Result<ClassifiedRequest, FatalRequestError> {
     // The first eight bytes are the same in every header version.
     let Some(&[k0, k1, v0, v1, c0, c1, c2, c3]) = frame.first_chunk::<8>() else {
-        return Err(Refused::UnknownApi(-1));
+        return Err(FatalRequestError::UnknownApi(-1));
     };
     let (key, version) = (i16::from_be_bytes([k0, k1]), i16::from_be_bytes([v0, v1]));
-    let api = api::find(key).ok_or(Refused::UnknownApi(key))?;
+    let api = api::find(key).ok_or(FatalRequestError::UnknownApi(key))?;
     if !api.serves(version) {
         if api.key == ApiKey::ApiVersions {
-            return Ok(Classified::UnknownApiVersions {
+            return Ok(ClassifiedRequest::UnknownApiVersions {
                 correlation_id: i32::from_be_bytes([c0, c1, c2, c3]),
             });
         }
-        return Err(Refused::UnsupportedVersion {
+        return Err(FatalRequestError::UnsupportedVersion {
             key: api.key,
             version,
         });
@@ -107,7 +109,7 @@ pub(crate) fn classify(frame: &Bytes) -> Result<Classified, Refused> {
     let (header, header_len) = guard::parse_header(frame)?;
     let body = frame.slice(header_len..);
     guard::check_body(api.key, version, &body)?;
-    Ok(Classified::Request(Checked {
+    Ok(ClassifiedRequest::Request(ValidatedFrame {
         api,
         version,
         correlation_id: header.correlation_id,
@@ -118,24 +120,32 @@ pub(crate) fn classify(frame: &Bytes) -> Result<Classified, Refused> {
 
 /// Starts a request's handler. For Produce, the appends are queued by the time the returned future resolves, so they
 /// follow request order. All other work happens when the pending response is polled.
-pub(crate) fn begin(api: &Api, request: Request, body: Bytes) -> Result<Starting, Refused> {
+pub(crate) fn begin(
+    api: &KafkaApi,
+    request: RequestContext,
+    body: Bytes,
+) -> Result<RequestStartFuture, FatalRequestError> {
     (api.begin)(request, body)
 }
 
 /// Wraps a handler that needs no ordering. Its work begins when the response is polled.
 pub(crate) fn started(
-    answer: impl Future<Output = Result<Option<Answer>, Refused>> + Send + 'static,
-) -> Starting {
-    let pending: Pending = Box::pin(answer);
+    response: impl Future<Output = Result<Option<EncodedResponse>, FatalRequestError>> + Send + 'static,
+) -> RequestStartFuture {
+    let pending: ResponseFuture = Box::pin(response);
     Box::pin(std::future::ready(Ok(pending)))
 }
 
-pub(crate) fn decode<M: Decodable>(request: &Request, body: Bytes) -> Result<M, Refused> {
+pub(crate) fn decode<M: Decodable>(request: &RequestContext, body: Bytes) -> Result<M, FatalRequestError> {
     decode_as(request.key, request.version, body)
 }
 
-pub(crate) fn decode_as<M: Decodable>(key: ApiKey, version: i16, mut body: Bytes) -> Result<M, Refused> {
-    M::decode(&mut body, version).map_err(|error| Refused::Undecodable {
+pub(crate) fn decode_as<M: Decodable>(
+    key: ApiKey,
+    version: i16,
+    mut body: Bytes,
+) -> Result<M, FatalRequestError> {
+    M::decode(&mut body, version).map_err(|error| FatalRequestError::Undecodable {
         key,
         version,
         reason: error.to_string(),
@@ -143,15 +153,19 @@ pub(crate) fn decode_as<M: Decodable>(key: ApiKey, version: i16, mut body: Bytes
 }
 
 /// Decodes the request, runs `handle` and encodes its response.
-pub(crate) fn run<M, R, F, Fut>(request: Request, body: Bytes, handle: F) -> Result<Starting, Refused>
+pub(crate) fn run<M, R, F, Fut>(
+    request: RequestContext,
+    body: Bytes,
+    handle: F,
+) -> Result<RequestStartFuture, FatalRequestError>
 where
     M: Decodable,
     R: Encodable + HeaderVersion,
-    F: FnOnce(Request, M) -> Fut,
+    F: FnOnce(RequestContext, M) -> Fut,
     Fut: Future<Output = R> + Send + 'static,
 {
     let message = decode(&request, body)?;
     let reply_to = request.clone();
     let reply = handle(request, message);
-    Ok(started(async move { Ok(Some(reply_to.answer(&reply.await)?)) }))
+    Ok(started(async move { Ok(Some(reply_to.response(&reply.await)?)) }))
 }

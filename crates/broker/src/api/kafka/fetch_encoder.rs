@@ -8,7 +8,7 @@ use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId
 use replication::AbortedTransaction;
 use storage::Records;
 
-use super::{Answer, cluster_view::NodeAddress};
+use super::{EncodedResponse, cluster_view::NodeAddress};
 
 /// The response for one partition.
 #[derive(Clone, Debug)]
@@ -58,7 +58,7 @@ pub(crate) struct FetchedTopic {
 
 /// A complete Fetch response.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Fetched {
+pub(crate) struct FetchResponseData {
     pub(crate) error: Option<ErrorCode>,
     pub(crate) topics: Vec<FetchedTopic>,
     /// Addresses of the leaders named in `current_leader`.
@@ -66,13 +66,13 @@ pub(crate) struct Fetched {
 }
 
 /// Collects envelope bytes and record chunks in order.
-struct Writer {
-    answer: Answer,
+struct FetchResponseWriter {
+    response: EncodedResponse,
     tail: BytesMut,
     flexible: bool,
 }
 
-impl Writer {
+impl FetchResponseWriter {
     fn records(&mut self, records: Records) {
         // Never write null, because librdkafka rejects a length of −1.
         if self.flexible {
@@ -81,7 +81,7 @@ impl Writer {
             self.tail.put_i32(records.len() as i32);
         }
         if !records.is_empty() {
-            let Answer { chunks, files, .. } = &mut self.answer;
+            let EncodedResponse { chunks, files, .. } = &mut self.response;
             chunks.push(self.tail.split().freeze());
             match records {
                 Records::Memory(bytes) => chunks.push(bytes),
@@ -139,10 +139,10 @@ impl Writer {
 }
 
 /// Encodes the response in `version`.
-pub(crate) fn encode(correlation_id: i32, version: i16, fetched: Fetched) -> Answer {
+pub(crate) fn encode(correlation_id: i32, version: i16, fetched: FetchResponseData) -> EncodedResponse {
     let flexible = version >= 12;
-    let mut out = Writer {
-        answer: Answer::default(),
+    let mut out = FetchResponseWriter {
+        response: EncodedResponse::default(),
         tail: BytesMut::with_capacity(256),
         flexible,
     };
@@ -188,16 +188,18 @@ pub(crate) fn encode(correlation_id: i32, version: i16, fetched: Fetched) -> Ans
     } else {
         out.tags(&[]);
     }
-    let Writer { mut answer, tail, .. } = out;
-    answer.chunks.push(tail.freeze());
-    let length = answer.size() - 4;
-    let mut first = BytesMut::from(&answer.chunks[0][..]);
+    let FetchResponseWriter {
+        mut response, tail, ..
+    } = out;
+    response.chunks.push(tail.freeze());
+    let length = response.size() - 4;
+    let mut first = BytesMut::from(&response.chunks[0][..]);
     first[..4].copy_from_slice(&(length as i32).to_be_bytes());
-    answer.chunks[0] = first.freeze();
-    answer
+    response.chunks[0] = first.freeze();
+    response
 }
 
-fn encode_partition(out: &mut Writer, version: i16, partition: FetchedPartition) {
+fn encode_partition(out: &mut FetchResponseWriter, version: i16, partition: FetchedPartition) {
     let offset = |offset: Option<Offset>| offset.map_or(-1, Offset::get);
     out.tail.put_i32(partition.partition.get());
     out.tail.put_i16(partition.error.code());
@@ -259,7 +261,7 @@ mod tests {
                 producer_id: ProducerId(12),
                 first_offset: Offset(8),
             }]);
-            let fetched = Fetched {
+            let fetched = FetchResponseData {
                 error: None,
                 topics: vec![FetchedTopic {
                     name: "t".to_owned(),
@@ -273,8 +275,8 @@ mod tests {
                     rack: Some("r".to_owned()),
                 }],
             };
-            let answer = encode(77, version, fetched);
-            let mut bytes: Bytes = answer.chunks.concat().into();
+            let response = encode(77, version, fetched);
+            let mut bytes: Bytes = response.chunks.concat().into();
             assert_eq!(
                 i32::from_be_bytes(bytes[..4].try_into().expect("four")) as usize,
                 bytes.len() - 4

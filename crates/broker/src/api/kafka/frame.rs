@@ -20,7 +20,7 @@ const SMALLEST: usize = 8;
 
 /// The accepted range of frame sizes.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Bounds {
+pub(crate) struct FrameSizeLimits {
     /// The minimum size in bytes.
     smallest: usize,
     /// The maximum size in bytes.
@@ -29,7 +29,7 @@ pub(crate) struct Bounds {
     setting: &'static str,
 }
 
-impl Bounds {
+impl FrameSizeLimits {
     /// The bounds for normal requests.
     pub(crate) const fn requests(largest: usize) -> Self {
         Self {
@@ -65,10 +65,10 @@ pub(crate) enum FrameError {
         /// The length that the client sent.
         length: i32,
         /// The connection's current bounds.
-        bounds: Bounds,
+        bounds: FrameSizeLimits,
     },
     /// The client stopped sending in the middle of a large request.
-    #[error("the rest of a large request did not come within {0:?}")]
+    #[error("timed out after {0:?} while reading a large request")]
     Stalled(Duration),
     /// The connection broke.
     #[error("connection broke: {0}")]
@@ -77,7 +77,7 @@ pub(crate) enum FrameError {
 
 /// An item produced by the decoder.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Cut {
+pub(crate) enum DecodedFrame {
     /// The start of a frame of this size, which is large enough to need a memory reservation. Reported once per frame.
     PartialFrame(usize),
     /// A complete frame, without its length prefix.
@@ -87,7 +87,7 @@ pub(crate) enum Cut {
 /// Decodes frames that consist of a four-byte length and that many bytes.
 #[derive(Debug)]
 pub(crate) struct FrameDecoder {
-    bounds: Bounds,
+    bounds: FrameSizeLimits,
     /// Whether `PartialFrame` was already reported for the current frame.
     told: bool,
     /// The bytes that may be reserved before they arrive.
@@ -98,23 +98,23 @@ impl FrameDecoder {
     /// Creates a decoder that rejects frames above `limit` bytes.
     pub(crate) fn new(limit: usize) -> Self {
         Self {
-            bounds: Bounds::requests(limit),
+            bounds: FrameSizeLimits::requests(limit),
             told: false,
             read_ahead: READ_AHEAD,
         }
     }
 
     /// Applies these bounds from the next frame on.
-    pub(crate) fn expect(&mut self, bounds: Bounds) {
+    pub(crate) fn expect(&mut self, bounds: FrameSizeLimits) {
         self.bounds = bounds;
     }
 }
 
 impl Decoder for FrameDecoder {
-    type Item = Cut;
+    type Item = DecodedFrame;
     type Error = FrameError;
 
-    fn decode(&mut self, buffer: &mut BytesMut) -> Result<Option<Cut>, FrameError> {
+    fn decode(&mut self, buffer: &mut BytesMut) -> Result<Option<DecodedFrame>, FrameError> {
         let Some(prefix) = buffer.first_chunk::<4>() else {
             return Ok(None);
         };
@@ -125,7 +125,7 @@ impl Decoder for FrameDecoder {
         let size = size.ok_or(FrameError::Length { length, bounds })?;
         if size >= PAGE && !self.told {
             self.told = true;
-            return Ok(Some(Cut::PartialFrame(size)));
+            return Ok(Some(DecodedFrame::PartialFrame(size)));
         }
         let missing = (size + 4).saturating_sub(buffer.len());
         if missing > 0 {
@@ -142,7 +142,7 @@ impl Decoder for FrameDecoder {
         if size > READ_AHEAD && buffer.len() < size / 4 {
             *buffer = BytesMut::from(&buffer[..]);
         }
-        Ok(Some(Cut::Whole(frame)))
+        Ok(Some(DecodedFrame::Whole(frame)))
     }
 }
 
@@ -150,20 +150,23 @@ impl Decoder for FrameDecoder {
 mod tests {
     use super::*;
 
-    fn decode(bytes: &[u8]) -> Result<Option<Cut>, FrameError> {
+    fn decode(bytes: &[u8]) -> Result<Option<DecodedFrame>, FrameError> {
         FrameDecoder::new(100).decode(&mut BytesMut::from(bytes))
     }
 
-    fn whole(bytes: &'static [u8]) -> Cut {
-        Cut::Whole(Bytes::from_static(bytes))
+    fn whole(bytes: &'static [u8]) -> DecodedFrame {
+        DecodedFrame::Whole(Bytes::from_static(bytes))
     }
 
     /// Decodes a frame that is large enough to be announced by `PartialFrame`.
     fn decode_large(decoder: &mut FrameDecoder, buffer: &mut BytesMut) -> Option<Bytes> {
         let coming = decoder.decode(buffer).expect("a length");
-        assert!(matches!(coming, Some(Cut::PartialFrame(_))), "{coming:?}");
+        assert!(
+            matches!(coming, Some(DecodedFrame::PartialFrame(_))),
+            "{coming:?}"
+        );
         match decoder.decode(buffer).expect("a length") {
-            Some(Cut::Whole(frame)) => Some(frame),
+            Some(DecodedFrame::Whole(frame)) => Some(frame),
             other => {
                 assert_eq!(other, None);
                 None
@@ -183,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn hostile_lengths_are_refused_before_any_allocation() {
+    fn hostile_lengths_are_rejected_before_any_allocation() {
         for prefix in [-1, i32::MIN, 0, 7, 101, i32::MAX] {
             assert!(
                 matches!(decode(&prefix.to_be_bytes()), Err(FrameError::Length { .. })),
@@ -196,7 +199,7 @@ mod tests {
     fn a_login_s_messages_are_small_and_may_be_empty() {
         let mut decoder = FrameDecoder::new(1000);
         let mut buffer = BytesMut::from(&b"\0\0\0\0\0\0\0\x01a\0\0\0\x65"[..]);
-        decoder.expect(Bounds::tokens(100));
+        decoder.expect(FrameSizeLimits::tokens(100));
         assert_eq!(decoder.decode(&mut buffer).expect("whole"), Some(whole(b"")));
         assert_eq!(decoder.decode(&mut buffer).expect("whole"), Some(whole(b"a")));
         let error = decoder.decode(&mut buffer).expect_err("101 bytes").to_string();
@@ -227,14 +230,17 @@ mod tests {
     #[test]
     fn the_size_of_the_last_frame_is_reserved_at_once_within_bounds() {
         let mut decoder = FrameDecoder::new(100 << 20);
-        for (size, most) in [(1 << 20, 1 << 20), (10 << 20, READ_AHEAD_PROVED), (8, READ_AHEAD)] {
+        for (size, limit) in [(1 << 20, 1 << 20), (10 << 20, READ_AHEAD_PROVED), (8, READ_AHEAD)] {
             let mut buffer = BytesMut::from(&i32::to_be_bytes(size)[..]);
             buffer.resize(4 + size as usize, 0);
-            while !matches!(decoder.decode(&mut buffer).expect("whole"), Some(Cut::Whole(_))) {}
+            while !matches!(
+                decoder.decode(&mut buffer).expect("whole"),
+                Some(DecodedFrame::Whole(_))
+            ) {}
             let mut next = BytesMut::from(&(50_i32 << 20).to_be_bytes()[..]);
             assert_eq!(decode_large(&mut decoder, &mut next), None);
             assert!(
-                (most..=2 * most).contains(&next.capacity()),
+                (limit..=2 * limit).contains(&next.capacity()),
                 "{size}: {}",
                 next.capacity()
             );

@@ -6,13 +6,13 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
 use futures::{Stream, StreamExt};
-use replication::BulkQueue;
+use replication::BulkCopyQueue;
 use tokio::io::AsyncRead;
 use tokio_util::codec::FramedRead;
 
-use super::frame::{Bounds, Cut, FrameDecoder, FrameError};
-use crate::clients::memory::{ClientMemory, Held};
-use server::listener::stall::Stall;
+use super::frame::{DecodedFrame, FrameDecoder, FrameError, FrameSizeLimits};
+use crate::clients::memory::{ClientMemoryPool, MemoryReservation};
+use server::listener::stall::StallTimer;
 
 /// The initial capacity of the read buffer.
 const CAPACITY: usize = 16 * 1024;
@@ -21,38 +21,38 @@ const CAPACITY: usize = 16 * 1024;
 const BULK_FRAME: usize = 2 << 20;
 
 /// A client's stream of frames. It enforces the memory budget and times out a client that stalls while holding memory.
-pub(crate) struct Frames<R> {
+pub(crate) struct FrameReader<R> {
     cut: FramedRead<R, FrameDecoder>,
-    memory: ClientMemory,
-    bulk: BulkQueue,
+    memory: ClientMemoryPool,
+    bulk: BulkCopyQueue,
     /// The size of the incoming frame, if it is large.
     size: usize,
     /// The pending bulk queue turn for reading the next piece.
     piece: Option<BoxFuture<'static, ()>>,
     /// The pending memory reservation for a large frame. Nothing is read until it is granted.
-    turn: Option<BoxFuture<'static, Held>>,
+    turn: Option<BoxFuture<'static, MemoryReservation>>,
     coming: Option<PartialFrame>,
 }
 
 /// An undecoded request.
 #[derive(Debug)]
-pub(crate) struct Frame {
+pub(crate) struct RequestFrame {
     /// The frame without its length prefix.
     pub(crate) bytes: Bytes,
     /// The memory reservation, which must live as long as any data derived from the request.
-    pub(crate) held: Held,
+    pub(crate) held: MemoryReservation,
 }
 
 /// A large frame that has its memory reservation and is still arriving.
 struct PartialFrame {
-    held: Held,
+    held: MemoryReservation,
     arrived: usize,
-    stall: Stall,
+    stall: StallTimer,
 }
 
-impl<R: AsyncRead> Frames<R> {
+impl<R: AsyncRead> FrameReader<R> {
     /// Creates a stream that rejects frames above `largest` bytes.
-    pub(crate) fn new(read: R, largest: usize, memory: ClientMemory, bulk: BulkQueue) -> Self {
+    pub(crate) fn new(read: R, largest: usize, memory: ClientMemoryPool, bulk: BulkCopyQueue) -> Self {
         Self {
             cut: FramedRead::with_capacity(read, FrameDecoder::new(largest), CAPACITY),
             memory,
@@ -70,7 +70,7 @@ impl<R: AsyncRead> Frames<R> {
     }
 
     /// Applies these bounds from the next frame on.
-    pub(crate) fn expect(&mut self, bounds: Bounds) {
+    pub(crate) fn expect(&mut self, bounds: FrameSizeLimits) {
         self.cut.decoder_mut().expect(bounds);
     }
 
@@ -95,13 +95,13 @@ impl<R: AsyncRead> Frames<R> {
             coming.arrived = arrived;
             coming.stall.end();
         }
-        let patience = || self.memory.patience();
-        coming.stall.poll(cx, patience).map(FrameError::Stalled)
+        let timeout = || self.memory.timeout();
+        coming.stall.poll(cx, timeout).map(FrameError::Stalled)
     }
 }
 
-impl<R: AsyncRead + Unpin> Stream for Frames<R> {
-    type Item = Result<Frame, FrameError>;
+impl<R: AsyncRead + Unpin> Stream for FrameReader<R> {
+    type Item = Result<RequestFrame, FrameError>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = &mut *self;
@@ -112,7 +112,7 @@ impl<R: AsyncRead + Unpin> Stream for Frames<R> {
                 this.coming = Some(PartialFrame {
                     held,
                     arrived: 0,
-                    stall: Stall::default(),
+                    stall: StallTimer::default(),
                 });
             }
             ready!(this.poll_piece(cx));
@@ -121,15 +121,15 @@ impl<R: AsyncRead + Unpin> Stream for Frames<R> {
             };
             match cut.transpose()? {
                 None => return Poll::Ready(None),
-                Some(Cut::PartialFrame(size)) => {
+                Some(DecodedFrame::PartialFrame(size)) => {
                     this.size = size;
                     this.turn = Some(this.memory.clone().for_request(size).boxed());
                 }
-                Some(Cut::Whole(bytes)) => {
+                Some(DecodedFrame::Whole(bytes)) => {
                     this.size = 0;
                     let held = this.coming.take().map(|coming| coming.held);
                     let held = held.unwrap_or_default();
-                    return Poll::Ready(Some(Ok(Frame { bytes, held })));
+                    return Poll::Ready(Some(Ok(RequestFrame { bytes, held })));
                 }
             }
         }
@@ -153,12 +153,12 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_large_request_waits_until_another_one_is_answered() {
-        let memory = ClientMemory::new(4 * MIB);
+    async fn a_large_request_waits_until_another_one_is_responded() {
+        let memory = ClientMemoryPool::new(4 * MIB);
         let (theirs, ours) = duplex(MIB);
         let (mut client, mut other) = (theirs, duplex(MIB));
-        let mut first = Frames::new(ours, 100 * MIB, memory.clone(), BulkQueue::default());
-        let mut second = Frames::new(other.1, 100 * MIB, memory.clone(), BulkQueue::default());
+        let mut first = FrameReader::new(ours, 100 * MIB, memory.clone(), BulkCopyQueue::default());
+        let mut second = FrameReader::new(other.1, 100 * MIB, memory.clone(), BulkCopyQueue::default());
         tokio::spawn(async move { client.write_all(&frame(3 * MIB)).await.map(|()| client) });
         let writing = tokio::spawn(async move {
             other.0.write_all(&frame(100)).await?;
@@ -180,9 +180,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn half_a_request_is_kept_for_seconds() {
-        let memory = ClientMemory::new(64 * MIB);
+        let memory = ClientMemoryPool::new(64 * MIB);
         let (mut client, ours) = duplex(MIB);
-        let mut frames = Frames::new(ours, 100 * MIB, memory.clone(), BulkQueue::default());
+        let mut frames = FrameReader::new(ours, 100 * MIB, memory.clone(), BulkCopyQueue::default());
         client
             .write_all(&frame(30 * MIB)[..MIB])
             .await

@@ -3,7 +3,7 @@
 use coordinator::group::{GroupReply, GroupRequest};
 use futures::StreamExt;
 
-use super::Request;
+use super::RequestContext;
 use crate::service;
 
 /// The maximum number of concurrent coordinator calls for one request.
@@ -16,8 +16,8 @@ pub(super) async fn each<T>(calls: impl Iterator<Item = impl Future<Output = T>>
 }
 
 /// Sends a request to the local group coordinator.
-pub(super) async fn ask(request: &Request, asked: GroupRequest) -> GroupReply {
-    request.service.ask_group(request.version, asked).await
+pub(super) async fn ask(request: &RequestContext, requested: GroupRequest) -> GroupReply {
+    request.service.ask_group(request.version, requested).await
 }
 
 /// The error code for a coordinator reply of the wrong type.

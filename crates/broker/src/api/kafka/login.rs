@@ -15,53 +15,56 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Decodable, HeaderVersion, StrBytes};
 use protocol::ErrorCode;
 use security::Principal;
-use security::sasl::{Framing, Login, Mechanism, Message, Reason, SaslSettings, Step, VersionsAsked};
+use security::sasl::{
+    ApiVersionsSupport, LoginAction, LoginFailureReason, LoginRequest, LoginStateMachine, SaslFraming,
+    SaslMechanism, SaslSettings,
+};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, timeout_at};
 
-use super::Answer;
-use super::dispatch::{self, Checked, Classified, Refused};
-use super::frame::Bounds;
-use super::frames::Frames;
+use super::EncodedResponse;
+use super::dispatch::{self, ClassifiedRequest, FatalRequestError, ValidatedFrame};
+use super::frame::FrameSizeLimits;
+use super::frames::FrameReader;
 use super::handlers::api_versions;
 use super::request::{EncodeError, encode};
-use crate::api::auth::Verifier;
+use crate::api::auth::CredentialVerifier;
 use crate::metric_names;
 
 /// The timeout for a whole SASL exchange. `connections.max.idle.ms` applies instead if it is shorter.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The only reason given to a rejected client. More detail would help an attacker guess credentials.
-const REFUSED: &str = "Authentication failed: the credentials are not valid.";
+const REJECTED: &str = "Authentication failed: the credentials are not valid.";
 
 /// Why authentication did not complete.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum NotLoggedIn {
     /// The client disconnected.
-    #[error("the client left before it had logged in")]
+    #[error("the client disconnected before it had authenticated")]
     Left,
     /// The client failed to authenticate.
     #[error("login refused: {0}")]
-    Refused(#[from] Reason),
+    Refused(#[from] LoginFailureReason),
     /// The exchange timed out.
-    #[error("the client had not logged in after {0:?}")]
+    #[error("the client did not authenticate within {0:?}")]
     Late(Duration),
     /// The client sent an invalid frame.
     #[error(transparent)]
     Frame(#[from] super::frame::FrameError),
     /// The client sent an invalid request.
     #[error(transparent)]
-    Request(#[from] Refused),
+    Request(#[from] FatalRequestError),
     /// The connection broke.
-    #[error("the connection broke during the login: {0}")]
+    #[error("the connection failed during authentication: {0}")]
     Broke(#[from] std::io::Error),
 }
 
 /// Runs a connection's initial authentication and any re-authentication.
 #[derive(Debug)]
 pub(super) struct SaslAuthenticator {
-    login: Login,
-    verifier: Arc<Verifier>,
+    login: LoginStateMachine,
+    verifier: Arc<CredentialVerifier>,
     /// The client's address.
     address: IpAddr,
     /// The request size limit after authentication.
@@ -73,13 +76,19 @@ pub(super) struct SaslAuthenticator {
 #[derive(Debug)]
 enum LoginMessage {
     /// ApiVersions, in a version that is served.
-    Versions(Checked),
+    Versions(ValidatedFrame),
     /// ApiVersions, in an unsupported version.
     UnknownVersions { correlation_id: i32 },
     /// SaslHandshake.
-    Handshake { reply: ReplyTo, mechanism: StrBytes },
+    Handshake {
+        reply: ResponseHeaderFields,
+        mechanism: StrBytes,
+    },
     /// SaslAuthenticate.
-    Authenticate { reply: ReplyTo, token: Bytes },
+    Authenticate {
+        reply: ResponseHeaderFields,
+        token: Bytes,
+    },
     /// A raw SASL token without a Kafka request header.
     Bare(Bytes),
     /// Any other request.
@@ -88,20 +97,20 @@ enum LoginMessage {
 
 /// The header fields needed to encode a response.
 #[derive(Clone, Copy, Debug)]
-struct ReplyTo {
+struct ResponseHeaderFields {
     version: i16,
     correlation_id: i32,
 }
 
 impl SaslAuthenticator {
     pub(super) fn new(
-        verifier: Arc<Verifier>,
+        verifier: Arc<CredentialVerifier>,
         address: IpAddr,
         request_max_bytes: usize,
         idle: Duration,
     ) -> Self {
         Self {
-            login: Login::new(Arc::clone(verifier.settings())),
+            login: LoginStateMachine::new(Arc::clone(verifier.settings())),
             verifier,
             address,
             request_max_bytes,
@@ -118,7 +127,7 @@ impl SaslAuthenticator {
     }
 
     /// Whether this request starts re-authentication. Otherwise it is handled as a normal request.
-    pub(super) fn begins_again(&mut self, request: &Classified) -> bool {
+    pub(super) fn begins_again(&mut self, request: &ClassifiedRequest) -> bool {
         request.is(ApiKey::SaslHandshake) && self.login.may_begin_again(std::time::Instant::now())
     }
 
@@ -126,73 +135,73 @@ impl SaslAuthenticator {
     /// handles ApiVersions.
     pub(super) async fn log_in<S, V>(
         &mut self,
-        first: Option<Checked>,
-        frames: &mut Frames<S>,
-        versions: impl Fn(Checked) -> V,
+        first: Option<ValidatedFrame>,
+        frames: &mut FrameReader<S>,
+        versions: impl Fn(ValidatedFrame) -> V,
     ) -> Result<Principal, NotLoggedIn>
     where
         S: AsyncRead + AsyncWrite + Unpin,
-        V: Future<Output = Result<Option<Answer>, Refused>>,
+        V: Future<Output = Result<Option<EncodedResponse>, FatalRequestError>>,
     {
-        let patience = PATIENCE.min(self.idle);
+        let timeout = TIMEOUT.min(self.idle);
         let talk = self.talk(first, frames, versions);
-        let talked = timeout_at(Instant::now() + patience, talk).await;
-        let talked = talked.unwrap_or(Err(NotLoggedIn::Late(patience)));
+        let talked = timeout_at(Instant::now() + timeout, talk).await;
+        let talked = talked.unwrap_or(Err(NotLoggedIn::Late(timeout)));
         let outcome = match &talked {
             Ok(_) => "succeeded",
             Err(NotLoggedIn::Left | NotLoggedIn::Broke(_)) => "abandoned",
             Err(_) => "failed",
         };
         metrics::counter!(metric_names::LOGINS, "outcome" => outcome).increment(1);
-        frames.expect(Bounds::requests(self.request_max_bytes));
+        frames.expect(FrameSizeLimits::requests(self.request_max_bytes));
         talked
     }
 
     async fn talk<S, V>(
         &mut self,
-        first: Option<Checked>,
-        frames: &mut Frames<S>,
-        versions: impl Fn(Checked) -> V,
+        first: Option<ValidatedFrame>,
+        frames: &mut FrameReader<S>,
+        versions: impl Fn(ValidatedFrame) -> V,
     ) -> Result<Principal, NotLoggedIn>
     where
         S: AsyncRead + AsyncWrite + Unpin,
-        V: Future<Output = Result<Option<Answer>, Refused>>,
+        V: Future<Output = Result<Option<EncodedResponse>, FatalRequestError>>,
     {
         let largest = self.verifier.settings().max_receive_bytes;
         let mut read = first.map(LoginMessage::request).transpose()?;
         loop {
-            let heard = match read.take() {
-                Some(heard) => heard,
+            let received = match read.take() {
+                Some(received) => received,
                 None => {
                     let framing = self.login.framing();
                     frames.expect(match framing {
-                        Framing::Requests => Bounds::logins(largest),
-                        Framing::Bare => Bounds::tokens(largest),
+                        SaslFraming::Requests => FrameSizeLimits::logins(largest),
+                        SaslFraming::Bare => FrameSizeLimits::tokens(largest),
                     });
                     let frame = frames.next().await.ok_or(NotLoggedIn::Left)??.bytes;
                     metrics::counter!(metric_names::BYTES_IN).increment(frame.len() as u64 + 4);
                     LoginMessage::frame(frame, framing)?
                 }
             };
-            let step = self.step(heard.message()).await;
+            let step = self.step(received.message()).await;
             if step.is_err() {
-                self.verifier.delay_refusal(self.address).await;
+                self.verifier.delay_rejection(self.address).await;
             }
-            let answer = match (heard, &step) {
+            let response = match (received, &step) {
                 (LoginMessage::Versions(checked), Ok(_)) => versions(checked).await?,
-                (heard, step) => heard
-                    .answer(self.verifier.settings(), step)
-                    .map_err(Refused::from)?,
+                (received, step) => received
+                    .response(self.verifier.settings(), step)
+                    .map_err(FatalRequestError::from)?,
             };
-            if let Some(answer) = answer {
-                for mut chunk in answer.chunks {
+            if let Some(response) = response {
+                for mut chunk in response.chunks {
                     metrics::counter!(metric_names::BYTES_OUT).increment(chunk.len() as u64);
                     frames.stream().write_all_buf(&mut chunk).await?;
                 }
                 frames.stream().flush().await?;
             }
             match step {
-                Ok(Step::Done { principal, .. }) => return Ok(principal),
+                Ok(LoginAction::Done { principal, .. }) => return Ok(principal),
                 Ok(_) => {}
                 Err(reason) => {
                     // Shut down cleanly so that the client receives the error before the connection closes.
@@ -204,9 +213,9 @@ impl SaslAuthenticator {
     }
 
     /// Advances the SASL state machine, resolving any credential lookups that it requests.
-    async fn step(&mut self, message: Message<'_>) -> Result<Step, Reason> {
-        let mut step = self.login.hear(message, std::time::Instant::now())?;
-        while let Step::Ask(question) = step {
+    async fn step(&mut self, message: LoginRequest<'_>) -> Result<LoginAction, LoginFailureReason> {
+        let mut step = self.login.on_message(message, std::time::Instant::now())?;
+        while let LoginAction::Ask(question) = step {
             let finding = self.verifier.find_out(question).await;
             step = self.login.learn(finding, std::time::Instant::now())?;
         }
@@ -215,8 +224,8 @@ impl SaslAuthenticator {
 }
 
 impl LoginMessage {
-    fn frame(frame: Bytes, framing: Framing) -> Result<Self, Refused> {
-        if framing == Framing::Bare {
+    fn frame(frame: Bytes, framing: SaslFraming) -> Result<Self, FatalRequestError> {
+        if framing == SaslFraming::Bare {
             return Ok(Self::Bare(frame));
         }
         // Other requests get no response, so only their API key is parsed.
@@ -230,13 +239,15 @@ impl LoginMessage {
             return Ok(Self::Other);
         }
         match dispatch::classify(&frame)? {
-            Classified::Request(checked) => Self::request(checked),
-            Classified::UnknownApiVersions { correlation_id } => Ok(Self::UnknownVersions { correlation_id }),
+            ClassifiedRequest::Request(checked) => Self::request(checked),
+            ClassifiedRequest::UnknownApiVersions { correlation_id } => {
+                Ok(Self::UnknownVersions { correlation_id })
+            }
         }
     }
 
-    fn request(checked: Checked) -> Result<Self, Refused> {
-        let reply = ReplyTo {
+    fn request(checked: ValidatedFrame) -> Result<Self, FatalRequestError> {
+        let reply = ResponseHeaderFields {
             version: checked.version,
             correlation_id: checked.correlation_id,
         };
@@ -257,28 +268,28 @@ impl LoginMessage {
         })
     }
 
-    fn message(&self) -> Message<'_> {
+    fn message(&self) -> LoginRequest<'_> {
         match self {
-            Self::Versions(_) => Message::Versions(VersionsAsked::Known),
-            Self::UnknownVersions { .. } => Message::Versions(VersionsAsked::Unknown),
-            Self::Handshake { reply, mechanism } => Message::Handshake {
+            Self::Versions(_) => LoginRequest::Versions(ApiVersionsSupport::Known),
+            Self::UnknownVersions { .. } => LoginRequest::Versions(ApiVersionsSupport::Unknown),
+            Self::Handshake { reply, mechanism } => LoginRequest::Handshake {
                 version: reply.version,
                 mechanism,
             },
-            Self::Authenticate { token, .. } | Self::Bare(token) => Message::Token(token),
-            Self::Other => Message::Other,
+            Self::Authenticate { token, .. } | Self::Bare(token) => LoginRequest::Token(token),
+            Self::Other => LoginRequest::Other,
         }
     }
 
     /// The response to this message, or `None` if the protocol has no way to respond.
-    fn answer(
+    fn response(
         self,
         settings: &SaslSettings,
-        step: &Result<Step, Reason>,
-    ) -> Result<Option<Answer>, EncodeError> {
+        step: &Result<LoginAction, LoginFailureReason>,
+    ) -> Result<Option<EncodedResponse>, EncodeError> {
         let (token, lifetime) = match step {
-            Ok(Step::Say(message)) => (&message[..], None),
-            Ok(Step::Done { last, lifetime, .. }) => (&last[..], *lifetime),
+            Ok(LoginAction::Say(message)) => (&message[..], None),
+            Ok(LoginAction::Done { last, lifetime, .. }) => (&last[..], *lifetime),
             _ => (&[][..], None),
         };
         match self {
@@ -287,7 +298,7 @@ impl LoginMessage {
             }
             Self::Versions(_) | Self::UnknownVersions { .. } | Self::Other => Ok(None),
             Self::Handshake { reply, .. } => {
-                let names = settings.mechanisms.iter().copied().map(Mechanism::name);
+                let names = settings.mechanisms.iter().copied().map(SaslMechanism::name);
                 let response = SaslHandshakeResponse::default()
                     .with_error_code(code(step))
                     .with_mechanisms(names.map(StrBytes::from_static_str).collect());
@@ -296,7 +307,7 @@ impl LoginMessage {
             Self::Authenticate { reply, .. } => {
                 let response = SaslAuthenticateResponse::default()
                     .with_error_code(code(step))
-                    .with_error_message(step.is_err().then(|| StrBytes::from_static_str(REFUSED)))
+                    .with_error_message(step.is_err().then(|| StrBytes::from_static_str(REJECTED)))
                     .with_auth_bytes(Bytes::copy_from_slice(token))
                     .with_session_lifetime_ms(lifetime.map_or(0, |lifetime| lifetime.as_millis() as i64));
                 reply.with(&response).map(Some)
@@ -305,9 +316,9 @@ impl LoginMessage {
                 let mut bytes = BytesMut::with_capacity(4 + token.len());
                 bytes.put_i32(token.len() as i32);
                 bytes.put_slice(token);
-                Ok(Some(Answer {
+                Ok(Some(EncodedResponse {
                     chunks: vec![bytes.freeze()],
-                    ..Answer::default()
+                    ..EncodedResponse::default()
                 }))
             }
             Self::Bare(_) => Ok(None),
@@ -315,11 +326,11 @@ impl LoginMessage {
     }
 }
 
-impl ReplyTo {
+impl ResponseHeaderFields {
     fn with<M: kafka_protocol::protocol::Encodable + HeaderVersion>(
         self,
         response: &M,
-    ) -> Result<Answer, EncodeError> {
+    ) -> Result<EncodedResponse, EncodeError> {
         encode(
             self.correlation_id,
             self.version,
@@ -329,18 +340,18 @@ impl ReplyTo {
     }
 }
 
-fn code(step: &Result<Step, Reason>) -> i16 {
+fn code(step: &Result<LoginAction, LoginFailureReason>) -> i16 {
     let code = match step {
         Ok(_) => return 0,
-        Err(Reason::Mechanism(_)) => ErrorCode::UnsupportedSaslMechanism,
-        Err(Reason::OutOfTurn(_)) => ErrorCode::IllegalSaslState,
+        Err(LoginFailureReason::Mechanism(_)) => ErrorCode::UnsupportedSaslMechanism,
+        Err(LoginFailureReason::OutOfTurn(_)) => ErrorCode::IllegalSaslState,
         Err(_) => ErrorCode::SaslAuthenticationFailed,
     };
     code.code()
 }
 
-fn decode<M: Decodable>(checked: Checked) -> Result<M, Refused> {
-    let Checked {
+fn decode<M: Decodable>(checked: ValidatedFrame) -> Result<M, FatalRequestError> {
+    let ValidatedFrame {
         api, version, body, ..
     } = checked;
     dispatch::decode_as(api.key, version, body)

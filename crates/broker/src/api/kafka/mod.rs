@@ -24,4 +24,4 @@ mod response_writer;
 mod throttle;
 mod topic_ref;
 
-pub(crate) use request::{Answer, Request};
+pub(crate) use request::{EncodedResponse, RequestContext};

@@ -27,21 +27,21 @@ const KEPT_FOR: Duration = Duration::from_secs(30);
 
 /// The maximum number of tracked errors. One per partition that the producer writes to is enough. Beyond the limit, the
 /// log's result is returned unchanged.
-const MOST: usize = 4096;
+const LIMIT: usize = 4096;
 
 /// A sequence number of one producer epoch in one partition. It is hashed because topic names can be long. A collision
 /// only causes a retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Position(u64);
+struct ProducerSequence(u64);
 
 /// The first sequence of an idempotent producer's batch, and that of its next batch.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Sequences {
-    first: Position,
-    next: Position,
+pub(crate) struct BatchSequenceRange {
+    first: ProducerSequence,
+    next: ProducerSequence,
 }
 
-impl Sequences {
+impl BatchSequenceRange {
     /// Reads a batch's sequences. Returns `None` if the producer is not idempotent or the header is invalid.
     pub(crate) fn of(topic: &TopicRef, partition: PartitionIndex, batch: &[u8]) -> Option<Self> {
         let header = BatchHeader::parse_header(batch).ok()?;
@@ -51,7 +51,7 @@ impl Sequences {
             let mut hasher = producer.clone();
             // Sequences wrap from `i32::MAX` to 0.
             (sequence & i32::MAX).hash(&mut hasher);
-            Position(hasher.finish())
+            ProducerSequence(hasher.finish())
         };
         let last = header.base_sequence.wrapping_add(header.last_offset_delta);
         Some(Self {
@@ -63,16 +63,16 @@ impl Sequences {
 
 /// One connection's rejections whose next batch may still be in flight. Performs no I/O.
 #[derive(Debug, Default)]
-pub(crate) struct RefusedBatches {
+pub(crate) struct RejectedBatches {
     /// Keyed by the first sequence of the next batch.
-    errors: HashMap<Position, ErrorCode>,
-    last_refusal: Option<Instant>,
+    errors: HashMap<ProducerSequence, ErrorCode>,
+    last_rejection: Option<Instant>,
 }
 
-impl RefusedBatches {
+impl RejectedBatches {
     /// Checks an arriving batch. If this returns an error, the batch must not be appended.
-    pub(crate) fn arrive(&mut self, batch: Sequences, now: Instant) -> Option<ErrorCode> {
-        if now > self.last_refusal? + KEPT_FOR {
+    pub(crate) fn arrive(&mut self, batch: BatchSequenceRange, now: Instant) -> Option<ErrorCode> {
+        if now > self.last_rejection? + KEPT_FOR {
             *self = Self::default();
             return None;
         }
@@ -82,7 +82,7 @@ impl RefusedBatches {
     }
 
     /// Records that a batch failed and returns the error for its producer. Must be called in batch order.
-    pub(crate) fn refuse(&mut self, batch: Sequences, error: ErrorCode, now: Instant) -> ErrorCode {
+    pub(crate) fn reject(&mut self, batch: BatchSequenceRange, error: ErrorCode, now: Instant) -> ErrorCode {
         match error {
             // The batch was queued before its predecessor's rejection was known.
             ErrorCode::OutOfOrderSequenceNumber => return self.pass_on(batch, now).unwrap_or(error),
@@ -94,18 +94,18 @@ impl RefusedBatches {
         error
     }
 
-    fn pass_on(&mut self, batch: Sequences, now: Instant) -> Option<ErrorCode> {
+    fn pass_on(&mut self, batch: BatchSequenceRange, now: Instant) -> Option<ErrorCode> {
         let error = self.errors.remove(&batch.first)?;
         self.keep(batch, error, now);
         Some(error)
     }
 
-    fn keep(&mut self, batch: Sequences, error: ErrorCode, now: Instant) {
-        if self.errors.len() == MOST {
+    fn keep(&mut self, batch: BatchSequenceRange, error: ErrorCode, now: Instant) {
+        if self.errors.len() == LIMIT {
             self.errors.clear();
         }
         self.errors.insert(batch.next, error);
-        self.last_refusal = Some(now);
+        self.last_rejection = Some(now);
     }
 }
 

@@ -8,16 +8,16 @@ use kafka_protocol::{
     protocol::{Encodable, HeaderVersion},
 };
 use parking_lot::Mutex;
-use storage::{FileRange, Transfer};
+use storage::{FileRange, TransferMode};
 
-use super::rejected_batches::RefusedBatches;
-use crate::service::Service;
+use super::rejected_batches::RejectedBatches;
+use crate::service::ClientService;
 
 /// The context that a handler receives with the decoded request.
 #[derive(Clone, Debug)]
-pub(crate) struct Request {
+pub(crate) struct RequestContext {
     /// The operations available to the sender.
-    pub(crate) service: Service,
+    pub(crate) service: ClientService,
     /// The API.
     pub(crate) key: ApiKey,
     /// The API version that the client chose.
@@ -25,15 +25,15 @@ pub(crate) struct Request {
     /// Echoed in the response.
     pub(crate) correlation_id: i32,
     /// How the connection sends records.
-    pub(crate) transfer: Transfer,
+    pub(crate) transfer: TransferMode,
     /// The connection's batches that failed with a retriable error.
-    pub(crate) refused_batches: Arc<Mutex<RefusedBatches>>,
+    pub(crate) rejected_batches: Arc<Mutex<RejectedBatches>>,
 }
 
 /// An encoded response, including its length prefix. Record batches are separate chunks, so that they are written
 /// without another copy.
 #[derive(Debug, Default)]
-pub(crate) struct Answer {
+pub(crate) struct EncodedResponse {
     /// The in-memory chunks, in order.
     pub(crate) chunks: Vec<Bytes>,
     /// Records that are still in their files, in order, each with the index of the chunk that it goes before.
@@ -42,7 +42,7 @@ pub(crate) struct Answer {
     pub(crate) close: bool,
 }
 
-impl Answer {
+impl EncodedResponse {
     /// The total size in bytes.
     pub(crate) fn size(&self) -> usize {
         let in_files = self.files.iter().map(|(_, range)| range.remaining());
@@ -52,7 +52,7 @@ impl Answer {
 
 /// A response could not be encoded in the request's version. This is a bug in the handler.
 #[derive(Debug, thiserror::Error)]
-#[error("answer cannot be encoded in version {version}: {reason}")]
+#[error("the response cannot be encoded in version {version}: {reason}")]
 pub(crate) struct EncodeError {
     /// The request's version.
     pub(crate) version: i16,
@@ -60,9 +60,12 @@ pub(crate) struct EncodeError {
     pub(crate) reason: String,
 }
 
-impl Request {
+impl RequestContext {
     /// Encodes `message` as the response, in the request's version.
-    pub(crate) fn answer<M: Encodable + HeaderVersion>(&self, message: &M) -> Result<Answer, EncodeError> {
+    pub(crate) fn response<M: Encodable + HeaderVersion>(
+        &self,
+        message: &M,
+    ) -> Result<EncodedResponse, EncodeError> {
         encode(
             self.correlation_id,
             self.version,
@@ -78,7 +81,7 @@ pub(crate) fn encode<M: Encodable>(
     version: i16,
     header_version: i16,
     message: &M,
-) -> Result<Answer, EncodeError> {
+) -> Result<EncodedResponse, EncodeError> {
     let mut bytes = BytesMut::with_capacity(256);
     bytes.put_i32(0);
     bytes.put_i32(correlation_id);
@@ -91,11 +94,11 @@ pub(crate) fn encode<M: Encodable>(
     })?;
     let length = i32::try_from(bytes.len() - 4).map_err(|_| EncodeError {
         version,
-        reason: format!("{} bytes are too many", bytes.len()),
+        reason: format!("a response of {} bytes is too large", bytes.len()),
     })?;
     bytes[..4].copy_from_slice(&length.to_be_bytes());
-    Ok(Answer {
+    Ok(EncodedResponse {
         chunks: vec![bytes.freeze()],
-        ..Answer::default()
+        ..EncodedResponse::default()
     })
 }

@@ -9,16 +9,16 @@ use std::{
 };
 
 use bytes::{Buf, Bytes};
-use replication::BulkQueue;
+use replication::BulkCopyQueue;
 use socket2::SockRef;
 use storage::FileRange;
 use tokio::io::{AsyncWrite, AsyncWriteExt, Interest};
 
-use super::Answer;
-use crate::clients::memory::{ClientMemory, PAGE};
+use super::EncodedResponse;
+use crate::clients::memory::{ClientMemoryPool, PAGE};
 use crate::metric_names;
 use server::listener::SniffedStream;
-use server::listener::stall::Stall;
+use server::listener::stall::StallTimer;
 
 /// The maximum bytes that one step sends from a file, and from memory, which costs several times more.
 const FILE_STEP: usize = 1 << 20;
@@ -27,25 +27,29 @@ const SLICES_MAX: usize = 64;
 
 /// Writes responses. Fails with [`io::ErrorKind::TimedOut`] if the client stops reading.
 pub(super) struct ResponseWriter<'a> {
-    memory: &'a ClientMemory,
-    bulk: &'a BulkQueue,
+    memory: &'a ClientMemoryPool,
+    bulk: &'a BulkCopyQueue,
 }
 
 impl<'a> ResponseWriter<'a> {
-    pub(super) fn new(memory: &'a ClientMemory, bulk: &'a BulkQueue) -> Self {
+    pub(super) fn new(memory: &'a ClientMemoryPool, bulk: &'a BulkCopyQueue) -> Self {
         Self { memory, bulk }
     }
 
     /// Writes one response. After an error the connection is unusable, because part of the response may have been sent.
-    pub(super) async fn write(&self, stream: &mut SniffedStream, answer: Answer) -> io::Result<()> {
-        let size = answer.size();
+    pub(super) async fn write(
+        &self,
+        stream: &mut SniffedStream,
+        response: EncodedResponse,
+    ) -> io::Result<()> {
+        let size = response.size();
         // Without corking, each small piece between file ranges becomes its own packet and wakes the client.
-        let corked = !answer.files.is_empty();
+        let corked = !response.files.is_empty();
         if let Some(socket) = stream.plain_socket().filter(|_| corked) {
             SockRef::from(socket).set_tcp_cork(true)?;
         }
-        let (mut chunks, mut written) = (answer.chunks.into_iter(), 0);
-        for (before, range) in answer.files {
+        let (mut chunks, mut written) = (response.chunks.into_iter(), 0);
+        for (before, range) in response.files {
             self.write_chunks(stream, chunks.by_ref().take(before - written).collect())
                 .await?;
             written = before;
@@ -85,7 +89,7 @@ impl<'a> ResponseWriter<'a> {
         while range.remaining() > 0 {
             let socket = stream
                 .plain_socket()
-                .expect("only plain connections ask for records in files");
+                .expect("only plaintext connections use zero-copy reads");
             self.bulk.turn(range.remaining()).await;
             let sending = socket.async_io(Interest::WRITABLE, || range.send(socket.as_fd(), FILE_STEP));
             if self.unless_stalled(sending).await?.is_none() {
@@ -100,11 +104,11 @@ impl<'a> ResponseWriter<'a> {
     }
 
     async fn unless_stalled<T>(&self, step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-        let mut stall = Stall::default();
+        let mut stall = StallTimer::default();
         tokio::select! {
             biased;
             done = step => done,
-            _ = poll_fn(|cx| stall.poll(cx, || self.memory.patience())) => Err(io::ErrorKind::TimedOut.into()),
+            _ = poll_fn(|cx| stall.poll(cx, || self.memory.timeout())) => Err(io::ErrorKind::TimedOut.into()),
         }
     }
 }
@@ -139,7 +143,7 @@ mod tests {
     use super::*;
 
     async fn write(mut stream: impl AsyncWrite + Unpin, chunks: &[Bytes]) -> io::Result<()> {
-        let (memory, bulk) = (ClientMemory::new(1 << 30), BulkQueue::default());
+        let (memory, bulk) = (ClientMemoryPool::new(1 << 30), BulkCopyQueue::default());
         let writer = ResponseWriter::new(&memory, &bulk);
         writer.write_chunks(&mut stream, chunks.to_vec().into()).await
     }

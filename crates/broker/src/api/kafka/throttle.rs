@@ -5,10 +5,10 @@ use std::time::Duration;
 use bytes::BytesMut;
 use kafka_protocol::messages::{ApiKey, ProduceResponse};
 use kafka_protocol::protocol::{Decodable, HeaderVersion};
-use security::quota::Given;
+use security::quota::ThrottleMode;
 
-use super::fetch_encoder::{self, Fetched};
-use super::request::{Answer, EncodeError, encode};
+use super::fetch_encoder::{self, FetchResponseData};
+use super::request::{EncodeError, EncodedResponse, encode};
 
 /// Length and correlation id, which come before the body.
 const HEADER: usize = 8;
@@ -22,30 +22,36 @@ pub(super) struct ThrottledRequest {
 }
 
 /// Writes the throttle time into a response. A withheld Fetch response is replaced by an empty one.
-pub(super) fn tell(answered: ThrottledRequest, answer: Answer, given: Given) -> Result<Answer, EncodeError> {
-    let answer = match given {
-        Given::Now(wait) if wait.is_zero() => return Ok(answer),
-        Given::Now(_) => answer,
-        Given::Later(_) => {
-            fetch_encoder::encode(answered.correlation_id, answered.version, Fetched::default())
-        }
+pub(super) fn notify(
+    responded: ThrottledRequest,
+    response: EncodedResponse,
+    given: ThrottleMode,
+) -> Result<EncodedResponse, EncodeError> {
+    let response = match given {
+        ThrottleMode::Now(wait) if wait.is_zero() => return Ok(response),
+        ThrottleMode::Now(_) => response,
+        ThrottleMode::Later(_) => fetch_encoder::encode(
+            responded.correlation_id,
+            responded.version,
+            FetchResponseData::default(),
+        ),
     };
     let wait_ms = milliseconds(given.wait());
-    if answered.api == ApiKey::Produce {
-        return tell_producer(answered, answer, wait_ms);
+    if responded.api == ApiKey::Produce {
+        return notify_producer(responded, response, wait_ms);
     }
-    let Some(at) = place(answered.api, answered.version) else {
-        return Ok(answer);
+    let Some(at) = place(responded.api, responded.version) else {
+        return Ok(response);
     };
-    let mut answer = answer;
-    if let Some(first) = answer.chunks.first_mut()
+    let mut response = response;
+    if let Some(first) = response.chunks.first_mut()
         && first.len() >= at + 4
     {
         let mut bytes = BytesMut::from(&first[..]);
         bytes[at..at + 4].copy_from_slice(&wait_ms.to_be_bytes());
         *first = bytes.freeze();
     }
-    Ok(answer)
+    Ok(response)
 }
 
 /// Converts to milliseconds, rounding up so that the client does not return early and get throttled again.
@@ -55,12 +61,16 @@ fn milliseconds(wait: Duration) -> i32 {
 }
 
 /// Re-encodes a Produce response, in which the throttle time is the last field.
-fn tell_producer(answered: ThrottledRequest, answer: Answer, wait_ms: i32) -> Result<Answer, EncodeError> {
+fn notify_producer(
+    responded: ThrottledRequest,
+    answer: EncodedResponse,
+    wait_ms: i32,
+) -> Result<EncodedResponse, EncodeError> {
     let ThrottledRequest {
         version,
         correlation_id,
         ..
-    } = answered;
+    } = responded;
     let header_version = ProduceResponse::header_version(version);
     let bytes = answer.chunks.concat();
     let mut body = &bytes[HEADER + usize::from(header_version > 0)..];
@@ -115,14 +125,14 @@ mod tests {
 
     fn told<M: Encodable + HeaderVersion>(api: ApiKey, version: i16, without: &M, with: &M) -> Option<()> {
         let encoded = |message: &M| encode(7, version, M::header_version(version), message).ok();
-        let answered = ThrottledRequest {
+        let responded = ThrottledRequest {
             api,
             version,
             correlation_id: 7,
         };
-        let answer = tell(answered, encoded(without)?, Given::Now(WAIT)).expect("encodes");
+        let response = notify(responded, encoded(without)?, ThrottleMode::Now(WAIT)).expect("encodes");
         assert_eq!(
-            answer.chunks.concat(),
+            response.chunks.concat(),
             encoded(with)?.chunks.concat(),
             "{api:?} {version}"
         );
@@ -226,12 +236,12 @@ mod tests {
             1,
             &FetchResponse::default().with_responses(vec![FetchableTopicResponse::default()]),
         );
-        let answered = ThrottledRequest {
+        let responded = ThrottledRequest {
             api: ApiKey::Fetch,
             version: 12,
             correlation_id: 7,
         };
-        let held = tell(answered, full.expect("encodes"), Given::Later(WAIT)).expect("encodes");
+        let held = notify(responded, full.expect("encodes"), ThrottleMode::Later(WAIT)).expect("encodes");
         let empty = FetchResponse::default().with_throttle_time_ms(0x0102_0304);
         let empty = encode(7, 12, 1, &empty).expect("encodes");
         assert_eq!(held.chunks.concat(), empty.chunks.concat());

@@ -7,7 +7,7 @@ use protocol::records::recompress;
 use protocol::{ErrorCode, ProducerId};
 
 use crate::partitions::append::AppendError;
-use crate::partitions::validation::Validator;
+use crate::partitions::validation::BatchValidator;
 
 /// The maximum uncompressed size of a multi-record batch, even if the topic allows more.
 const BATCH_BYTES: usize = 1 << 20;
@@ -16,7 +16,7 @@ const BRIEF: usize = 16 << 10;
 
 /// A record that has been assigned to a partition.
 #[derive(Debug)]
-pub(super) struct Placed {
+pub(super) struct PartitionedRecord {
     /// The record's index in its request.
     pub(super) position: usize,
     pub(super) record: NewRecord,
@@ -26,12 +26,12 @@ pub(super) struct Placed {
 
 /// The producer id and sequence number that make a batch safe to retry.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Sequence {
+pub(super) struct IdempotentSequence {
     pub(super) producer: ProducerId,
     pub(super) next: i32,
 }
 
-impl Sequence {
+impl IdempotentSequence {
     /// The sequence after `count` records. It wraps around as in Kafka's producers.
     pub(super) fn after(self, count: usize) -> Self {
         Self {
@@ -50,7 +50,11 @@ pub(super) fn limit(largest: usize, compressed: bool) -> usize {
 
 /// Builds a batch from the leading `records` that fit in `limit` bytes, always including the first. Returns the batch
 /// and its record count. `records` must not be empty.
-pub(super) fn build(records: &[Placed], sequence: Option<Sequence>, limit: usize) -> (Bytes, usize) {
+pub(super) fn build(
+    records: &[PartitionedRecord],
+    sequence: Option<IdempotentSequence>,
+    limit: usize,
+) -> (Bytes, usize) {
     let room = limit.min(BATCH_BYTES).saturating_sub(HEADER_LEN);
     let base_timestamp = records.first().map_or(-1, |first| first.timestamp);
     let (mut framed, mut max_timestamp, mut count) = (Vec::new(), base_timestamp, 0);
@@ -89,7 +93,7 @@ pub(super) fn build(records: &[Placed], sequence: Option<Sequence>, limit: usize
 
 /// Compresses a batch with `codec`.
 pub(super) async fn compress(
-    validator: &Validator,
+    validator: &BatchValidator,
     batch: Bytes,
     codec: Compression,
 ) -> Result<Bytes, AppendError> {
@@ -114,12 +118,12 @@ pub(super) async fn compress(
 mod tests {
     use protocol::batch::{BatchHeader, verify_crc};
     use protocol::grpc::v1::RecordHeader;
-    use protocol::records::{Deltas, RecordWalk, Span};
+    use protocol::records::{OffsetDeltaOrder, RecordByteRange, RecordIterator};
 
     use super::*;
 
-    fn placed(position: usize, record: NewRecord, timestamp: i64) -> Placed {
-        Placed {
+    fn placed(position: usize, record: NewRecord, timestamp: i64) -> PartitionedRecord {
+        PartitionedRecord {
             position,
             record,
             timestamp,
@@ -149,7 +153,7 @@ mod tests {
             placed(1, of_bytes(0), 20),
             placed(2, of_bytes(3), 900),
         ];
-        let sequence = Sequence {
+        let sequence = IdempotentSequence {
             producer: ProducerId(7),
             next: 11,
         };
@@ -162,7 +166,7 @@ mod tests {
             (header.producer_id, header.base_sequence),
             (Some(ProducerId(7)), 11)
         );
-        let mut walk = RecordWalk::keeping(&batch[HEADER_LEN..], &header, Deltas::Contiguous);
+        let mut walk = RecordIterator::keeping(&batch[HEADER_LEN..], &header, OffsetDeltaOrder::Contiguous);
         let first = walk.next_record().expect("sound").expect("first");
         assert_eq!(first.key.map(|key| key.of(walk.record())), Some(&b"k"[..]));
         assert_eq!((first.value, first.timestamp), (None, 500));
@@ -172,7 +176,7 @@ mod tests {
             [(&b"h"[..], Some(&b"1"[..])), (b"h", None), (b"h", Some(b""))]
         );
         let second = walk.next_record().expect("sound").expect("second");
-        assert_eq!(second.value.map(Span::len), Some(0));
+        assert_eq!(second.value.map(RecordByteRange::len), Some(0));
         assert_eq!((second.key, second.timestamp), (None, 20));
         walk.next_record().expect("sound").expect("third");
         assert_eq!(walk.next_record(), Ok(None));
@@ -180,7 +184,7 @@ mod tests {
 
     #[test]
     fn a_batch_takes_what_fits_and_one_record_at_least() {
-        let records: Vec<Placed> = (0..10).map(|at| placed(at, of_bytes(1000), 0)).collect();
+        let records: Vec<PartitionedRecord> = (0..10).map(|at| placed(at, of_bytes(1000), 0)).collect();
         let (batch, count) = build(&records, None, 5000);
         assert_eq!(count, 4);
         assert!(batch.len() <= 5000);
@@ -204,7 +208,7 @@ mod tests {
                 ..NewRecord::default()
             }
         };
-        let records: Vec<Placed> = (0..3000).map(|at| placed(at, noise(100), 0)).collect();
+        let records: Vec<PartitionedRecord> = (0..3000).map(|at| placed(at, noise(100), 0)).collect();
         for largest in [2000, 10_000, 200_000] {
             let (batch, count) = build(&records, None, limit(largest, true));
             assert!(count > 1);
@@ -223,7 +227,7 @@ mod tests {
 
     #[test]
     fn sequences_wrap_to_zero() {
-        let last = Sequence {
+        let last = IdempotentSequence {
             producer: ProducerId(1),
             next: i32::MAX,
         };

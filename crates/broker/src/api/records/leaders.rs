@@ -3,31 +3,35 @@
 use std::time::Duration;
 
 use protocol::{ErrorCode, Offset, TopicPartition};
-use replication::{FetchedRecords, Isolation};
+use replication::{FetchIsolation, FetchedRecords};
 use tokio::time::{Instant, sleep};
 
-use crate::partitions::read::Limits;
+use crate::partitions::read::FetchLimits;
 use crate::relay::PartitionRead;
-use crate::service::{Grant, Service};
+use crate::service::{AuthorizationGrant, ClientService};
 
 /// How long a read is retried.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// The delay between retries.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// The parameters of one read.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Read {
+pub(super) struct LeaderReadParams {
     pub(super) tp: TopicPartition,
     pub(super) from: Offset,
-    pub(super) isolation: Isolation,
+    pub(super) isolation: FetchIsolation,
     /// The size limit. The first batch is returned even if it is larger.
     pub(super) max_bytes: usize,
 }
 
 /// Reads from an offset without waiting for new records. The result is empty at the end of the log.
-pub(super) async fn read(service: &Service, grant: Grant, read: Read) -> Result<FetchedRecords, ErrorCode> {
-    let limits = Limits {
+pub(super) async fn read(
+    service: &ClientService,
+    grant: AuthorizationGrant,
+    read: LeaderReadParams,
+) -> Result<FetchedRecords, ErrorCode> {
+    let limits = FetchLimits {
         isolation: read.isolation,
         min_bytes: 1,
         max_bytes: read.max_bytes,
@@ -38,7 +42,7 @@ pub(super) async fn read(service: &Service, grant: Grant, read: Read) -> Result<
         from: read.from,
         last_epoch: None,
     }];
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let image = service.images().borrow().clone();
         let partition = image

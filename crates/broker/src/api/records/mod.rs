@@ -1,7 +1,7 @@
 //! The records API for programs without a Kafka client (`proto/ottla/v1/records.proto`), on the client port of every
 //! broker.
 //!
-//! Any broker can serve a call. It converts between records and batches, and the [`Service`] forwards appends, reads
+//! Any broker can serve a call. It converts between records and batches, and the [`ClientService`] forwards appends, reads
 //! and commits to the leader or coordinator. The call's state, such as a stream's offsets or a producer's sequence
 //! numbers, stays on the serving broker. A call therefore survives leader changes, but ends if that broker stops.
 
@@ -42,12 +42,12 @@ use crate::clients::caller::Caller;
 use crate::context::BrokerContext;
 use crate::metric_names;
 use crate::relay;
-use crate::service::Service;
+use crate::service::ClientService;
 use fetch::ReadAhead;
 use partitioner::Partitioner;
-use producers::Producers;
-use search::Searches;
-use write::Writing;
+use producers::IdempotentProducerPool;
+use search::RecordSearchLimits;
+use write::RecordsToProduce;
 
 /// The maximum request size in bytes, which matches gRPC's usual default.
 const REQUEST_BYTES: usize = 4 << 20;
@@ -69,13 +69,13 @@ pub(crate) struct RecordsService {
     broker: Arc<BrokerContext>,
     /// The name of the listener that it is mounted on.
     listener: Arc<str>,
-    producers: Producers,
+    producers: IdempotentProducerPool,
     partitioner: Arc<Partitioner>,
     /// One permit per unacknowledged byte.
     unacknowledged: Arc<Semaphore>,
     /// The read-ahead budget of fetch streams.
     ahead: ReadAhead,
-    searches: Searches,
+    searches: RecordSearchLimits,
     /// False until the broker first becomes ready. Before that, its metadata is incomplete.
     open: watch::Receiver<bool>,
     /// Cancelled when the client ports close.
@@ -89,13 +89,13 @@ impl RecordsService {
         stop: CancellationToken,
     ) -> Self {
         Self {
-            producers: Producers::new(broker.producer_ids.clone()),
+            producers: IdempotentProducerPool::new(broker.producer_ids.clone()),
             broker,
             listener: Arc::default(),
             partitioner: Arc::default(),
             unacknowledged: Arc::new(Semaphore::new(UNACKNOWLEDGED_BYTES)),
             ahead: ReadAhead::new(),
-            searches: Searches::new(),
+            searches: RecordSearchLimits::new(),
             open,
             stop,
         }
@@ -109,10 +109,10 @@ impl RecordsService {
         }
     }
 
-    /// The [`Service`] for the request's sender.
-    fn service<T>(&self, request: &Request<T>) -> Service {
+    /// The [`ClientService`] for the request's sender.
+    fn service<T>(&self, request: &Request<T>) -> ClientService {
         let caller = Caller::over_grpc(request, &self.listener);
-        Service::new(Arc::clone(&self.broker), caller).telling(request)
+        ClientService::new(Arc::clone(&self.broker), caller).notifying(request)
     }
 
     /// Wraps the service in a tonic server with the request size limit.
@@ -128,7 +128,7 @@ impl RecordsService {
             Ok(Ok(room)) => Ok(room),
             // The semaphore is never closed.
             Ok(Err(_)) | Err(_) => Err(Status::resource_exhausted(
-                "this broker has as many unacknowledged records as it holds",
+                "this broker's buffer for unacknowledged records is full; retry later",
             )),
         }
     }
@@ -191,7 +191,7 @@ impl RecordsService {
         call: impl Future<Output = Result<T, Status>>,
     ) -> Result<Response<T>, Status> {
         if !*self.open.borrow() {
-            return Err(Status::unavailable("the broker does not serve yet"));
+            return Err(Status::unavailable("the broker is still starting"));
         }
         let began = Began::now();
         let outcome = call.await;
@@ -203,10 +203,10 @@ impl RecordsService {
 }
 
 /// Waits until the caller is within its produce quota, then charges these bytes.
-async fn within_quota(service: &Service, bytes: usize, deadline: Instant) -> Result<(), Status> {
+async fn within_quota(service: &ClientService, bytes: usize, deadline: Instant) -> Result<(), Status> {
     let key = QuotaKey::ProducerByteRate;
     if timeout_at(deadline, service.wait_for_quota(key)).await.is_err() {
-        let why = "the client has written more than its producer_byte_rate: wait, or allow a longer timeout";
+        let why = "the client exceeded its producer_byte_rate quota; retry later or use a longer timeout";
         return Err(status::refused(ErrorCode::ThrottlingQuotaExceeded, why));
     }
     service.charge_quota(key, bytes);
@@ -221,7 +221,7 @@ async fn within<T>(
     match timeout_at(deadline, call).await {
         Ok(outcome) => outcome.map_err(|error| status::of(&error)),
         Err(_) => {
-            let why = "the group's coordinator did not answer in time";
+            let why = "the request to the group coordinator timed out";
             Err(status::refused(ErrorCode::RequestTimedOut, why))
         }
     }
@@ -232,14 +232,16 @@ fn check(request: &ProduceRequest) -> Result<usize, Status> {
     let records = request.records.len();
     let headers: usize = request.records.iter().map(|record| record.headers.len()).sum();
     if records > REQUEST_RECORDS || headers > REQUEST_HEADERS {
-        let why = format!("a request has at most {REQUEST_RECORDS} records and {REQUEST_HEADERS} headers");
+        let why = format!(
+            "a request must not have more than {REQUEST_RECORDS} records or {REQUEST_HEADERS} headers"
+        );
         return Err(status::refused(ErrorCode::RecordListTooLarge, why));
     }
     Ok(MESSAGE_OVERHEAD + request.encoded_len() + ITEM_OVERHEAD * (records + headers))
 }
 
-fn writing(request: ProduceRequest, deadline: Instant) -> Result<Writing, Status> {
-    Ok(Writing {
+fn writing(request: ProduceRequest, deadline: Instant) -> Result<RecordsToProduce, Status> {
+    Ok(RecordsToProduce {
         acks: acks(request.acks)?,
         compression: compression(request.compression)?,
         topic: request.topic,
@@ -252,7 +254,7 @@ fn acks(value: i32) -> Result<Acks, Status> {
     known(WireAcks::try_from(value), "acks").map(relay::acks)
 }
 
-fn isolation(value: i32) -> Result<replication::Isolation, Status> {
+fn isolation(value: i32) -> Result<replication::FetchIsolation, Status> {
     known(IsolationLevel::try_from(value), "isolation").map(relay::isolation)
 }
 
@@ -269,7 +271,7 @@ fn compression(value: i32) -> Result<Compression, Status> {
 /// Rejects unknown enum values, which a newer client may send.
 fn known<E>(value: Result<E, UnknownEnumValue>, what: &str) -> Result<E, Status> {
     value.map_err(|unknown| {
-        let why = format!("{what} {} is not known", unknown.0);
+        let why = format!("unknown {what} {}", unknown.0);
         status::refused(ErrorCode::InvalidRequest, why)
     })
 }
@@ -320,7 +322,7 @@ impl Records for RecordsService {
 #[cfg(test)]
 mod tests {
     use protocol::grpc::codec::RECORDS_MEMORY;
-    use protocol::grpc::footprint::{Bounded, footprint};
+    use protocol::grpc::footprint::{BoundedMessage, footprint};
     use protocol::grpc::v1::{NewRecord, RecordHeader};
 
     use super::*;

@@ -13,9 +13,9 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep_until};
 use tonic::{Request, Status, Streaming};
 
-use super::producers::Producer;
+use super::producers::PooledProducer;
 use super::{RecordsService, check, deadline, status, within_quota, writing};
-use crate::service::Service;
+use crate::service::ClientService;
 
 /// The bytes of messages to accumulate before applying backpressure to the stream.
 const ROUND_BYTES: usize = 4 << 20;
@@ -24,7 +24,7 @@ const LAST_ROUND: Duration = Duration::from_secs(2);
 
 /// Consecutive messages with the same topic and options, which are written together.
 #[derive(Debug)]
-struct Round {
+struct ProduceMessageGroup {
     request: ProduceRequest,
     messages: u64,
     /// The approximate size of the messages in memory.
@@ -34,14 +34,19 @@ struct Round {
 }
 
 /// A message, its size, and its memory reservation or the error from waiting for it.
-type Entered = (ProduceRequest, usize, Result<OwnedSemaphorePermit, Status>);
+type ReceivedProduceMessage = (ProduceRequest, usize, Result<OwnedSemaphorePermit, Status>);
 
 /// A round that was written, and the producer for the next.
-type Written = (u64, String, Result<Vec<ProducedRecord>, Status>, Option<Producer>);
+type WrittenMessageGroup = (
+    u64,
+    String,
+    Result<Vec<ProducedRecord>, Status>,
+    Option<PooledProducer>,
+);
 
 /// The stream's progress so far.
 #[derive(Debug, Default)]
-struct Summary {
+struct ProduceStreamProgress {
     progress: ProduceProgress,
     partitions: BTreeMap<String, BTreeMap<i32, ProducedPartition>>,
 }
@@ -55,22 +60,23 @@ impl RecordsService {
         let of_client = deadline::of_client(request.metadata());
         let service = self.service(&request);
         let mut messages = request.into_inner();
-        let mut gathered: VecDeque<Round> = VecDeque::new();
-        let mut in_flight: Option<Pin<Box<dyn Future<Output = Written> + Send + '_>>> = None;
-        let mut entering: Option<Pin<Box<dyn Future<Output = Entered> + Send + '_>>> = None;
+        let mut gathered: VecDeque<ProduceMessageGroup> = VecDeque::new();
+        let mut in_flight: Option<Pin<Box<dyn Future<Output = WrittenMessageGroup> + Send + '_>>> = None;
+        let mut pending_batch: Option<Pin<Box<dyn Future<Output = ReceivedProduceMessage> + Send + '_>>> =
+            None;
         let mut producer = None;
-        let mut summary = Summary::default();
+        let mut summary = ProduceStreamProgress::default();
         let mut more = true;
         // The accumulated bytes that are not in flight yet.
         let mut waiting = 0;
         let mut ending: Option<Status> = None;
-        let mut patience: Option<Instant> = None;
+        let mut timeout: Option<Instant> = None;
         loop {
             if let Some(status) = &ending {
                 // Drop the rounds that have not started. The progress count tells the client where to resume.
                 gathered.clear();
-                entering = None;
-                let is_over = patience.is_some_and(|end| end <= Instant::now());
+                pending_batch = None;
+                let is_over = timeout.is_some_and(|end| end <= Instant::now());
                 if in_flight.is_none() || is_over {
                     return Err(summary.ends(status));
                 }
@@ -82,11 +88,11 @@ impl RecordsService {
                         let round = self.write_round(&service, round, producer.take(), of_client);
                         in_flight = Some(Box::pin(round));
                     }
-                    None if !more && entering.is_none() => break,
+                    None if !more && pending_batch.is_none() => break,
                     None => {}
                 }
             }
-            let takes = more && entering.is_none() && ending.is_none() && waiting < ROUND_BYTES;
+            let takes = more && pending_batch.is_none() && ending.is_none() && waiting < ROUND_BYTES;
             let written = async {
                 match &mut in_flight {
                     Some(round) => round.await,
@@ -94,13 +100,13 @@ impl RecordsService {
                 }
             };
             let entered = async {
-                match &mut entering {
+                match &mut pending_batch {
                     Some(message) => message.await,
                     None => std::future::pending().await,
                 }
             };
             let over = async {
-                match patience {
+                match timeout {
                     Some(end) => sleep_until(end).await,
                     None => std::future::pending().await,
                 }
@@ -112,7 +118,7 @@ impl RecordsService {
                     summary.take(count, &topic, outcome)?;
                 }
                 (request, bytes, room) = entered => {
-                    entering = None;
+                    pending_batch = None;
                     match room {
                         Ok(room) => {
                             waiting += bytes;
@@ -126,7 +132,7 @@ impl RecordsService {
                         Ok(Some((request, bytes))) => {
                             let deadline = deadline::of_attempt(request.timeout_ms, of_client);
                             let admitted = within_quota(&service, request.encoded_len(), deadline);
-                            entering = Some(Box::pin(async move {
+                            pending_batch = Some(Box::pin(async move {
                                 let room = admitted.and_then(|()| self.room(bytes, deadline)).await;
                                 (request, bytes, room)
                             }));
@@ -137,7 +143,7 @@ impl RecordsService {
                 }
                 () = self.stop.cancelled(), if ending.is_none() => {
                     ending = Some(Status::unavailable("the broker is shutting down"));
-                    patience = Some(Instant::now() + LAST_ROUND);
+                    timeout = Some(Instant::now() + LAST_ROUND);
                 }
                 () = over => {}
             }
@@ -157,11 +163,11 @@ impl RecordsService {
 
     async fn write_round(
         &self,
-        service: &Service,
-        round: Round,
-        mut producer: Option<Producer>,
+        service: &ClientService,
+        round: ProduceMessageGroup,
+        mut producer: Option<PooledProducer>,
         of_client: Option<Instant>,
-    ) -> Written {
+    ) -> WrittenMessageGroup {
         let deadline = deadline::of_attempt(round.request.timeout_ms, of_client);
         let topic = round.request.topic.clone();
         let outcome = async {
@@ -182,12 +188,12 @@ fn weighed(request: ProduceRequest) -> Result<(ProduceRequest, usize), Status> {
 
 /// Adds a message to the last round if it is compatible and fits. Otherwise starts a new round.
 fn gather(
-    rounds: &mut VecDeque<Round>,
+    rounds: &mut VecDeque<ProduceMessageGroup>,
     mut request: ProduceRequest,
     bytes: usize,
     room: OwnedSemaphorePermit,
 ) {
-    let same = |round: &&mut Round| {
+    let same = |round: &&mut ProduceMessageGroup| {
         let last = &round.request;
         (&last.topic, last.acks, last.compression, last.timeout_ms)
             == (
@@ -206,7 +212,7 @@ fn gather(
             round.bytes += bytes;
             round.room.merge(room);
         }
-        None => rounds.push_back(Round {
+        None => rounds.push_back(ProduceMessageGroup {
             request,
             messages: 1,
             bytes,
@@ -215,7 +221,7 @@ fn gather(
     }
 }
 
-impl Summary {
+impl ProduceStreamProgress {
     /// Records the result of a round. An error is the stream's final status.
     fn take(
         &mut self,

@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use protocol::{ErrorCode, ProducerId, TopicPartition};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::batches::Sequence;
-use crate::control_plane::producer_ids::ProducerIds;
+use super::batches::IdempotentSequence;
+use crate::control_plane::producer_ids::ProducerIdAllocator;
 
 /// The delay before asking the controller for a block of ids again.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -27,21 +27,21 @@ const IDLE: Duration = Duration::from_secs(600);
 
 /// The pool of idle producers. Clones share the pool.
 #[derive(Clone, Debug)]
-pub(super) struct Producers {
-    ids: ProducerIds,
-    idle: Arc<Mutex<Vec<Producer>>>,
+pub(super) struct IdempotentProducerPool {
+    ids: ProducerIdAllocator,
+    idle: Arc<Mutex<Vec<PooledProducer>>>,
 }
 
 /// A producer id, and the next sequence number in each partition that it has written to.
 #[derive(Debug)]
-pub(super) struct Producer {
+pub(super) struct PooledProducer {
     id: ProducerId,
     next: HashMap<TopicPartition, i32>,
     used: Instant,
 }
 
-impl Producers {
-    pub(super) fn new(ids: ProducerIds) -> Self {
+impl IdempotentProducerPool {
+    pub(super) fn new(ids: ProducerIdAllocator) -> Self {
         Self {
             ids,
             idle: Arc::default(),
@@ -50,7 +50,7 @@ impl Producers {
 
     /// Takes a producer for exclusive use. A producer that is not returned, for example after a batch with an unknown
     /// outcome, is never reused.
-    pub(super) async fn borrow(&self, deadline: Instant) -> Result<Producer, ErrorCode> {
+    pub(super) async fn borrow(&self, deadline: Instant) -> Result<PooledProducer, ErrorCode> {
         if let Some(producer) = self.kept() {
             return Ok(producer);
         }
@@ -59,7 +59,7 @@ impl Producers {
             let id = timeout_at(deadline, self.ids.next()).await;
             match id.unwrap_or(Err(ErrorCode::CoordinatorLoadInProgress)) {
                 Ok(id) => {
-                    return Ok(Producer {
+                    return Ok(PooledProducer {
                         id,
                         next: HashMap::new(),
                         used: Instant::now(),
@@ -72,14 +72,14 @@ impl Producers {
     }
 
     /// Takes the most recently used idle producer.
-    fn kept(&self) -> Option<Producer> {
+    fn kept(&self) -> Option<PooledProducer> {
         let mut idle = self.idle.lock();
-        idle.retain(Producer::is_fresh);
+        idle.retain(PooledProducer::is_fresh);
         idle.pop()
     }
 
     /// Returns a producer to the pool. All of its batches must have been acknowledged.
-    pub(super) fn give_back(&self, mut producer: Producer) {
+    pub(super) fn give_back(&self, mut producer: PooledProducer) {
         producer.used = Instant::now();
         let mut idle = self.idle.lock();
         if producer.next.len() <= PARTITIONS && idle.len() < KEPT {
@@ -88,22 +88,22 @@ impl Producers {
     }
 }
 
-impl Producer {
+impl PooledProducer {
     /// Whether it was used recently enough that leaders still have its state.
     pub(super) fn is_fresh(&self) -> bool {
         self.used.elapsed() < IDLE
     }
 
     /// The sequence for the next batch to `tp`.
-    pub(super) fn sequence(&self, tp: TopicPartition) -> Sequence {
-        Sequence {
+    pub(super) fn sequence(&self, tp: TopicPartition) -> IdempotentSequence {
+        IdempotentSequence {
             producer: self.id,
             next: self.next.get(&tp).copied().unwrap_or(0),
         }
     }
 
     /// Records that everything before `sequence` was acknowledged.
-    pub(super) fn reached(&mut self, tp: TopicPartition, sequence: Sequence) {
+    pub(super) fn reached(&mut self, tp: TopicPartition, sequence: IdempotentSequence) {
         self.used = Instant::now();
         self.next.insert(tp, sequence.next);
     }

@@ -1,18 +1,18 @@
 //! Copies one record to the end of a topic, byte for byte.
 
 use bytes::Bytes;
-use protocol::batch::{BatchBuilder, Batches, put_record};
+use protocol::batch::{BatchBuilder, BatchIterator, put_record};
 use protocol::grpc::v1::{ResendRequest, ResendResponse};
 use protocol::{ErrorCode, Offset, PartitionIndex, TopicPartition};
-use replication::Isolation;
+use replication::FetchIsolation;
 use tonic::{Request, Status};
 
-use super::batches::Sequence;
+use super::batches::IdempotentSequence;
 use super::fetch::{Undecodable, confirmed_view, open_walk, topic_to_read};
 use super::partitioner::Partitioner;
 use super::write::{append_once, topic_to_write};
 use super::{RecordsService, deadline, leaders, status, within_quota};
-use crate::service::{Grant, Service};
+use crate::service::{AuthorizationGrant, ClientService};
 
 /// A record as stored in the log, where header names need not be valid UTF-8.
 #[derive(Debug, PartialEq, Eq)]
@@ -53,7 +53,7 @@ impl RecordsService {
         let tp = TopicPartition::new(topic.id, partition);
         let producer = self.producers.borrow(deadline).await;
         let mut producer =
-            producer.map_err(|error| status::refused(error, "there is no producer id at the moment"))?;
+            producer.map_err(|error| status::refused(error, "no producer id is available; retry later"))?;
         let (sequence, now_ms) = (producer.sequence(tp), service.stamp_ms());
         let batch = record.batch(sequence, now_ms);
         within_quota(&service, batch.len(), deadline).await?;
@@ -69,14 +69,14 @@ impl RecordsService {
     }
 }
 
-async fn find(service: &Service, request: &ResendRequest) -> Result<StoredRecord, Status> {
+async fn find(service: &ClientService, request: &ResendRequest) -> Result<StoredRecord, Status> {
     let view = confirmed_view(service, &request.topic, Some(request.partition)).await?;
     let topic = topic_to_read(&view, &request.topic)?;
-    let grant: Grant = topic.grant;
-    let there = leaders::Read {
+    let grant: AuthorizationGrant = topic.grant;
+    let there = leaders::LeaderReadParams {
         tp: TopicPartition::new(topic.id, PartitionIndex(request.partition)),
         from: Offset(request.offset),
-        isolation: Isolation::ReadUncommitted,
+        isolation: FetchIsolation::ReadUncommitted,
         max_bytes: 1,
     };
     let place = format!(
@@ -89,12 +89,12 @@ async fn find(service: &Service, request: &ResendRequest) -> Result<StoredRecord
     let found = beside.beside(move || pick(read.records, offset)).await;
     let found =
         found.map_err(|error| status::refused(ErrorCode::CorruptMessage, format!("{place}: {error}")))?;
-    found.ok_or_else(|| Status::not_found(format!("there is no record in {place}")))
+    found.ok_or_else(|| Status::not_found(format!("there is no record at {place}")))
 }
 
 /// Finds the record at `offset`.
 fn pick(batches: Bytes, offset: i64) -> Result<Option<StoredRecord>, Undecodable> {
-    for batch in Batches::new(batches) {
+    for batch in BatchIterator::new(batches) {
         let (header, batch) = batch?;
         let (_, Some(mut walk)) = open_walk(&batch)? else {
             continue;
@@ -118,7 +118,7 @@ fn pick(batches: Bytes, offset: i64) -> Result<Option<StoredRecord>, Undecodable
 }
 
 impl StoredRecord {
-    fn batch(&self, sequence: Sequence, now_ms: i64) -> Bytes {
+    fn batch(&self, sequence: IdempotentSequence, now_ms: i64) -> Bytes {
         let mut framed = Vec::new();
         let headers = self
             .headers
@@ -160,7 +160,7 @@ mod tests {
                 (Bytes::from_static(b"h"), None),
             ],
         };
-        let sequence = Sequence {
+        let sequence = IdempotentSequence {
             producer: ProducerId(7),
             next: 3,
         };

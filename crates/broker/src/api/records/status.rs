@@ -20,19 +20,19 @@ struct RpcStatus {
     #[prost(string, tag = "2")]
     message: String,
     #[prost(message, repeated, tag = "3")]
-    details: Vec<Detail>,
+    details: Vec<RpcStatusDetail>,
 }
 
 /// `google.protobuf.Any`.
 #[derive(Clone, PartialEq, Message)]
-struct Detail {
+struct RpcStatusDetail {
     #[prost(string, tag = "1")]
     type_url: String,
     #[prost(bytes = "bytes", tag = "2")]
     value: Bytes,
 }
 
-impl Detail {
+impl RpcStatusDetail {
     fn of(name: &str, message: &impl Message) -> Self {
         Self {
             type_url: format!("type.googleapis.com/ottla.v1.{name}"),
@@ -70,7 +70,7 @@ impl From<MetadataUnconfirmed> for Status {
 /// Extracts the Kafka error from a status, if it has one.
 pub(crate) fn kafka_error_of(status: &Status) -> Option<KafkaError> {
     let told = RpcStatus::decode(status.details()).ok()?;
-    let name = Detail::of("KafkaError", &()).type_url;
+    let name = RpcStatusDetail::of("KafkaError", &()).type_url;
     let detail = told.details.into_iter().find(|detail| detail.type_url == name)?;
     KafkaError::decode(detail.value).ok()
 }
@@ -81,7 +81,7 @@ pub(super) fn and(status: &Status, name: &str, message: &impl Message) -> Status
     let mut told = RpcStatus::decode(status.details()).unwrap_or_default();
     told.code = status.code() as i32;
     status.message().clone_into(&mut told.message);
-    told.details.push(Detail::of(name, message));
+    told.details.push(RpcStatusDetail::of(name, message));
     Status::with_details(status.code(), status.message(), told.encode_to_vec().into())
 }
 

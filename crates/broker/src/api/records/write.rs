@@ -19,21 +19,21 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
-use super::batches::{self, Placed, Sequence};
+use super::batches::{self, IdempotentSequence, PartitionedRecord};
 use super::fetch::confirmed_view;
 use super::partitioner::Partitioner;
-use super::producers::Producer;
+use super::producers::PooledProducer;
 use super::{RecordsService, status};
 use crate::partitions::append::AppendError;
-use crate::relay::{Appended, kafka_error};
-use crate::service::{Grant, Service, View};
+use crate::relay::{AppendedBatch, kafka_error};
+use crate::service::{AuthorizationGrant, AuthorizedMetadataView, ClientService};
 
 /// The delay before retrying a rejected append.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Records to write, with their shared options.
 #[derive(Debug)]
-pub(super) struct Writing {
+pub(super) struct RecordsToProduce {
     pub(super) topic: String,
     pub(super) records: Vec<NewRecord>,
     pub(super) acks: Acks,
@@ -41,11 +41,11 @@ pub(super) struct Writing {
     pub(super) deadline: Instant,
 }
 
-/// The options shared by all batches of a [`Writing`].
+/// The options shared by all batches of a [`RecordsToProduce`].
 #[derive(Clone, Copy)]
 struct BatchOptions {
     /// The authorization to write to the topic.
-    grant: Grant,
+    grant: AuthorizationGrant,
     acks: Acks,
     compression: Compression,
     deadline: Instant,
@@ -54,11 +54,11 @@ struct BatchOptions {
 }
 
 /// The results for one partition's records.
-struct Lane {
+struct PartitionWriteResults {
     tp: TopicPartition,
     results: Vec<(usize, ProducedRecord)>,
     /// The sequence for the next batch. `None` after a failed batch, or if the write is not idempotent.
-    sequence: Option<Sequence>,
+    sequence: Option<IdempotentSequence>,
 }
 
 impl RecordsService {
@@ -66,20 +66,20 @@ impl RecordsService {
     /// left in `producer` for the next call. It is discarded after a failure.
     pub(super) async fn write(
         &self,
-        service: &Service,
-        writing: Writing,
-        producer: &mut Option<Producer>,
+        service: &ClientService,
+        writing: RecordsToProduce,
+        producer: &mut Option<PooledProducer>,
     ) -> Result<Vec<ProducedRecord>, Status> {
         let last = writing.records.iter().filter_map(|record| record.partition).max();
         let topic = timeout_at(writing.deadline, topic_to_write(service, &writing.topic, last));
         let (topic, grant) = topic.await.unwrap_or_else(|_| {
-            let why = format!("topic {} was not there in time", writing.topic);
+            let why = format!("timed out waiting for topic {} to be created", writing.topic);
             Err(status::refused(ErrorCode::LeaderNotAvailable, why))
         })?;
         let settings = service.topic_settings(&topic.name);
         let compressed = writing.compression != Compression::None
             || matches!(settings.compression, TopicCompression::Fixed(codec) if codec != Compression::None);
-        let manner = BatchOptions {
+        let batch_options = BatchOptions {
             grant,
             acks: writing.acks,
             compression: writing.compression,
@@ -89,15 +89,15 @@ impl RecordsService {
         let mut results = vec![ProducedRecord::default(); writing.records.len()];
         let now_ms = service.stamp_ms();
         let placed = place(&topic, &self.partitioner, writing.records, now_ms, &mut results);
-        let idempotent = manner.acks == Acks::All && !placed.is_empty();
+        let idempotent = batch_options.acks == Acks::All && !placed.is_empty();
         // Take the producer out until everything is acknowledged, so that a failure discards it.
-        let mut borrowed = match producer.take().filter(Producer::is_fresh) {
+        let mut borrowed = match producer.take().filter(PooledProducer::is_fresh) {
             Some(producer) => Some(producer),
             None if idempotent => Some(
                 self.producers
-                    .borrow(manner.deadline)
+                    .borrow(batch_options.deadline)
                     .await
-                    .map_err(|error| status::refused(error, "there is no producer id at the moment"))?,
+                    .map_err(|error| status::refused(error, "no producer id is available; retry later"))?,
             ),
             None => None,
         };
@@ -107,9 +107,9 @@ impl RecordsService {
                 .as_ref()
                 .filter(|_| idempotent)
                 .map(|producer| producer.sequence(tp));
-            write_partition(service, tp, records, sequence, manner)
+            write_partition(service, tp, records, sequence, batch_options)
         });
-        let lanes: Vec<Lane> = futures::future::join_all(lanes).await;
+        let lanes: Vec<PartitionWriteResults> = futures::future::join_all(lanes).await;
         let mut all_known = true;
         for lane in lanes {
             match (lane.sequence, &mut borrowed) {
@@ -127,17 +127,17 @@ impl RecordsService {
 
 /// Looks up the topic, creating it if allowed. `last` is the highest partition that the request names.
 pub(super) async fn topic_to_write(
-    service: &Service,
+    service: &ClientService,
     name: &str,
     last: Option<i32>,
-) -> Result<(Arc<Topic>, Grant), Status> {
+) -> Result<(Arc<Topic>, AuthorizationGrant), Status> {
     let valid = TopicName::new(name)
         .map_err(|error| status::refused(ErrorCode::InvalidTopicException, error.to_string()))?;
     if valid.is_internal() {
-        let why = format!("{name} is written by brokers alone");
+        let why = format!("{name} is an internal topic that only brokers may write to");
         return Err(status::refused(ErrorCode::InvalidTopicException, why));
     }
-    let find = |view: &View| {
+    let find = |view: &AuthorizedMetadataView| {
         let found = view.topic_named(name, Operation::Write)?;
         Ok((Arc::clone(found.topic()), found.grant))
     };
@@ -150,61 +150,61 @@ pub(super) async fn topic_to_write(
     let failures = service.create_missing_topics([name].into_iter()).await;
     let error = failures.get(name).copied();
     let error = error.unwrap_or(ErrorCode::UnknownTopicOrPartition);
-    find(&service.view()).map_err(|_| status::refused(error, format!("there is no topic {name}")))
+    find(&service.view()).map_err(|_| status::refused(error, format!("topic {name} does not exist")))
 }
 
 /// Appends a batch that has a sequence number exactly once, with acks=all.
 pub(super) async fn append_once(
-    service: &Service,
-    grant: Grant,
+    service: &ClientService,
+    grant: AuthorizationGrant,
     tp: TopicPartition,
     batch: Bytes,
     deadline: Instant,
-) -> Result<Appended, Status> {
-    let manner = BatchOptions {
+) -> Result<AppendedBatch, Status> {
+    let batch_options = BatchOptions {
         grant,
         acks: Acks::All,
         compression: Compression::None,
         deadline,
         limit: batch.len(),
     };
-    let appended = write_batch(service, tp, batch, manner).await;
-    appended.map_err(|refusal| {
-        let fault = refusal.faults.into_iter().next();
-        let why = fault.map_or(refusal.message, |(_, why)| why);
-        status::refused(refusal.error, why)
+    let appended = write_batch(service, tp, batch, batch_options).await;
+    appended.map_err(|rejection| {
+        let fault = rejection.faults.into_iter().next();
+        let why = fault.map_or(rejection.message, |(_, why)| why);
+        status::refused(rejection.error, why)
     })
 }
 
 /// Writes one partition's records. It stops at the first failed batch, to preserve order.
 async fn write_partition(
-    service: &Service,
+    service: &ClientService,
     tp: TopicPartition,
-    records: Vec<Placed>,
-    mut sequence: Option<Sequence>,
-    manner: BatchOptions,
-) -> Lane {
+    records: Vec<PartitionedRecord>,
+    mut sequence: Option<IdempotentSequence>,
+    batch_options: BatchOptions,
+) -> PartitionWriteResults {
     let mut results = Vec::with_capacity(records.len());
     let mut rest = &records[..];
     while !rest.is_empty() {
-        let (batch, count) = batches::build(rest, sequence, manner.limit);
+        let (batch, count) = batches::build(rest, sequence, batch_options.limit);
         let (now, later) = rest.split_at(count);
-        match write_batch(service, tp, batch, manner).await {
+        match write_batch(service, tp, batch, batch_options).await {
             Ok(appended) => {
                 sequence = sequence.map(|sequence| sequence.after(count));
                 results.extend(written(tp, now, appended));
             }
-            Err(refusal) => {
+            Err(rejection) => {
                 // A rejected batch uses no sequence numbers, but not every error proves a rejection, so discard the
                 // sequence.
                 sequence = None;
-                results.extend(failed(now, later, &refusal));
+                results.extend(failed(now, later, &rejection));
                 break;
             }
         }
         rest = later;
     }
-    Lane {
+    PartitionWriteResults {
         tp,
         results,
         sequence,
@@ -214,31 +214,31 @@ async fn write_partition(
 /// Appends one batch at the current leader, retrying while that is safe. Once an attempt has an unknown outcome, a
 /// later rejection is reported as a timeout, because the batch may have been written.
 async fn write_batch(
-    service: &Service,
+    service: &ClientService,
     tp: TopicPartition,
     batch: Bytes,
-    manner: BatchOptions,
-) -> Result<Appended, AppendError> {
-    let batch = batches::compress(service.validator(), batch, manner.compression).await?;
+    batch_options: BatchOptions,
+) -> Result<AppendedBatch, AppendError> {
+    let batch = batches::compress(service.validator(), batch, batch_options.compression).await?;
     let mut images = service.images();
     let mut may_be_written = false;
     loop {
         let image = Arc::clone(&images.borrow_and_update());
-        let (refusal, attempted) = match leader(&image, tp)? {
+        let (rejection, attempted) = match leader(&image, tp)? {
             None => {
-                let why = format!("nobody leads partition {}", tp.partition);
+                let why = format!("partition {} has no leader", tp.partition);
                 (AppendError::new(ErrorCode::LeaderNotAvailable, why), false)
             }
             Some((leader, epoch)) => {
                 let attempt = service.append_at(
-                    manner.grant,
+                    batch_options.grant,
                     leader,
                     tp,
                     batch.clone(),
-                    manner.acks,
-                    manner.deadline,
+                    batch_options.acks,
+                    batch_options.deadline,
                 );
-                let outcome = if manner.acks == Acks::All {
+                let outcome = if batch_options.acks == Acks::All {
                     tokio::select! {
                         outcome = attempt => outcome,
                         // The append may hang on a former leader.
@@ -251,20 +251,20 @@ async fn write_batch(
                 };
                 match outcome {
                     Ok(appended) => return Ok(appended),
-                    Err(refusal) => (refusal, true),
+                    Err(rejection) => (rejection, true),
                 }
             }
         };
-        may_be_written |= attempted && leaves_open(refusal.error);
-        let gives_up = !refusal.error.is_retriable() || (manner.acks == Acks::None && attempted);
-        if gives_up || Instant::now() + PAUSE >= manner.deadline {
+        may_be_written |= attempted && leaves_open(rejection.error);
+        let gives_up = !rejection.error.is_retriable() || (batch_options.acks == Acks::None && attempted);
+        if gives_up || Instant::now() + PAUSE >= batch_options.deadline {
             return Err(if may_be_written {
-                in_doubt(refusal)
+                in_doubt(rejection)
             } else {
-                refusal
+                rejection
             });
         }
-        tracing::debug!(partition = ?tp, error = %refusal.error, "appending again");
+        tracing::debug!(partition = ?tp, error = %rejection.error, "appending again");
         // Wait for a metadata change or the retry delay. Either one leads to a retry.
         let _ = timeout_at(Instant::now() + PAUSE, images.changed()).await;
     }
@@ -289,7 +289,7 @@ fn in_doubt(last: AppendError) -> AppendError {
         other => AppendError::new(
             ErrorCode::RequestTimedOut,
             format!(
-                "it may have been written; the last attempt: {other}: {}",
+                "the record may have been written; the last attempt failed with {other}: {}",
                 last.message
             ),
         ),
@@ -304,9 +304,9 @@ fn place(
     records: Vec<NewRecord>,
     now_ms: i64,
     results: &mut [ProducedRecord],
-) -> BTreeMap<PartitionIndex, Vec<Placed>> {
+) -> BTreeMap<PartitionIndex, Vec<PartitionedRecord>> {
     let mut keyless = None;
-    let mut placed: BTreeMap<PartitionIndex, Vec<Placed>> = BTreeMap::new();
+    let mut placed: BTreeMap<PartitionIndex, Vec<PartitionedRecord>> = BTreeMap::new();
     for (position, record) in records.into_iter().enumerate() {
         let timestamp = record.timestamp_ms.unwrap_or(now_ms);
         let partition = match (record.partition, &record.key) {
@@ -325,7 +325,7 @@ fn place(
         };
         match refused {
             Some(error) => results[position] = not_written(error),
-            None => placed.entry(partition).or_default().push(Placed {
+            None => placed.entry(partition).or_default().push(PartitionedRecord {
                 position,
                 record,
                 timestamp,
@@ -346,8 +346,8 @@ fn not_written(error: KafkaError) -> ProducedRecord {
 
 fn written(
     tp: TopicPartition,
-    records: &[Placed],
-    appended: Appended,
+    records: &[PartitionedRecord],
+    appended: AppendedBatch,
 ) -> impl Iterator<Item = (usize, ProducedRecord)> {
     records.iter().enumerate().map(move |(delta, placed)| {
         let result = ProducedRecord {
@@ -361,8 +361,12 @@ fn written(
 }
 
 /// The error results for the records of a rejected batch, and for the records that would have followed it.
-fn failed(now: &[Placed], later: &[Placed], refusal: &AppendError) -> Vec<(usize, ProducedRecord)> {
-    let faults: BTreeMap<usize, &str> = refusal
+fn failed(
+    now: &[PartitionedRecord],
+    later: &[PartitionedRecord],
+    rejection: &AppendError,
+) -> Vec<(usize, ProducedRecord)> {
+    let faults: BTreeMap<usize, &str> = rejection
         .faults
         .iter()
         .filter_map(|(index, message)| Some((usize::try_from(*index).ok()?, message.as_str())))
@@ -370,13 +374,19 @@ fn failed(now: &[Placed], later: &[Placed], refusal: &AppendError) -> Vec<(usize
     let of_batch = now.iter().enumerate().map(|(index, placed)| {
         let message = match faults.get(&index) {
             Some(&fault) => fault,
-            None if faults.is_empty() => &refusal.message,
-            None => "other records of its batch were refused",
+            None if faults.is_empty() => &rejection.message,
+            None => "other records in the same batch were rejected",
         };
-        (placed.position, not_written(kafka_error(refusal.error, message)))
+        (
+            placed.position,
+            not_written(kafka_error(rejection.error, message)),
+        )
     });
     let of_rest = later.iter().map(|placed| {
-        let error = kafka_error(refusal.error, "records before it were not written");
+        let error = kafka_error(
+            rejection.error,
+            "earlier records for this partition were not written",
+        );
         (placed.position, not_written(error))
     });
     of_batch.chain(of_rest).collect()

@@ -21,14 +21,14 @@ use crate::metric_names;
 pub(crate) const PAGE: usize = 64 << 10;
 
 /// The response size that is allowed however little memory is free: one batch of the default `max.message.bytes`.
-pub(crate) const SMALLEST_ANSWER: usize = 1 << 20;
+pub(crate) const SMALLEST_RESPONSE: usize = 1 << 20;
 
 /// How long a response waits for memory before it is sent without records.
 const TURN: Duration = Duration::from_secs(5);
 
 /// The stall timeouts for a client that is reading a large response or sending a large request. An entry `(n, timeout)`
 /// applies if at least 1/n of the memory is free.
-const PATIENCE: [(usize, Duration); 3] = [
+const STALL_TIMEOUTS: [(usize, Duration); 3] = [
     (2, Duration::from_secs(30)),
     (4, Duration::from_secs(5)),
     (usize::MAX, Duration::from_secs(1)),
@@ -38,20 +38,20 @@ const MEASURED_EVERY: Duration = Duration::from_secs(5);
 
 /// The memory budget that a broker's clients share. Clones share the budget.
 #[derive(Clone, Debug)]
-pub(crate) struct ClientMemory {
+pub(crate) struct ClientMemoryPool {
     free: Arc<Semaphore>,
     pages: usize,
 }
 
 /// A memory reservation, released on drop.
 #[derive(Debug, Default)]
-pub(crate) struct Held(Option<OwnedSemaphorePermit>);
+pub(crate) struct MemoryReservation(Option<OwnedSemaphorePermit>);
 
-impl ClientMemory {
+impl ClientMemoryPool {
     /// Creates a budget of `bytes` for all clients together.
     pub(crate) fn new(bytes: usize) -> Self {
         let pages = (bytes / PAGE).clamp(
-            SMALLEST_ANSWER / PAGE,
+            SMALLEST_RESPONSE / PAGE,
             Semaphore::MAX_PERMITS.min(u32::MAX as usize),
         );
         Self {
@@ -79,36 +79,36 @@ impl ClientMemory {
 
     /// Reserves memory for a request, waiting in FIFO order. A request that is larger than the budget reserves all of
     /// it.
-    pub(crate) async fn for_request(self, bytes: usize) -> Held {
+    pub(crate) async fn for_request(self, bytes: usize) -> MemoryReservation {
         self.take(bytes).await
     }
 
     /// The current stall timeout for a client that holds memory.
-    pub(crate) fn patience(&self) -> Duration {
-        patience(self.free.available_permits(), self.pages)
+    pub(crate) fn timeout(&self) -> Duration {
+        stall_timeout(self.free.available_permits(), self.pages)
     }
 
     /// Whether memory is so scarce that holding records while waiting for more would delay other clients.
     pub(crate) fn is_short(&self) -> bool {
-        self.patience() < PATIENCE[0].1
+        self.timeout() < STALL_TIMEOUTS[0].1
     }
 
     /// The current size limit for a response, if the client accepts `wanted` bytes.
-    pub(crate) fn largest_answer(&self, wanted: usize) -> usize {
-        largest_answer(wanted, self.free.available_permits(), self.pages)
+    pub(crate) fn largest_response(&self, wanted: usize) -> usize {
+        largest_response(wanted, self.free.available_permits(), self.pages)
     }
 
     /// Reserves memory for a response if it is available immediately.
-    pub(crate) fn try_to_read(&self, bytes: usize) -> Option<Held> {
+    pub(crate) fn try_to_read(&self, bytes: usize) -> Option<MemoryReservation> {
         let Some(pages) = self.pages_of(bytes) else {
-            return Some(Held(None));
+            return Some(MemoryReservation(None));
         };
         let held = Arc::clone(&self.free).try_acquire_many_owned(pages);
-        held.ok().map(|held| Held(Some(held)))
+        held.ok().map(|held| MemoryReservation(Some(held)))
     }
 
     /// Waits to reserve memory for a response. Returns `None` on timeout.
-    pub(crate) async fn turn_to_read(&self, bytes: usize) -> Option<Held> {
+    pub(crate) async fn turn_to_read(&self, bytes: usize) -> Option<MemoryReservation> {
         timeout(TURN, self.take(bytes)).await.ok()
     }
 
@@ -118,16 +118,16 @@ impl ClientMemory {
         u32::try_from(pages).ok().filter(|&pages| pages > 0)
     }
 
-    async fn take(&self, bytes: usize) -> Held {
+    async fn take(&self, bytes: usize) -> MemoryReservation {
         let Some(pages) = self.pages_of(bytes) else {
-            return Held(None);
+            return MemoryReservation(None);
         };
         // Nobody closes the semaphore.
-        Held(Arc::clone(&self.free).acquire_many_owned(pages).await.ok())
+        MemoryReservation(Arc::clone(&self.free).acquire_many_owned(pages).await.ok())
     }
 }
 
-impl Held {
+impl MemoryReservation {
     /// Shrinks the reservation to the size of `bytes`, and keeps it until the last reference to the result is dropped.
     pub(crate) fn count(mut self, bytes: Bytes) -> Bytes {
         let pages = bytes.len() / PAGE;
@@ -136,34 +136,34 @@ impl Held {
             drop(held.split(unneeded));
         }
         match self.0 {
-            Some(held) if held.num_permits() > 0 => Bytes::from_owner(Counted { bytes, _held: held }),
+            Some(held) if held.num_permits() > 0 => Bytes::from_owner(ReservedBuffer { bytes, _held: held }),
             _ => bytes,
         }
     }
 }
 
 /// A buffer that owns its memory reservation.
-struct Counted {
+struct ReservedBuffer {
     bytes: Bytes,
     _held: OwnedSemaphorePermit,
 }
 
-impl AsRef<[u8]> for Counted {
+impl AsRef<[u8]> for ReservedBuffer {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
 }
 
-fn patience(free: usize, pages: usize) -> Duration {
-    let rung = PATIENCE.iter().find(|(part, _)| free >= pages / part);
-    rung.map_or(PATIENCE[2].1, |(_, patience)| *patience)
+fn stall_timeout(free: usize, pages: usize) -> Duration {
+    let rung = STALL_TIMEOUTS.iter().find(|(part, _)| free >= pages / part);
+    rung.map_or(STALL_TIMEOUTS[2].1, |(_, timeout)| *timeout)
 }
 
 /// The limit shrinks with the square of the free fraction, so that many concurrent requests all get some memory.
-fn largest_answer(wanted: usize, free: usize, pages: usize) -> usize {
+fn largest_response(wanted: usize, free: usize, pages: usize) -> usize {
     let part = free as f64 / pages as f64;
     let share = (wanted as f64 * part * part) as usize;
-    share.max(SMALLEST_ANSWER).min(wanted)
+    share.max(SMALLEST_RESPONSE).min(wanted)
 }
 
 #[cfg(test)]
@@ -174,15 +174,15 @@ mod tests {
 
     #[test]
     fn answers_shrink_before_the_memory_is_gone() {
-        assert_eq!(largest_answer(50 * MIB, 1000, 1000), 50 * MIB);
-        assert_eq!(largest_answer(50 * MIB, 500, 1000), 50 * MIB / 4);
-        assert_eq!(largest_answer(50 * MIB, 0, 1000), SMALLEST_ANSWER);
-        assert_eq!(largest_answer(1000, 0, 1000), 1000, "never more than is wanted");
+        assert_eq!(largest_response(50 * MIB, 1000, 1000), 50 * MIB);
+        assert_eq!(largest_response(50 * MIB, 500, 1000), 50 * MIB / 4);
+        assert_eq!(largest_response(50 * MIB, 0, 1000), SMALLEST_RESPONSE);
+        assert_eq!(largest_response(1000, 0, 1000), 1000, "never more than is wanted");
     }
 
     #[test]
-    fn patience_ends_sooner_the_less_is_free() {
-        let seconds = [1000, 500, 499, 250, 249, 0].map(|free| patience(free, 1000).as_secs());
+    fn timeout_ends_sooner_the_less_is_free() {
+        let seconds = [1000, 500, 499, 250, 249, 0].map(|free| stall_timeout(free, 1000).as_secs());
         assert_eq!(seconds, [30, 30, 5, 5, 1, 1]);
     }
 
@@ -190,10 +190,10 @@ mod tests {
     /// still gets something at once.
     #[tokio::test]
     async fn those_who_hold_much_leave_room() {
-        let memory = ClientMemory::new(2048 * MIB);
+        let memory = ClientMemoryPool::new(2048 * MIB);
         let mut answers = Vec::new();
         for _ in 0..500 {
-            let size = memory.largest_answer(50 * MIB);
+            let size = memory.largest_response(50 * MIB);
             answers.push(memory.try_to_read(size).expect("there is room"));
         }
         assert!(memory.held() < 2048 * MIB);
@@ -204,7 +204,7 @@ mod tests {
 
     #[tokio::test]
     async fn bytes_count_until_the_last_part_of_them_is_gone() {
-        let memory = ClientMemory::new(64 * MIB);
+        let memory = ClientMemoryPool::new(64 * MIB);
         let held = memory.try_to_read(8 * MIB).expect("room");
         let bytes = held.count(Bytes::from(vec![7; 2 * MIB]));
         assert_eq!(memory.held(), 2 * MIB, "what was not needed is given back");
@@ -218,7 +218,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_request_waits_for_its_turn_and_an_answer_only_for_a_while() {
-        let memory = ClientMemory::new(4 * MIB);
+        let memory = ClientMemoryPool::new(4 * MIB);
         let all = memory.clone().for_request(100 * MIB).await;
         assert_eq!(memory.held(), 4 * MIB, "one that is too large has everything");
         let next = tokio::spawn(memory.clone().for_request(2 * MIB));

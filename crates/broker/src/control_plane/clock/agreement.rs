@@ -21,37 +21,37 @@ const LEAP_MS: i64 = 60_000;
 /// considers too young would also keep explicitly deleted ones. Consumers would not benefit either, because the leader
 /// has already lost the records. So no leader may delete too early, and this type ensures that.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Agreement {
+pub(super) struct ClusterTimeEstimate {
     /// This machine's clock when the broker started, at the moment 0.
     started_ms: i64,
-    heard: Option<ClusterTimeSample>,
+    received: Option<ClusterTimeSample>,
 }
 
 /// A cluster time reported by the controller.
 #[derive(Clone, Copy, Debug)]
 struct ClusterTimeSample {
     /// The reported time.
-    told_ms: i64,
+    reported_ms: i64,
     /// The reported time, excluding clock jumps that were not accepted.
-    believed_ms: i64,
+    trusted_ms: i64,
     at: u64,
 }
 
-impl Agreement {
+impl ClusterTimeEstimate {
     /// Creates the state without a sample. A `moment` is the monotonic time since this call, in milliseconds.
     pub(super) fn new(started_ms: i64) -> Self {
         Self {
             started_ms,
-            heard: None,
+            received: None,
         }
     }
 
     /// Records the reported cluster time. If the controller does not know it, the previous sample stays in use.
-    pub(super) fn hear(&mut self, cluster_ms: i64, moment: u64) {
+    pub(super) fn on_message(&mut self, cluster_ms: i64, moment: u64) {
         if cluster_ms < EARLIEST_MS {
             return;
         }
-        let believed_ms = match self.believed_ms(moment) {
+        let trusted_ms = match self.trusted_ms(moment) {
             Some(passed) if cluster_ms > passed.saturating_add(LEAP_MS) => {
                 let own = later(self.started_ms, moment);
                 let own_was_there = own.abs_diff(cluster_ms) <= LEAP_MS.unsigned_abs();
@@ -59,28 +59,28 @@ impl Agreement {
             }
             Some(_) | None => cluster_ms,
         };
-        self.heard = Some(ClusterTimeSample {
-            told_ms: cluster_ms,
-            believed_ms,
+        self.received = Some(ClusterTimeSample {
+            reported_ms: cluster_ms,
+            trusted_ms,
             at: moment,
         });
     }
 
     /// The cluster time, extrapolated to `moment`. Returns `None` if no controller has reported it.
     pub(super) fn cluster_ms(&self, moment: u64) -> Option<i64> {
-        let heard = self.heard?;
-        Some(later(heard.told_ms, moment.saturating_sub(heard.at)))
+        let received = self.received?;
+        Some(later(received.reported_ms, moment.saturating_sub(received.at)))
     }
 
     /// The extrapolated cluster time, excluding clock jumps that were not accepted.
-    pub(super) fn believed_ms(&self, moment: u64) -> Option<i64> {
-        let heard = self.heard?;
-        Some(later(heard.believed_ms, moment.saturating_sub(heard.at)))
+    pub(super) fn trusted_ms(&self, moment: u64) -> Option<i64> {
+        let received = self.received?;
+        Some(later(received.trusted_ms, moment.saturating_sub(received.at)))
     }
 
     /// The time by which data may be deleted, on a machine whose clock shows `wall_ms`.
     pub(super) fn deletion_ms(&self, wall_ms: i64, moment: u64) -> Option<i64> {
-        let cluster_ms = self.believed_ms(moment)?;
+        let cluster_ms = self.trusted_ms(moment)?;
         // Ignore a local clock that was reset.
         Some(if wall_ms < EARLIEST_MS {
             cluster_ms
@@ -112,48 +112,48 @@ mod tests {
 
     #[test]
     fn nothing_is_deleted_before_a_controller_has_spoken() {
-        let mut clock = Agreement::new(T);
+        let mut clock = ClusterTimeEstimate::new(T);
         assert_eq!(clock.deletion_ms(T, 5), None);
         // A controller of an earlier release, or one that has not heard enough brokers yet.
-        clock.hear(0, 10);
+        clock.on_message(0, 10);
         assert_eq!(clock.deletion_ms(T, 20), None);
-        clock.hear(T + 30, 30);
+        clock.on_message(T + 30, 30);
         assert_eq!(clock.deletion_ms(T + 40, 40), Some(T + 40));
         // While no controller answers, and after one that knows nothing.
-        clock.hear(0, 50);
+        clock.on_message(0, 50);
         assert_eq!(clock.deletion_ms(T + DAY, DAY as u64), Some(T + DAY));
     }
 
     #[test]
     fn a_machine_that_boots_a_month_ahead_deletes_nothing_early() {
         let wrong = T + 30 * DAY;
-        let mut clock = Agreement::new(wrong);
-        clock.hear(T, 0);
+        let mut clock = ClusterTimeEstimate::new(wrong);
+        clock.on_message(T, 0);
         assert_eq!(clock.deletion_ms(wrong + 100, 100), Some(T + 100));
         assert_eq!(clock.stamp_ms(wrong + 100, 100), wrong + 100);
     }
 
     #[test]
     fn the_last_clock_that_is_right_keeps_its_data() {
-        let mut clock = Agreement::new(T);
-        clock.hear(T + 30 * DAY, 0);
+        let mut clock = ClusterTimeEstimate::new(T);
+        clock.on_message(T + 30 * DAY, 0);
         assert_eq!(clock.deletion_ms(T + 100, 100), Some(T + 100));
     }
 
     #[test]
     fn a_clock_that_was_reset_neither_stops_deletion_nor_ages_what_is_written() {
-        let mut clock = Agreement::new(1000);
-        clock.hear(T, 500);
+        let mut clock = ClusterTimeEstimate::new(1000);
+        clock.on_message(T, 500);
         assert_eq!(clock.deletion_ms(2000, 1000), Some(T + 500));
         assert_eq!(clock.stamp_ms(2000, 1000), T + 500);
     }
 
     #[test]
     fn a_leap_of_all_clocks_does_not_age_the_data() {
-        let mut clock = Agreement::new(T);
-        clock.hear(T, 0);
+        let mut clock = ClusterTimeEstimate::new(T);
+        clock.on_message(T, 0);
         for moment in [500, 1000, 1500] {
-            clock.hear(T + 365 * DAY, moment);
+            clock.on_message(T + 365 * DAY, moment);
             let wall = T + 365 * DAY;
             assert_eq!(clock.deletion_ms(wall, moment), Some(T + moment as i64));
         }
@@ -162,10 +162,10 @@ mod tests {
     #[test]
     fn clocks_that_are_put_right_are_believed() {
         // Of two brokers, the other was five days behind.
-        let mut clock = Agreement::new(T);
-        clock.hear(T - 5 * DAY, 0);
+        let mut clock = ClusterTimeEstimate::new(T);
+        clock.on_message(T - 5 * DAY, 0);
         assert_eq!(clock.deletion_ms(T, 0), Some(T - 5 * DAY));
-        clock.hear(T + 1000, 1000);
+        clock.on_message(T + 1000, 1000);
         assert_eq!(clock.deletion_ms(T + 1000, 1000), Some(T + 1000));
     }
 
@@ -178,11 +178,11 @@ mod tests {
             answers in prop::collection::vec((T - 90 * DAY..T + 90 * DAY, 0..DAY as u64), 1..20),
             wall in T - 90 * DAY..T + 90 * DAY,
         ) {
-            let mut clock = Agreement::new(started);
+            let mut clock = ClusterTimeEstimate::new(started);
             let mut moment = 0;
             for (cluster, passed) in answers {
                 moment += passed;
-                clock.hear(cluster, moment);
+                clock.on_message(cluster, moment);
                 let deletes = clock.deletion_ms(wall, moment).expect("heard");
                 prop_assert!(deletes <= wall && deletes <= cluster);
                 prop_assert!(clock.stamp_ms(wall, moment) >= wall);
@@ -191,13 +191,13 @@ mod tests {
 
         /// Where the cluster's clocks are right, deletion goes on by them, whatever this one's says at first.
         #[test]
-        fn right_answers_are_followed(started in 0..T + 90 * DAY, moments in prop::collection::vec(0..10_000_u64, 1..50)) {
-            let mut clock = Agreement::new(started);
+        fn right_responses_are_followed(started in 0..T + 90 * DAY, moments in prop::collection::vec(0..10_000_u64, 1..50)) {
+            let mut clock = ClusterTimeEstimate::new(started);
             let mut moment = 0;
             for passed in moments {
                 moment += passed;
                 let now = T + moment as i64;
-                clock.hear(now, moment);
+                clock.on_message(now, moment);
                 prop_assert_eq!(clock.deletion_ms(now, moment), Some(now));
             }
         }

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::metric_names;
-use agreement::Agreement;
+use agreement::ClusterTimeEstimate;
 
 /// The clock skew above which a warning is logged. Clocks synchronized by NTP differ by far less.
 const NOTABLE_MS: i64 = 5_000;
@@ -26,19 +26,19 @@ const WARN_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The local clock together with the cluster time. Clones share the state.
 #[derive(Clone, Debug)]
-pub struct ClusterClock(Arc<Shared>);
+pub struct ClusterClock(Arc<ClusterClockInner>);
 
 #[derive(Debug)]
-struct Shared {
+struct ClusterClockInner {
     started: Instant,
-    state: Mutex<State>,
+    state: Mutex<ClusterClockState>,
 }
 
 #[derive(Debug)]
-struct State {
-    agreement: Agreement,
+struct ClusterClockState {
+    agreement: ClusterTimeEstimate,
     /// When the last warning about skew or an unknown cluster time was logged.
-    said: Option<Instant>,
+    output: Option<Instant>,
 }
 
 impl Default for ClusterClock {
@@ -50,33 +50,33 @@ impl Default for ClusterClock {
 impl ClusterClock {
     /// Creates a clock that does not know the cluster time yet.
     pub fn new() -> Self {
-        Self(Arc::new(Shared {
+        Self(Arc::new(ClusterClockInner {
             started: Instant::now(),
-            state: Mutex::new(State {
-                agreement: Agreement::new(wall_ms()),
-                said: None,
+            state: Mutex::new(ClusterClockState {
+                agreement: ClusterTimeEstimate::new(wall_ms()),
+                output: None,
             }),
         }))
     }
 
     /// Records the cluster time from the controller's response, which is 0 if the controller does not know it. Warns if
     /// the local clock differs.
-    pub fn hear(&self, cluster_ms: i64) {
+    pub fn on_message(&self, cluster_ms: i64) {
         let (wall_ms, moment) = (wall_ms(), self.moment());
-        let (cluster_ms, believed_ms) = {
+        let (cluster_ms, trusted_ms) = {
             let mut state = self.0.state.lock();
-            state.agreement.hear(cluster_ms, moment);
+            state.agreement.on_message(cluster_ms, moment);
             let agreement = &state.agreement;
-            (agreement.cluster_ms(moment), agreement.believed_ms(moment))
+            (agreement.cluster_ms(moment), agreement.trusted_ms(moment))
         };
-        let known = cluster_ms.zip(believed_ms);
+        let known = cluster_ms.zip(trusted_ms);
         metrics::gauge!(metric_names::DELETION_CLOCK_KNOWN).set(f64::from(u8::from(known.is_some())));
-        let Some((cluster_ms, believed_ms)) = known else {
+        let Some((cluster_ms, trusted_ms)) = known else {
             if self.0.started.elapsed() >= UNKNOWN_TIME_TIMEOUT && self.may_log() {
                 warn!(
-                    "the controller does not know the cluster's time: fewer than half of the registered brokers \
-                     report their time, or it runs an older release. Until it does, this broker deletes nothing by \
-                     age. Start the brokers that are down, or unregister those that are gone for good"
+                    "the controller cannot determine the cluster time, because fewer than half of the registered \
+                     brokers report their clocks or it runs an older release. Time-based retention is paused on \
+                     this broker. Start the brokers that are down, or unregister those that are permanently lost"
                 );
             }
             return;
@@ -88,20 +88,20 @@ impl ClusterClock {
                 let (this_machine, cluster) = (date(wall_ms), date(cluster_ms));
                 warn!(
                     %this_machine, %cluster, ahead_seconds = ahead_ms / 1000,
-                    "this machine's clock differs from most of the cluster's: {}. Set the clocks (NTP)",
+                    "this machine's clock differs from that of most brokers: {}. Synchronize the clocks (NTP)",
                     consequence(wall_ms, ahead_ms)
                 );
             }
-        } else if cluster_ms.saturating_sub(believed_ms) > NOTABLE_MS {
+        } else if cluster_ms.saturating_sub(trusted_ms) > NOTABLE_MS {
             if self.may_log() {
-                let (cluster, believed) = (date(cluster_ms), date(believed_ms));
+                let (cluster, trusted) = (date(cluster_ms), date(trusted_ms));
                 warn!(
-                    %cluster, %believed,
-                    "the cluster's clocks have leapt ahead of the time that has passed: retention ignores the clock jump until this broker restarts"
+                    %cluster, %trusted,
+                    "the cluster's clocks jumped forward; retention ignores the clock jump until this broker restarts"
                 );
             }
-        } else if self.0.state.lock().said.take().is_some() {
-            info!("this machine's clock and the cluster's agree");
+        } else if self.0.state.lock().output.take().is_some() {
+            info!("this machine's clock matches the cluster time again");
         }
     }
 
@@ -114,9 +114,11 @@ impl ClusterClock {
     /// Rate-limits warnings.
     fn may_log(&self) -> bool {
         let mut state = self.0.state.lock();
-        let may = state.said.is_none_or(|said| said.elapsed() >= WARN_INTERVAL);
+        let may = state
+            .output
+            .is_none_or(|output| output.elapsed() >= WARN_INTERVAL);
         if may {
-            state.said = Some(Instant::now());
+            state.output = Some(Instant::now());
         }
         may
     }
@@ -152,11 +154,11 @@ impl WallClock for ClusterClock {
 /// Describes the effect of the clock skew, for the warning.
 fn consequence(wall_ms: i64, ahead_ms: i64) -> &'static str {
     if ahead_ms > 0 {
-        "records and offsets of groups are deleted by the cluster's time, not by this machine's"
+        "retention of records and group offsets uses the cluster time instead of the local clock"
     } else if wall_ms < agreement::EARLIEST_MS {
-        "it is not set at all, and records and offsets of groups are deleted by the cluster's time"
+        "the local clock is not set, so retention of records and group offsets uses the cluster time"
     } else {
-        "this broker deletes records and offsets of groups that much later"
+        "retention of records and group offsets on this broker is delayed by that amount"
     }
 }
 
@@ -190,7 +192,7 @@ mod tests {
         let clock = ClusterClock::new();
         assert_eq!(clock.now_ms(), None);
         let month_ms = 30 * 24 * 3_600_000;
-        clock.hear(wall_ms() - month_ms);
+        clock.on_message(wall_ms() - month_ms);
         let deletes = clock.now_ms().expect("heard");
         assert!((deletes - (wall_ms() - month_ms)).abs() < 60_000);
         assert!(clock.stamp_ms() > deletes + month_ms / 2);

@@ -12,7 +12,7 @@ use protocol::grpc::v1::AlterConfigsRequest;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout_at};
 
-use super::{ControllerClient, Repeat, Visibility};
+use super::{ControllerClient, MetadataWaitPolicy, RetrySafety};
 
 /// The combined timeout for the controller's response and for this broker to catch up.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -27,7 +27,7 @@ pub(crate) struct MetadataUnconfirmed;
 
 /// Lets concurrent callers share one request to the controller.
 #[derive(Debug, Default)]
-pub(super) struct Barrier {
+pub(super) struct MetadataReadBarrier {
     /// When the last successful request was sent, and the offset that it returned.
     last: Mutex<Option<(Instant, Offset)>>,
     failed_at: parking_lot::Mutex<Option<Instant>>,
@@ -76,8 +76,8 @@ impl ControllerClient {
         let reply = self.call(
             request,
             deadline,
-            Repeat::Harmless,
-            Visibility::Answer,
+            RetrySafety::Harmless,
+            MetadataWaitPolicy::Response,
             async |mut rpc, request| rpc.alter_configs(request).await.map(tonic::Response::into_inner),
         );
         let header = reply.await.ok().and_then(|reply| reply.header);
@@ -87,7 +87,7 @@ impl ControllerClient {
     }
 }
 
-impl Barrier {
+impl MetadataReadBarrier {
     fn fail(&self) -> MetadataUnconfirmed {
         *self.failed_at.lock() = Some(Instant::now());
         MetadataUnconfirmed

@@ -2,17 +2,17 @@
 
 use protocol::ErrorCode;
 
-use super::LocateError;
+use super::LocateControllerError;
 
 /// A failed call to the active controller.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ControllerError {
     /// No active controller was reached before the deadline. The request was not sent.
-    #[error("no active controller could be reached in time: {0}")]
+    #[error("timed out waiting for an active controller: {0}")]
     Unreachable(String),
     /// The request was sent, but the connection failed or the timeout expired before the response arrived. It may have
     /// been applied, or may still be.
-    #[error("no response from the controller ({0}): the request may or may not have been carried out")]
+    #[error("no response from the controller ({0}): the request may or may not have been applied")]
     OutcomeUnknown(String),
     /// The controller applied the request, but the result did not reach this broker's metadata in time.
     #[error("the request was applied, but this broker has not seen the result yet")]
@@ -41,8 +41,8 @@ impl ControllerError {
     }
 }
 
-impl From<LocateError> for ControllerError {
-    fn from(error: LocateError) -> Self {
+impl From<LocateControllerError> for ControllerError {
+    fn from(error: LocateControllerError) -> Self {
         Self::Unreachable(error.to_string())
     }
 }

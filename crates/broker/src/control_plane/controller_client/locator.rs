@@ -32,7 +32,7 @@ const PROBE_SETTLE: Duration = Duration::from_millis(50);
 /// The timeout for connecting to a controller.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The minimum interval between warnings that a controller rejects this node.
-const COMPLAIN_EVERY: Duration = Duration::from_secs(10);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A controller that was reported to be active in `epoch`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,15 +57,15 @@ impl ActiveController {
 
 /// Why no active controller was found.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum LocateError {
+pub enum LocateControllerError {
     /// No responding voter knows an active controller.
     #[error(
-        "no active controller: {answered} of {voters} controllers responded, and none knows a leader{refused}",
+        "no active controller: {responded} of {voters} controllers responded, and none knows a leader{refused}",
         refused = refused.as_ref().map_or_else(String::new, |refused| format!("; {refused}"))
     )]
     NoneActive {
         /// The number of voters that responded.
-        answered: usize,
+        responded: usize,
         /// The number of voters that were probed.
         voters: usize,
         /// One voter's rejection of this node, if any. The others may still accept it.
@@ -94,20 +94,20 @@ pub struct VoterRejection {
 /// Tracks the voters, the connections to them and the last known active controller. Clones share the state.
 #[derive(Clone, Debug)]
 pub struct ControllerLocator {
-    inner: Arc<Inner>,
+    inner: Arc<LocatorInner>,
 }
 
 #[derive(Debug)]
-struct Inner {
+struct LocatorInner {
     identity: Arc<NodeIdentity>,
     /// `controller.quorum.voters`.
     configured: Vec<VoterAddress>,
     notes: Arc<VoterCache>,
-    known: Mutex<Known>,
+    known: Mutex<LocatorState>,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct LocatorState {
     channels: HashMap<String, Channel>,
     active: Option<ActiveController>,
     highest_epoch: LeaderEpoch,
@@ -115,14 +115,14 @@ struct Known {
     reached: HashMap<BrokerId, String>,
     /// The address at which each controller last failed.
     given_up: HashMap<BrokerId, String>,
-    complain_at: Option<Instant>,
+    next_log_at: Option<Instant>,
     /// This broker's internal address, which is sent with each probe.
     own_address: String,
 }
 
-impl Inner {
+impl LocatorInner {
     /// A voter's directly confirmed or configured address, which takes precedence over one that other nodes report.
-    fn address_of(&self, known: &Known, id: BrokerId) -> Option<String> {
+    fn address_of(&self, known: &LocatorState, id: BrokerId) -> Option<String> {
         if let Some(reached) = known.reached.get(&id) {
             return Some(reached.clone());
         }
@@ -150,7 +150,7 @@ impl ControllerLocator {
             address: voter.address.to_string(),
         });
         Self {
-            inner: Arc::new(Inner {
+            inner: Arc::new(LocatorInner {
                 identity,
                 configured: configured.collect(),
                 notes,
@@ -238,7 +238,7 @@ impl ControllerLocator {
     }
 
     /// Returns the known active controller, or else probes the voters.
-    pub async fn find(&self) -> Result<ActiveController, LocateError> {
+    pub async fn find(&self) -> Result<ActiveController, LocateControllerError> {
         match self.known_active() {
             Some(active) => Ok(active),
             None => self.probe_voters().await,
@@ -267,19 +267,19 @@ impl ControllerLocator {
         Ok(channel)
     }
 
-    async fn probe_voters(&self) -> Result<ActiveController, LocateError> {
+    async fn probe_voters(&self) -> Result<ActiveController, LocateControllerError> {
         let voters = self.voters();
         let mut probes: FuturesUnordered<_> = voters.iter().map(|voter| self.probe(voter)).collect();
         let mut until = Instant::now() + PROBE_TIMEOUT;
-        let mut answered = 0;
-        let mut refusals = Vec::new();
+        let mut responded = 0;
+        let mut rejections = Vec::new();
         let mut found = false;
         // The voters that reported themselves as active.
         let mut confirmed = Vec::new();
-        while let Ok(Some((voter, answer))) = timeout_at(until, probes.next()).await {
-            match answer {
+        while let Ok(Some((voter, response))) = timeout_at(until, probes.next()).await {
+            match response {
                 Ok(reply) => {
-                    answered += 1;
+                    responded += 1;
                     // A replaced controller may respond under its successor's id, at another address.
                     let hinted = reply.active_controller.as_ref();
                     let is_active = hinted.is_some_and(|active| active.node_id == voter.id.get());
@@ -298,19 +298,19 @@ impl ControllerLocator {
                         }
                     }
                 }
-                Err(status) if status.code() == Code::FailedPrecondition => refusals.push(VoterRejection {
+                Err(status) if status.code() == Code::FailedPrecondition => rejections.push(VoterRejection {
                     voter: format!("{}@{}", voter.id, voter.address),
                     reason: status.message().to_owned(),
                 }),
                 Err(status) => debug!(voter = %voter.id, %status, "controller probe failed"),
             }
         }
-        if let Some(refusal) = refusals.first() {
-            self.complain(refusal);
+        if let Some(rejection) = rejections.first() {
+            self.should_log(rejection);
         }
         match self.known_active() {
             Some(active) => Ok(active),
-            None => Err(verdict(answered, voters.len(), refusals)),
+            None => Err(verdict(responded, voters.len(), rejections)),
         }
     }
 
@@ -322,13 +322,13 @@ impl ControllerLocator {
     }
 
     /// Logs a rate-limited warning about a voter's rejection.
-    fn complain(&self, refusal: &VoterRejection) {
+    fn should_log(&self, rejection: &VoterRejection) {
         let mut known = self.inner.known.lock();
-        if known.complain_at.is_none_or(|at| at <= Instant::now()) {
-            known.complain_at = Some(Instant::now() + COMPLAIN_EVERY);
+        if known.next_log_at.is_none_or(|at| at <= Instant::now()) {
+            known.next_log_at = Some(Instant::now() + LOG_INTERVAL);
             warn!(
-                voter = refusal.voter,
-                reason = refusal.reason,
+                voter = rejection.voter,
+                reason = rejection.reason,
                 "a controller rejected this node"
             );
         }
@@ -343,25 +343,27 @@ impl ControllerLocator {
             .controller_address
             .clone_from(&self.inner.known.lock().own_address);
         let request = ProbeRequest { hello: Some(hello) };
-        let answer = match self.channel(&voter.address) {
+        let response = match self.channel(&voter.address) {
             Ok(channel) => NodeClient::new(channel)
                 .probe(request)
                 .await
                 .map(tonic::Response::into_inner),
             Err(error) => Err(tonic::Status::invalid_argument(error.to_string())),
         };
-        (voter, answer)
+        (voter, response)
     }
 }
 
 /// The error for a probe round that found no active controller.
-fn verdict(answered: usize, voters: usize, mut refusals: Vec<VoterRejection>) -> LocateError {
-    let is_majority = refusals.len() > voters / 2;
-    let refused = (!refusals.is_empty()).then(|| refusals.swap_remove(0));
+fn verdict(responded: usize, voters: usize, mut rejections: Vec<VoterRejection>) -> LocateControllerError {
+    let is_majority = rejections.len() > voters / 2;
+    let refused = (!rejections.is_empty()).then(|| rejections.swap_remove(0));
     match refused {
-        Some(VoterRejection { voter, reason }) if is_majority => LocateError::Refused { voter, reason },
-        refused => LocateError::NoneActive {
-            answered,
+        Some(VoterRejection { voter, reason }) if is_majority => {
+            LocateControllerError::Refused { voter, reason }
+        }
+        refused => LocateControllerError::NoneActive {
+            responded,
             voters,
             refused,
         },
@@ -394,13 +396,13 @@ mod tests {
     }
 
     #[test]
-    fn only_a_majority_refuses_for_good() {
-        let refusals = |count: usize| {
-            let refusal = VoterRejection {
+    fn only_a_majority_rejects_for_good() {
+        let rejections = |count: usize| {
+            let rejection = VoterRejection {
                 voter: "102@h:1".to_owned(),
                 reason: "another cluster".to_owned(),
             };
-            vec![refusal; count]
+            vec![rejection; count]
         };
         for (voters, refused, is_final) in [
             (1, 1, true),
@@ -409,9 +411,9 @@ mod tests {
             (4, 2, false),
             (5, 3, true),
         ] {
-            let error = verdict(0, voters, refusals(refused));
+            let error = verdict(0, voters, rejections(refused));
             assert_eq!(
-                matches!(error, LocateError::Refused { .. }),
+                matches!(error, LocateControllerError::Refused { .. }),
                 is_final,
                 "{refused} of {voters}"
             );
@@ -421,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn a_controller_is_where_it_answered_itself() {
+    fn a_controller_is_where_it_responded_itself() {
         let identity = NodeIdentity::new(BrokerId(1), DirectoryId::random(), IncarnationId::random(), None);
         let locator = ControllerLocator::new(Arc::new(identity), vec![voter(101), voter(102)]);
         let active = |told: &ControllerAddress| {
@@ -460,8 +462,8 @@ mod tests {
         });
         locator.learn_voters(&told);
         locator.learn_voters(&[]);
-        let asked: Vec<_> = locator.voters().into_iter().map(|voter| voter.address).collect();
-        assert_eq!(asked, ["file:102", "told:104", "file:101"]);
+        let requested: Vec<_> = locator.voters().into_iter().map(|voter| voter.address).collect();
+        assert_eq!(requested, ["file:102", "told:104", "file:101"]);
     }
 
     #[test]

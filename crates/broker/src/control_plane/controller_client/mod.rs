@@ -34,7 +34,7 @@ use tracing::debug;
 
 pub(crate) use barrier::MetadataUnconfirmed;
 pub use error::ControllerError;
-pub use locator::{ActiveController, ControllerLocator, LocateError, VoterRejection};
+pub use locator::{ActiveController, ControllerLocator, LocateControllerError, VoterRejection};
 pub use voter_notes::{VoterAddress, VoterCache};
 
 use crate::control_plane::session::ImageStore;
@@ -47,7 +47,7 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_millis(200);
 
 /// Whether a request may be retried even though the first attempt may have been applied.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Repeat {
+enum RetrySafety {
     /// The request is idempotent.
     Harmless,
     /// The request is not idempotent.
@@ -56,15 +56,15 @@ enum Repeat {
 
 /// Whether the caller waits until the result is visible in this broker's metadata.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Visibility {
+enum MetadataWaitPolicy {
     /// Return as soon as the response arrives.
-    Answer,
+    Response,
     /// Wait until this broker's image has reached the response's committed offset.
     OwnImage,
 }
 
 /// Replies that begin with a header.
-trait Reply {
+trait ControllerResponse {
     fn header(&self) -> Option<&ControllerReplyHeader>;
 }
 
@@ -73,7 +73,7 @@ trait Reply {
 pub struct ControllerClient {
     locator: ControllerLocator,
     images: ImageStore,
-    barrier: Arc<barrier::Barrier>,
+    barrier: Arc<barrier::MetadataReadBarrier>,
 }
 
 macro_rules! calls {
@@ -89,8 +89,8 @@ macro_rules! calls {
                     self.call(
                         request,
                         deadline,
-                        Repeat::$repeat,
-                        Visibility::$visibility,
+                        RetrySafety::$repeat,
+                        MetadataWaitPolicy::$visibility,
                         async |mut rpc, request| {
                             rpc.$name(request).await.map(tonic::Response::into_inner)
                         },
@@ -100,7 +100,7 @@ macro_rules! calls {
             )*
         }
 
-        $(impl Reply for $reply {
+        $(impl ControllerResponse for $reply {
             fn header(&self) -> Option<&ControllerReplyHeader> {
                 self.header.as_ref()
             }
@@ -124,15 +124,15 @@ calls! {
     /// Starts or cancels reassignments. One that is already running is not started again.
     alter_partition_reassignments(AlterPartitionReassignmentsRequest) -> AlterPartitionReassignmentsReply, Harmless, OwnImage;
     /// Proposes ISR changes. This is a compare-and-set, so a duplicate has no effect.
-    alter_partitions(AlterPartitionsRequest) -> AlterPartitionsReply, Harmless, Answer;
+    alter_partitions(AlterPartitionsRequest) -> AlterPartitionsReply, Harmless, Response;
     /// Reports which log directories hold which replicas. Idempotent.
-    assign_directories(AssignDirectoriesRequest) -> AssignDirectoriesReply, Harmless, Answer;
+    assign_directories(AssignDirectoriesRequest) -> AssignDirectoriesReply, Harmless, Response;
     /// Allocates a block of producer ids. A block whose response was lost is never used.
-    allocate_producer_ids(AllocateProducerIdsRequest) -> AllocateProducerIdsReply, Harmless, Answer;
+    allocate_producer_ids(AllocateProducerIdsRequest) -> AllocateProducerIdsReply, Harmless, Response;
     /// Starts or stops draining a broker. Idempotent.
     drain_broker(DrainBrokerRequest) -> DrainBrokerReply, Harmless, OwnImage;
     /// Describes the balancer's automatic reassignments. Read-only.
-    describe_balance(DescribeBalanceRequest) -> DescribeBalanceReply, Harmless, Answer;
+    describe_balance(DescribeBalanceRequest) -> DescribeBalanceReply, Harmless, Response;
     /// Removes the registration of a broker that will not return.
     unregister_broker(UnregisterBrokerRequest) -> UnregisterBrokerReply, Never, OwnImage;
     /// Finalizes feature levels. Idempotent.
@@ -146,14 +146,14 @@ calls! {
     /// Sets and removes quotas. Idempotent.
     alter_client_quotas(AlterClientQuotasRequest) -> AlterClientQuotasReply, Harmless, OwnImage;
     /// Adds a controller to the quorum. Idempotent.
-    add_voter(AddVoterRequest) -> AddVoterReply, Harmless, Answer;
+    add_voter(AddVoterRequest) -> AddVoterReply, Harmless, Response;
     /// Removes a controller from the quorum. It is not retried, because a second attempt would report an unknown voter.
-    remove_voter(RemoveVoterRequest) -> RemoveVoterReply, Never, Answer;
+    remove_voter(RemoveVoterRequest) -> RemoveVoterReply, Never, Response;
     /// Describes the quorum. Read-only.
-    describe_quorum(DescribeQuorumRequest) -> DescribeQuorumReply, Harmless, Answer;
+    describe_quorum(DescribeQuorumRequest) -> DescribeQuorumReply, Harmless, Response;
 }
 
-impl Reply for PrepareShutdownReply {
+impl ControllerResponse for PrepareShutdownReply {
     fn header(&self) -> Option<&ControllerReplyHeader> {
         self.header.as_ref()
     }
@@ -169,8 +169,8 @@ impl ControllerClient {
         self.call(
             request,
             deadline,
-            Repeat::Harmless,
-            Visibility::Answer,
+            RetrySafety::Harmless,
+            MetadataWaitPolicy::Response,
             async |mut rpc, request| match rpc.prepare_shutdown(request).await {
                 Err(status) if status.code() == tonic::Code::Unimplemented => Ok(PrepareShutdownReply {
                     header: Some(ControllerReplyHeader {
@@ -198,12 +198,12 @@ impl ControllerClient {
         self.locator.known_active()
     }
 
-    async fn call<Q: Clone, R: Reply>(
+    async fn call<Q: Clone, R: ControllerResponse>(
         &self,
         request: Q,
         deadline: Instant,
-        repeat: Repeat,
-        visibility: Visibility,
+        repeat: RetrySafety,
+        visibility: MetadataWaitPolicy,
         send: impl AsyncFn(ControllerRpc<Channel>, Q) -> Result<R, tonic::Status>,
     ) -> Result<R, ControllerError> {
         let mut pause = RETRY_PAUSE;
@@ -231,29 +231,29 @@ impl ControllerClient {
             match timeout_at(deadline, send(rpc, request.clone())).await {
                 Err(_) => {
                     return Err(ControllerError::OutcomeUnknown(format!(
-                        "controller {} did not answer in time",
+                        "the request to controller {} timed out",
                         active.id
                     )));
                 }
                 Ok(Err(status)) => {
                     self.locator.forget(&active);
                     debug!(controller = %active.id, %status, "call to the controller failed");
-                    if repeat == Repeat::Never && !nothing_was_sent(&status) {
+                    if repeat == RetrySafety::Never && !nothing_was_sent(&status) {
                         return Err(ControllerError::OutcomeUnknown(status.message().to_owned()));
                     }
                     status.message().clone_into(&mut why);
                     rest(&mut pause, deadline).await;
                 }
-                Ok(Ok(reply)) => match self.judge(&reply, &active)? {
-                    Verdict::Done(offset) => {
-                        if visibility == Visibility::OwnImage
+                Ok(Ok(reply)) => match self.validate(&reply, &active)? {
+                    RetryDecision::Done(offset) => {
+                        if visibility == MetadataWaitPolicy::OwnImage
                             && self.images.wait_for_offset(offset, deadline).await.is_err()
                         {
                             return Err(ControllerError::NotSeenYet);
                         }
                         return Ok(reply);
                     }
-                    Verdict::AskAgain => {
+                    RetryDecision::AskAgain => {
                         why = format!("controller {} is no longer active", active.id);
                         rest(&mut pause, deadline).await;
                     }
@@ -264,23 +264,27 @@ impl ControllerClient {
     }
 
     /// Interprets a reply's header: success at an offset, a rejection, or a controller that is not active.
-    fn judge(&self, reply: &impl Reply, asked: &ActiveController) -> Result<Verdict, ControllerError> {
+    fn validate(
+        &self,
+        reply: &impl ControllerResponse,
+        requested: &ActiveController,
+    ) -> Result<RetryDecision, ControllerError> {
         let header = reply
             .header()
-            .ok_or_else(|| ControllerError::Malformed(String::from("a reply without a header")))?;
+            .ok_or_else(|| ControllerError::Malformed(String::from("the response has no header")))?;
         let error = header.error.clone().unwrap_or_default();
         let code = i16::try_from(error.code)
             .ok()
             .and_then(ErrorCode::from_code)
             .unwrap_or(ErrorCode::UnknownServerError);
         match code {
-            ErrorCode::None => Ok(Verdict::Done(Offset(header.committed_offset))),
+            ErrorCode::None => Ok(RetryDecision::Done(Offset(header.committed_offset))),
             ErrorCode::NotController => {
-                self.locator.forget(asked);
+                self.locator.forget(requested);
                 if let Some(active) = &header.active {
                     self.locator.learn(active);
                 }
-                Ok(Verdict::AskAgain)
+                Ok(RetryDecision::AskAgain)
             }
             code => Err(ControllerError::Refused {
                 code,
@@ -290,7 +294,7 @@ impl ControllerClient {
     }
 }
 
-enum Verdict {
+enum RetryDecision {
     Done(Offset),
     AskAgain,
 }

@@ -24,20 +24,20 @@ const FILE_BYTES: usize = 4096;
 
 /// The files of all log directories.
 #[derive(Debug, Default)]
-pub(super) struct AcceptedRecovery {
+pub(super) struct AcceptedQuorumRecovery {
     files: Vec<PathBuf>,
-    vote: Mutex<Option<Vote>>,
+    vote: Mutex<Option<RecoveryVote>>,
     /// Held during a write, so that readers of `vote` never wait for a disk.
     writing: Mutex<()>,
 }
 
 #[derive(Debug)]
-struct Vote {
+struct RecoveryVote {
     recovery: Offset,
     replaces: Vec<Offset>,
 }
 
-impl Vote {
+impl RecoveryVote {
     fn parse(text: &str) -> Option<Self> {
         let offsets = text.strip_prefix(PREFIX)?.lines().next()?.split(',');
         let mut offsets = offsets.map(|offset| offset.parse().ok().map(Offset));
@@ -53,13 +53,13 @@ impl Vote {
     }
 }
 
-impl AcceptedRecovery {
+impl AcceptedQuorumRecovery {
     /// Reads the first file that is intact. Blocking.
     pub(super) fn read(directories: &[PathBuf]) -> Self {
         let files: Vec<PathBuf> = directories.iter().map(|directory| directory.join(FILE)).collect();
         let vote = files
             .iter()
-            .find_map(|file| Vote::parse(&std::fs::read_to_string(file).ok()?));
+            .find_map(|file| RecoveryVote::parse(&std::fs::read_to_string(file).ok()?));
         Self {
             files,
             vote: Mutex::new(vote),
@@ -99,7 +99,7 @@ impl AcceptedRecovery {
         // One directory is enough: a failed disk must not block the recovery.
         let written = self.files.iter().map(|file| overwrite(file, &text));
         written.reduce(Result::or).unwrap_or(Ok(()))?;
-        *self.vote.lock() = Some(Vote { recovery, replaces });
+        *self.vote.lock() = Some(RecoveryVote { recovery, replaces });
         Ok(true)
     }
 
@@ -108,7 +108,7 @@ impl AcceptedRecovery {
         let _writing = self.writing.lock();
         for file in self.files.iter().filter(|file| !file.exists()) {
             if let Err(error) = overwrite(file, "") {
-                tracing::debug!(file = %file.display(), %error, "the file could not be created; retrying");
+                tracing::debug!(file = %file.display(), %error, "failed to create the quorum recovery marker file; retrying");
             }
         }
     }
@@ -119,7 +119,7 @@ impl AcceptedRecovery {
         if self.get().is_some() && !self.replaces(image) {
             for file in &self.files {
                 if let Err(error) = overwrite(file, "") {
-                    tracing::warn!(file = %file.display(), %error, "the file could not be cleared");
+                    tracing::warn!(file = %file.display(), %error, "failed to clear the quorum recovery marker file");
                 }
             }
             *self.vote.lock() = None;
@@ -137,7 +137,7 @@ fn overwrite(path: &Path, text: &str) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use metadata::Recovery;
+    use metadata::QuorumRecoveryMark;
     use protocol::LeaderEpoch;
 
     use super::*;
@@ -147,7 +147,7 @@ mod tests {
 
     fn recovered(start: Offset) -> ClusterImage {
         let mut image = ClusterImage::default();
-        image.recoveries.push(Recovery {
+        image.recoveries.push(QuorumRecoveryMark {
             base: Offset(1),
             base_epoch: LeaderEpoch(1),
             start,
@@ -159,7 +159,7 @@ mod tests {
     #[test]
     fn competing_and_replaced_quorums_are_rejected_after_a_restart_too() {
         let dir = tempfile::tempdir().unwrap();
-        let restarted = || AcceptedRecovery::read(&[dir.path().to_owned()]);
+        let restarted = || AcceptedQuorumRecovery::read(&[dir.path().to_owned()]);
         restarted().reserve_space();
         let inode = || std::os::unix::fs::MetadataExt::ino(&dir.path().join(FILE).metadata().unwrap());
         let reserved = inode();

@@ -18,8 +18,8 @@ pub(super) struct ReadyImage {
 
 /// Applies the newest ready image until stopped. If several arrive while one is being applied, only the last is used.
 /// Whole images are compared, so nothing is lost.
-pub(super) async fn apply_images(standing: Arc<SessionState>, images: ImageStore, stop: CancellationToken) {
-    let mut ready = standing.ready.subscribe();
+pub(super) async fn apply_images(status: Arc<SessionState>, images: ImageStore, stop: CancellationToken) {
+    let mut ready = status.ready.subscribe();
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
@@ -27,11 +27,11 @@ pub(super) async fn apply_images(standing: Arc<SessionState>, images: ImageStore
         }
         let (older, image);
         let applying = {
-            let Some(begun) = standing.begin(&mut ready, images.current()) else {
+            let Some(begun) = status.begin(&mut ready, images.current()) else {
                 continue;
             };
             (older, image) = (Arc::clone(&begun.older), Arc::clone(&begun.image));
-            standing
+            status
                 .consumer
                 .apply_image(&older, Arc::clone(&image), begun.epoch)
         };

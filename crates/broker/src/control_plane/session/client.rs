@@ -21,9 +21,13 @@ use super::applier::{ReadyImage, apply_images};
 use super::lease::watch_lease;
 use super::shared_state::SessionState;
 use super::size_reports::ReportedSizes;
-use super::state_machine::{Memory, SessionEnd, SessionProtocol, SessionRefused, Step};
-use super::{ImageConsumer, ImageStore, Introduction, MetadataStore, SessionStatus, SessionTimings};
-use crate::control_plane::controller_client::{ActiveController, ControllerLocator, LocateError};
+use super::state_machine::{
+    MetadataLogView, RegistrationRejected, SessionAction, SessionEndReason, SessionProtocol,
+};
+use super::{
+    BrokerRegistrationInfo, ImageConsumer, ImageStore, MetadataStore, SessionStatus, SessionTimings,
+};
+use crate::control_plane::controller_client::{ActiveController, ControllerLocator, LocateControllerError};
 use crate::control_plane::identity::NodeIdentity;
 
 /// The maximum size of a message from a controller. A snapshot's entries are much smaller.
@@ -35,7 +39,7 @@ const OUTBOUND: usize = 16;
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(100);
 /// How often an unreachable quorum is logged.
-const COMPLAIN_EVERY: Duration = Duration::from_secs(5);
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
 /// The pause after a quorum was rejected. `ottla quorum recover` listens for longer than this.
 const REJECTED_PAUSE: Duration = Duration::from_secs(1);
 /// How often the reason for the rejection is logged.
@@ -48,7 +52,7 @@ const LEAVE_WITHOUT_SESSION: Duration = Duration::from_secs(1);
 pub struct SessionHandle {
     status: watch::Receiver<SessionStatus>,
     want_shutdown: watch::Sender<bool>,
-    client: JoinHandle<Result<(), SessionRefused>>,
+    client: JoinHandle<Result<(), RegistrationRejected>>,
 }
 
 impl SessionHandle {
@@ -86,7 +90,7 @@ impl SessionHandle {
 
     /// Waits for the session to end. Returns `Ok` after a requested stop, and otherwise the reason why this broker must
     /// stop.
-    pub async fn ended(&mut self) -> Result<(), SessionRefused> {
+    pub async fn ended(&mut self) -> Result<(), RegistrationRejected> {
         match (&mut self.client).await {
             Ok(result) => result,
             Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
@@ -96,11 +100,11 @@ impl SessionHandle {
 }
 
 /// The inputs for starting a session.
-pub struct SessionParts {
+pub struct SessionDependencies {
     /// This node's identity.
     pub identity: Arc<NodeIdentity>,
     /// The registration data for the controller.
-    pub introduction: Introduction,
+    pub introduction: BrokerRegistrationInfo,
     /// The session's intervals and timeouts.
     pub timings: SessionTimings,
     /// Finds the active controller.
@@ -115,7 +119,7 @@ pub struct SessionParts {
     pub store: Arc<MetadataStore>,
 }
 
-impl std::fmt::Debug for SessionParts {
+impl std::fmt::Debug for SessionDependencies {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("SessionParts")
             .field("introduction", &self.introduction)
@@ -125,8 +129,8 @@ impl std::fmt::Debug for SessionParts {
 }
 
 /// Opens the session and keeps it open until `stop` is cancelled or the broker is permanently rejected.
-pub fn start(parts: SessionParts, stop: CancellationToken) -> SessionHandle {
-    let SessionParts {
+pub fn start(parts: SessionDependencies, stop: CancellationToken) -> SessionHandle {
+    let SessionDependencies {
         identity,
         introduction,
         timings,
@@ -136,20 +140,20 @@ pub fn start(parts: SessionParts, stop: CancellationToken) -> SessionHandle {
         broker_epoch,
         store,
     } = parts;
-    let standing = Arc::new(SessionState::new(consumer));
+    let shared = Arc::new(SessionState::new(consumer));
     let want_shutdown = watch::Sender::new(false);
-    let status = standing.status.subscribe();
-    tokio::spawn(apply_images(Arc::clone(&standing), images.clone(), stop.clone()));
-    tokio::spawn(watch_lease(Arc::clone(&standing), timings.timeout, stop.clone()));
+    let status = shared.status.subscribe();
+    tokio::spawn(apply_images(Arc::clone(&shared), images.clone(), stop.clone()));
+    tokio::spawn(watch_lease(Arc::clone(&shared), timings.timeout, stop.clone()));
     locator.announce(&introduction.internal_address);
-    let client = Client {
-        memory: Memory::new(identity.node_id(), store),
+    let client = ControllerSessionClient {
+        memory: MetadataLogView::new(identity.node_id(), store),
         identity,
         introduction,
         timings,
         locator,
         images,
-        standing,
+        shared,
         broker_epoch,
         want_shutdown: want_shutdown.subscribe(),
         stop,
@@ -161,51 +165,49 @@ pub fn start(parts: SessionParts, stop: CancellationToken) -> SessionHandle {
     }
 }
 
-struct Client {
+struct ControllerSessionClient {
     identity: Arc<NodeIdentity>,
-    introduction: Introduction,
+    introduction: BrokerRegistrationInfo,
     timings: SessionTimings,
     locator: ControllerLocator,
     images: ImageStore,
-    standing: Arc<SessionState>,
+    shared: Arc<SessionState>,
     broker_epoch: watch::Sender<Option<BrokerEpoch>>,
     want_shutdown: watch::Receiver<bool>,
-    memory: Memory,
+    memory: MetadataLogView,
     stop: CancellationToken,
 }
 
 /// How an attempt at a session ended.
-enum Attempt {
+enum SessionAttemptOutcome {
     Stopped,
     /// The session ended. If `after_registration` is set, the controller was reached and the retry backoff is reset.
     Ended {
-        end: SessionEnd,
+        end: SessionEndReason,
         after_registration: bool,
     },
-    NotFound(LocateError),
+    NotFound(LocateControllerError),
 }
 
-impl Client {
-    async fn run(mut self) -> Result<(), SessionRefused> {
+impl ControllerSessionClient {
+    async fn run(mut self) -> Result<(), RegistrationRejected> {
         let mut pause = RETRY_PAUSE;
-        let mut complain_at = Instant::now() + COMPLAIN_EVERY;
+        let mut next_log_at = Instant::now() + LOG_INTERVAL;
         let mut taken_since = None;
         let mut log_rejection_at = Instant::now();
         loop {
             let stop = self.stop.clone();
             let attempt = tokio::select! {
-                () = stop.cancelled() => Attempt::Stopped,
+                () = stop.cancelled() => SessionAttemptOutcome::Stopped,
                 attempt = self.attempt() => attempt,
             };
-            self.standing
-                .status
-                .send_modify(|status| status.registered = false);
+            self.shared.status.send_modify(|status| status.registered = false);
             if let Some(reason) = self.foreign_quorum(&attempt) {
                 if Instant::now() >= log_rejection_at {
                     log_rejection_at = Instant::now() + LOG_REJECTION_EVERY;
                     error!(
                         reason,
-                        "this broker does not follow the quorum; it stays up and is not ready"
+                        "this broker rejects the controller quorum's metadata; it keeps running but is not ready"
                     );
                 }
                 self.forget_quorum();
@@ -219,49 +221,53 @@ impl Client {
                 continue;
             }
             let why = match attempt {
-                Attempt::Stopped => return Ok(()),
-                Attempt::NotFound(LocateError::Refused { voter, reason }) => {
-                    return Err(SessionRefused::ByController(format!("{voter}: {reason}")));
+                SessionAttemptOutcome::Stopped => return Ok(()),
+                SessionAttemptOutcome::NotFound(LocateControllerError::Refused { voter, reason }) => {
+                    return Err(RegistrationRejected::ByController(format!("{voter}: {reason}")));
                 }
-                Attempt::NotFound(error @ LocateError::NoneActive { .. }) => error.to_string(),
-                Attempt::Ended {
+                SessionAttemptOutcome::NotFound(error @ LocateControllerError::NoneActive { .. }) => {
+                    error.to_string()
+                }
+                SessionAttemptOutcome::Ended {
                     end,
                     after_registration,
                 } => {
                     if after_registration {
                         taken_since = None;
                         pause = RETRY_PAUSE;
-                        complain_at = Instant::now() + COMPLAIN_EVERY;
+                        next_log_at = Instant::now() + LOG_INTERVAL;
                     }
                     match end {
-                        SessionEnd::Refused(refused) => return Err(refused),
-                        SessionEnd::VouchedFor => continue,
-                        SessionEnd::Fenced => {
+                        SessionEndReason::Refused(refused) => return Err(refused),
+                        SessionEndReason::VouchedFor => continue,
+                        SessionEndReason::Fenced => {
                             warn!(
                                 "the controller fenced this broker: resigning leaderships and registering again"
                             );
-                            self.standing.resign();
+                            self.shared.resign();
                             String::from("fenced")
                         }
-                        SessionEnd::NotActive(_) => String::from("the controller is not the active one"),
-                        SessionEnd::OlderController { found, highest } => {
-                            format!("a controller of epoch {found} is older than epoch {highest}")
+                        SessionEndReason::NotActive(_) => {
+                            String::from("the controller is not the active one")
                         }
-                        SessionEnd::Broken(why) => why,
-                        SessionEnd::Taken(why) => {
+                        SessionEndReason::OlderController { found, highest } => {
+                            format!("the controller's epoch {found} is older than the known epoch {highest}")
+                        }
+                        SessionEndReason::Broken(why) => why,
+                        SessionEndReason::Taken(why) => {
                             // This broker's previous session expires within the session timeout. If the id is still
                             // taken after twice that time, another process is using it.
                             let since = *taken_since.get_or_insert_with(Instant::now);
                             if since.elapsed() > self.timings.timeout * 2 {
-                                return Err(SessionRefused::ByController(why));
+                                return Err(RegistrationRejected::ByController(why));
                             }
                             why
                         }
                     }
                 }
             };
-            if Instant::now() >= complain_at {
-                complain_at = Instant::now() + COMPLAIN_EVERY;
+            if Instant::now() >= next_log_at {
+                next_log_at = Instant::now() + LOG_INTERVAL;
                 warn!(reason = %why, "no session with the controllers; retrying");
             }
             tokio::select! {
@@ -274,9 +280,9 @@ impl Client {
 
     /// Why the quorum is not this broker's, if the broker has metadata that a recovery may need. A broker without any exits
     /// instead, because it is merely misconfigured.
-    fn foreign_quorum(&self, attempt: &Attempt) -> Option<String> {
-        if let Attempt::Ended {
-            end: SessionEnd::Refused(SessionRefused::Replaced(replaced)),
+    fn foreign_quorum(&self, attempt: &SessionAttemptOutcome) -> Option<String> {
+        if let SessionAttemptOutcome::Ended {
+            end: SessionEndReason::Refused(RegistrationRejected::Replaced(replaced)),
             ..
         } = attempt
         {
@@ -284,11 +290,14 @@ impl Client {
         }
         self.memory.store.position()?;
         match attempt {
-            Attempt::NotFound(error @ LocateError::Refused { .. }) => Some(error.to_string()),
-            Attempt::Ended {
+            SessionAttemptOutcome::NotFound(error @ LocateControllerError::Refused { .. }) => {
+                Some(error.to_string())
+            }
+            SessionAttemptOutcome::Ended {
                 end:
-                    SessionEnd::Refused(
-                        refused @ (SessionRefused::ForeignMetadata(_) | SessionRefused::OtherCluster { .. }),
+                    SessionEndReason::Refused(
+                        refused @ (RegistrationRejected::ForeignMetadata(_)
+                        | RegistrationRejected::OtherCluster { .. }),
                     ),
                 ..
             } => Some(refused.to_string()),
@@ -299,45 +308,45 @@ impl Client {
     /// Drops everything that was learned from a rejected quorum, including its epoch. The next quorum is verified from its first
     /// entry on, as after a restart.
     fn forget_quorum(&mut self) {
-        if !self.standing.status.borrow().rejects_quorum {
-            self.standing.resign();
-            self.standing
+        if !self.shared.status.borrow().rejects_quorum {
+            self.shared.resign();
+            self.shared
                 .status
                 .send_modify(|status| status.rejects_quorum = true);
         }
-        self.memory = Memory::new(self.identity.node_id(), Arc::clone(&self.memory.store));
+        self.memory = MetadataLogView::new(self.identity.node_id(), Arc::clone(&self.memory.store));
         self.locator.reset();
     }
 
     /// Finds the active controller and holds one session with it.
-    async fn attempt(&mut self) -> Attempt {
+    async fn attempt(&mut self) -> SessionAttemptOutcome {
         let active = match self.locator.find().await {
             Ok(active) => active,
-            Err(error) => return Attempt::NotFound(error),
+            Err(error) => return SessionAttemptOutcome::NotFound(error),
         };
         let opened = Instant::now();
         let (outbound, inbound) = match self.open(&active).await {
             Ok(stream) => stream,
             Err(end) => {
                 self.locator.forget(&active);
-                return Attempt::Ended {
+                return SessionAttemptOutcome::Ended {
                     end,
                     after_registration: false,
                 };
             }
         };
-        let (end, after_registration) = self.converse(&active, opened, outbound, inbound).await;
-        if !matches!(end, SessionEnd::Fenced | SessionEnd::VouchedFor) {
+        let (end, after_registration) = self.run_session(&active, opened, outbound, inbound).await;
+        if !matches!(end, SessionEndReason::Fenced | SessionEndReason::VouchedFor) {
             self.locator.forget(&active);
         }
         let end = match end {
-            SessionEnd::Refused(refused) => self.confirm(&active, refused).await,
+            SessionEndReason::Refused(refused) => self.confirm(&active, refused).await,
             end => end,
         };
-        if let SessionEnd::NotActive(Some(hint)) = &end {
+        if let SessionEndReason::NotActive(Some(hint)) = &end {
             self.locator.learn(hint);
         }
-        Attempt::Ended {
+        SessionAttemptOutcome::Ended {
             end,
             after_registration,
         }
@@ -346,23 +355,26 @@ impl Client {
     /// Confirms a rejection. It counts as the quorum's if the voters still name the rejecting controller as active, or
     /// reject this broker themselves. A single controller may be an unrelated node at a voter's address, or restored
     /// from a backup.
-    async fn confirm(&self, active: &ActiveController, refused: SessionRefused) -> SessionEnd {
+    async fn confirm(&self, active: &ActiveController, refused: RegistrationRejected) -> SessionEndReason {
         match self.locator.find().await {
             Ok(found) if found.id != active.id => {}
-            Ok(_) | Err(LocateError::Refused { .. }) => return SessionEnd::Refused(refused),
-            Err(LocateError::NoneActive { .. }) => {}
+            Ok(_) | Err(LocateControllerError::Refused { .. }) => return SessionEndReason::Refused(refused),
+            Err(LocateControllerError::NoneActive { .. }) => {}
         }
-        SessionEnd::Broken(format!("controller {} alone says: {refused}", active.id))
+        SessionEndReason::Broken(format!(
+            "only controller {} rejected this broker: {refused}",
+            active.id
+        ))
     }
 
     async fn open(
         &self,
         active: &ActiveController,
-    ) -> Result<(mpsc::Sender<BrokerMessage>, Streaming<ControllerMessage>), SessionEnd> {
+    ) -> Result<(mpsc::Sender<BrokerMessage>, Streaming<ControllerMessage>), SessionEndReason> {
         let channel = self
             .locator
             .channel(&active.address)
-            .map_err(|error| SessionEnd::Broken(format!("{}: {error}", active.address)))?;
+            .map_err(|error| SessionEndReason::Broken(format!("{}: {error}", active.address)))?;
         let (outbound, messages) = mpsc::channel(OUTBOUND);
         let register = BrokerMessage {
             message: Some(FromBroker::Register(self.register(active))),
@@ -372,8 +384,8 @@ impl Client {
         match timeout(self.timings.timeout, rpc.session(ReceiverStream::new(messages))).await {
             Ok(Ok(response)) => Ok((outbound, response.into_inner())),
             Ok(Err(status)) => Err(end_of(&status)),
-            Err(_) => Err(SessionEnd::Broken(format!(
-                "controller {} did not open a session in time",
+            Err(_) => Err(SessionEndReason::Broken(format!(
+                "timed out opening a session with controller {}",
                 active.id
             ))),
         }
@@ -411,100 +423,100 @@ impl Client {
                 .collect(),
             log_dir_runs: introduction.log_dir_runs.clone(),
             // Zero means no limit, so a broker without capacity reports one.
-            max_replicas: introduction.max_replicas.map_or(0, |most| most.max(1)),
+            max_replicas: introduction.max_replicas.map_or(0, |limit| limit.max(1)),
         }
     }
 
     /// Runs one session until it ends, receiving messages and sending heartbeats. Also returns whether the broker
     /// registered. `opened` precedes the sending of the registration.
-    async fn converse(
+    async fn run_session(
         &mut self,
         active: &ActiveController,
         opened: Instant,
         outbound: mpsc::Sender<BrokerMessage>,
         mut inbound: Streaming<ControllerMessage>,
-    ) -> (SessionEnd, bool) {
-        let mut conversation = SessionProtocol::new(&mut self.memory);
+    ) -> (SessionEndReason, bool) {
+        let mut session_protocol = SessionProtocol::new(&mut self.memory);
         let mut applied = self.images.subscribe();
-        let mut failures = self.standing.consumer.failures();
-        let mut resignations = self.standing.resignations.subscribe();
+        let mut failures = self.shared.consumer.failures();
+        let mut resignations = self.shared.resignations.subscribe();
         let mut heartbeat = interval(self.timings.heartbeat);
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // Every heartbeat gets a response, so silence means that the controller is down or unreachable.
         let silence = (self.timings.timeout / 2).max(self.timings.heartbeat * 2);
-        let mut heard = Instant::now();
+        let mut received = Instant::now();
         // The reported voters, held back until the quorum is verified.
         let mut voters: Option<Vec<QuorumVoter>> = None;
         let mut sizes = ReportedSizes::default();
         loop {
-            if conversation.is_trusted()
+            if session_protocol.is_trusted()
                 && let Some(voters) = voters.take()
             {
                 self.locator.learn_voters(&voters);
             }
             let heartbeat_due = tokio::select! {
                 _ = resignations.changed() => {
-                    let end = SessionEnd::Broken(String::from("the lease has expired"));
-                    return (end, conversation.epoch().is_some());
+                    let end = SessionEndReason::Broken(String::from("the controller session has timed out"));
+                    return (end, session_protocol.epoch().is_some());
                 }
-                () = sleep_until(heard + silence) => {
-                    let end = SessionEnd::Broken(format!("controller {} fell silent", active.id));
-                    return (end, conversation.epoch().is_some());
+                () = sleep_until(received + silence) => {
+                    let end = SessionEndReason::Broken(format!("controller {} stopped responding", active.id));
+                    return (end, session_protocol.epoch().is_some());
                 }
                 message = inbound.message() => {
-                    heard = Instant::now();
+                    received = Instant::now();
                     let step = match message {
-                        Ok(Some(message)) => conversation.on_message(message),
-                        Ok(None) => Err(SessionEnd::Broken(format!(
+                        Ok(Some(message)) => session_protocol.on_message(message),
+                        Ok(None) => Err(SessionEndReason::Broken(format!(
                             "controller {} closed the session", active.id
                         ))),
                         Err(status) => Err(end_of(&status)),
                     };
                     match step {
-                        Err(end) => return (end, conversation.epoch().is_some()),
-                        Ok(Step::Nothing) => false,
-                        Ok(Step::VouchedFor) => return (SessionEnd::VouchedFor, false),
-                        Ok(Step::Registered { epoch, cluster_id }) => {
+                        Err(end) => return (end, session_protocol.epoch().is_some()),
+                        Ok(SessionAction::Nothing) => false,
+                        Ok(SessionAction::VouchedFor) => return (SessionEndReason::VouchedFor, false),
+                        Ok(SessionAction::Registered { epoch, cluster_id }) => {
                             if let Some(quorum) = cluster_id
                                 && !self.identity.join_cluster(quorum.clone())
                                 && let Some(own) = self.identity.cluster_id()
                             {
-                                let refused = SessionRefused::OtherCluster { quorum, own: own.clone() };
-                                return (SessionEnd::Refused(refused), false);
+                                let refused = RegistrationRejected::OtherCluster { quorum, own: own.clone() };
+                                return (SessionEndReason::Refused(refused), false);
                             }
                             info!(controller = %active.id, broker_epoch = %epoch, "registered");
                             // Report it only once: the registration that carried it is committed.
                             self.introduction.may_have_lost_data = false;
                             self.introduction.damaged.clear();
-                            if conversation.is_trusted() {
+                            if session_protocol.is_trusted() {
                                 self.broker_epoch.send_replace(Some(epoch));
                             }
-                            self.standing.status.send_modify(|status| status.registered = true);
-                            offer_image(&self.standing, &self.images, &conversation);
+                            self.shared.status.send_modify(|status| status.registered = true);
+                            offer_image(&self.shared, &self.images, &session_protocol);
                             true
                         }
-                        Ok(Step::Image) => {
+                        Ok(SessionAction::Image) => {
                             // The epoch was held back until the quorum was verified.
-                            if *self.broker_epoch.borrow() != conversation.epoch() {
-                                self.broker_epoch.send_replace(conversation.epoch());
+                            if *self.broker_epoch.borrow() != session_protocol.epoch() {
+                                self.broker_epoch.send_replace(session_protocol.epoch());
                             }
-                            offer_image(&self.standing, &self.images, &conversation);
+                            offer_image(&self.shared, &self.images, &session_protocol);
                             false
                         }
-                        Ok(Step::Voters(told)) => {
+                        Ok(SessionAction::Voters(told)) => {
                             voters = Some(told);
                             false
                         }
-                        Ok(Step::State(state)) => {
+                        Ok(SessionAction::State(state)) => {
                             if !state.fenced {
                                 self.images.note_contact(self.timings);
                             }
                             // A controller that may have been deposed sends only states that say "fenced".
-                            if conversation.is_trusted() && (state.caught_up || !state.fenced) {
-                                let until = heartbeat_sent(&state, opened, heard) + self.timings.timeout;
+                            if session_protocol.is_trusted() && (state.caught_up || !state.fenced) {
+                                let until = heartbeat_sent(&state, opened, received) + self.timings.timeout;
                                 self.images.confirm(Offset(state.committed_offset), until);
                             }
-                            note_state(&self.standing, &state, self.images.is_stale());
+                            note_state(&self.shared, &state, self.images.is_stale());
                             false
                         }
                     }
@@ -514,18 +526,18 @@ impl Client {
                 Ok(()) = failures.changed() => true,
                 _ = heartbeat.tick() => true,
             };
-            if heartbeat_due && let Some(epoch) = conversation.epoch() {
+            if heartbeat_due && let Some(epoch) = session_protocol.epoch() {
                 heartbeat.reset();
-                let replica_bytes = sizes.news(Instant::now(), || self.standing.consumer.replica_sizes());
+                let replica_bytes = sizes.update(Instant::now(), || self.shared.consumer.replica_sizes());
                 let applied_offset = applied.borrow_and_update().offset.map_or(-1, Offset::get);
                 let message = BrokerMessage {
                     message: Some(FromBroker::Heartbeat(Heartbeat {
                         broker_epoch: epoch.get(),
                         applied_offset,
                         sent_after_ms: opened.elapsed().as_millis() as u64,
-                        wall_clock_ms: self.standing.consumer.wall_clock_ms(),
+                        wall_clock_ms: self.shared.consumer.wall_clock_ms(),
                         recovered: self
-                            .standing
+                            .shared
                             .consumer
                             .recovered_replicas()
                             .iter()
@@ -533,23 +545,23 @@ impl Client {
                             .collect(),
                         want_shutdown: *self.want_shutdown.borrow_and_update(),
                         offline_log_dirs: self
-                            .standing
+                            .shared
                             .consumer
                             .offline_directories()
                             .iter()
                             .map(|dir| dir.to_vec().into())
                             .collect(),
                         full_log_dirs: self
-                            .standing
+                            .shared
                             .consumer
                             .full_directories()
                             .iter()
                             .map(|dir| dir.to_vec().into())
                             .collect(),
                         replica_bytes,
-                        log_dir_space: self.standing.consumer.directory_space(),
+                        log_dir_space: self.shared.consumer.directory_space(),
                         failed: self
-                            .standing
+                            .shared
                             .consumer
                             .failed_replicas()
                             .iter()
@@ -565,14 +577,14 @@ impl Client {
 }
 
 /// Passes the image to the applier if it contains this session's registration.
-fn offer_image(standing: &SessionState, images: &ImageStore, conversation: &SessionProtocol<'_>) {
-    if let Some((epoch, image)) = conversation.ready_image() {
-        standing
+fn offer_image(shared: &SessionState, images: &ImageStore, session_protocol: &SessionProtocol<'_>) {
+    if let Some((epoch, image)) = session_protocol.ready_image() {
+        shared
             .status
             .send_if_modified(|status| std::mem::take(&mut status.rejects_quorum));
         let image = Arc::new(image.clone());
         images.receive(&image);
-        standing.ready.send_replace(Some(ReadyImage { image, epoch }));
+        shared.ready.send_replace(Some(ReadyImage { image, epoch }));
     }
 }
 
@@ -583,23 +595,23 @@ fn heartbeat_sent(state: &BrokerState, opened: Instant, arrived: Instant) -> Ins
     after.map_or(arrived, |after| opened + after.min(arrived - opened))
 }
 
-fn note_state(standing: &SessionState, state: &BrokerState, is_stale: bool) {
-    standing.consumer.hear_cluster_clock(state.cluster_clock_ms);
-    standing.status.send_modify(|status| {
+fn note_state(shared: &SessionState, state: &BrokerState, is_stale: bool) {
+    shared.consumer.on_cluster_clock(state.cluster_clock_ms);
+    shared.status.send_modify(|status| {
         // A state can overtake the entries that it counts. The broker must not become ready while it would reject clients.
         status.caught_up = state.caught_up && (status.caught_up || !is_stale);
         status.unfenced = !state.fenced;
         status.may_shut_down = state.may_shut_down;
     });
     if !state.fenced {
-        standing.contact.send_replace(Some(Instant::now()));
+        shared.contact.send_replace(Some(Instant::now()));
     }
 }
 
 /// Maps a gRPC status to the end of the session. A controller that rejects this node's handshake also rejects its
 /// probes, which determine whether a majority does.
-fn end_of(status: &tonic::Status) -> SessionEnd {
-    SessionEnd::Broken(status.message().to_owned())
+fn end_of(status: &tonic::Status) -> SessionEndReason {
+    SessionEndReason::Broken(status.message().to_owned())
 }
 
 fn to_wire(partition: &TopicPartition) -> DamagedPartition {

@@ -14,7 +14,7 @@ use protocol::{LineageId, Offset};
      remove {}",
     .known.offset, .known.epoch, lineage_text(.known.lineage), list(.files)
 )]
-pub struct ForeignMetadata {
+pub struct ForeignMetadataLogError {
     /// What the quorum has, as the beginning of a sentence.
     pub found: String,
     /// What this broker has applied.
@@ -23,7 +23,7 @@ pub struct ForeignMetadata {
     pub files: Vec<PathBuf>,
 }
 
-impl ForeignMetadata {
+impl ForeignMetadataLogError {
     /// The text of [`Self::found`] for a quorum's image.
     pub(super) fn describe(image: &ClusterImage) -> String {
         let offset = image.offset.map_or(-1, Offset::get);
@@ -42,7 +42,7 @@ impl ForeignMetadata {
      remove {}",
     list(.files)
 )]
-pub struct ReplacedQuorum {
+pub struct ReplacedQuorumError {
     /// The files that hold the accepted recovery.
     pub files: Vec<PathBuf>,
 }

@@ -12,8 +12,8 @@ use protocol::Offset;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use self::contact::Contact;
-use self::freshness::{Freshness, revokes_access};
+use self::contact::ControllerLease;
+use self::freshness::{MetadataFreshness, revokes_access};
 use super::SessionTimings;
 
 /// The broker's image of the cluster. Clones share the same image.
@@ -25,8 +25,8 @@ pub struct ImageStore {
     current: Arc<ArcSwap<ClusterImage>>,
     published: Arc<watch::Sender<Arc<ClusterImage>>>,
     received: Arc<watch::Sender<Arc<ClusterImage>>>,
-    contact: Arc<ArcSwapOption<Contact>>,
-    freshness: Arc<Mutex<Freshness>>,
+    contact: Arc<ArcSwapOption<ControllerLease>>,
+    freshness: Arc<Mutex<MetadataFreshness>>,
     /// When the image becomes stale: the result of `freshness`, which requests read without a lock.
     stale_at: Arc<ArcSwapOption<Instant>>,
 }
@@ -34,7 +34,7 @@ pub struct ImageStore {
 /// The image did not reach the offset in time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("this broker's metadata did not reach offset {wanted} in time: it is at {reached:?}")]
-pub struct ImageBehind {
+pub struct MetadataWaitTimeout {
     /// The offset that was awaited.
     pub wanted: Offset,
     /// The image's offset at the deadline.
@@ -83,13 +83,13 @@ impl ImageStore {
         &self,
         offset: Offset,
         deadline: Instant,
-    ) -> Result<Arc<ClusterImage>, ImageBehind> {
+    ) -> Result<Arc<ClusterImage>, MetadataWaitTimeout> {
         let mut images = self.subscribe();
         let reached = images.wait_for(|image| image.offset >= Some(offset));
         match tokio::time::timeout_at(deadline, reached).await {
             Ok(Ok(image)) => Ok(Arc::clone(&image)),
             // The store holds the sender, so the channel never closes while `self` lives.
-            Ok(Err(_)) | Err(_) => Err(ImageBehind {
+            Ok(Err(_)) | Err(_) => Err(MetadataWaitTimeout {
                 wanted: offset,
                 reached: self.current().offset,
             }),
@@ -125,7 +125,7 @@ impl ImageStore {
     /// Notes a heartbeat response that says that this broker is not fenced.
     pub fn note_contact(&self, timings: SessionTimings) {
         let last = self.contact.load().as_deref().copied();
-        let renewed = Contact::renewed(last, Instant::now(), timings);
+        let renewed = ControllerLease::renewed(last, Instant::now(), timings);
         self.contact.store(Some(Arc::new(renewed)));
     }
 
@@ -134,7 +134,7 @@ impl ImageStore {
         self.update_freshness(|freshness| freshness.on_response(committed, until, Instant::now()));
     }
 
-    fn update_freshness(&self, change: impl FnOnce(&mut Freshness)) {
+    fn update_freshness(&self, change: impl FnOnce(&mut MetadataFreshness)) {
         let mut freshness = self.freshness.lock();
         change(&mut freshness);
         self.stale_at.store(freshness.until().map(Arc::new));
@@ -210,7 +210,7 @@ mod tests {
         let behind = store.wait_for_offset(Offset(4), soon).await;
         assert_eq!(
             behind.map(|image| image.offset),
-            Err(ImageBehind {
+            Err(MetadataWaitTimeout {
                 wanted: Offset(4),
                 reached: Some(Offset(3))
             })

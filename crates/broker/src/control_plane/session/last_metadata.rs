@@ -28,14 +28,14 @@ const SLOT: usize = 4096;
 
 /// The file of one log directory.
 #[derive(Debug)]
-pub(super) struct PositionFile {
+pub(super) struct MetadataPositionFile {
     path: PathBuf,
     position: Option<MetadataPosition>,
     /// The open file and the next slot to write. `None` until the first write.
     open: Option<(File, u64)>,
 }
 
-impl PositionFile {
+impl MetadataPositionFile {
     pub(super) fn path_in(directory: &Path) -> PathBuf {
         directory.join(FILE)
     }
@@ -45,7 +45,7 @@ impl PositionFile {
         let path = Self::path_in(directory);
         let bytes = storage::read_if_present(&path)
             .inspect_err(
-                |error| warn!(file = %path.display(), %error, "the applied metadata offset cannot be read"),
+                |error| warn!(file = %path.display(), %error, "failed to read the offset of the last applied metadata"),
             )
             .unwrap_or_default()
             .unwrap_or_default();
@@ -130,12 +130,12 @@ mod tests {
             epoch: LeaderEpoch(3),
             offset: Offset(offset),
         };
-        let mut file = PositionFile::open(dir.path());
+        let mut file = MetadataPositionFile::open(dir.path());
         assert_eq!(file.get(), None);
         for offset in 5..9 {
             file.write(at(offset)).unwrap();
         }
-        assert_eq!(PositionFile::open(dir.path()).get(), Some(at(8)));
+        assert_eq!(MetadataPositionFile::open(dir.path()).get(), Some(at(8)));
 
         let whole = std::fs::read(&file.path).unwrap();
         assert_eq!(whole.len(), 2 * SLOT);
@@ -143,7 +143,7 @@ mod tests {
             let mut torn = whole.clone();
             torn[slot * SLOT + 40] ^= 1;
             std::fs::write(&file.path, torn).unwrap();
-            let latest = PositionFile::open(dir.path()).get().unwrap();
+            let latest = MetadataPositionFile::open(dir.path()).get().unwrap();
             assert!(latest == at(7) || latest == at(8), "{latest:?}");
         }
     }

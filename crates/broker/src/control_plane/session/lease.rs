@@ -11,8 +11,8 @@ use tracing::warn;
 use super::shared_state::SessionState;
 
 /// Resigns once the last contact is older than `timeout`.
-pub(super) async fn watch_lease(standing: Arc<SessionState>, timeout: Duration, stop: CancellationToken) {
-    let mut contact = standing.contact.subscribe();
+pub(super) async fn watch_lease(status: Arc<SessionState>, timeout: Duration, stop: CancellationToken) {
+    let mut contact = status.contact.subscribe();
     loop {
         let last = *contact.borrow_and_update();
         let expired = async {
@@ -30,7 +30,7 @@ pub(super) async fn watch_lease(standing: Arc<SessionState>, timeout: Duration, 
                     timeout_ms = timeout.as_millis(),
                     "no contact with a controller within the session timeout: resigning every leadership"
                 );
-                standing.resign();
+                status.resign();
             }
         }
     }

@@ -22,9 +22,9 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tracing::warn;
 
-use super::accepted_recovery::AcceptedRecovery;
-use super::foreign_metadata::{ForeignMetadata, ReplacedQuorum};
-use super::last_metadata::PositionFile;
+use super::accepted_recovery::AcceptedQuorumRecovery;
+use super::foreign_metadata::{ForeignMetadataLogError, ReplacedQuorumError};
+use super::last_metadata::MetadataPositionFile;
 use super::metadata_journal::{MetadataJournal, read_stored_metadata};
 
 /// Entries that wait to be stored may take this much memory. Beyond it, a snapshot is written instead.
@@ -37,14 +37,14 @@ const SLOW_DIRECTORY_TIMEOUT: Duration = Duration::from_millis(200);
 #[derive(Debug, Default)]
 pub struct MetadataStore {
     /// Only writes in progress hold a clone, so the reference count shows whether a directory is busy.
-    directories: Vec<Arc<Directory>>,
-    accepted: AcceptedRecovery,
+    directories: Vec<Arc<MetadataStoreDirectory>>,
+    accepted: AcceptedQuorumRecovery,
     /// Never held during I/O.
-    state: Mutex<State>,
+    state: Mutex<MetadataStoreState>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct MetadataStoreState {
     /// The newest applied image.
     image: Option<Arc<ClusterImage>>,
     /// The positions that a quorum's log must contain. They come from the directories at startup, and from this run's
@@ -59,7 +59,7 @@ struct State {
 }
 
 #[derive(Debug)]
-struct Directory {
+struct MetadataStoreDirectory {
     path: PathBuf,
     files: Mutex<DirectoryFiles>,
 }
@@ -67,7 +67,7 @@ struct Directory {
 #[derive(Debug)]
 struct DirectoryFiles {
     journal: MetadataJournal,
-    position: PositionFile,
+    position: MetadataPositionFile,
     /// A stored image that the operator gave up. It is kept under another name if the new quorum lacks it.
     abandoned: Option<ClusterImage>,
     /// The last write failed, and a warning was logged.
@@ -77,10 +77,10 @@ struct DirectoryFiles {
 impl MetadataStore {
     /// Reads what the directories have stored. A file that cannot be read counts as absent. Blocking.
     pub fn open(directories: &[(PathBuf, DirectoryId)]) -> Self {
-        let mut state = State::default();
+        let mut state = MetadataStoreState::default();
         let mut opened = Vec::new();
         for (path, id) in directories {
-            let position = PositionFile::open(path);
+            let position = MetadataPositionFile::open(path);
             let mut stored = read_stored_metadata(path)
                 .inspect_err(|error| warn!(%error, "the stored metadata cannot be read; it will be replaced"))
                 .unwrap_or_default();
@@ -103,7 +103,7 @@ impl MetadataStore {
                 abandoned: stored,
                 is_failing: false,
             };
-            opened.push(Arc::new(Directory {
+            opened.push(Arc::new(MetadataStoreDirectory {
                 path: path.clone(),
                 files: Mutex::new(files),
             }));
@@ -113,7 +113,7 @@ impl MetadataStore {
         let paths: Vec<PathBuf> = directories.iter().map(|(path, _)| path.clone()).collect();
         Self {
             directories: opened,
-            accepted: AcceptedRecovery::read(&paths),
+            accepted: AcceptedQuorumRecovery::read(&paths),
             state: Mutex::new(state),
         }
     }
@@ -146,7 +146,7 @@ impl MetadataStore {
     }
 
     /// Rejects an image that does not continue what this broker has applied.
-    pub(super) fn check(&self, image: &ClusterImage) -> Result<(), ForeignMetadata> {
+    pub(super) fn check(&self, image: &ClusterImage) -> Result<(), ForeignMetadataLogError> {
         let (positions, applied) = {
             let state = self.state.lock();
             (state.positions.clone(), state.image.clone())
@@ -157,28 +157,28 @@ impl MetadataStore {
             MetadataPosition::of(&applied)
         });
         missing.map_or(Ok(()), |known| {
-            Err(self.foreign(ForeignMetadata::describe(image), known))
+            Err(self.foreign(ForeignMetadataLogError::describe(image), known))
         })
     }
 
     /// Rejects an image of a quorum that is replaced by the recovery which this broker has accepted.
-    pub(super) fn check_not_replaced(&self, image: &ClusterImage) -> Result<(), ReplacedQuorum> {
+    pub(super) fn check_not_replaced(&self, image: &ClusterImage) -> Result<(), ReplacedQuorumError> {
         if !self.accepted.replaces(image) {
             return Ok(());
         }
-        Err(ReplacedQuorum {
+        Err(ReplacedQuorumError {
             files: self.accepted.files().to_vec(),
         })
     }
 
     /// The error for a quorum that lacks `known`.
-    pub(super) fn foreign(&self, found: String, known: MetadataPosition) -> ForeignMetadata {
+    pub(super) fn foreign(&self, found: String, known: MetadataPosition) -> ForeignMetadataLogError {
         let directories = self.directories.iter();
-        ForeignMetadata {
+        ForeignMetadataLogError {
             found,
             known,
             files: directories
-                .map(|directory| PositionFile::path_in(&directory.path))
+                .map(|directory| MetadataPositionFile::path_in(&directory.path))
                 .collect(),
         }
     }
@@ -218,7 +218,7 @@ impl MetadataStore {
     pub async fn store(&self, image: &Arc<ClusterImage>) {
         let (entries, is_first) = self.advance(image);
         // A directory that is still busy with an earlier image is left to `checkpoint`, unless there is no other.
-        let is_idle = |directory: &&Arc<Directory>| Arc::strong_count(directory) == 1;
+        let is_idle = |directory: &&Arc<MetadataStoreDirectory>| Arc::strong_count(directory) == 1;
         let mut directories: Vec<_> = self.directories.iter().filter(is_idle).collect();
         if directories.is_empty() {
             directories.extend(&self.directories);
@@ -274,14 +274,15 @@ fn size_in_memory(entry: &CommittedEntry) -> usize {
     size_of::<CommittedEntry>() + entry.entry.as_ref().map_or(0, bytes::Bytes::len)
 }
 
-impl Directory {
+impl MetadataStoreDirectory {
     /// Stores the image, and its position if `with_position`. Returns whether the image is durable. Blocking.
     fn write(&self, image: &ClusterImage, entries: &[CommittedEntry], with_position: bool) -> bool {
         let mut files = self.files.lock();
         if files.abandoned.take().is_some_and(|old| !image.continues(&old))
             && let Err(error) = files.journal.abandon()
         {
-            warn!(directory = %self.path.display(), %error, "the abandoned metadata could not be kept");
+            warn!(directory = %self.path.display(), %error, "failed to keep a copy of the metadata that the quorum \
+             recovery replaced");
         }
         let stored = files.journal.store(image, entries);
         // The position is overwritten in place, which works on a full disk too.

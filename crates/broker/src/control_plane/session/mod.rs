@@ -36,12 +36,12 @@ use protocol::grpc::v1::{DirectoryRuns, DirectorySpace, Listener};
 use protocol::{BrokerEpoch, DirectoryId, TopicPartition};
 use tokio::sync::watch;
 
-pub use client::{SessionHandle, SessionParts, start};
-pub use foreign_metadata::{ForeignMetadata, ReplacedQuorum};
-pub use image_store::{ImageBehind, ImageStore};
+pub use client::{SessionDependencies, SessionHandle, start};
+pub use foreign_metadata::{ForeignMetadataLogError, ReplacedQuorumError};
+pub use image_store::{ImageStore, MetadataWaitTimeout};
 pub use metadata_journal::read_stored_metadata;
 pub use metadata_store::MetadataStore;
-pub use state_machine::SessionRefused;
+pub use state_machine::RegistrationRejected;
 
 /// Receives metadata images and notice of lost sessions. This broker's replicas implement it.
 pub trait ImageConsumer: Send + Sync + 'static {
@@ -94,7 +94,7 @@ pub trait ImageConsumer: Send + Sync + 'static {
     }
 
     /// Receives the cluster's majority time from the controller, in milliseconds since 1970. 0 means unknown.
-    fn hear_cluster_clock(&self, _cluster_ms: i64) {}
+    fn on_cluster_clock(&self, _cluster_ms: i64) {}
 }
 
 /// The session's intervals and timeouts.
@@ -108,7 +108,7 @@ pub struct SessionTimings {
 
 /// The information with which a broker registers.
 #[derive(Clone, Debug)]
-pub struct Introduction {
+pub struct BrokerRegistrationInfo {
     /// The listeners that clients connect to.
     pub listeners: Vec<Listener>,
     /// `host:port` of the internal port.

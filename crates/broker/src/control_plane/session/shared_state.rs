@@ -63,7 +63,7 @@ impl SessionState {
         &self,
         ready: &mut watch::Receiver<Option<ReadyImage>>,
         current: Arc<ClusterImage>,
-    ) -> Option<Begun<'_>> {
+    ) -> Option<ImageBeingApplied<'_>> {
         let mut resigned = self.resigned.lock();
         let ReadyImage { image, epoch } = ready.borrow_and_update().clone()?;
         if *resigned && !self.status.borrow().registered {
@@ -77,7 +77,7 @@ impl SessionState {
         } else {
             current
         };
-        Some(Begun {
+        Some(ImageBeingApplied {
             older,
             image,
             epoch,
@@ -100,7 +100,7 @@ impl SessionState {
 }
 
 /// An image that is about to be applied.
-pub(super) struct Begun<'a> {
+pub(super) struct ImageBeingApplied<'a> {
     /// The image that it is compared with.
     pub(super) older: Arc<ClusterImage>,
     pub(super) image: Arc<ClusterImage>,
@@ -203,10 +203,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_fenced_broker_has_no_lease_to_lose() {
-        let standing = SessionState::new(Arc::new(Replicas::default()));
-        let mut ready = standing.ready.subscribe();
-        standing.ready.send_replace(Some(image(true)));
-        assert!(standing.begin(&mut ready, Arc::default()).is_some());
-        assert_eq!(*standing.contact.borrow(), None);
+        let status = SessionState::new(Arc::new(Replicas::default()));
+        let mut ready = status.ready.subscribe();
+        status.ready.send_replace(Some(image(true)));
+        assert!(status.begin(&mut ready, Arc::default()).is_some());
+        assert_eq!(*status.contact.borrow(), None);
     }
 }

@@ -28,7 +28,7 @@ pub(super) struct ReportedSizes {
 
 impl ReportedSizes {
     /// Returns the sizes to report now.
-    pub(super) fn news(
+    pub(super) fn update(
         &mut self,
         now: Instant,
         sizes: impl FnOnce() -> Vec<(TopicPartition, u64)>,
@@ -84,23 +84,23 @@ mod tests {
     fn what_has_changed_much_is_told_now_and_then() {
         let topic = TopicId::random();
         let of = |partition, mib: u64| (TopicPartition::new(topic, PartitionIndex(partition)), mib << 20);
-        let mut news = ReportedSizes::default();
+        let mut update = ReportedSizes::default();
         let mut now = Instant::now();
-        let mut tell = |sizes: &[(TopicPartition, u64)], after: Duration| {
+        let mut notify = |sizes: &[(TopicPartition, u64)], after: Duration| {
             now += after;
-            let told = news.news(now, || sizes.to_vec())?;
+            let told = update.update(now, || sizes.to_vec())?;
             let changed = told.changed.iter();
             let changed: Vec<_> = changed
                 .map(|sized| (sized.partition, sized.bytes >> 20))
                 .collect();
             Some((told.anew, told.total >> 20, changed))
         };
-        let first = tell(&[of(0, 2_000), of(1, 0)], Duration::ZERO);
+        let first = notify(&[of(0, 2_000), of(1, 0)], Duration::ZERO);
         assert_eq!(first, Some((true, 2_000, vec![(0, 2_000)])));
-        assert_eq!(tell(&[of(0, 9_000)], MIN_INTERVAL / 2), None, "it is too soon");
-        let little = tell(&[of(0, 2_050), of(1, 1)], MIN_INTERVAL);
+        assert_eq!(notify(&[of(0, 9_000)], MIN_INTERVAL / 2), None, "it is too soon");
+        let little = notify(&[of(0, 2_050), of(1, 1)], MIN_INTERVAL);
         assert_eq!(little, Some((false, 2_051, vec![(1, 1)])));
-        let gone = tell(&[of(1, 1)], MIN_INTERVAL * 2);
+        let gone = notify(&[of(1, 1)], MIN_INTERVAL * 2);
         assert_eq!(gone, Some((false, 1, vec![(0, 0)])));
     }
 }

@@ -10,15 +10,15 @@ use protocol::grpc::v1::{
 };
 use protocol::{BrokerEpoch, BrokerId, ClusterId, ErrorCode, LeaderEpoch, Offset};
 
-use super::{ForeignMetadata, MetadataStore, ReplacedQuorum};
+use super::{ForeignMetadataLogError, MetadataStore, ReplacedQuorumError};
 
-const OTHER_ENTRY: &str = "the quorum's metadata ends earlier or has other entries";
+const OTHER_ENTRY: &str = "the quorum's metadata log is shorter than this broker's, or has diverged";
 
 /// Why this broker cannot join the cluster. Retrying does not help; an operator must intervene.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum SessionRefused {
+pub enum RegistrationRejected {
     /// The controller rejects the broker.
-    #[error("the controller refuses this broker: {0}")]
+    #[error("the controller rejected this broker: {0}")]
     ByController(String),
     /// The quorum belongs to another cluster.
     #[error("the quorum belongs to cluster {quorum}; this broker's directories belong to cluster {own}")]
@@ -30,12 +30,12 @@ pub enum SessionRefused {
     },
     /// The quorum lacks metadata that this broker has applied.
     #[error(transparent)]
-    ForeignMetadata(#[from] ForeignMetadata),
+    ForeignMetadata(#[from] ForeignMetadataLogError),
     /// A recovery has replaced the quorum.
     #[error(transparent)]
-    Replaced(#[from] ReplacedQuorum),
+    Replaced(#[from] ReplacedQuorumError),
     /// This version cannot apply an entry of the metadata log.
-    #[error("the metadata log cannot be followed: {0}")]
+    #[error("failed to apply the metadata log: {0}")]
     Entry(#[from] ApplyError),
     /// This version cannot read a snapshot.
     #[error("the metadata snapshot cannot be read: {0}")]
@@ -44,7 +44,7 @@ pub enum SessionRefused {
 
 /// Why a session ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum SessionEnd {
+pub(super) enum SessionEndReason {
     /// The controller is not active. It may name the active controller.
     NotActive(Option<ControllerAddress>),
     /// The controller's epoch is lower than one that this broker has seen.
@@ -62,12 +62,12 @@ pub(super) enum SessionEnd {
     /// The stream failed or timed out, or the controller asked for a retry.
     Broken(String),
     /// The broker is permanently rejected.
-    Refused(SessionRefused),
+    Refused(RegistrationRejected),
 }
 
 /// What a message asks the client to do.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Step {
+pub(super) enum SessionAction {
     /// No action; the message only showed that the controller is alive.
     Nothing,
     /// The broker is registered.
@@ -87,7 +87,7 @@ pub(super) enum Step {
 
 /// The broker's view of the metadata log, kept across sessions.
 #[derive(Debug, Default)]
-pub(super) struct Memory {
+pub(super) struct MetadataLogView {
     broker: BrokerId,
     /// The result of applying every committed entry received.
     pub(super) image: ClusterImage,
@@ -101,7 +101,7 @@ pub(super) struct Memory {
     is_vouched_for: bool,
 }
 
-impl Memory {
+impl MetadataLogView {
     pub(super) fn new(broker: BrokerId, store: Arc<MetadataStore>) -> Self {
         Self {
             broker,
@@ -111,7 +111,7 @@ impl Memory {
     }
 
     /// The last entry that this broker has, which the controller looks up in its log. If the process has no image yet,
-    /// this is the last entry that an earlier run applied. [`Step::VouchedFor`] then follows, and the next session
+    /// this is the last entry that an earlier run applied. [`SessionAction::VouchedFor`] then follows, and the next session
     /// requests the image.
     pub(super) fn last_entry(&self) -> Option<MetadataPosition> {
         MetadataPosition::of(&self.image).or_else(|| self.to_vouch_for())
@@ -142,14 +142,14 @@ impl Memory {
 /// One session, from the register message on.
 #[derive(Debug)]
 pub(super) struct SessionProtocol<'a> {
-    memory: &'a mut Memory,
+    memory: &'a mut MetadataLogView,
     registered: Option<(BrokerEpoch, Offset)>,
     snapshot: Option<SnapshotReader>,
     was_unfenced: bool,
 }
 
 impl<'a> SessionProtocol<'a> {
-    pub(super) fn new(memory: &'a mut Memory) -> Self {
+    pub(super) fn new(memory: &'a mut MetadataLogView) -> Self {
         Self {
             memory,
             registered: None,
@@ -176,24 +176,29 @@ impl<'a> SessionProtocol<'a> {
     }
 
     /// Handles the next message from the controller.
-    pub(super) fn on_message(&mut self, message: ControllerMessage) -> Result<Step, SessionEnd> {
+    pub(super) fn on_message(
+        &mut self,
+        message: ControllerMessage,
+    ) -> Result<SessionAction, SessionEndReason> {
         let found = LeaderEpoch(message.controller_epoch);
         let highest = self.memory.highest_epoch;
         let not_active = matches!(message.message, Some(Message::NotActive(_)));
         // A "not active" response is valid in any epoch. Every other message must come from the latest controller.
         if found < highest && !not_active {
-            return Err(SessionEnd::OlderController { found, highest });
+            return Err(SessionEndReason::OlderController { found, highest });
         }
         match message.message {
-            None => Ok(Step::Nothing),
-            Some(Message::NotActive(hint)) => Err(SessionEnd::NotActive(hint.active_controller)),
+            None => Ok(SessionAction::Nothing),
+            Some(Message::NotActive(hint)) => Err(SessionEndReason::NotActive(hint.active_controller)),
             Some(Message::Refused(error)) => {
                 let code = i16::try_from(error.code).ok().and_then(ErrorCode::from_code);
                 Err(match code {
-                    Some(ErrorCode::DuplicateBrokerRegistration) => SessionEnd::Taken(error.message),
-                    Some(code) if code.is_retriable() => SessionEnd::Broken(error.message),
-                    Some(ErrorCode::UnknownServerError) => SessionEnd::Refused(self.foreign(error.message)),
-                    _ => SessionEnd::Refused(SessionRefused::ByController(error.message)),
+                    Some(ErrorCode::DuplicateBrokerRegistration) => SessionEndReason::Taken(error.message),
+                    Some(code) if code.is_retriable() => SessionEndReason::Broken(error.message),
+                    Some(ErrorCode::UnknownServerError) => {
+                        SessionEndReason::Refused(self.foreign(error.message))
+                    }
+                    _ => SessionEndReason::Refused(RegistrationRejected::ByController(error.message)),
                 })
             }
             Some(message) => {
@@ -203,15 +208,15 @@ impl<'a> SessionProtocol<'a> {
                     Message::Snapshot(chunk) => self.on_snapshot(chunk),
                     Message::Entries(entries) => self.on_entries(entries),
                     Message::State(state) => self.on_state(state),
-                    Message::Voters(QuorumVoters { voters }) => Ok(Step::Voters(voters)),
-                    Message::NotActive(_) | Message::Refused(_) => Ok(Step::Nothing),
+                    Message::Voters(QuorumVoters { voters }) => Ok(SessionAction::Voters(voters)),
+                    Message::NotActive(_) | Message::Refused(_) => Ok(SessionAction::Nothing),
                 }
             }
         }
     }
 
     /// The error for a controller that does not have the entry that this broker presented.
-    fn foreign(&self, reason: String) -> SessionRefused {
+    fn foreign(&self, reason: String) -> RegistrationRejected {
         match self.memory.last_entry() {
             Some(known) => {
                 tracing::debug!(
@@ -220,44 +225,48 @@ impl<'a> SessionProtocol<'a> {
                 );
                 self.memory.store.foreign(OTHER_ENTRY.to_owned(), known).into()
             }
-            None => SessionRefused::ByController(reason),
+            None => RegistrationRejected::ByController(reason),
         }
     }
 
-    fn on_registered(&mut self, registered: Registered) -> Result<Step, SessionEnd> {
+    fn on_registered(&mut self, registered: Registered) -> Result<SessionAction, SessionEndReason> {
         if self.memory.to_vouch_for().is_some() {
             self.memory.is_vouched_for = true;
-            return Ok(Step::VouchedFor);
+            return Ok(SessionAction::VouchedFor);
         }
         let epoch = BrokerEpoch(registered.broker_epoch);
         self.registered = Some((epoch, Offset(registered.catch_up_to)));
         let cluster_id = match registered.controller {
-            Some(hello) if !hello.cluster_id.is_empty() => Some(
-                ClusterId::new(hello.cluster_id)
-                    .map_err(|error| SessionEnd::Broken(format!("the controller's greeting: {error}")))?,
-            ),
+            Some(hello) if !hello.cluster_id.is_empty() => {
+                Some(ClusterId::new(hello.cluster_id).map_err(|error| {
+                    SessionEndReason::Broken(format!("the controller's greeting: {error}"))
+                })?)
+            }
             _ => None,
         };
         // An image from an earlier session may already be ready, so validate it now.
         self.image_step()?;
-        Ok(Step::Registered { epoch, cluster_id })
+        Ok(SessionAction::Registered { epoch, cluster_id })
     }
 
-    fn on_snapshot(&mut self, chunk: SnapshotChunk) -> Result<Step, SessionEnd> {
+    fn on_snapshot(&mut self, chunk: SnapshotChunk) -> Result<SessionAction, SessionEndReason> {
         if let Some(header) = &chunk.header {
-            let reader = SnapshotReader::new(header).map_err(|error| SessionEnd::Refused(error.into()))?;
+            let reader =
+                SnapshotReader::new(header).map_err(|error| SessionEndReason::Refused(error.into()))?;
             self.snapshot = Some(reader);
         }
         let Some(reader) = &mut self.snapshot else {
-            return Err(SessionEnd::Broken(String::from("a snapshot without its header")));
+            return Err(SessionEndReason::Broken(String::from(
+                "received a metadata snapshot without a header",
+            )));
         };
         if let Some(entry) = &chunk.entry {
             reader
                 .entry(entry)
-                .map_err(|error| SessionEnd::Refused(error.into()))?;
+                .map_err(|error| SessionEndReason::Refused(error.into()))?;
         }
         if !chunk.last {
-            return Ok(Step::Nothing);
+            return Ok(SessionAction::Nothing);
         }
         let image = self
             .snapshot
@@ -265,25 +274,25 @@ impl<'a> SessionProtocol<'a> {
             .map(SnapshotReader::finish)
             .unwrap_or_default();
         if image.offset < self.memory.image.offset {
-            return Err(SessionEnd::Broken(format!(
-                "a snapshot at {:?}, older than this broker's image at {:?}",
+            return Err(SessionEndReason::Broken(format!(
+                "received a metadata snapshot at {:?}, which is older than this broker's image at {:?}",
                 image.offset, self.memory.image.offset
             )));
         }
         if let Some(known) = MetadataPosition::of(&self.memory.image)
             && !image.continues(&self.memory.image)
         {
-            return Err(self.rejection(ForeignMetadata::describe(&image), known));
+            return Err(self.rejection(ForeignMetadataLogError::describe(&image), known));
         }
         self.memory.image = image;
         self.image_step()
     }
 
-    fn rejection(&self, found: String, known: MetadataPosition) -> SessionEnd {
-        SessionEnd::Refused(self.memory.store.foreign(found, known).into())
+    fn rejection(&self, found: String, known: MetadataPosition) -> SessionEndReason {
+        SessionEndReason::Refused(self.memory.store.foreign(found, known).into())
     }
 
-    fn on_entries(&mut self, entries: CommittedEntries) -> Result<Step, SessionEnd> {
+    fn on_entries(&mut self, entries: CommittedEntries) -> Result<SessionAction, SessionEndReason> {
         for committed in entries.entries {
             let offset = Offset(committed.offset);
             let expected = self.memory.image.offset.map_or(Offset::ZERO, Offset::next);
@@ -291,16 +300,18 @@ impl<'a> SessionProtocol<'a> {
                 continue;
             }
             if offset > expected {
-                return Err(SessionEnd::Broken(format!(
-                    "metadata entry {offset} came where {expected} was expected"
+                return Err(SessionEndReason::Broken(format!(
+                    "received metadata entry {offset}, but expected {expected}"
                 )));
             }
             let entry = committed
                 .decoded()
-                .map_err(|error| SessionEnd::Broken(format!("metadata entry {offset}: {error}")))?;
+                .map_err(|error| SessionEndReason::Broken(format!("metadata entry {offset}: {error}")))?;
             let older = self.memory.image_to_change();
             let folded = older.into_folded(offset, LeaderEpoch(committed.epoch), entry.as_ref());
-            self.memory.image = folded.map_err(|error| SessionEnd::Refused(error.into()))?.image;
+            self.memory.image = folded
+                .map_err(|error| SessionEndReason::Refused(error.into()))?
+                .image;
             if self.memory.is_trusted {
                 self.memory.store.push_entry(committed);
             }
@@ -308,22 +319,22 @@ impl<'a> SessionProtocol<'a> {
         self.image_step()
     }
 
-    fn on_state(&mut self, state: BrokerState) -> Result<Step, SessionEnd> {
+    fn on_state(&mut self, state: BrokerState) -> Result<SessionAction, SessionEndReason> {
         if state.fenced && self.was_unfenced && !state.may_shut_down {
-            return Err(SessionEnd::Fenced);
+            return Err(SessionEndReason::Fenced);
         }
         self.was_unfenced |= !state.fenced;
-        Ok(Step::State(state))
+        Ok(SessionAction::State(state))
     }
 
     /// Validates the image once it is ready. The first image to be applied is also compared with the metadata stored in
     /// the log directories.
-    fn image_step(&mut self) -> Result<Step, SessionEnd> {
+    fn image_step(&mut self) -> Result<SessionAction, SessionEndReason> {
         let Some((epoch, image)) = self.ready_image() else {
-            return Ok(Step::Nothing);
+            return Ok(SessionAction::Nothing);
         };
         let current = self.memory.store.check_not_replaced(image);
-        current.map_err(|replaced| SessionEnd::Refused(replaced.into()))?;
+        current.map_err(|replaced| SessionEndReason::Refused(replaced.into()))?;
         // The entry that registered this broker had no effect on its image: they belong to different histories.
         let me = image.brokers.get(&self.memory.broker);
         if me.is_some_and(|me| me.epoch < epoch)
@@ -333,10 +344,10 @@ impl<'a> SessionProtocol<'a> {
         }
         if !self.memory.is_trusted {
             let checked = self.memory.store.check(image);
-            checked.map_err(|foreign| SessionEnd::Refused(foreign.into()))?;
+            checked.map_err(|foreign| SessionEndReason::Refused(foreign.into()))?;
             self.memory.is_trusted = true;
         }
-        Ok(Step::Image)
+        Ok(SessionAction::Image)
     }
 }
 
@@ -345,7 +356,7 @@ mod tests {
     use prost::Message as _;
     use protocol::grpc::v1::{CommittedEntry, KafkaError, MetadataEntry, NotActive};
 
-    use super::super::last_metadata::PositionFile;
+    use super::super::last_metadata::MetadataPositionFile;
     use super::*;
 
     fn message(epoch: i32, message: Message) -> ControllerMessage {
@@ -385,32 +396,38 @@ mod tests {
 
     #[test]
     fn images_show_once_they_contain_the_registration() {
-        let mut memory = Memory::default();
+        let mut memory = MetadataLogView::default();
         let mut session = SessionProtocol::new(&mut memory);
         assert_eq!(
             session.on_message(message(1, registered(2))),
-            Ok(Step::Registered {
+            Ok(SessionAction::Registered {
                 epoch: BrokerEpoch(7),
                 cluster_id: None
             })
         );
-        assert_eq!(session.on_message(message(1, entries(0..2))), Ok(Step::Nothing));
-        assert_eq!(session.on_message(message(1, entries([1, 2]))), Ok(Step::Image));
+        assert_eq!(
+            session.on_message(message(1, entries(0..2))),
+            Ok(SessionAction::Nothing)
+        );
+        assert_eq!(
+            session.on_message(message(1, entries([1, 2]))),
+            Ok(SessionAction::Image)
+        );
         let (epoch, image) = session.ready_image().unwrap();
         assert_eq!((epoch, image.offset), (BrokerEpoch(7), Some(Offset(2))));
     }
 
     /// A broker whose last run had applied this entry.
-    fn remembering(offset: i64) -> (tempfile::TempDir, Memory) {
+    fn remembering(offset: i64) -> (tempfile::TempDir, MetadataLogView) {
         let dir = tempfile::tempdir().expect("temp dir");
         let position = MetadataPosition {
             lineage: None,
             epoch: LeaderEpoch(1),
             offset: Offset(offset),
         };
-        PositionFile::open(dir.path()).write(position).unwrap();
+        MetadataPositionFile::open(dir.path()).write(position).unwrap();
         let store = MetadataStore::open(&[(dir.path().to_owned(), protocol::DirectoryId::ZERO)]);
-        (dir, Memory::new(BrokerId(1), Arc::new(store)))
+        (dir, MetadataLogView::new(BrokerId(1), Arc::new(store)))
     }
 
     #[test]
@@ -418,25 +435,28 @@ mod tests {
         let (_dir, mut memory) = remembering(3);
         assert_eq!(memory.last_entry().map(|last| last.offset), Some(Offset(3)));
         let vouched = SessionProtocol::new(&mut memory).on_message(message(1, registered(4)));
-        assert_eq!(vouched, Ok(Step::VouchedFor));
+        assert_eq!(vouched, Ok(SessionAction::VouchedFor));
         assert_eq!(memory.last_entry(), None, "now everything is asked for");
         assert!(!memory.is_trusted());
         let mut session = SessionProtocol::new(&mut memory);
         assert!(session.on_message(message(1, registered(4))).is_ok());
-        assert_eq!(session.on_message(message(1, entries(0..5))), Ok(Step::Image));
+        assert_eq!(
+            session.on_message(message(1, entries(0..5))),
+            Ok(SessionAction::Image)
+        );
         assert!(session.is_trusted());
     }
 
     #[test]
-    fn a_quorum_that_lacks_the_last_entry_is_refused_before_anything_is_applied() {
-        let refusal = Message::Refused(KafkaError {
+    fn a_quorum_that_lacks_the_last_entry_is_rejected_before_anything_is_applied() {
+        let rejection = Message::Refused(KafkaError {
             code: i32::from(ErrorCode::UnknownServerError.code()),
             message: String::from("the quorum has committed 2"),
         });
         let (_dir, mut memory) = remembering(7);
-        let refused = SessionProtocol::new(&mut memory).on_message(message(1, refusal));
-        let is_foreign = |end: &Result<Step, SessionEnd>| {
-            let Err(SessionEnd::Refused(refused)) = end else {
+        let refused = SessionProtocol::new(&mut memory).on_message(message(1, rejection));
+        let is_foreign = |end: &Result<SessionAction, SessionEndReason>| {
+            let Err(SessionEndReason::Refused(refused)) = end else {
                 return false;
             };
             refused.to_string().contains("last-metadata")
@@ -457,10 +477,10 @@ mod tests {
 
     #[test]
     fn a_gap_in_the_log_ends_the_session() {
-        let mut memory = Memory::default();
+        let mut memory = MetadataLogView::default();
         let mut session = SessionProtocol::new(&mut memory);
         let end = session.on_message(message(1, entries([1])));
-        assert!(matches!(end, Err(SessionEnd::Broken(_))), "{end:?}");
+        assert!(matches!(end, Err(SessionEndReason::Broken(_))), "{end:?}");
         assert_eq!(memory.image.offset, None);
     }
 
@@ -471,7 +491,7 @@ mod tests {
             ..MetadataEntry::default()
         };
         for (catch_up_to, kept) in [(1, Some(Offset(1))), (5, None)] {
-            let mut memory = Memory::default();
+            let mut memory = MetadataLogView::default();
             let mut session = SessionProtocol::new(&mut memory);
             assert!(session.on_message(message(1, registered(catch_up_to))).is_ok());
             assert!(session.on_message(message(1, entries(0..2))).is_ok());
@@ -481,20 +501,20 @@ mod tests {
                 entry: Some(of_a_newer_version.encode_to_vec().into()),
             }];
             let end = session.on_message(message(1, Message::Entries(CommittedEntries { entries })));
-            assert!(matches!(end, Err(SessionEnd::Refused(_))), "{end:?}");
+            assert!(matches!(end, Err(SessionEndReason::Refused(_))), "{end:?}");
             assert_eq!(memory.image.offset, kept);
         }
     }
 
     #[test]
     fn an_older_controller_is_not_obeyed() {
-        let mut memory = Memory::default();
+        let mut memory = MetadataLogView::default();
         let mut session = SessionProtocol::new(&mut memory);
         assert!(session.on_message(message(5, registered(0))).is_ok());
         let mut later = SessionProtocol::new(&mut memory);
         assert_eq!(
             later.on_message(message(4, registered(0))),
-            Err(SessionEnd::OlderController {
+            Err(SessionEndReason::OlderController {
                 found: LeaderEpoch(4),
                 highest: LeaderEpoch(5)
             })
@@ -504,41 +524,42 @@ mod tests {
         };
         assert_eq!(
             later.on_message(message(4, Message::NotActive(hint))),
-            Err(SessionEnd::NotActive(None))
+            Err(SessionEndReason::NotActive(None))
         );
     }
 
     #[test]
     fn fencing_counts_only_after_unfencing() {
-        let mut memory = Memory::default();
+        let mut memory = MetadataLogView::default();
         let mut session = SessionProtocol::new(&mut memory);
         assert!(session.on_message(message(1, registered(0))).is_ok());
         assert!(session.on_message(message(1, state(true))).is_ok());
         assert!(session.on_message(message(1, state(false))).is_ok());
         assert_eq!(
             session.on_message(message(1, state(true))),
-            Err(SessionEnd::Fenced)
+            Err(SessionEndReason::Fenced)
         );
     }
 
     #[test]
-    fn a_refusal_is_final_unless_the_code_says_retry() {
+    fn a_rejection_is_final_unless_the_code_says_retry() {
         let refused = |code: ErrorCode| {
             let error = KafkaError {
                 code: i32::from(code.code()),
                 message: String::from("no"),
             };
-            SessionProtocol::new(&mut Memory::default()).on_message(message(1, Message::Refused(error)))
+            SessionProtocol::new(&mut MetadataLogView::default())
+                .on_message(message(1, Message::Refused(error)))
         };
         assert_eq!(
             refused(ErrorCode::InconsistentClusterId),
-            Err(SessionEnd::Refused(SessionRefused::ByController(String::from(
-                "no"
-            ))))
+            Err(SessionEndReason::Refused(RegistrationRejected::ByController(
+                String::from("no")
+            )))
         );
         assert_eq!(
             refused(ErrorCode::RequestTimedOut),
-            Err(SessionEnd::Broken(String::from("no")))
+            Err(SessionEndReason::Broken(String::from("no")))
         );
     }
 }

@@ -9,9 +9,9 @@ const INTERVALS: usize = 12;
 
 /// The latest samples, the oldest first.
 #[derive(Debug, Default)]
-pub(super) struct Growth(VecDeque<(Instant, u64)>);
+pub(super) struct DiskGrowthTracker(VecDeque<(Instant, u64)>);
 
-impl Growth {
+impl DiskGrowthTracker {
     pub(super) fn note(&mut self, now: Instant, bytes: u64) {
         if self.0.len() > INTERVALS {
             self.0.pop_front();
@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     fn rate(samples: u64, size_at: fn(u64) -> u64) -> Option<f64> {
-        let (mut growth, start) = (Growth::default(), Instant::now());
+        let (mut growth, start) = (DiskGrowthTracker::default(), Instant::now());
         for second in 0..samples {
             growth.note(start + Duration::from_secs(second), size_at(second));
         }

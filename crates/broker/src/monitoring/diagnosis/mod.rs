@@ -22,12 +22,12 @@ use crate::control_plane::clock::wall_ms;
 use crate::control_plane::controller_client::ControllerLocator;
 use crate::control_plane::identity::NodeIdentity;
 use crate::control_plane::session::ImageStore;
-use crate::monitoring::stats::Shared;
-use growth::Growth;
+use crate::monitoring::stats::CachedResult;
+use growth::DiskGrowthTracker;
 
 /// Collects this broker's diagnosis for `ottla doctor`.
 #[derive(Debug)]
-pub(crate) struct Diagnostics {
+pub(crate) struct BrokerDiagnostics {
     config: Arc<BrokerConfig>,
     images: ImageStore,
     replicas: Arc<ReplicaManager>,
@@ -36,12 +36,12 @@ pub(crate) struct Diagnostics {
     /// By the names of their listeners.
     client_tls: HashMap<String, Arc<ServerTls>>,
     /// By log directory.
-    growth: Mutex<HashMap<PathBuf, Growth>>,
+    growth: Mutex<HashMap<PathBuf, DiskGrowthTracker>>,
     /// Many callers must not mean many connections to every node.
-    last: Shared<Result<DiagnoseBrokerResponse, Status>>,
+    last: CachedResult<Result<DiagnoseBrokerResponse, Status>>,
 }
 
-impl Diagnostics {
+impl BrokerDiagnostics {
     pub(crate) fn new(
         config: Arc<BrokerConfig>,
         images: ImageStore,
@@ -58,7 +58,7 @@ impl Diagnostics {
             locator,
             client_tls,
             growth: Mutex::default(),
-            last: Shared::default(),
+            last: CachedResult::default(),
         }
     }
 
@@ -93,7 +93,7 @@ impl Diagnostics {
                 .growth
                 .lock()
                 .get(&directory.path)
-                .and_then(Growth::bytes_per_second),
+                .and_then(DiskGrowthTracker::bytes_per_second),
             largest_topic: largest.map(|(topic, _)| topic.to_owned()),
         })
     }

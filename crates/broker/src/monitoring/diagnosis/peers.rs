@@ -62,7 +62,7 @@ async fn ask(
         let (sent_ms, sent) = (wall_ms(), Instant::now());
         let process = match node.describe_process(request()).await {
             Err(status) if status.code() == Code::Unimplemented => return Ok(reached),
-            answer => answer?.into_inner(),
+            response => response?.into_inner(),
         };
         let half_trip_ms = sent.elapsed().as_millis() as i64 / 2;
         Ok(PeerDiagnosis {
@@ -72,10 +72,10 @@ async fn ask(
             ..reached
         })
     };
-    let answer = timeout_at(deadline, calls)
+    let response = timeout_at(deadline, calls)
         .await
         .map_err(|_| ConnectFailure::TimedOut)?;
-    answer.map_err(|status: tonic::Status| match status.code() {
+    response.map_err(|status: tonic::Status| match status.code() {
         Code::Unimplemented => ConnectFailure::Other("the address is not a node's internal port".to_owned()),
         _ => ConnectFailure::Other(status.message().to_owned()),
     })

@@ -8,15 +8,15 @@ use std::sync::Arc;
 
 use coordinator::group::GroupLag;
 
-use super::{Place, Position};
+use super::{CommittedPosition, NamedPartition};
 
 /// By group, the end of each such partition when the assignment was first seen.
 #[derive(Debug, Default)]
-pub(super) struct AssignedAt(BTreeMap<String, BTreeMap<Place, i64>>);
+pub(super) struct EndOffsetsAtAssignment(BTreeMap<String, BTreeMap<NamedPartition, i64>>);
 
-impl AssignedAt {
+impl EndOffsetsAtAssignment {
     /// Takes the current assignments and forgets all others. `ends` lacks the partitions whose leaders did not respond.
-    pub(super) fn update(&mut self, groups: &[GroupLag], ends: &BTreeMap<Place, i64>) {
+    pub(super) fn update(&mut self, groups: &[GroupLag], ends: &BTreeMap<NamedPartition, i64>) {
         let mut before = std::mem::take(&mut self.0);
         for group in groups.iter().filter(|group| !group.uncommitted.is_empty()) {
             let known = before.remove(group.group.as_str()).unwrap_or_default();
@@ -31,7 +31,11 @@ impl AssignedAt {
     }
 
     /// The position from which the group's records count as unread; `None` until the partition's end is known.
-    pub(super) fn unread_from(&self, group: &GroupLag, (place, committed): &Position) -> Option<Position> {
+    pub(super) fn unread_from(
+        &self,
+        group: &GroupLag,
+        (place, committed): &CommittedPosition,
+    ) -> Option<CommittedPosition> {
         let offset = committed.or_else(|| self.0.get(group.group.as_str())?.get(place).copied())?;
         Some((place.clone(), Some(offset)))
     }

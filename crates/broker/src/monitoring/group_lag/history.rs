@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use protocol::grpc::v1::{DescribeGroupLagResponse, LagSample, LagTrend, PartitionLag};
 use tokio::time::Instant;
 
-use super::{INTERVAL, Lag, Place};
+use super::{ConsumerLag, INTERVAL, NamedPartition};
 
 /// The interval between retained samples.
 const APART: Duration = Duration::from_secs(30);
@@ -30,10 +30,10 @@ const COMMIT_PAUSE: Duration = Duration::from_secs(60);
 const NOTABLE: (f64, f64) = (0.1, 10.0);
 
 /// One measurement of a group.
-pub(super) struct Measured {
+pub(super) struct GroupLagMeasurement {
     pub(super) group: String,
     /// The committed offset and the lag of each partition.
-    pub(super) places: Vec<(Place, Option<i64>, Lag)>,
+    pub(super) places: Vec<(NamedPartition, Option<i64>, ConsumerLag)>,
 }
 
 /// The lag samples of the last hour. Clones share the state.
@@ -44,14 +44,14 @@ pub(crate) struct LagHistory(Arc<Mutex<BTreeMap<String, GroupHistory>>>);
 #[derive(Debug, Default)]
 struct GroupHistory {
     /// Oldest first. The newest sample is replaced until it is [`APART`] from the one before it.
-    samples: VecDeque<Sample>,
-    places: BTreeMap<Place, PartitionProgress>,
+    samples: VecDeque<GroupLagSample>,
+    places: BTreeMap<NamedPartition, PartitionProgress>,
     /// The last measurement at which the group was [`KEEPING_UP`].
     kept_up_at: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Sample {
+struct GroupLagSample {
     at: Instant,
     at_ms: i64,
     records: u64,
@@ -67,16 +67,16 @@ struct PartitionProgress {
     since: Instant,
     /// Since when records have been waiting at this committed offset.
     waiting_since: Option<Instant>,
-    lag: Lag,
+    lag: ConsumerLag,
 }
 
 impl LagHistory {
     /// Records a measurement of all groups that this broker coordinates, and drops all other groups.
-    pub(super) fn take(&self, now: Instant, now_ms: i64, measured: Vec<Measured>) {
+    pub(super) fn take(&self, now: Instant, now_ms: i64, measured: Vec<GroupLagMeasurement>) {
         // The lock is held throughout, so that a concurrent request does not find a group unmeasured.
         let mut courses = self.0.lock();
         let mut before = std::mem::take(&mut *courses);
-        courses.extend(measured.into_iter().map(|Measured { group, places }| {
+        courses.extend(measured.into_iter().map(|GroupLagMeasurement { group, places }| {
             let mut course = before.remove(&group).unwrap_or_default();
             course.take(now, now_ms, places);
             (group, course)
@@ -97,12 +97,12 @@ impl LagHistory {
         let partitions = course
             .places
             .iter()
-            .map(|((topic, partition), standing)| PartitionLag {
+            .map(|((topic, partition), status)| PartitionLag {
                 topic: topic.to_string(),
                 partition: *partition,
-                records: standing.lag.records.unsigned_abs(),
-                seconds: standing.lag.behind.as_secs_f64(),
-                unmoved_seconds: (now - standing.since).as_secs_f64(),
+                records: status.lag.records.unsigned_abs(),
+                seconds: status.lag.behind.as_secs_f64(),
+                unmoved_seconds: (now - status.since).as_secs_f64(),
             });
         Some(DescribeGroupLagResponse {
             error: None,
@@ -115,7 +115,7 @@ impl LagHistory {
 }
 
 impl GroupHistory {
-    fn take(&mut self, now: Instant, now_ms: i64, places: Vec<(Place, Option<i64>, Lag)>) {
+    fn take(&mut self, now: Instant, now_ms: i64, places: Vec<(NamedPartition, Option<i64>, ConsumerLag)>) {
         let mut before = std::mem::take(&mut self.places);
         for (place, committed, lag) in places {
             let known = before.remove(&place).filter(|known| known.committed == committed);
@@ -131,7 +131,7 @@ impl GroupHistory {
                 },
             );
         }
-        let sample = Sample {
+        let sample = GroupLagSample {
             at: now,
             at_ms: now_ms,
             records: self
@@ -176,14 +176,15 @@ impl GroupHistory {
             return LagTrend::Stuck;
         }
         let recent = self.samples.iter().filter(|sample| last.at - sample.at <= RECENT);
-        let recent: Vec<&Sample> = recent.collect();
+        let recent: Vec<&GroupLagSample> = recent.collect();
         if recent.len() < 3 {
             return LagTrend::TrendUnknown;
         }
         // Compares the means of two halves, because periodic commits make the lag a sawtooth.
-        let halves = |value: fn(&Sample) -> f64| {
-            let mean =
-                |part: &[&Sample]| part.iter().map(|sample| value(sample)).sum::<f64>() / part.len() as f64;
+        let halves = |value: fn(&GroupLagSample) -> f64| {
+            let mean = |part: &[&GroupLagSample]| {
+                part.iter().map(|sample| value(sample)).sum::<f64>() / part.len() as f64
+            };
             let (earlier, later) = recent.split_at(recent.len() / 2);
             (mean(earlier), mean(later))
         };
@@ -213,18 +214,18 @@ mod tests {
         history(rounds.map(|(records, committed)| (lag(records, records), committed)))
     }
 
-    fn lag(records: i64, seconds: i64) -> Lag {
-        Lag {
+    fn lag(records: i64, seconds: i64) -> ConsumerLag {
+        ConsumerLag {
             records,
             unread: records,
             behind: Duration::from_secs(seconds.unsigned_abs()),
         }
     }
 
-    fn history(rounds: impl IntoIterator<Item = (Lag, i64)>) -> LagHistory {
+    fn history(rounds: impl IntoIterator<Item = (ConsumerLag, i64)>) -> LagHistory {
         let (history, start) = (LagHistory::default(), Instant::now());
         for (round, (lag, committed)) in (0_u32..).zip(rounds) {
-            let measured = Measured {
+            let measured = GroupLagMeasurement {
                 group: "g".to_owned(),
                 places: vec![((Arc::from("orders"), 0), Some(committed), lag)],
             };
@@ -234,7 +235,7 @@ mod tests {
     }
 
     /// Checks the trend after each of the first 60 measurements.
-    fn never_alarms(case: &str, round: fn(i64) -> (Lag, i64)) {
+    fn never_alarms(case: &str, round: fn(i64) -> (ConsumerLag, i64)) {
         for count in 1..=60 {
             let trend = history((0..count).map(round)).of("g").expect("measured").trend();
             let alarms = matches!(trend, LagTrend::FallingBehind | LagTrend::Stuck);
@@ -255,7 +256,7 @@ mod tests {
         });
         never_alarms("only markers", |round| {
             (
-                Lag {
+                ConsumerLag {
                     records: 50 * round,
                     ..lag(0, 0)
                 },

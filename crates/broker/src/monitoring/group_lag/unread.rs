@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{Place, Position};
+use super::{CommittedPosition, NamedPartition};
 
 /// The most searches in one measurement.
 const MAX_SEARCHES: usize = 1000;
@@ -18,10 +18,10 @@ const RECHECK_AFTER: Duration = Duration::from_secs(60);
 const NEAR_END: i64 = 100;
 
 #[derive(Debug, Default)]
-pub(super) struct FirstUnread(BTreeMap<Position, Progress>);
+pub(super) struct FirstUnreadOffsets(BTreeMap<CommittedPosition, UnreadSearchProgress>);
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Progress {
+struct UnreadSearchProgress {
     /// The partition's first offset, once known.
     start: Option<i64>,
     /// The partition's end at the last measurement.
@@ -32,16 +32,16 @@ struct Progress {
     found_at: Option<Instant>,
 }
 
-impl FirstUnread {
+impl FirstUnreadOffsets {
     /// Takes the current positions and forgets all others. Returns the positions to search, each with the offset to
     /// search from. `starts` and `ends` lack the partitions whose leaders did not respond.
     pub(super) fn plan(
         &mut self,
         now: Instant,
-        positions: BTreeSet<Position>,
-        starts: &BTreeMap<Place, i64>,
-        ends: &BTreeMap<Place, i64>,
-    ) -> Vec<(Position, i64)> {
+        positions: BTreeSet<CommittedPosition>,
+        starts: &BTreeMap<NamedPartition, i64>,
+        ends: &BTreeMap<NamedPartition, i64>,
+    ) -> Vec<(CommittedPosition, i64)> {
         let mut before = std::mem::take(&mut self.0);
         let mut due = Vec::new();
         for position in positions {
@@ -72,7 +72,7 @@ impl FirstUnread {
     }
 
     /// Takes the result of a search; `None` if it failed.
-    pub(super) fn record(&mut self, now: Instant, position: &Position, first_record: Option<i64>) {
+    pub(super) fn record(&mut self, now: Instant, position: &CommittedPosition, first_record: Option<i64>) {
         if let Some(progress) = self.0.get_mut(position) {
             progress.next = progress.next.max(first_record.unwrap_or(0));
             progress.found_at = (progress.next < progress.end).then_some(now);
@@ -80,7 +80,7 @@ impl FirstUnread {
     }
 
     /// The partition's first offset, once known, and the offset of the first unread record.
-    pub(super) fn offsets(&self, position: &Position) -> Option<(Option<i64>, i64)> {
+    pub(super) fn offsets(&self, position: &CommittedPosition) -> Option<(Option<i64>, i64)> {
         let progress = self.0.get(position)?;
         Some((progress.start, progress.next))
     }
@@ -93,8 +93,14 @@ mod tests {
     use super::*;
 
     /// One measurement of a partition that starts at 0; returns the offsets that were searched from.
-    fn measure(unread: &mut FirstUnread, now: Instant, committed: i64, end: i64, result: i64) -> Vec<i64> {
-        let place: Place = (Arc::from("orders"), 0);
+    fn measure(
+        unread: &mut FirstUnreadOffsets,
+        now: Instant,
+        committed: i64,
+        end: i64,
+        result: i64,
+    ) -> Vec<i64> {
+        let place: NamedPartition = (Arc::from("orders"), 0);
         let at = |offset| BTreeMap::from([(place.clone(), offset)]);
         let positions = BTreeSet::from([(place.clone(), Some(committed))]);
         let searches = unread.plan(now, positions, &at(0), &at(end));
@@ -106,7 +112,7 @@ mod tests {
 
     #[test]
     fn a_search_is_repeated_only_when_its_result_may_have_changed() {
-        let (mut unread, now) = (FirstUnread::default(), Instant::now());
+        let (mut unread, now) = (FirstUnreadOffsets::default(), Instant::now());
         let later = now + RECHECK_AFTER;
         assert_eq!(measure(&mut unread, now, 5, 6, 6), [5]);
         assert!(
@@ -129,11 +135,11 @@ mod tests {
 
     #[test]
     fn searches_are_limited_and_take_turns() {
-        let (mut unread, now) = (FirstUnread::default(), Instant::now());
+        let (mut unread, now) = (FirstUnreadOffsets::default(), Instant::now());
         let places = (0..)
             .take(MAX_SEARCHES + 7)
             .map(|index| (Arc::from("orders"), index));
-        let ends: BTreeMap<Place, i64> = places.map(|place| (place, 1)).collect();
+        let ends: BTreeMap<NamedPartition, i64> = places.map(|place| (place, 1)).collect();
         for expected in [MAX_SEARCHES, 7, 0] {
             let positions = ends.keys().map(|place| (place.clone(), Some(0))).collect();
             let searches = unread.plan(now, positions, &BTreeMap::new(), &ends);

@@ -14,18 +14,18 @@ use protocol::grpc::v1::{DescribeHealthResponse, TopicFigures};
 use replication::{Partition, TrafficCounts};
 use tokio::time::Instant;
 
-use rates::Rates;
-pub(crate) use shared::Shared;
+use rates::TrafficRateTracker;
+pub(crate) use shared::CachedResult;
 
 /// The most recently computed statistics.
 #[derive(Debug, Default)]
-pub(crate) struct Figures {
-    rates: Mutex<Rates<TopicName>>,
+pub(crate) struct BrokerStatsCache {
+    rates: Mutex<TrafficRateTracker<TopicName>>,
     /// Statistics of the partitions that this broker leads.
-    pub(crate) here: Shared<TopicStatsByName>,
+    pub(crate) here: CachedResult<TopicStatsByName>,
     /// Statistics of the whole cluster.
-    pub(crate) everywhere: Shared<TopicStatsByName>,
-    pub(crate) health: Shared<Result<DescribeHealthResponse, tonic::Status>>,
+    pub(crate) everywhere: CachedResult<TopicStatsByName>,
+    pub(crate) health: CachedResult<Result<DescribeHealthResponse, tonic::Status>>,
 }
 
 /// Topic statistics by topic name.
@@ -36,7 +36,7 @@ pub(crate) struct TopicStatsByName {
     pub(crate) unavailable: Vec<String>,
 }
 
-impl Figures {
+impl BrokerStatsCache {
     /// Computes the statistics of the partitions that this broker leads.
     pub(crate) fn measure(&self, led: &[Arc<Partition>]) -> TopicStatsByName {
         let mut sums: HashMap<TopicName, (u64, TrafficCounts)> = HashMap::new();

@@ -10,24 +10,24 @@ use tokio::time::Instant;
 /// The minimum interval between samples.
 const LEAST: Duration = Duration::from_millis(900);
 /// The maximum age of a previous sample that is still used.
-const MOST: Duration = Duration::from_secs(60);
+const LIMIT: Duration = Duration::from_secs(60);
 
 /// The counters at the last sample, and the rates since the previous one.
 #[derive(Debug)]
-pub(super) struct Rates<K> {
+pub(super) struct TrafficRateTracker<K> {
     last: Option<(Instant, HashMap<K, TrafficCounts>)>,
-    known: HashMap<K, Rate>,
+    known: HashMap<K, TrafficRate>,
 }
 
 /// Traffic per second.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct Rate {
+pub(super) struct TrafficRate {
     pub(super) records_in: f64,
     pub(super) bytes_in: f64,
     pub(super) bytes_out: f64,
 }
 
-impl<K> Default for Rates<K> {
+impl<K> Default for TrafficRateTracker<K> {
     fn default() -> Self {
         Self {
             last: None,
@@ -36,13 +36,13 @@ impl<K> Default for Rates<K> {
     }
 }
 
-impl<K: Eq + Hash + Clone> Rates<K> {
+impl<K: Eq + Hash + Clone> TrafficRateTracker<K> {
     /// Records a sample of the counters.
     pub(super) fn measure(&mut self, now: Instant, counts: HashMap<K, TrafficCounts>) {
         let before = self.last.as_ref().map(|(at, before)| (now - *at, before));
         self.known = match before {
             Some((passed, _)) if passed < LEAST => return,
-            Some((passed, before)) if passed <= MOST => {
+            Some((passed, before)) if passed <= LIMIT => {
                 let rates = counts.iter().filter_map(|(key, now)| {
                     let before = before.get(key)?;
                     Some((key.clone(), rate(*before, *now, passed)))
@@ -55,15 +55,15 @@ impl<K: Eq + Hash + Clone> Rates<K> {
     }
 
     /// The rate of `key`, or `None` if it has no recent previous sample.
-    pub(super) fn of(&self, key: &K) -> Option<Rate> {
+    pub(super) fn of(&self, key: &K) -> Option<TrafficRate> {
         self.known.get(key).copied()
     }
 }
 
-fn rate(before: TrafficCounts, now: TrafficCounts, passed: Duration) -> Rate {
+fn rate(before: TrafficCounts, now: TrafficCounts, passed: Duration) -> TrafficRate {
     // The sum can decrease if a replica has moved away.
     let each = |before: u64, now: u64| now.saturating_sub(before) as f64 / passed.as_secs_f64();
-    Rate {
+    TrafficRate {
         records_in: each(before.records_in, now.records_in),
         bytes_in: each(before.bytes_in, now.bytes_in),
         bytes_out: each(before.bytes_out, now.bytes_out),
@@ -85,8 +85,9 @@ mod tests {
     #[test]
     fn two_looks_make_a_rate_for_as_long_as_it_tells_of_now() {
         let (start, second) = (Instant::now(), Duration::from_secs(1));
-        let mut rates = Rates::default();
-        let bytes_in = |rates: &Rates<&'static str>| rates.of(&"orders").map(|rate| rate.bytes_in);
+        let mut rates = TrafficRateTracker::default();
+        let bytes_in =
+            |rates: &TrafficRateTracker<&'static str>| rates.of(&"orders").map(|rate| rate.bytes_in);
         rates.measure(start, counted(1000));
         assert_eq!(bytes_in(&rates), None, "a single look");
         rates.measure(start + 2 * second, counted(1500));

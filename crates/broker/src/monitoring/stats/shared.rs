@@ -11,26 +11,26 @@ const FRESH: Duration = Duration::from_secs(1);
 
 /// The cached result. Only one computation runs at a time.
 #[derive(Debug)]
-pub(crate) struct Shared<T>(Mutex<Option<(Instant, Arc<T>)>>);
+pub(crate) struct CachedResult<T>(Mutex<Option<(Instant, Arc<T>)>>);
 
-impl<T> Default for Shared<T> {
+impl<T> Default for CachedResult<T> {
     fn default() -> Self {
         Self(Mutex::new(None))
     }
 }
 
-impl<T> Shared<T> {
+impl<T> CachedResult<T> {
     /// Returns the cached result, or awaits `make` if there is no fresh one.
     pub(crate) async fn get(&self, make: impl Future<Output = T>) -> Arc<T> {
         let mut last = self.0.lock().await;
-        if let Some((at, answer)) = &*last
+        if let Some((at, response)) = &*last
             && at.elapsed() < FRESH
         {
-            return Arc::clone(answer);
+            return Arc::clone(response);
         }
-        let answer = Arc::new(make.await);
-        *last = Some((Instant::now(), Arc::clone(&answer)));
-        answer
+        let response = Arc::new(make.await);
+        *last = Some((Instant::now(), Arc::clone(&response)));
+        response
     }
 }
 
@@ -42,7 +42,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn who_asks_within_a_second_gets_the_same() {
-        let (shared, made) = (Shared::default(), AtomicUsize::new(0));
+        let (shared, made) = (CachedResult::default(), AtomicUsize::new(0));
         let make = || async {
             tokio::time::sleep(Duration::from_millis(300)).await;
             made.fetch_add(1, Ordering::Relaxed)

@@ -5,7 +5,7 @@ use std::fmt;
 use protocol::{
     ErrorCode,
     batch::{BatchError, Compression},
-    records::Malformed,
+    records::MalformedRecordReason,
 };
 
 /// The maximum number of record errors in one rejection. Producers fail the remaining records along with the batch.
@@ -15,7 +15,7 @@ pub(super) const MAX_FAULTS: usize = 1000;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     /// Null or empty records.
-    #[error("a produce request must have one record batch per partition, this one has none")]
+    #[error("a produce request must have one record batch per partition, but this one has none")]
     NoBatch,
     /// More than one batch.
     #[error("a produce request must have exactly one record batch per partition")]
@@ -24,7 +24,7 @@ pub enum RecordError {
     #[error(transparent)]
     Batch(#[from] BatchError),
     /// The batch is larger than the topic's `max.message.bytes`, as sent or after recompression.
-    #[error("the batch takes {} bytes, the topic's max.message.bytes is {limit}", AtLeast(*size, *limit))]
+    #[error("the batch is {} bytes, but the topic's max.message.bytes is {limit}", SizeDisplay(*size, *limit))]
     TooLarge {
         /// The batch size, or 0 if recompression stopped at the limit.
         size: usize,
@@ -41,7 +41,7 @@ pub enum RecordError {
     #[error("{0:?} compression needs a newer version of the produce request")]
     Unsupported(Compression),
     /// The base offset is not 0.
-    #[error("the base offset of a produced batch should be 0, it is {0}")]
+    #[error("the base offset of a produced batch must be 0, but is {0}")]
     BaseOffset(i64),
     /// The record count does not match the last offset delta.
     #[error("the batch declares {count} records and a last offset delta of {last_offset_delta}")]
@@ -75,28 +75,28 @@ pub enum RecordError {
         /// Index of the record in the batch.
         index: i32,
         /// The decoding error.
-        what: Malformed,
+        what: MalformedRecordReason,
     },
     /// Some well-formed records are invalid, which rejects the whole batch.
-    #[error("one or more records have been rejected: {}", First(faults))]
+    #[error("one or more records have been rejected: {}", FirstErrorsDisplay(faults))]
     Records {
         /// The first thousand faults.
-        faults: Vec<RecordFault>,
+        faults: Vec<RecordViolation>,
     },
 }
 
 /// An invalid record in an otherwise valid batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RecordFault {
+pub struct RecordViolation {
     /// Index of the record in the batch (`batch_index` of a produce response).
     pub index: i32,
     /// The reason why the record is invalid.
-    pub kind: RecordFaultKind,
+    pub kind: RecordViolationKind,
 }
 
 /// The reason why a record is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum RecordFaultKind {
+pub enum RecordViolationKind {
     /// No key, on a compacted topic.
     #[error("a compacted topic cannot accept a record without a key")]
     NoKey,
@@ -127,7 +127,8 @@ impl RecordError {
             Self::Transactional => ErrorCode::TransactionalIdAuthorizationFailed,
             Self::TimestampType | Self::HeaderTimestamp(_) => ErrorCode::InvalidTimestamp,
             Self::Records { faults } => {
-                let of_time = |fault: &RecordFault| matches!(fault.kind, RecordFaultKind::Timestamp { .. });
+                let of_time =
+                    |fault: &RecordViolation| matches!(fault.kind, RecordViolationKind::Timestamp { .. });
                 if faults.iter().any(of_time) {
                     ErrorCode::InvalidTimestamp
                 } else {
@@ -147,7 +148,7 @@ impl RecordError {
 
     /// The per-record errors for the `record_errors` of a Produce response (KIP-467). Empty if the error concerns the
     /// whole batch.
-    pub fn record_faults(&self) -> &[RecordFault] {
+    pub fn record_faults(&self) -> &[RecordViolation] {
         match self {
             Self::Records { faults } => faults,
             _ => &[],
@@ -156,9 +157,9 @@ impl RecordError {
 }
 
 /// Displays a size, or "more than" the limit if the size is unknown.
-struct AtLeast(usize, usize);
+struct SizeDisplay(usize, usize);
 
-impl fmt::Display for AtLeast {
+impl fmt::Display for SizeDisplay {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self(0, limit) => write!(f, "more than {limit}"),
@@ -168,9 +169,9 @@ impl fmt::Display for AtLeast {
 }
 
 /// The first three faults, as Kafka's message shows them.
-struct First<'a>(&'a [RecordFault]);
+struct FirstErrorsDisplay<'a>(&'a [RecordViolation]);
 
-impl fmt::Display for First<'_> {
+impl fmt::Display for FirstErrorsDisplay<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (i, fault) in self.0.iter().take(3).enumerate() {
             let separator = if i == 0 { "" } else { "; " };

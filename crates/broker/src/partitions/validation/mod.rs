@@ -4,7 +4,7 @@
 //! within [bounds](protocol::records::OpenBounds), and recompresses them if the topic's `compression.type` requires it.
 //! Record decoding and the codecs are in [`protocol::records`].
 //!
-//! This is all in-memory CPU work. [`Validator`] moves expensive cases off the async workers.
+//! This is all in-memory CPU work. [`BatchValidator`] moves expensive cases off the async workers.
 
 mod error;
 mod rules;
@@ -15,7 +15,7 @@ mod validator;
 
 pub use metadata::configs::TopicCompression;
 
-pub use error::{RecordError, RecordFault, RecordFaultKind};
-pub use rules::{RecordRules, Validated};
+pub use error::{RecordError, RecordViolation, RecordViolationKind};
+pub use rules::{RecordValidationRules, ValidatedRecords};
 pub use validate::validate;
-pub use validator::Validator;
+pub use validator::BatchValidator;

@@ -4,12 +4,12 @@ use bytes::Bytes;
 use metadata::configs::TopicCompression;
 use protocol::{
     batch::{Compression, TimestampType},
-    records::OpenBounds,
+    records::DecompressionLimits,
 };
 
 /// The validation rules from a topic's configuration and the produce request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RecordRules {
+pub struct RecordValidationRules {
     /// `max.message.bytes`: the largest batch, in bytes, header included.
     pub max_message_bytes: usize,
     /// Whether `cleanup.policy` contains `compact`: every record needs a key.
@@ -37,7 +37,7 @@ pub struct RecordRules {
     pub now_ms: i64,
 }
 
-impl Default for RecordRules {
+impl Default for RecordValidationRules {
     /// Kafka's defaults for a topic, a current client, no transaction, and a clock at 0.
     fn default() -> Self {
         Self {
@@ -57,11 +57,11 @@ impl Default for RecordRules {
     }
 }
 
-impl RecordRules {
+impl RecordValidationRules {
     /// The decompression limits: the built-in ones, or the topic's if that is lower.
-    pub(super) fn bounds(&self) -> OpenBounds {
-        let ours = OpenBounds::default();
-        OpenBounds {
+    pub(super) fn bounds(&self) -> DecompressionLimits {
+        let ours = DecompressionLimits::default();
+        DecompressionLimits {
             floor: ours.floor.min(self.max_decompressed_bytes),
             ceiling: ours.ceiling.min(self.max_decompressed_bytes),
             ..ours
@@ -87,7 +87,7 @@ impl RecordRules {
 
 /// A validated batch, ready to append.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Validated {
+pub struct ValidatedRecords {
     /// The batch as received, unless it was recompressed or its max timestamp was corrected. Its base offset is 0. The
     /// log sets any LogAppendTime.
     pub batches: Bytes,

@@ -7,14 +7,14 @@ use metadata::configs::TopicCompression;
 use protocol::{
     batch::{self, BatchError, BatchHeader, Compression, TimestampType},
     records::{
-        Deltas, Malformed, OpenBounds, RecompressError, RecordWalk, Target, WalkError, is_plain, open,
-        open_odd, recompress,
+        CompressionTarget, DecompressionLimits, MalformedRecordReason, OffsetDeltaOrder, RecompressError,
+        RecordIterator, RecordIteratorError, is_plain, open, open_odd, recompress,
     },
 };
 
 use super::{
-    error::{MAX_FAULTS, RecordError, RecordFault, RecordFaultKind},
-    rules::{RecordRules, Validated},
+    error::{MAX_FAULTS, RecordError, RecordViolation, RecordViolationKind},
+    rules::{RecordValidationRules, ValidatedRecords},
 };
 
 /// The decompressed size that can be validated in well under a millisecond.
@@ -39,7 +39,7 @@ const MAX_TIMESTAMP_AT: std::ops::Range<usize> = 35..43;
 ///
 /// A compression format that only some clients can read is recompressed, so that one producer cannot make a partition
 /// unreadable for others.
-pub fn validate(batches: Bytes, rules: &RecordRules) -> Result<Validated, RecordError> {
+pub fn validate(batches: Bytes, rules: &RecordValidationRules) -> Result<ValidatedRecords, RecordError> {
     validate_within(batches, rules, rules.bounds())
 }
 
@@ -47,8 +47,8 @@ pub fn validate(batches: Bytes, rules: &RecordRules) -> Result<Validated, Record
 /// needs recompression.
 pub(super) fn validate_briefly(
     batches: &Bytes,
-    rules: &RecordRules,
-) -> Option<Result<Validated, RecordError>> {
+    rules: &RecordValidationRules,
+) -> Option<Result<ValidatedRecords, RecordError>> {
     let header = BatchHeader::parse(batches);
     let has_few_records = header
         .as_ref()
@@ -68,22 +68,22 @@ pub(super) fn validate_briefly(
         return None;
     }
     let most = rules.max_decompressed_bytes.min(BRIEF as u64);
-    let bounds = OpenBounds {
+    let bounds = DecompressionLimits {
         floor: most,
         ratio: 0,
         ceiling: most,
     };
     match validate_within(batches.clone(), rules, bounds) {
         Err(RecordError::OpensTooLarge { .. }) => None,
-        judged => Some(judged),
+        validated => Some(validated),
     }
 }
 
 fn validate_within(
     batches: Bytes,
-    rules: &RecordRules,
-    bounds: OpenBounds,
-) -> Result<Validated, RecordError> {
+    rules: &RecordValidationRules,
+    bounds: DecompressionLimits,
+) -> Result<ValidatedRecords, RecordError> {
     let mut batches = batches;
     let mut header = the_only_batch(&batches, rules.max_message_bytes)?;
     batch::verify_crc(&batches)?;
@@ -98,7 +98,9 @@ fn validate_within(
         header = BatchHeader::parse(&batches)?;
     }
     let seen = match look_inside(&batches, source, &header, rules, bounds) {
-        Err(refused @ RecordError::Malformed { what, .. }) if !odd && what == Malformed::Compressed => {
+        Err(refused @ RecordError::Malformed { what, .. })
+            if !odd && what == MalformedRecordReason::Compressed =>
+        {
             // The strict decoder rejects the batch. If a lenient client could read it, recompress it so that all can.
             let Ok(plain) = make_plain(&batches, source, rules, bounds) else {
                 return Err(refused);
@@ -107,16 +109,16 @@ fn validate_within(
             header = BatchHeader::parse(&batches)?;
             look_inside(&batches, source, &header, rules, bounds)?
         }
-        judged => judged?,
+        validated => validated?,
     };
     let batches = match rules.compression {
         TopicCompression::Fixed(target) if target != source => {
             let opened = open(source, &batches[batch::HEADER_LEN..], rules.bounds());
-            let target = Target {
+            let target = CompressionTarget {
                 compression: target,
                 level: rules.compression_level,
             };
-            compress_anew(&batches, opened, target, rules.max_message_bytes)?
+            compress_again(&batches, opened, target, rules.max_message_bytes)?
         }
         _ => batches,
     };
@@ -125,7 +127,7 @@ fn validate_within(
     } else {
         batches
     };
-    Ok(Validated {
+    Ok(ValidatedRecords {
         batches,
         record_count: header.record_count,
         max_timestamp: seen.max,
@@ -139,9 +141,9 @@ fn look_inside(
     batches: &[u8],
     source: Compression,
     header: &BatchHeader,
-    rules: &RecordRules,
-    bounds: OpenBounds,
-) -> Result<Timestamps, RecordError> {
+    rules: &RecordValidationRules,
+    bounds: DecompressionLimits,
+) -> Result<BatchMaxTimestamp, RecordError> {
     let records = &batches[batch::HEADER_LEN..];
     if rules.header_only && !rules.compacted {
         trust_header(header, rules)
@@ -149,10 +151,13 @@ fn look_inside(
         walk(records, header, rules)
     } else {
         let opened = open(source, records, bounds).map_err(|error| of_walk(error.into(), 0))?;
-        let mut opened = Counted { opened, bytes: 0 };
+        let mut opened = CountingReader { opened, bytes: 0 };
         let seen = walk(&mut opened, header, rules)?;
         if source == Compression::Gzip && !is_one_member(records, opened.bytes) {
-            return Err(of_walk(WalkError::Malformed(Malformed::Compressed), 0));
+            return Err(of_walk(
+                RecordIteratorError::Malformed(MalformedRecordReason::Compressed),
+                0,
+            ));
         }
         Ok(seen)
     }
@@ -167,12 +172,12 @@ fn is_one_member(records: &[u8], opened: u64) -> bool {
 }
 
 /// A reader that counts the bytes consumed.
-struct Counted<R> {
+struct CountingReader<R> {
     opened: R,
     bytes: u64,
 }
 
-impl<R: BufRead> Read for Counted<R> {
+impl<R: BufRead> Read for CountingReader<R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         let read = self.opened.read(out)?;
         self.bytes += read as u64;
@@ -180,7 +185,7 @@ impl<R: BufRead> Read for Counted<R> {
     }
 }
 
-impl<R: BufRead> BufRead for Counted<R> {
+impl<R: BufRead> BufRead for CountingReader<R> {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
         self.opened.fill_buf()
     }
@@ -195,11 +200,11 @@ impl<R: BufRead> BufRead for Counted<R> {
 fn make_plain(
     batches: &[u8],
     source: Compression,
-    rules: &RecordRules,
-    bounds: OpenBounds,
+    rules: &RecordValidationRules,
+    bounds: DecompressionLimits,
 ) -> Result<Bytes, RecordError> {
     let opened = open_odd(source, &batches[batch::HEADER_LEN..], bounds);
-    compress_anew(batches, opened, source.into(), rules.max_message_bytes)
+    compress_again(batches, opened, source.into(), rules.max_message_bytes)
 }
 
 /// Checks that `batches` is exactly one batch, and returns its header.
@@ -230,7 +235,7 @@ fn the_only_batch(batches: &[u8], max_message_bytes: usize) -> Result<BatchHeade
     Ok(header)
 }
 
-fn check_header(header: &BatchHeader, rules: &RecordRules) -> Result<(), RecordError> {
+fn check_header(header: &BatchHeader, rules: &RecordValidationRules) -> Result<(), RecordError> {
     // Parsing has already rejected a negative last offset delta.
     if i64::from(header.record_count) != i64::from(header.last_offset_delta) + 1 {
         return Err(RecordError::Count {
@@ -258,29 +263,36 @@ fn check_header(header: &BatchHeader, rules: &RecordRules) -> Result<(), RecordE
 
 /// A batch's maximum timestamp and the offset delta of its record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Timestamps {
+struct BatchMaxTimestamp {
     max: i64,
     offset_of_max: Option<i32>,
 }
 
 /// Validates the header's timestamps without reading the records.
-fn trust_header(header: &BatchHeader, rules: &RecordRules) -> Result<Timestamps, RecordError> {
+fn trust_header(
+    header: &BatchHeader,
+    rules: &RecordValidationRules,
+) -> Result<BatchMaxTimestamp, RecordError> {
     for timestamp in [header.base_timestamp, header.max_timestamp] {
         if !rules.allows_timestamp(timestamp) {
             return Err(RecordError::HeaderTimestamp(timestamp));
         }
     }
-    Ok(Timestamps {
+    Ok(BatchMaxTimestamp {
         max: header.max_timestamp,
         offset_of_max: None,
     })
 }
 
 /// Validates every record. Per-record errors are collected, and a decoding error stops the walk.
-fn walk(records: impl BufRead, header: &BatchHeader, rules: &RecordRules) -> Result<Timestamps, RecordError> {
-    let mut walk = RecordWalk::new(records, header, Deltas::Contiguous);
+fn walk(
+    records: impl BufRead,
+    header: &BatchHeader,
+    rules: &RecordValidationRules,
+) -> Result<BatchMaxTimestamp, RecordError> {
+    let mut walk = RecordIterator::new(records, header, OffsetDeltaOrder::Contiguous);
     let mut faults = Vec::new();
-    let mut seen = Timestamps {
+    let mut seen = BatchMaxTimestamp {
         max: -1,
         offset_of_max: None,
     };
@@ -291,10 +303,10 @@ fn walk(records: impl BufRead, header: &BatchHeader, rules: &RecordRules) -> Res
             Err(error) => return Err(of_walk(error, walk.index())),
         };
         let fault = if rules.compacted && record.key.is_none() {
-            Some(RecordFaultKind::NoKey)
+            Some(RecordViolationKind::NoKey)
         } else if !rules.allows_timestamp(record.timestamp) {
             let (earliest, latest) = rules.timestamps();
-            Some(RecordFaultKind::Timestamp {
+            Some(RecordViolationKind::Timestamp {
                 timestamp: record.timestamp,
                 earliest,
                 latest,
@@ -305,13 +317,13 @@ fn walk(records: impl BufRead, header: &BatchHeader, rules: &RecordRules) -> Res
         if let Some(kind) = fault
             && faults.len() < MAX_FAULTS
         {
-            faults.push(RecordFault {
+            faults.push(RecordViolation {
                 index: record.offset_delta,
                 kind,
             });
         }
         if record.timestamp > seen.max {
-            seen = Timestamps {
+            seen = BatchMaxTimestamp {
                 max: record.timestamp,
                 offset_of_max: Some(record.offset_delta),
             };
@@ -324,10 +336,10 @@ fn walk(records: impl BufRead, header: &BatchHeader, rules: &RecordRules) -> Res
     }
 }
 
-fn of_walk(error: WalkError, index: i32) -> RecordError {
+fn of_walk(error: RecordIteratorError, index: i32) -> RecordError {
     match error {
-        WalkError::Malformed(what) => RecordError::Malformed { index, what },
-        WalkError::TooMuchOutput { limit } | WalkError::RecordTooLarge { limit } => {
+        RecordIteratorError::Malformed(what) => RecordError::Malformed { index, what },
+        RecordIteratorError::TooMuchOutput { limit } | RecordIteratorError::RecordTooLarge { limit } => {
             RecordError::OpensTooLarge { limit }
         }
     }
@@ -335,10 +347,10 @@ fn of_walk(error: WalkError, index: i32) -> RecordError {
 
 /// Recompresses a batch. It is decompressed a second time instead of being buffered during validation, so memory stays
 /// within the topic's size limit at any compression ratio.
-fn compress_anew(
+fn compress_again(
     batches: &[u8],
     opened: io::Result<impl Read>,
-    target: Target,
+    target: CompressionTarget,
     limit: usize,
 ) -> Result<Bytes, RecordError> {
     opened

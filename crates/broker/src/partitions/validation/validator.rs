@@ -8,7 +8,7 @@ use tokio::sync::Semaphore;
 
 use super::{
     error::RecordError,
-    rules::{RecordRules, Validated},
+    rules::{RecordValidationRules, ValidatedRecords},
     validate::{validate, validate_briefly},
 };
 
@@ -17,12 +17,12 @@ const TURN_BYTES: usize = 128 << 10;
 
 /// Validates batches without blocking other tasks on the same thread. Clones share the concurrency limit.
 #[derive(Clone, Debug)]
-pub struct Validator {
+pub struct BatchValidator {
     /// One permit per CPU, because more would not add throughput.
     places: Arc<Semaphore>,
 }
 
-impl Validator {
+impl BatchValidator {
     /// Creates a validator that can use all CPUs.
     pub fn new() -> Self {
         let places = available_parallelism().map_or(1, usize::from);
@@ -33,13 +33,17 @@ impl Validator {
 
     /// Runs [`validate`] inline if that is cheap. It uses a blocking thread if the batch is large, expands greatly or
     /// needs recompression. Those threads are granted in FIFO order.
-    pub async fn validate(&self, batches: Bytes, rules: RecordRules) -> Result<Validated, RecordError> {
-        if let Some(judged) = validate_briefly(&batches, &rules) {
+    pub async fn validate(
+        &self,
+        batches: Bytes,
+        rules: RecordValidationRules,
+    ) -> Result<ValidatedRecords, RecordError> {
+        if let Some(validated) = validate_briefly(&batches, &rules) {
             // One request may contain a hundred such batches.
             if batches.len() > TURN_BYTES {
                 tokio::task::yield_now().await;
             }
-            return judged;
+            return validated;
         }
         self.beside(move || validate(batches, &rules)).await
     }
@@ -64,7 +68,7 @@ impl Validator {
     }
 }
 
-impl Default for Validator {
+impl Default for BatchValidator {
     fn default() -> Self {
         Self::new()
     }

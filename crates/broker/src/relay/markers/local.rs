@@ -14,7 +14,7 @@ use crate::context::BrokerContext;
 ///
 /// TRANSACTION_COORDINATOR_FENCED and INVALID_PRODUCER_EPOCH mean that the transaction has a newer coordinator. After
 /// any other error, the caller retries at the current leader.
-async fn end_here(
+async fn write_marker_locally(
     broker: &BrokerContext,
     tp: TopicPartition,
     end: EndTransaction,
@@ -32,15 +32,15 @@ async fn end_here(
     committed.map(drop).map_err(PartitionAppendError::code)
 }
 
-/// Runs [`end_here`] for many partitions concurrently, and yields each result with its index as it completes.
-pub(crate) fn end_all_here(
+/// Runs [`write_marker_locally`] for many partitions concurrently, and yields each result with its index as it completes.
+pub(crate) fn write_markers_locally(
     broker: &Arc<BrokerContext>,
     ends: Vec<(TopicPartition, EndTransaction)>,
     deadline: Instant,
 ) -> impl Stream<Item = (usize, Result<(), ErrorCode>)> + Send + use<> {
     let ended = ends.into_iter().enumerate().map(|(index, (tp, end))| {
         let broker = Arc::clone(broker);
-        async move { (index, end_here(&broker, tp, end, deadline).await) }
+        async move { (index, write_marker_locally(&broker, tp, end, deadline).await) }
     });
     ended.collect::<FuturesUnordered<_>>()
 }

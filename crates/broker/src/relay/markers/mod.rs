@@ -9,5 +9,5 @@ mod pending;
 mod tests;
 mod writer;
 
-pub(crate) use local::end_all_here;
+pub(crate) use local::write_markers_locally;
 pub(crate) use writer::write_markers;

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use coordinator::transaction::{
-    MarkerCommand, MarkerReport, MarkerResult, Partitions, Producer, TransactionalId,
+    MarkerCommand, MarkerReport, MarkerResult, ProducerIdAndEpoch, TransactionPartitions, TransactionalId,
 };
 use metadata::ClusterImage;
 use protocol::batch::{EndMarker, TransactionVersion};
@@ -24,12 +24,12 @@ const FIRST_PAUSE: Duration = Duration::from_millis(10);
 /// The maximum retry backoff.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// The number of attempts after which a warning is logged: about ten seconds.
-const TOLD_AFTER: u32 = 15;
+const REPORT_AFTER: u32 = 15;
 /// The delay before retrying a report that the coordinator did not accept.
 const REPORT_PAUSE: Duration = Duration::from_millis(20);
 
 /// A partition, identified by topic name as in the transaction log.
-pub(super) type Place = (TopicName, PartitionIndex);
+pub(super) type NamedPartition = (TopicName, PartitionIndex);
 
 /// The location of a partition's leader, according to this broker's image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub(super) enum LeaderLocation {
 
 impl LeaderLocation {
     /// Looks a partition up by its topic's name.
-    pub(super) fn of(image: &ClusterImage, (topic, partition): &Place) -> Self {
+    pub(super) fn of(image: &ClusterImage, (topic, partition): &NamedPartition) -> Self {
         let found = image.topic(topic.as_str()).and_then(|topic| {
             let registration = topic.partitions.get(partition)?;
             Some((TopicPartition::new(topic.id, *partition), registration))
@@ -64,21 +64,21 @@ pub(super) struct MetadataCheck(u64);
 
 /// A marker in flight.
 #[derive(Clone, Debug)]
-pub(super) struct Sending {
+pub(super) struct InFlightMarker {
     pub(super) transactional_id: TransactionalId,
-    pub(super) place: Place,
+    pub(super) place: NamedPartition,
     pub(super) tp: TopicPartition,
     /// The transaction's producer.
-    pub(super) producer: Producer,
+    pub(super) producer: ProducerIdAndEpoch,
     pub(super) marker: EndMarker,
     pub(super) version: TransactionVersion,
 }
 
 /// The actions that are due now.
 #[derive(Debug, Default)]
-pub(super) struct Todo {
+pub(super) struct DueMarkerActions {
     /// Markers by the broker that they go to, each to be [answered](PendingMarkers::answered).
-    pub(super) calls: BTreeMap<BrokerId, Vec<Sending>>,
+    pub(super) calls: BTreeMap<BrokerId, Vec<InFlightMarker>>,
     /// Reports for the coordinator, each to be [confirmed](PendingMarkers::reported).
     pub(super) reports: Vec<MarkerReport>,
     /// A check to begin now, and to retry until it can be [completed](PendingMarkers::metadata_checked).
@@ -87,7 +87,7 @@ pub(super) struct Todo {
 
 /// The state of one partition's marker.
 #[derive(Clone, Copy, Debug)]
-enum Marker {
+enum MarkerState {
     /// The marker is sent at `until`, or earlier if the leader is no longer the broker that was tried.
     Waits {
         until: Instant,
@@ -102,7 +102,7 @@ enum Marker {
 
 /// The state of a marker command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum CommandState {
+enum MarkerCommandState {
     /// Markers are sent until all are settled.
     Writing,
     /// A partition has seen a newer coordinator. Nothing more is sent, and this is reported once no marker is in
@@ -114,22 +114,22 @@ enum CommandState {
 
 /// The state of a report to the coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Reporting {
+enum MarkerReportState {
     /// The next report may be sent from this time.
     From(Instant),
     OnItsWay,
 }
 
 #[derive(Debug)]
-struct Pending {
+struct PendingMarkerCommand {
     order: MarkerCommand,
-    standing: CommandState,
+    status: MarkerCommandState,
     /// The markers that are not settled yet.
-    markers: BTreeMap<Place, Marker>,
+    markers: BTreeMap<NamedPartition, MarkerState>,
     on_their_way: usize,
     /// The settled partitions that the coordinator has not acknowledged yet.
-    settled: Partitions,
-    reporting: Reporting,
+    settled: TransactionPartitions,
+    reporting: MarkerReportState,
     /// The command that will replace this one.
     next: Option<MarkerCommand>,
     /// The first check that begins after the latest command arrived.
@@ -141,7 +141,7 @@ struct Pending {
 /// The markers of all transactions that this broker is ending.
 #[derive(Debug, Default)]
 pub(super) struct PendingMarkers {
-    pending: BTreeMap<TransactionalId, Pending>,
+    pending: BTreeMap<TransactionalId, PendingMarkerCommand>,
     /// The transactions that may have work due now.
     touched: BTreeSet<TransactionalId>,
     /// The deadlines of delayed work.
@@ -156,13 +156,13 @@ impl PendingMarkers {
     pub(super) fn take(&mut self, order: MarkerCommand, now: Instant) {
         debug_assert!(
             !order.partitions.is_empty(),
-            "nothing would ever be reported: {order:?}"
+            "a marker command without partitions would never complete: {order:?}"
         );
         let id = order.transactional_id.clone();
         let decisive_check = MetadataCheck(self.check_begun.0 + 1);
         match self.pending.entry(id.clone()) {
             Entry::Vacant(entry) => {
-                entry.insert(Pending::new(order, decisive_check, now));
+                entry.insert(PendingMarkerCommand::new(order, decisive_check, now));
             }
             Entry::Occupied(mut entry) => {
                 let pending = entry.get_mut();
@@ -174,16 +174,16 @@ impl PendingMarkers {
     }
 
     /// Records the result of one marker that was sent.
-    pub(super) fn answered(&mut self, sent: &Sending, answer: Result<(), ErrorCode>, now: Instant) {
+    pub(super) fn responded(&mut self, sent: &InFlightMarker, response: Result<(), ErrorCode>, now: Instant) {
         let id = &sent.transactional_id;
         let pending = self.pending.get_mut(id);
-        let pending = pending.expect("an order stays while markers are on their way");
-        pending.answered(&sent.place, answer, now);
+        let pending = pending.expect("a command is kept while its markers are in flight");
+        pending.responded(&sent.place, response, now);
         self.touched.insert(id.clone());
     }
 
     /// Records whether the coordinator accepted a report.
-    pub(super) fn reported(&mut self, report: &MarkerReport, answer: Result<(), ErrorCode>, now: Instant) {
+    pub(super) fn reported(&mut self, report: &MarkerReport, response: Result<(), ErrorCode>, now: Instant) {
         let id = &report.transactional_id;
         let Some(pending) = self.pending.get_mut(id) else {
             return;
@@ -192,7 +192,7 @@ impl PendingMarkers {
         if pending.order.command_id != report.command_id {
             return;
         }
-        pending.reported(&report.markers, answer, now);
+        pending.reported(&report.markers, response, now);
         self.touched.insert(id.clone());
     }
 
@@ -219,13 +219,17 @@ impl PendingMarkers {
     }
 
     /// Returns the actions that are due. `find` looks up a partition's current leader.
-    pub(super) fn due(&mut self, now: Instant, find: impl Fn(&Place) -> LeaderLocation) -> Todo {
+    pub(super) fn due(
+        &mut self,
+        now: Instant,
+        find: impl Fn(&NamedPartition) -> LeaderLocation,
+    ) -> DueMarkerActions {
         while self.timers.first().is_some_and(|(due, _)| *due <= now)
             && let Some((_, id)) = self.timers.pop_first()
         {
             self.touched.insert(id);
         }
-        let mut todo = Todo::default();
+        let mut todo = DueMarkerActions::default();
         for id in std::mem::take(&mut self.touched) {
             let Some(pending) = self.pending.get_mut(&id) else {
                 continue;
@@ -236,13 +240,13 @@ impl PendingMarkers {
                 todo.check = Some(self.check_begun);
             }
             match next {
-                Next::Done => {
+                NextDueTime::Done => {
                     self.pending.remove(&id);
                 }
-                Next::At(due) => {
+                NextDueTime::At(due) => {
                     self.timers.insert((due, id));
                 }
-                Next::Event => {}
+                NextDueTime::Event => {}
             }
         }
         todo
@@ -250,7 +254,7 @@ impl PendingMarkers {
 }
 
 /// When a command is next due for processing.
-enum Next {
+enum NextDueTime {
     /// Never: it is done.
     Done,
     At(Instant),
@@ -258,22 +262,22 @@ enum Next {
     Event,
 }
 
-impl Pending {
+impl PendingMarkerCommand {
     fn new(order: MarkerCommand, decisive_check: MetadataCheck, now: Instant) -> Self {
-        let waits = Marker::Waits {
+        let waits = MarkerState::Waits {
             until: now,
             tried: None,
             attempts: 0,
         };
         let places = order.partitions.iter();
         Self {
-            standing: CommandState::Writing,
+            status: MarkerCommandState::Writing,
             markers: places
                 .map(|(topic, partition)| ((topic.clone(), partition), waits))
                 .collect(),
             on_their_way: 0,
-            settled: Partitions::default(),
-            reporting: Reporting::From(now),
+            settled: TransactionPartitions::default(),
+            reporting: MarkerReportState::From(now),
             next: None,
             decisive_check,
             needs_check: false,
@@ -281,12 +285,12 @@ impl Pending {
         }
     }
 
-    fn answered(&mut self, place: &Place, answer: Result<(), ErrorCode>, now: Instant) {
-        let Some(&Marker::OnItsWay { to, attempts }) = self.markers.get(place) else {
-            unreachable!("only markers on their way are answered");
+    fn responded(&mut self, place: &NamedPartition, response: Result<(), ErrorCode>, now: Instant) {
+        let Some(&MarkerState::OnItsWay { to, attempts }) = self.markers.get(place) else {
+            unreachable!("only markers in flight get responses");
         };
         self.on_their_way -= 1;
-        let Err(error) = answer else {
+        let Err(error) = response else {
             self.settle(place);
             return;
         };
@@ -294,22 +298,22 @@ impl Pending {
             error,
             ErrorCode::TransactionCoordinatorFenced | ErrorCode::InvalidProducerEpoch
         );
-        if is_final && self.standing == CommandState::Writing {
-            self.standing = CommandState::Refused;
+        if is_final && self.status == MarkerCommandState::Writing {
+            self.status = MarkerCommandState::Refused;
         }
         let attempts = attempts + 1;
-        if attempts == TOLD_AFTER {
+        if attempts == REPORT_AFTER {
             tracing::warn!(
                 transactional_id = %self.order.transactional_id,
                 topic = %place.0,
                 partition = %place.1,
                 leader = %to,
                 %error,
-                "a transaction cannot be ended in this partition yet: read_committed consumers are blocked"
+                "the transaction marker cannot be written to this partition yet; read_committed consumers are blocked"
             );
         }
         let pause = FIRST_PAUSE * (1 << (attempts - 1).min(16));
-        let waits = Marker::Waits {
+        let waits = MarkerState::Waits {
             until: now + pause.min(LONGEST_PAUSE),
             tried: Some(to),
             attempts,
@@ -317,19 +321,19 @@ impl Pending {
         self.markers.insert(place.clone(), waits);
     }
 
-    fn reported(&mut self, told: &MarkerResult, answer: Result<(), ErrorCode>, now: Instant) {
-        self.reporting = Reporting::From(now);
-        match (answer, told) {
+    fn reported(&mut self, told: &MarkerResult, response: Result<(), ErrorCode>, now: Instant) {
+        self.reporting = MarkerReportState::From(now);
+        match (response, told) {
             (Ok(()), MarkerResult::Settled(partitions)) => self.settled = self.settled.without(partitions),
             // The coordinator or its successor issues a new command for the remaining markers.
             (Ok(()), MarkerResult::Refused) | (Err(ErrorCode::NotCoordinator), _) => {
-                self.standing = CommandState::Over;
+                self.status = MarkerCommandState::Over;
             }
-            (Err(_), _) => self.reporting = Reporting::From(now + REPORT_PAUSE),
+            (Err(_), _) => self.reporting = MarkerReportState::From(now + REPORT_PAUSE),
         }
     }
 
-    fn settle(&mut self, place: &Place) {
+    fn settle(&mut self, place: &NamedPartition) {
         self.markers.remove(place);
         self.settled.insert(place.0.clone(), place.1);
     }
@@ -338,28 +342,30 @@ impl Pending {
     fn advance(
         &mut self,
         now: Instant,
-        find: impl Fn(&Place) -> LeaderLocation,
+        find: impl Fn(&NamedPartition) -> LeaderLocation,
         checked: MetadataCheck,
-        todo: &mut Todo,
-    ) -> Next {
+        todo: &mut DueMarkerActions,
+    ) -> NextDueTime {
         if self.on_their_way == 0
             && let Some(next) = self.next.take()
         {
             *self = Self::new(next, self.decisive_check, now);
         }
         if self.next.is_some() {
-            return Next::Event;
+            return NextDueTime::Event;
         }
-        match self.standing {
-            CommandState::Over if self.on_their_way == 0 => Next::Done,
-            CommandState::Refused if self.on_their_way == 0 => self.report(now, MarkerResult::Refused, todo),
-            CommandState::Over | CommandState::Refused => Next::Event,
-            CommandState::Writing => {
+        match self.status {
+            MarkerCommandState::Over if self.on_their_way == 0 => NextDueTime::Done,
+            MarkerCommandState::Refused if self.on_their_way == 0 => {
+                self.report(now, MarkerResult::Refused, todo)
+            }
+            MarkerCommandState::Over | MarkerCommandState::Refused => NextDueTime::Event,
+            MarkerCommandState::Writing => {
                 let again = self.send(now, find, checked, todo);
                 let reported = self.report_settled(now, todo);
                 match (again, reported) {
-                    (Some(again), Next::At(report)) => Next::At(again.min(report)),
-                    (Some(again), _) => Next::At(again),
+                    (Some(again), NextDueTime::At(report)) => NextDueTime::At(again.min(report)),
+                    (Some(again), _) => NextDueTime::At(again),
                     (None, reported) => reported,
                 }
             }
@@ -370,14 +376,14 @@ impl Pending {
     fn send(
         &mut self,
         now: Instant,
-        find: impl Fn(&Place) -> LeaderLocation,
+        find: impl Fn(&NamedPartition) -> LeaderLocation,
         checked: MetadataCheck,
-        todo: &mut Todo,
+        todo: &mut DueMarkerActions,
     ) -> Option<Instant> {
         let mut again: Option<Instant> = None;
         let mut gone = Vec::new();
         for (place, marker) in &mut self.markers {
-            let Marker::Waits {
+            let MarkerState::Waits {
                 until,
                 tried,
                 attempts,
@@ -391,9 +397,9 @@ impl Pending {
                 // Retried when the metadata changes.
                 LeaderLocation::Leaderless => {}
                 LeaderLocation::LedBy(leader, tp) if until <= now || tried != Some(leader) => {
-                    *marker = Marker::OnItsWay { to: leader, attempts };
+                    *marker = MarkerState::OnItsWay { to: leader, attempts };
                     self.on_their_way += 1;
-                    todo.calls.entry(leader).or_default().push(Sending {
+                    todo.calls.entry(leader).or_default().push(InFlightMarker {
                         transactional_id: self.order.transactional_id.clone(),
                         place: place.clone(),
                         tp,
@@ -413,32 +419,32 @@ impl Pending {
 
     /// Reports the settled partitions. It waits for markers on their first attempt, but not for those that are being
     /// retried.
-    fn report_settled(&mut self, now: Instant, todo: &mut Todo) -> Next {
+    fn report_settled(&mut self, now: Instant, todo: &mut DueMarkerActions) -> NextDueTime {
         if self.markers.is_empty() && self.settled.is_empty() {
-            return Next::Done;
+            return NextDueTime::Done;
         }
-        let is_late = |marker: &Marker| {
-            let (Marker::Waits { attempts, .. } | Marker::OnItsWay { attempts, .. }) = marker;
+        let is_late = |marker: &MarkerState| {
+            let (MarkerState::Waits { attempts, .. } | MarkerState::OnItsWay { attempts, .. }) = marker;
             *attempts > 0
         };
         if self.settled.is_empty() || !self.markers.values().all(is_late) {
-            return Next::Event;
+            return NextDueTime::Event;
         }
         self.report(now, MarkerResult::Settled(self.settled.clone()), todo)
     }
 
-    fn report(&mut self, now: Instant, markers: MarkerResult, todo: &mut Todo) -> Next {
+    fn report(&mut self, now: Instant, markers: MarkerResult, todo: &mut DueMarkerActions) -> NextDueTime {
         match self.reporting {
-            Reporting::From(then) if now < then => return Next::At(then),
-            Reporting::OnItsWay => return Next::Event,
-            Reporting::From(_) => {}
+            MarkerReportState::From(then) if now < then => return NextDueTime::At(then),
+            MarkerReportState::OnItsWay => return NextDueTime::Event,
+            MarkerReportState::From(_) => {}
         }
-        self.reporting = Reporting::OnItsWay;
+        self.reporting = MarkerReportState::OnItsWay;
         todo.reports.push(MarkerReport {
             transactional_id: self.order.transactional_id.clone(),
             command_id: self.order.command_id,
             markers,
         });
-        Next::Event
+        NextDueTime::Event
     }
 }

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use coordinator::runtime::{CoordinatorRecord, Now, ReplyToken};
+use coordinator::runtime::{CoordinatorRecord, EventTime, ReplyToken};
 use coordinator::transaction::{
-    AddPartitions, EndTransaction, FeatureLevel, InitializeProducer, MarkerReport, Outcome, Partitions,
-    Producer, Reply, Status, TransactionConfig, TransactionReply, TransactionRequest, TransactionShard,
-    TransactionalId,
+    AddPartitions, EndTransaction, InitializeProducer, MarkerReport, ProducerIdAndEpoch, TransactionConfig,
+    TransactionFeatureLevel, TransactionOutcome, TransactionPartitions, TransactionReply, TransactionRequest,
+    TransactionResult, TransactionShard, TransactionStatus, TransactionalId,
 };
 use proptest::prelude::*;
 use protocol::batch::{TransactionEnd, TransactionVersion};
@@ -16,7 +16,7 @@ use protocol::{BrokerId, CoordinatorEpoch, ErrorCode, PartitionIndex, ProducerId
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::pending::{LeaderLocation, MetadataCheck, PendingMarkers, Place, Sending};
+use super::pending::{InFlightMarker, LeaderLocation, MetadataCheck, NamedPartition, PendingMarkers};
 
 const PLACES: i32 = 4;
 
@@ -82,17 +82,17 @@ struct World {
     epoch: CoordinatorEpoch,
     log: Vec<CoordinatorRecord>,
     pending: PendingMarkers,
-    places: BTreeMap<Place, LeaderLocation>,
+    places: BTreeMap<NamedPartition, LeaderLocation>,
     /// On their way.
-    sent: Vec<Sending>,
+    sent: Vec<InFlightMarker>,
     reports: Vec<MarkerReport>,
     check: Option<MetadataCheck>,
     start: Instant,
     now: Instant,
-    producers: BTreeMap<u8, Producer>,
+    producers: BTreeMap<u8, ProducerIdAndEpoch>,
 }
 
-fn place(index: i32) -> Place {
+fn place(index: i32) -> NamedPartition {
     ("orders".parse().expect("a topic's name"), PartitionIndex(index))
 }
 
@@ -103,8 +103,8 @@ fn client_id(client: u8) -> TransactionalId {
 impl World {
     fn new(version: TransactionVersion) -> Self {
         let level = match version {
-            TransactionVersion::V1 => FeatureLevel::Plain,
-            TransactionVersion::V2 => FeatureLevel::EpochPerTransaction,
+            TransactionVersion::V1 => TransactionFeatureLevel::Plain,
+            TransactionVersion::V2 => TransactionFeatureLevel::EpochPerTransaction,
         };
         let config = TransactionConfig {
             level,
@@ -132,11 +132,11 @@ impl World {
         world
     }
 
-    fn time(&self) -> Now {
+    fn time(&self) -> EventTime {
         let passed = (self.now - self.start).as_millis();
         let instant_ms = u64::try_from(passed).expect("a short test");
         let wall_ms = 1_700_000_000_000 + i64::try_from(passed).expect("a short test");
-        Now {
+        EventTime {
             instant_ms,
             wall_ms,
             deletion_ms: Some(wall_ms),
@@ -156,15 +156,15 @@ impl World {
     }
 
     /// Commits what the coordinator decided, and passes its orders on.
-    fn commit(&mut self, outcome: Outcome) -> Option<Reply> {
+    fn commit(&mut self, outcome: TransactionOutcome) -> Option<TransactionResult> {
         self.log.extend(outcome.records);
         for order in outcome.commands {
             self.pending.take(order.command, self.now);
         }
-        outcome.replies.into_iter().next().map(|answer| answer.reply)
+        outcome.replies.into_iter().next().map(|response| response.reply)
     }
 
-    fn ask(&mut self, request: TransactionRequest) -> Reply {
+    fn ask(&mut self, request: TransactionRequest) -> TransactionResult {
         let outcome = self.shard.handle(self.time(), ReplyToken(0), request);
         self.commit(outcome).expect("an answer")
     }
@@ -188,7 +188,7 @@ impl World {
         };
         self.producers.insert(client, producer);
         let chosen = (0..PLACES).filter(|index| mask & (1 << index) != 0);
-        let partitions: Partitions = chosen.map(place).collect();
+        let partitions: TransactionPartitions = chosen.map(place).collect();
         let add = AddPartitions {
             transactional_id: id.clone(),
             producer,
@@ -215,10 +215,10 @@ impl World {
         }
     }
 
-    fn answer(&mut self, nth: usize, answer: Result<(), ErrorCode>) {
+    fn response(&mut self, nth: usize, response: Result<(), ErrorCode>) {
         if !self.sent.is_empty() {
             let sent = self.sent.swap_remove(nth % self.sent.len());
-            self.pending.answered(&sent, answer, self.now);
+            self.pending.responded(&sent, response, self.now);
         }
     }
 
@@ -227,11 +227,11 @@ impl World {
             return;
         }
         let report = self.reports.swap_remove(nth % self.reports.len());
-        let answer = match arrives {
+        let response = match arrives {
             Ok(()) => self.ask(TransactionRequest::Report(report.clone())).map(drop),
             Err(error) => Err(error),
         };
-        self.pending.reported(&report, answer, self.now);
+        self.pending.reported(&report, response, self.now);
     }
 
     fn take(&mut self, step: Step) {
@@ -241,9 +241,9 @@ impl World {
                 partitions,
                 end,
             } => self.transaction(client, partitions, end),
-            Step::Written(nth) => self.answer(nth, Ok(())),
-            Step::Lost(nth) => self.answer(nth, Err(ErrorCode::NetworkException)),
-            Step::Fenced(nth) => self.answer(nth, Err(ErrorCode::TransactionCoordinatorFenced)),
+            Step::Written(nth) => self.response(nth, Ok(())),
+            Step::Lost(nth) => self.response(nth, Err(ErrorCode::NetworkException)),
+            Step::Fenced(nth) => self.response(nth, Err(ErrorCode::TransactionCoordinatorFenced)),
             Step::Reported(nth) => self.report(nth, Ok(())),
             Step::NotReported(nth) => self.report(nth, Err(ErrorCode::CoordinatorLoadInProgress)),
             Step::Moves { place: index, to } => {
@@ -302,7 +302,10 @@ impl World {
     fn is_being_ended(&mut self, id: &TransactionalId) -> bool {
         match self.ask(TransactionRequest::Describe(id.clone())) {
             Ok(TransactionReply::Described(view)) => {
-                matches!(view.status, Status::PrepareCommit | Status::PrepareAbort)
+                matches!(
+                    view.status,
+                    TransactionStatus::PrepareCommit | TransactionStatus::PrepareAbort
+                )
             }
             _ => false,
         }
@@ -317,7 +320,7 @@ impl World {
         self.pending.cluster_changed();
         for _ in 0..100 {
             while !self.sent.is_empty() || !self.reports.is_empty() {
-                self.answer(0, Ok(()));
+                self.response(0, Ok(()));
                 self.report(0, Ok(()));
                 self.go_on();
             }

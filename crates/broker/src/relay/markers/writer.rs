@@ -14,13 +14,13 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::end_all_here;
-use super::pending::{LeaderLocation, MetadataCheck, PendingMarkers, Sending};
+use super::pending::{InFlightMarker, LeaderLocation, MetadataCheck, PendingMarkers};
+use super::write_markers_locally;
 use crate::context::BrokerContext;
-use crate::coordinators::transactions::MarkerOrders;
+use crate::coordinators::transactions::MarkerCommandQueue;
 
 /// How long a leader may wait for replication before the marker is retried. A leader that resigns responds immediately.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Before a failed metadata check is retried.
 const CHECK_BACKOFF: Duration = Duration::from_millis(200);
 /// The maximum number of commands, and of events, received per iteration.
@@ -28,22 +28,22 @@ const AT_ONCE: usize = 4096;
 
 /// The maximum number of markers per request. Requests are limited in size, and a new coordinator may have to write the
 /// markers of every transaction that its predecessor was ending.
-const MOST_IN_A_CALL: usize = 10_000;
+const MAX_PER_REQUEST: usize = 10_000;
 
 /// The outcome of a request.
-enum Event {
-    Answered(Sending, Result<(), ErrorCode>),
+enum MarkerWriterEvent {
+    Answered(InFlightMarker, Result<(), ErrorCode>),
     Reported(MarkerReport, Result<(), ErrorCode>),
     MetadataChecked(MetadataCheck),
 }
 
 /// The channel on which request outcomes return to the writer.
-type Events = mpsc::UnboundedSender<Event>;
+type MarkerEventSender = mpsc::UnboundedSender<MarkerWriterEvent>;
 
 /// Writes markers until `stop`. The next coordinator reissues the commands for any that remain unwritten.
 pub(crate) async fn write_markers(
     broker: Arc<BrokerContext>,
-    mut orders: MarkerOrders,
+    mut orders: MarkerCommandQueue,
     stop: CancellationToken,
 ) {
     let mut images = broker.images.subscribe();
@@ -69,9 +69,9 @@ pub(crate) async fn write_markers(
         }
         for event in happened.drain(..) {
             match event {
-                Event::Answered(sent, answer) => pending.answered(&sent, answer, now),
-                Event::Reported(report, answer) => pending.reported(&report, answer, now),
-                Event::MetadataChecked(check) => pending.metadata_checked(check),
+                MarkerWriterEvent::Answered(sent, response) => pending.responded(&sent, response, now),
+                MarkerWriterEvent::Reported(report, response) => pending.reported(&report, response, now),
+                MarkerWriterEvent::MetadataChecked(check) => pending.metadata_checked(check),
             }
         }
         // After the events: the image must be at least as new as the one that completed a check.
@@ -86,30 +86,35 @@ pub(crate) async fn write_markers(
         }
         for (leader, mut markers) in todo.calls {
             while !markers.is_empty() {
-                let rest = markers.split_off(markers.len().min(MOST_IN_A_CALL));
+                let rest = markers.split_off(markers.len().min(MAX_PER_REQUEST));
                 let call = send(Arc::clone(&broker), leader, markers, told.clone());
                 work.push(Box::pin(call));
                 markers = rest;
             }
         }
         for report in todo.reports {
-            work.push(Box::pin(tell(Arc::clone(&broker), report, told.clone())));
+            work.push(Box::pin(notify(Arc::clone(&broker), report, told.clone())));
         }
     }
 }
 
 /// Waits until the broker's image is known to be current, however long the controller is unavailable.
-async fn check_metadata(broker: Arc<BrokerContext>, check: MetadataCheck, told: Events) {
+async fn check_metadata(broker: Arc<BrokerContext>, check: MetadataCheck, told: MarkerEventSender) {
     while let Err(error) = broker.controller.current_image().await {
         tracing::debug!(%error, "transaction markers for unknown partitions are delayed");
         sleep(CHECK_BACKOFF).await;
     }
-    drop(told.send(Event::MetadataChecked(check)));
+    drop(told.send(MarkerWriterEvent::MetadataChecked(check)));
 }
 
 /// Sends markers to one leader in one request, and emits exactly one result per marker.
-async fn send(broker: Arc<BrokerContext>, leader: BrokerId, markers: Vec<Sending>, told: Events) {
-    let deadline = Instant::now() + PATIENCE;
+async fn send(
+    broker: Arc<BrokerContext>,
+    leader: BrokerId,
+    markers: Vec<InFlightMarker>,
+    told: MarkerEventSender,
+) {
+    let deadline = Instant::now() + TIMEOUT;
     let timestamp = broker.clock.stamp_ms();
     let ends = markers.iter().map(|sending| {
         let end = EndTransaction {
@@ -123,29 +128,29 @@ async fn send(broker: Arc<BrokerContext>, leader: BrokerId, markers: Vec<Sending
     });
     let ends: Vec<_> = ends.collect();
     let mut answers = if leader == broker.config.node_id {
-        end_all_here(&broker, ends, deadline).boxed()
+        write_markers_locally(&broker, ends, deadline).boxed()
     } else {
         broker.peers.write_markers(leader, &ends, deadline).boxed()
     };
-    let mut unanswered: Vec<Option<Sending>> = markers.into_iter().map(Some).collect();
+    let mut unanswered: Vec<Option<InFlightMarker>> = markers.into_iter().map(Some).collect();
     // The receiver is gone if the broker is shutting down.
-    let tell = |sent, answer| drop(told.send(Event::Answered(sent, answer)));
-    while let Some((index, answer)) = answers.next().await {
+    let notify = |sent, response| drop(told.send(MarkerWriterEvent::Answered(sent, response)));
+    while let Some((index, response)) = answers.next().await {
         if let Some(sent) = unanswered.get_mut(index).and_then(Option::take) {
-            tell(sent, answer);
+            notify(sent, response);
         }
     }
     // The leader was unreachable or went down. These markers are retried, even if it has already written them.
     for sent in unanswered.into_iter().flatten() {
-        tell(sent, Err(ErrorCode::NetworkException));
+        notify(sent, Err(ErrorCode::NetworkException));
     }
 }
 
-async fn tell(broker: Arc<BrokerContext>, report: MarkerReport, told: Events) {
+async fn notify(broker: Arc<BrokerContext>, report: MarkerReport, told: MarkerEventSender) {
     let request = TransactionRequest::Report(report.clone());
-    let answer = broker
+    let response = broker
         .transactions
         .ask(report.transactional_id.as_str(), request)
         .await;
-    drop(told.send(Event::Reported(report, answer.map(drop))));
+    drop(told.send(MarkerWriterEvent::Reported(report, response.map(drop))));
 }

@@ -5,17 +5,17 @@ use std::collections::BTreeSet;
 
 use protocol::grpc::v1::AccessPolicy;
 use security::Principal;
-use security::acl::WithoutAcl;
-use security::sasl::Mechanism;
+use security::acl::NoAclPolicy;
+use security::sasl::SaslMechanism;
 use security::scram::ScramMechanism;
 use security::tls::ClientAuth;
 
-use crate::clients::caller::Identity;
-use crate::service::Service;
-use crate::service::access::Grant;
+use crate::clients::caller::CallerIdentity;
+use crate::service::ClientService;
+use crate::service::access::AuthorizationGrant;
 
-impl Service {
-    pub(in crate::service) fn access_policy(&self, grant: Grant) -> AccessPolicy {
+impl ClientService {
+    pub(in crate::service) fn access_policy(&self, grant: AuthorizationGrant) -> AccessPolicy {
         let (broker, connection) = (self.broker(grant), &self.caller().connection);
         let mut policy = AccessPolicy {
             caller_address: connection.address.ip().to_canonical().to_string(),
@@ -28,12 +28,12 @@ impl Service {
                 .iter()
                 .map(|user| user.as_str().to_owned())
                 .collect();
-            policy.allow_everyone_if_no_acl = authorizer.without_acl == WithoutAcl::Allow;
+            policy.allow_everyone_if_no_acl = authorizer.without_acl == NoAclPolicy::Allow;
         }
         let (mut mechanisms, mut others) = (BTreeSet::new(), BTreeSet::new());
         for listener in &broker.config.listeners {
             let caller = match &connection.identity {
-                Identity::Client(principal) if listener.name == *connection.listener => Some(principal),
+                CallerIdentity::Client(principal) if listener.name == *connection.listener => Some(principal),
                 _ => None,
             };
             let Some(sasl) = &listener.sasl else {
@@ -48,12 +48,12 @@ impl Service {
             };
             for mechanism in &sasl.mechanisms {
                 match (mechanism, &sasl.plain_users) {
-                    (Mechanism::Scram(scram), _) => mechanisms.extend([*scram]),
-                    (Mechanism::Plain, None) => mechanisms.extend(ScramMechanism::ALL),
-                    (Mechanism::Plain, Some(users)) => {
+                    (SaslMechanism::Scram(scram), _) => mechanisms.extend([*scram]),
+                    (SaslMechanism::Plain, None) => mechanisms.extend(ScramMechanism::ALL),
+                    (SaslMechanism::Plain, Some(users)) => {
                         others.extend(users.keys().map(|user| Principal::user(user)));
                     }
-                    (Mechanism::OAuthBearer, _) => {
+                    (SaslMechanism::OAuthBearer, _) => {
                         policy.accepts_tokens = true;
                         // A caller without a password has logged in with a token.
                         let credentials = &broker.images.current().scram_credentials;

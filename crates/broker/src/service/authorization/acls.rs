@@ -4,16 +4,18 @@ use std::sync::Arc;
 
 use protocol::ErrorCode;
 use protocol::grpc::v1::{CreateAclsRequest, DeleteAclsRequest, DeletedAcls, KafkaError};
-use security::acl::{AclBinding, AclSet, Authorizer, Client, Decision, Operation, Resource, WithoutAcl};
+use security::acl::{
+    AclBinding, AclResource, AclSet, AclSubject, AuthorizationDecision, Authorizer, NoAclPolicy, Operation,
+};
 use tokio::time::Instant;
 
 use crate::control_plane::controller_client::ControllerError;
-use crate::service::access::Grant;
-use crate::service::{Service, not_allowed};
+use crate::service::access::AuthorizationGrant;
+use crate::service::{ClientService, not_allowed};
 
 /// An authorization decision and its reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Explanation {
+pub(crate) struct AuthorizationExplanation {
     /// Whether the operation is allowed.
     pub(crate) is_allowed: bool,
     /// A readable reason for the decision.
@@ -22,7 +24,7 @@ pub(crate) struct Explanation {
     pub(crate) acl: Option<AclBinding>,
 }
 
-impl Service {
+impl ClientService {
     /// All ACLs.
     pub(crate) fn acls(&self) -> Result<AclSet, ControllerError> {
         let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
@@ -66,10 +68,10 @@ impl Service {
     /// Explains whether `client` may perform `operation` on `resource`, using this broker's settings and ACLs.
     pub(crate) fn explain(
         &self,
-        client: Client<'_>,
+        client: AclSubject<'_>,
         operation: Operation,
-        resource: Resource<'_>,
-    ) -> Result<Explanation, ControllerError> {
+        resource: AclResource<'_>,
+    ) -> Result<AuthorizationExplanation, ControllerError> {
         let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
         let authorizer = self.authorizer(grant)?;
         let view = self.view();
@@ -78,7 +80,7 @@ impl Service {
     }
 
     /// The authorizer. Without one, ACLs are not enforced and ACL requests fail with `SECURITY_DISABLED`.
-    fn authorizer(&self, grant: Grant) -> Result<&Arc<Authorizer>, ControllerError> {
+    fn authorizer(&self, grant: AuthorizationGrant) -> Result<&Arc<Authorizer>, ControllerError> {
         let authorizer = self.broker(grant).config.authorizer.as_ref();
         authorizer.ok_or_else(|| ControllerError::Refused {
             code: ErrorCode::SecurityDisabled,
@@ -87,16 +89,16 @@ impl Service {
     }
 }
 
-fn explanation(decision: &Decision<'_>, resource: Resource<'_>) -> Explanation {
+fn explanation(decision: &AuthorizationDecision<'_>, resource: AclResource<'_>) -> AuthorizationExplanation {
     let (reason, acl) = match *decision {
-        Decision::SuperUser => ("super.users has the principal", None),
-        Decision::Allowed {
+        AuthorizationDecision::SuperUser => ("the principal is in super.users", None),
+        AuthorizationDecision::Allowed {
             pattern_type,
             name,
             principal,
             rule,
         }
-        | Decision::Denied {
+        | AuthorizationDecision::Denied {
             pattern_type,
             name,
             principal,
@@ -111,16 +113,18 @@ fn explanation(decision: &Decision<'_>, resource: Resource<'_>) -> Explanation {
                 operation: rule.operation,
                 permission: rule.permission,
             };
-            ("an ACL says so", Some(acl))
+            ("an ACL matches", Some(acl))
         }
-        Decision::NotAmongAllowed => ("ACLs are about this resource, and none of them allows it", None),
-        Decision::NoAcl(WithoutAcl::Allow) => (
-            "no ACL is about this resource, and allow.everyone.if.no.acl.found is true",
+        AuthorizationDecision::NotAmongAllowed => {
+            ("the resource has ACLs, but none allows this operation", None)
+        }
+        AuthorizationDecision::NoAcl(NoAclPolicy::Allow) => (
+            "the resource has no ACLs, and allow.everyone.if.no.acl.found is true",
             None,
         ),
-        Decision::NoAcl(WithoutAcl::Refuse) => ("no ACL is about this resource", None),
+        AuthorizationDecision::NoAcl(NoAclPolicy::Reject) => ("the resource has no ACLs", None),
     };
-    Explanation {
+    AuthorizationExplanation {
         is_allowed: decision.is_allowed(),
         reason,
         acl,

@@ -13,11 +13,11 @@ use security::acl::Operation;
 use security::scram::ScramMechanism;
 use tokio::time::Instant;
 
-use crate::clients::caller::Identity;
+use crate::clients::caller::CallerIdentity;
 use crate::control_plane::controller_client::ControllerError;
 use crate::relay::kafka_error;
-use crate::service::access::Grant;
-use crate::service::{Service, not_allowed};
+use crate::service::access::AuthorizationGrant;
+use crate::service::{ClientService, not_allowed};
 
 /// A snapshot of the users that have SCRAM credentials.
 #[derive(Clone, Debug)]
@@ -25,7 +25,7 @@ pub(crate) struct ScramUsers(Arc<ClusterImage>);
 
 /// The public parameters of one SCRAM credential.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ScramLogin {
+pub(crate) struct ScramCredentialInfo {
     pub(crate) mechanism: ScramMechanism,
     /// The iteration count of the password hash.
     pub(crate) iterations: u32,
@@ -39,10 +39,10 @@ impl ScramUsers {
     }
 
     /// The user's credentials. Empty for an unknown user.
-    pub(crate) fn logins(&self, user: &str) -> Vec<ScramLogin> {
+    pub(crate) fn logins(&self, user: &str) -> Vec<ScramCredentialInfo> {
         let login = |mechanism| {
             let credential = self.0.scram_credentials.get(&(user.to_owned(), mechanism))?;
-            Some(ScramLogin {
+            Some(ScramCredentialInfo {
                 mechanism,
                 iterations: credential.iterations,
             })
@@ -51,14 +51,14 @@ impl ScramUsers {
     }
 }
 
-impl Service {
+impl ClientService {
     /// The users that have SCRAM credentials.
     pub(crate) fn scram_users(&self) -> Result<ScramUsers, ControllerError> {
         let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
         Ok(self.all_scram_users(grant))
     }
 
-    fn all_scram_users(&self, grant: Grant) -> ScramUsers {
+    fn all_scram_users(&self, grant: AuthorizationGrant) -> ScramUsers {
         ScramUsers(Arc::clone(self.view().whole(grant)))
     }
 
@@ -130,14 +130,14 @@ impl Service {
 
     /// Whether the caller may change `user`'s credentials. Only super users may change a super user's password.
     /// Otherwise Alter on the cluster would be enough to become a super user.
-    fn may_alter(&self, grant: Grant, user: &str) -> bool {
+    fn may_alter(&self, grant: AuthorizationGrant, user: &str) -> bool {
         let Some(authorizer) = &self.broker(grant).config.authorizer else {
             return true;
         };
         let super_users = &authorizer.super_users;
         let is_super = match &self.caller().connection.identity {
-            Identity::Client(principal) => super_users.contains(principal),
-            Identity::Broker(_) => false,
+            CallerIdentity::Client(principal) => super_users.contains(principal),
+            CallerIdentity::Broker(_) => false,
         };
         is_super || !super_users.contains(&Principal::user(user))
     }

@@ -2,15 +2,15 @@
 
 use std::sync::{Arc, OnceLock};
 
-use security::acl::{Operation, Resource};
+use security::acl::{AclResource, Operation};
 
 /// The first permission that was denied. The service fills it in if the request carries one as an extension.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct MissingRight(Arc<OnceLock<String>>);
+pub(crate) struct MissingPermission(Arc<OnceLock<String>>);
 
-impl MissingRight {
-    pub(in crate::service) fn tell(&self, operation: Operation, resource: Resource<'_>) {
-        let Resource { resource_type, name } = resource;
+impl MissingPermission {
+    pub(in crate::service) fn notify(&self, operation: Operation, resource: AclResource<'_>) {
+        let AclResource { resource_type, name } = resource;
         // Only the first denial is the cause of the failure.
         let _ = self.0.set(format!("{operation} on {resource_type} {name}"));
     }

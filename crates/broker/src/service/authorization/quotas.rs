@@ -2,24 +2,24 @@
 
 use protocol::grpc::v1::{AlterClientQuotasRequest, KafkaError};
 use security::acl::Operation;
-use security::quota::{QuotaEntity, QuotaName, QuotaSet};
+use security::quota::{QuotaEntity, QuotaEntityName, QuotaSet};
 use tokio::time::Instant;
 
 use crate::control_plane::controller_client::ControllerError;
-use crate::service::{Service, not_allowed};
+use crate::service::{ClientService, not_allowed};
 
 /// A condition on one component of a quota entity.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum QuotaPart {
+pub(crate) enum QuotaFilterComponent {
     /// The component has exactly this name.
-    Is(QuotaName),
+    Is(QuotaEntityName),
     /// The component is present, with any name.
     IsNamed,
 }
 
 /// Whether a matching entity may have components that the filter does not name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum OtherParts {
+pub(crate) enum QuotaFilterStrictness {
     #[default]
     May,
     MustNot,
@@ -28,10 +28,10 @@ pub(crate) enum OtherParts {
 /// A filter for quota entities. A component that is `None` has no condition of its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct QuotaFilter {
-    pub(crate) user: Option<QuotaPart>,
-    pub(crate) client_id: Option<QuotaPart>,
-    pub(crate) ip: Option<QuotaPart>,
-    pub(crate) others: OtherParts,
+    pub(crate) user: Option<QuotaFilterComponent>,
+    pub(crate) client_id: Option<QuotaFilterComponent>,
+    pub(crate) ip: Option<QuotaFilterComponent>,
+    pub(crate) others: QuotaFilterStrictness,
 }
 
 impl QuotaFilter {
@@ -43,15 +43,15 @@ impl QuotaFilter {
             (&self.ip, &entity.ip),
         ];
         parts.iter().all(|(wanted, found)| match (wanted, found) {
-            (None, None) | (Some(QuotaPart::IsNamed), Some(_)) => true,
-            (None, Some(_)) => self.others == OtherParts::May,
-            (Some(QuotaPart::Is(wanted)), Some(found)) => wanted == found,
+            (None, None) | (Some(QuotaFilterComponent::IsNamed), Some(_)) => true,
+            (None, Some(_)) => self.others == QuotaFilterStrictness::May,
+            (Some(QuotaFilterComponent::Is(wanted)), Some(found)) => wanted == found,
             (Some(_), None) => false,
         })
     }
 }
 
-impl Service {
+impl ClientService {
     /// All quotas.
     pub(crate) fn client_quotas(&self) -> Result<QuotaSet, ControllerError> {
         let grant = self
@@ -89,8 +89,8 @@ mod tests {
 
     fn entity(user: Option<&str>, client_id: Option<&str>) -> QuotaEntity {
         let name = |name: &str| match name {
-            "" => QuotaName::Default,
-            name => QuotaName::Exactly(name.to_owned()),
+            "" => QuotaEntityName::Default,
+            name => QuotaEntityName::Exactly(name.to_owned()),
         };
         QuotaEntity {
             user: user.map(name),
@@ -116,14 +116,30 @@ mod tests {
             let meant = entities.iter().map(|entity| filter.matches(entity));
             meant.collect::<Vec<_>>()
         };
-        let alice = || Some(QuotaPart::Is(QuotaName::Exactly("alice".to_owned())));
-        assert_eq!(meant(alice(), OtherParts::May), [true, true, false, false]);
-        assert_eq!(meant(alice(), OtherParts::MustNot), [true, false, false, false]);
-        let default = Some(QuotaPart::Is(QuotaName::Default));
-        assert_eq!(meant(default, OtherParts::May), [false, false, true, false]);
-        let named = Some(QuotaPart::IsNamed);
-        assert_eq!(meant(named, OtherParts::MustNot), [true, false, true, false]);
-        assert_eq!(meant(None, OtherParts::May), [true; 4]);
-        assert_eq!(meant(None, OtherParts::MustNot), [false; 4]);
+        let alice = || {
+            Some(QuotaFilterComponent::Is(QuotaEntityName::Exactly(
+                "alice".to_owned(),
+            )))
+        };
+        assert_eq!(
+            meant(alice(), QuotaFilterStrictness::May),
+            [true, true, false, false]
+        );
+        assert_eq!(
+            meant(alice(), QuotaFilterStrictness::MustNot),
+            [true, false, false, false]
+        );
+        let default = Some(QuotaFilterComponent::Is(QuotaEntityName::Default));
+        assert_eq!(
+            meant(default, QuotaFilterStrictness::May),
+            [false, false, true, false]
+        );
+        let named = Some(QuotaFilterComponent::IsNamed);
+        assert_eq!(
+            meant(named, QuotaFilterStrictness::MustNot),
+            [true, false, true, false]
+        );
+        assert_eq!(meant(None, QuotaFilterStrictness::May), [true; 4]);
+        assert_eq!(meant(None, QuotaFilterStrictness::MustNot), [false; 4]);
     }
 }

@@ -23,10 +23,10 @@ use tokio::time::Instant;
 use crate::clients::caller::QuotaViolationPolicy;
 use crate::control_plane::controller_client::ControllerError;
 use crate::relay::kafka_error;
-use crate::service::access::{Grant, View};
-use crate::service::{Service, TopicRef};
+use crate::service::access::{AuthorizationGrant, AuthorizedMetadataView};
+use crate::service::{ClientService, TopicRef};
 
-type Changed<T> = Result<T, ControllerError>;
+type MetadataChangeResult<T> = Result<T, ControllerError>;
 
 /// The top-level error for an unauthorized request.
 pub(in crate::service) fn not_allowed(code: ErrorCode) -> ControllerError {
@@ -40,16 +40,16 @@ pub(in crate::service) fn not_allowed(code: ErrorCode) -> ControllerError {
 fn sort_out<T, A>(items: &mut Vec<T>, refused: impl Fn(&T) -> Option<A>) -> Vec<A> {
     let mut answers = Vec::new();
     items.retain(|item| {
-        let answer = refused(item);
-        let stays = answer.is_none();
-        answers.extend(answer);
+        let response = refused(item);
+        let stays = response.is_none();
+        answers.extend(response);
         stays
     });
     answers
 }
 
 /// A topic's partition count before the change, if the caller may perform `operation` on it.
-fn partitions_of(view: &View, topic: &str, operation: Operation) -> Option<usize> {
+fn partitions_of(view: &AuthorizedMetadataView, topic: &str, operation: Operation) -> Option<usize> {
     let topic = view.topic_named(topic, operation).ok()?;
     Some(topic.partitions.len())
 }
@@ -63,25 +63,28 @@ fn of_item(code: ErrorCode) -> KafkaError {
     kafka_error(code, "not authorized")
 }
 
-impl Service {
+impl ClientService {
     /// Rejects the change if the caller exceeds its controller mutation quota (KIP-599).
-    fn refuse_haste(&self, change: ApiKey) -> Changed<()> {
-        if self.caller().hasty == QuotaViolationPolicy::Delayed {
+    fn enforce_mutation_quota(&self, change: ApiKey) -> MetadataChangeResult<()> {
+        if self.caller().quota_policy == QuotaViolationPolicy::Delayed {
             return Ok(());
         }
-        let debt = self.broker(Grant::FREE).quotas.change_debt(self.caller(), change);
+        let debt = self
+            .broker(AuthorizationGrant::FREE)
+            .quotas
+            .change_debt(self.caller(), change);
         if debt.is_zero() {
             return Ok(());
         }
         Err(ControllerError::Refused {
             code: ErrorCode::ThrottlingQuotaExceeded,
-            message: format!("controller_mutation_rate is exceeded: try again in {debt:.1?}"),
+            message: format!("the controller_mutation_rate quota is exceeded; retry in {debt:.1?}"),
         })
     }
 
     /// Charges created or deleted partitions to the caller's mutation quota.
     fn charge_changes(&self, partitions: usize) {
-        let quotas = &self.broker(Grant::FREE).quotas;
+        let quotas = &self.broker(AuthorizationGrant::FREE).quotas;
         quotas.charge_changes(self.caller(), partitions);
     }
 
@@ -89,10 +92,10 @@ impl Service {
         &self,
         mut request: CreateTopicsRequest,
         deadline: Instant,
-    ) -> Changed<CreateTopicsReply> {
+    ) -> MetadataChangeResult<CreateTopicsReply> {
         let only_asks = request.validate_only;
         if !only_asks {
-            self.refuse_haste(ApiKey::CreateTopics)?;
+            self.enforce_mutation_quota(ApiKey::CreateTopics)?;
         }
         let view = self.view();
         // Create on the cluster covers every topic name.
@@ -111,7 +114,7 @@ impl Service {
         } else {
             let names = request.topics.iter().map(|topic| topic.name.as_str());
             self.note_change("create topics", names);
-            let controller = &self.broker(Grant::FREE).controller;
+            let controller = &self.broker(AuthorizationGrant::FREE).controller;
             controller.create_topics(request, deadline).await?
         };
         if !only_asks {
@@ -134,16 +137,16 @@ impl Service {
         &self,
         mut request: DeleteTopicsRequest,
         deadline: Instant,
-    ) -> Changed<DeleteTopicsReply> {
-        self.refuse_haste(ApiKey::DeleteTopics)?;
+    ) -> MetadataChangeResult<DeleteTopicsReply> {
+        self.enforce_mutation_quota(ApiKey::DeleteTopics)?;
         let view = self.view();
-        let refused = sort_out(&mut request.topics, |topic| refused_deletion(&view, topic));
+        let refused = sort_out(&mut request.topics, |topic| rejected_deletion(&view, topic));
         let mut reply = if request.topics.is_empty() && !refused.is_empty() {
             DeleteTopicsReply::default()
         } else {
             let names = request.topics.iter().map(|topic| topic.name.as_str());
             self.note_change("delete topics", names);
-            let controller = &self.broker(Grant::FREE).controller;
+            let controller = &self.broker(AuthorizationGrant::FREE).controller;
             controller.delete_topics(request, deadline).await?
         };
         let deleted = reply
@@ -160,10 +163,10 @@ impl Service {
         &self,
         mut request: CreatePartitionsRequest,
         deadline: Instant,
-    ) -> Changed<CreatePartitionsReply> {
+    ) -> MetadataChangeResult<CreatePartitionsReply> {
         let only_asks = request.validate_only;
         if !only_asks {
-            self.refuse_haste(ApiKey::CreatePartitions)?;
+            self.enforce_mutation_quota(ApiKey::CreatePartitions)?;
         }
         let view = self.view();
         let wanted: BTreeMap<String, i32> = request
@@ -183,7 +186,7 @@ impl Service {
         } else {
             let names = request.topics.iter().map(|topic| topic.name.as_str());
             self.note_change("create partitions", names);
-            let controller = &self.broker(Grant::FREE).controller;
+            let controller = &self.broker(AuthorizationGrant::FREE).controller;
             controller.create_partitions(request, deadline).await?
         };
         if !only_asks {
@@ -206,7 +209,7 @@ impl Service {
         &self,
         mut request: AlterConfigsRequest,
         deadline: Instant,
-    ) -> Changed<AlterConfigsReply> {
+    ) -> MetadataChangeResult<AlterConfigsReply> {
         let refused = sort_out(&mut request.resources, |resource| {
             let refused = self.authorize_alteration(resource).err();
             refused.map(|code| AlterConfigsResult {
@@ -221,14 +224,14 @@ impl Service {
             let resources = request.resources.iter();
             let names = resources.map(|resource| resource.resource_name.as_str());
             self.note_change("alter configs", names);
-            let controller = &self.broker(Grant::FREE).controller;
+            let controller = &self.broker(AuthorizationGrant::FREE).controller;
             controller.alter_configs(request, deadline).await?
         };
         reply.resources.extend(refused);
         Ok(reply)
     }
 
-    fn authorize_alteration(&self, resource: &AlterConfigsResource) -> Result<Grant, ErrorCode> {
+    fn authorize_alteration(&self, resource: &AlterConfigsResource) -> Result<AuthorizationGrant, ErrorCode> {
         match records::resource_from_record(resource.resource_type, &resource.resource_name) {
             Ok(resource) => self.authorize_configs(Operation::AlterConfigs, &resource),
             // The resource is invalid. The controller reports why.
@@ -245,7 +248,7 @@ impl Service {
         &self,
         operation: Operation,
         resource: &ConfigResource,
-    ) -> Result<Grant, ErrorCode> {
+    ) -> Result<AuthorizationGrant, ErrorCode> {
         match resource {
             ConfigResource::Topic(topic) => self.view().authorize_topic(topic.as_str(), operation),
             ConfigResource::Group(group) => self.authorize_group(operation, group),
@@ -258,7 +261,7 @@ impl Service {
         &self,
         request: ElectLeadersRequest,
         deadline: Instant,
-    ) -> Changed<ElectLeadersReply> {
+    ) -> MetadataChangeResult<ElectLeadersReply> {
         let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
         let names = request.partitions.iter().map(|partition| partition.name.as_str());
         self.note_change("elect leaders", names);
@@ -271,12 +274,17 @@ impl Service {
         &self,
         request: RecoverPartitionsRequest,
         deadline: Instant,
-    ) -> Changed<RecoverPartitionsReply> {
+    ) -> MetadataChangeResult<RecoverPartitionsReply> {
         let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
         let named: Vec<String> = request
             .partitions
             .iter()
-            .map(|wish| format!("{}-{} to broker {}", wish.topic, wish.partition, wish.leader))
+            .map(|requested_change| {
+                format!(
+                    "{}-{} to broker {}",
+                    requested_change.topic, requested_change.partition, requested_change.leader
+                )
+            })
             .collect();
         self.note_change("recover partitions", named.iter().map(String::as_str));
         let controller = &self.broker(grant).controller;
@@ -288,12 +296,12 @@ impl Service {
         &self,
         request: AlterPartitionReassignmentsRequest,
         deadline: Instant,
-    ) -> Changed<AlterPartitionReassignmentsReply> {
+    ) -> MetadataChangeResult<AlterPartitionReassignmentsReply> {
         let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
         let named = request
             .partitions
             .iter()
-            .filter_map(|wish| wish.partition.as_ref());
+            .filter_map(|requested_change| requested_change.partition.as_ref());
         self.note_change(
             "reassign partitions",
             named.map(|partition| partition.name.as_str()),
@@ -307,7 +315,7 @@ impl Service {
         &self,
         request: DrainBrokerRequest,
         deadline: Instant,
-    ) -> Changed<DrainBrokerReply> {
+    ) -> MetadataChangeResult<DrainBrokerReply> {
         let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
         self.note_change("drain broker", [request.broker_id.to_string().as_str()]);
         let controller = &self.broker(grant).controller;
@@ -318,7 +326,7 @@ impl Service {
         &self,
         request: UnregisterBrokerRequest,
         deadline: Instant,
-    ) -> Changed<UnregisterBrokerReply> {
+    ) -> MetadataChangeResult<UnregisterBrokerReply> {
         let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
         self.note_change("unregister broker", [request.broker_id.to_string().as_str()]);
         let controller = &self.broker(grant).controller;
@@ -329,7 +337,7 @@ impl Service {
         &self,
         request: UpdateFeaturesRequest,
         deadline: Instant,
-    ) -> Changed<UpdateFeaturesReply> {
+    ) -> MetadataChangeResult<UpdateFeaturesReply> {
         let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
         let names = request.updates.iter().map(|update| update.name.as_str());
         self.note_change("update features", names);
@@ -340,7 +348,7 @@ impl Service {
 
 /// The result for an unauthorized topic deletion. If the request gave a topic id and the caller may not describe the
 /// topic, the result omits the name.
-fn refused_deletion(view: &View, topic: &WireTopicRef) -> Option<DeletedTopic> {
+fn rejected_deletion(view: &AuthorizedMetadataView, topic: &WireTopicRef) -> Option<DeletedTopic> {
     if view.may_with_cluster(Operation::Delete) {
         return None;
     }

@@ -7,13 +7,13 @@ use metadata::ClusterImage;
 use protocol::{CONSUMER_OFFSETS, ErrorCode, TRANSACTION_STATE};
 use security::acl::Operation;
 
-use crate::coordinators::{Located, located_in, transaction_located_in, transactions_served};
-use crate::service::access::Grant;
-use crate::service::{Service, TopicRef};
+use crate::coordinators::{CoordinatorLookupResult, located_in, transaction_located_in, transactions_served};
+use crate::service::access::AuthorizationGrant;
+use crate::service::{ClientService, TopicRef};
 
 /// The message for the client. The broker's log has the reason.
 const NOT_SERVED: &str =
-    "This cluster has no transactions before its administrator runs `ottla features upgrade`.";
+    "Transactions are not available until an administrator runs `ottla features upgrade`.";
 
 /// How long a coordinator is withheld from clients after this broker loses its connection to it. By then it has
 /// reconnected, or the controller has fenced it.
@@ -21,27 +21,33 @@ const LOST_FOR: Duration = Duration::from_secs(3);
 
 /// The coordinator type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Coordinated {
+pub(crate) enum CoordinatorType {
     Group,
     Transaction,
 }
 
-impl Service {
+impl ClientService {
     /// Returns an image in which all coordinators of a type can be [located](Self::locate). The first request creates
     /// their internal topic, which may take seconds. Clients ask after losing a coordinator, so if this broker has lost
     /// it too, this waits briefly for its successor.
     pub(crate) async fn coordinators(
         &self,
-        of: Coordinated,
+        of: CoordinatorType,
     ) -> Result<Arc<ClusterImage>, (ErrorCode, String)> {
         let topic = match of {
-            Coordinated::Group => {
-                self.broker(Grant::FREE).groups.ensure_topic().await?;
+            CoordinatorType::Group => {
+                self.broker(AuthorizationGrant::FREE)
+                    .groups
+                    .ensure_topic()
+                    .await?;
                 CONSUMER_OFFSETS
             }
-            Coordinated::Transaction => {
+            CoordinatorType::Transaction => {
                 transactions_served(&self.image()).map_err(|error| (error, NOT_SERVED.to_owned()))?;
-                self.broker(Grant::FREE).transactions.ensure_topic().await?;
+                self.broker(AuthorizationGrant::FREE)
+                    .transactions
+                    .ensure_topic()
+                    .await?;
                 TRANSACTION_STATE
             }
         };
@@ -51,19 +57,24 @@ impl Service {
 
     /// The coordinator of `key`. A broker that appears to be down is not returned, because librdkafka (2.16) waits for
     /// it for up to the transaction timeout, even after learning of its successor.
-    pub(crate) fn locate(&self, of: Coordinated, image: &ClusterImage, key: &str) -> Located {
-        let asked = match of {
-            Coordinated::Group => self.authorize_group(Operation::Describe, key),
-            Coordinated::Transaction => self.authorize_transactional_id(Operation::Describe, key),
+    pub(crate) fn locate(
+        &self,
+        of: CoordinatorType,
+        image: &ClusterImage,
+        key: &str,
+    ) -> CoordinatorLookupResult {
+        let requested = match of {
+            CoordinatorType::Group => self.authorize_group(Operation::Describe, key),
+            CoordinatorType::Transaction => self.authorize_transactional_id(Operation::Describe, key),
         };
-        let grant = asked.map_err(|refused| (refused, "not authorized".to_owned()))?;
+        let grant = requested.map_err(|refused| (refused, "not authorized".to_owned()))?;
         let id = match of {
-            Coordinated::Group => located_in(image, key),
-            Coordinated::Transaction => transaction_located_in(image, key),
+            CoordinatorType::Group => located_in(image, key),
+            CoordinatorType::Transaction => transaction_located_in(image, key),
         }?;
         let lost = self.broker(grant).lost_leaders.lost_since(id);
         if lost.is_some_and(|since| since.elapsed() < LOST_FOR) {
-            let why = format!("broker {id} coordinates {key}, and cannot be reached");
+            let why = format!("broker {id} is the coordinator of {key}, but is unreachable");
             return Err((ErrorCode::CoordinatorNotAvailable, why));
         }
         Ok(id)

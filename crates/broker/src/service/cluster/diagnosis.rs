@@ -5,14 +5,14 @@ use tonic::Status;
 
 use crate::config::HostPort;
 use crate::control_plane::clock::wall_ms;
-use crate::service::Service;
-use crate::service::access::Grant;
+use crate::service::ClientService;
+use crate::service::access::AuthorizationGrant;
 
-impl Service {
+impl ClientService {
     /// Describes the caller's listener. No permission is needed, because Metadata and SaslHandshake give every Kafka
     /// client this information.
     pub(crate) fn describe_listener(&self) -> Result<DescribeListenerResponse, Status> {
-        let mut listeners = self.broker(Grant::FREE).config.listeners.iter();
+        let mut listeners = self.broker(AuthorizationGrant::FREE).config.listeners.iter();
         let listener = listeners.find(|listener| listener.name == self.listener());
         let listener = listener.ok_or_else(|| Status::invalid_argument("this is not a client port"))?;
         let image = self.image();
@@ -26,7 +26,7 @@ impl Service {
         });
         let mechanisms = listener.sasl.iter().flat_map(|sasl| &sasl.mechanisms);
         Ok(DescribeListenerResponse {
-            stale_metadata: self.broker(Grant::FREE).images.is_stale(),
+            stale_metadata: self.broker(AuthorizationGrant::FREE).images.is_stale(),
             broker_id: self.broker_id().get(),
             cluster_id: image
                 .cluster_id
@@ -43,7 +43,7 @@ impl Service {
     /// How many voters this broker's `controller.quorum.voters` lists.
     pub(crate) fn configured_voters(&self) -> usize {
         let listed = self
-            .broker(Grant::FREE)
+            .broker(AuthorizationGrant::FREE)
             .config
             .node_defaults
             .value("controller.quorum.voters");
@@ -51,7 +51,7 @@ impl Service {
     }
 
     /// Diagnoses this broker. The result is identical for all callers that may describe the cluster.
-    pub(crate) async fn diagnose(&self, grant: Grant) -> Result<DiagnoseBrokerResponse, Status> {
+    pub(crate) async fn diagnose(&self, grant: AuthorizationGrant) -> Result<DiagnoseBrokerResponse, Status> {
         self.broker(grant).diagnostics.diagnose().await
     }
 }

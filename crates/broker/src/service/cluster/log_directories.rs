@@ -10,22 +10,22 @@ use security::acl::Operation;
 use storage::{RemoveStrayError, StrayLog, StrayReason};
 use tokio::time::Instant;
 
-use crate::service::Service;
+use crate::service::ClientService;
 
 /// Why a stray log was not removed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum NotRemoved {
+pub(crate) enum RemoveStrayLogError {
     #[error("not authorized")]
     NotAllowed,
     #[error("{name} stays: {why}")]
     Needed { name: String, why: String },
     #[error(transparent)]
     Refused(#[from] RemoveStrayError),
-    #[error("removing it failed: {0}")]
+    #[error("failed to remove the stray replica: {0}")]
     Panicked(#[from] tokio::task::JoinError),
 }
 
-impl Service {
+impl ClientService {
     /// The directories, with the logs in each.
     pub(crate) async fn log_directories(&self) -> Result<Vec<LogDirectory>, ErrorCode> {
         let grant = self.authorize_cluster(Operation::Describe)?;
@@ -53,23 +53,23 @@ impl Service {
     }
 
     /// The stray logs in all directories.
-    pub(crate) fn lying_aside(&self) -> Result<Vec<StrayLog>, ErrorCode> {
+    pub(crate) fn stray_series(&self) -> Result<Vec<StrayLog>, ErrorCode> {
         let grant = self.authorize_cluster(Operation::Describe)?;
         Ok(self.broker(grant).logs.aside())
     }
 
     /// Removes the named stray log, unless it may still be needed.
-    pub(crate) async fn remove_aside(&self, name: String) -> Result<StrayLog, NotRemoved> {
+    pub(crate) async fn remove_stray(&self, name: String) -> Result<StrayLog, RemoveStrayLogError> {
         let grant = self.authorize_cluster(Operation::Alter);
-        let grant = grant.map_err(|_| NotRemoved::NotAllowed)?;
-        self.note_change("remove what lies aside", [name.as_str()]);
+        let grant = grant.map_err(|_| RemoveStrayLogError::NotAllowed)?;
+        self.note_change("remove stray replica", [name.as_str()]);
         let logs = Arc::clone(&self.broker(grant).logs);
         if let Some(log) = logs.aside().into_iter().find(|log| log.name == name)
             && let Some(why) = is_needed(log.topic_id.zip(log.partition), log.reason, &self.image())
         {
-            return Err(NotRemoved::Needed { name, why });
+            return Err(RemoveStrayLogError::Needed { name, why });
         }
-        Ok(tokio::task::spawn_blocking(move || logs.remove_aside(&name)).await??)
+        Ok(tokio::task::spawn_blocking(move || logs.remove_stray(&name)).await??)
     }
 }
 
@@ -84,7 +84,7 @@ fn is_needed(
     image: &ClusterImage,
 ) -> Option<String> {
     if image.offset.is_none() {
-        return Some("this broker has not heard yet which topics there are".to_owned());
+        return Some("this broker has not received the topic metadata yet".to_owned());
     }
     let (topic_id, index) = partition?;
     let tp = TopicPartition::new(topic_id, index);

@@ -17,8 +17,8 @@ use protocol::grpc::v1::{
 use security::acl::Operation;
 use tokio::time::Instant;
 
-use super::access::Grant;
-use super::{Service, TopicRef, View, not_allowed};
+use super::access::AuthorizationGrant;
+use super::{AuthorizedMetadataView, ClientService, TopicRef, not_allowed};
 use crate::control_plane::controller_client::ControllerError;
 use crate::control_plane::session::ImageStore;
 
@@ -26,8 +26,8 @@ use crate::control_plane::session::ImageStore;
 /// topics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "this broker has no metadata yet: it has reached no active controller since its start; check that a \
-     majority of controller.quorum.voters runs, or ask another broker"
+    "this broker has no metadata yet, because it has not reached an active controller since it started. Check \
+     that a majority of controller.quorum.voters is running, or use another broker"
 )]
 pub(crate) struct NoMetadataYet;
 
@@ -40,10 +40,10 @@ fn known_image(images: &ImageStore) -> Result<Arc<ClusterImage>, NoMetadataYet> 
     Ok(image)
 }
 
-impl Service {
+impl ClientService {
     /// This broker's id.
     pub(crate) fn broker_id(&self) -> BrokerId {
-        self.broker(Grant::FREE).config.node_id
+        self.broker(AuthorizationGrant::FREE).config.node_id
     }
 
     /// The caller's listener. Responses advertise this listener's addresses.
@@ -53,34 +53,34 @@ impl Service {
 
     /// The unfiltered current image, for requests that are already authorized.
     pub(super) fn image(&self) -> Arc<ClusterImage> {
-        self.broker(Grant::FREE).images.current()
+        self.broker(AuthorizationGrant::FREE).images.current()
     }
 
     /// The caller's view of the current image, or an error if no metadata has arrived yet.
-    pub(crate) fn known_view(&self) -> Result<View, NoMetadataYet> {
-        known_image(&self.broker(Grant::FREE).images).map(|image| self.view_of(image))
+    pub(crate) fn known_view(&self) -> Result<AuthorizedMetadataView, NoMetadataYet> {
+        known_image(&self.broker(AuthorizationGrant::FREE).images).map(|image| self.view_of(image))
     }
 
-    /// The view for a metadata response about the `asked` topics, or about all topics.
+    /// The view for a metadata response about the `requested` topics, or about all topics.
     ///
     /// If this broker has lost its connection to one of their leaders, this waits for the election, for at most
     /// [`replication::streams::LOST_FOR`]. The client has often just lost that leader too, and a new one is elected
     /// within tens of milliseconds. Returning the dead leader would delay the client until its next refresh, by a
     /// second or more.
-    pub(crate) async fn settled_view(&self, asked: Option<&[TopicRef]>) -> View {
-        self.view_of(self.settled_image(asked).await)
+    pub(crate) async fn settled_view(&self, requested: Option<&[TopicRef]>) -> AuthorizedMetadataView {
+        self.view_of(self.settled_image(requested).await)
     }
 
-    pub(super) async fn settled_image(&self, asked: Option<&[TopicRef]>) -> Arc<ClusterImage> {
-        let mut images = self.broker(Grant::FREE).images.subscribe();
+    pub(super) async fn settled_image(&self, requested: Option<&[TopicRef]>) -> Arc<ClusterImage> {
+        let mut images = self.broker(AuthorizationGrant::FREE).images.subscribe();
         loop {
             let image = Arc::clone(&images.borrow_and_update());
-            let until = match asked {
+            let until = match requested {
                 None => image
                     .topics
                     .values()
                     .find_map(|topic| self.led_by_the_lost(topic)),
-                Some(asked) => asked
+                Some(requested) => requested
                     .iter()
                     .filter_map(|topic| topic.look_up(&image).ok())
                     .find_map(|topic| self.led_by_the_lost(topic)),
@@ -95,7 +95,7 @@ impl Service {
 
     /// The deadline for awaiting an election, if one of the topic's leaders was just lost.
     fn led_by_the_lost(&self, topic: &Topic) -> Option<Instant> {
-        let lost = &self.broker(Grant::FREE).lost_leaders;
+        let lost = &self.broker(AuthorizationGrant::FREE).lost_leaders;
         topic
             .partitions
             .values()
@@ -104,7 +104,9 @@ impl Service {
 
     /// The maximum number of partitions in one response.
     pub(crate) fn max_partitions_described(&self) -> usize {
-        self.broker(Grant::FREE).config.max_partitions_described
+        self.broker(AuthorizationGrant::FREE)
+            .config
+            .max_partitions_described
     }
 
     /// Describes the controllers and their positions in the metadata log.

@@ -6,21 +6,24 @@ use protocol::BrokerId;
 use security::acl::Operation;
 use tonic::Status;
 
-use crate::peers::admin::PeerAdmin;
-use crate::service::Service;
-use crate::service::access::Grant;
+use crate::peers::admin::PeerAdminClient;
+use crate::service::ClientService;
+use crate::service::access::AuthorizationGrant;
 
-impl Service {
-    /// An admin client for broker `id`, with `patience` as its request timeout. An error means that nothing was sent.
-    pub(crate) async fn peer(&self, id: BrokerId, patience: Duration) -> Result<PeerAdmin, Status> {
+impl ClientService {
+    /// An admin client for broker `id`, with `timeout` as its request timeout. An error means that nothing was sent.
+    pub(crate) async fn peer(&self, id: BrokerId, timeout: Duration) -> Result<PeerAdminClient, Status> {
         // The request was authorized here, and the other broker trusts this one.
-        self.broker(Grant::FREE).peers.admin(id, patience).await
+        self.broker(AuthorizationGrant::FREE)
+            .peers
+            .admin(id, timeout)
+            .await
     }
 
     /// Starts the controlled shutdown of this or another broker.
     pub(crate) async fn shut_down_broker(&self, id: BrokerId) -> Result<(), Status> {
         let allowed = self.authorize_cluster(Operation::Alter);
-        let grant = allowed.map_err(|_| Status::permission_denied("not authorized to end brokers"))?;
+        let grant = allowed.map_err(|_| Status::permission_denied("not authorized to shut down brokers"))?;
         if id == self.broker_id() {
             self.check_quorum_survives_shutdown(grant).await?;
         }

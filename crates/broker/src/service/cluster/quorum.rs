@@ -13,13 +13,13 @@ use tonic::Status;
 
 use super::changes::not_allowed;
 use crate::control_plane::controller_client::ControllerError;
-use crate::service::Service;
-use crate::service::access::Grant;
+use crate::service::ClientService;
+use crate::service::access::AuthorizationGrant;
 
 /// How long a shutdown waits for the active controller; less than a forwarding broker waits for this one.
 const SHUTDOWN_CHECK_TIMEOUT: Duration = Duration::from_secs(8);
 
-impl Service {
+impl ClientService {
     /// Adds a controller to the quorum. If `cluster_id` is given, it must match this cluster.
     pub(crate) async fn add_voter(
         &self,
@@ -49,7 +49,7 @@ impl Service {
     /// Rejects this node's shutdown if it is a controller too and the quorum needs its vote.
     pub(in crate::service) async fn check_quorum_survives_shutdown(
         &self,
-        grant: Grant,
+        grant: AuthorizationGrant,
     ) -> Result<(), Status> {
         let broker = self.broker(grant);
         let roles = broker.config.node_defaults.value("process.roles");
@@ -66,15 +66,20 @@ impl Service {
             Ok(_) => Ok(()),
             Err(ControllerError::Refused { message, .. }) => Err(Status::failed_precondition(message)),
             Err(error) => Err(Status::failed_precondition(format!(
-                "node {node_id} is also a controller, and it is not known whether the quorum can do without it: {error}. \
-                 To stop the node anyway, send it SIGTERM"
+                "node {node_id} is also a controller, and the check whether the quorum survives its shutdown \
+                 failed: {error}. To stop the node anyway, send it SIGTERM"
             ))),
         }
     }
 
-    fn may_change_quorum(&self, cluster_id: Option<&str>) -> Result<Grant, ControllerError> {
+    fn may_change_quorum(&self, cluster_id: Option<&str>) -> Result<AuthorizationGrant, ControllerError> {
         let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
-        let own = self.broker(Grant::FREE).images.current().cluster_id.clone();
+        let own = self
+            .broker(AuthorizationGrant::FREE)
+            .images
+            .current()
+            .cluster_id
+            .clone();
         match (cluster_id, own) {
             (Some(wanted), Some(own)) if wanted != own.as_str() => Err(ControllerError::Refused {
                 code: ErrorCode::InconsistentClusterId,

@@ -4,7 +4,7 @@
 use std::future::Future;
 use std::time::Duration;
 
-use crate::peers::admin::PeerAdmin;
+use crate::peers::admin::PeerAdminClient;
 use protocol::ErrorCode;
 use protocol::grpc::v1::{
     AdminGroupResult, DescribeGroupLagResponse, DescribeGroupResponse, KafkaError, ResetGroupOffsetsResponse,
@@ -14,16 +14,16 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::PAUSE;
-use super::search::{Attempts, Coordinator, Search};
+use super::search::{CoordinatorCallAttempts, CoordinatorCallOptions, CoordinatorLocation};
 use crate::relay::kafka_error;
-use crate::service::{ForwardingPolicy, Service};
+use crate::service::{ClientService, ForwardingPolicy};
 
 /// How long to look for a coordinator and wait for it to load.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for one coordinator request. It exceeds the coordinator's own waits: up to five seconds for offsets from
 /// leaders, and `offsets.commit.timeout.ms` (five seconds) for its write. A hung coordinator is detected much earlier,
 /// because its connection goes silent.
-const ANSWER: Duration = Duration::from_secs(30);
+const RESPONSE: Duration = Duration::from_secs(30);
 
 /// A response that can carry a top-level error.
 pub(super) trait GroupAdminResponse: Default + Send {
@@ -31,9 +31,9 @@ pub(super) trait GroupAdminResponse: Default + Send {
     fn failed(error: KafkaError) -> Self;
 }
 
-macro_rules! group_answers {
-    ($($answer:ty),*) => {$(
-        impl GroupAdminResponse for $answer {
+macro_rules! group_responses {
+    ($($response:ty),*) => {$(
+        impl GroupAdminResponse for $response {
             fn error(&self) -> Option<&KafkaError> {
                 self.error.as_ref()
             }
@@ -45,7 +45,7 @@ macro_rules! group_answers {
     )*};
 }
 
-group_answers!(
+group_responses!(
     DescribeGroupResponse,
     DescribeGroupLagResponse,
     ResetGroupOffsetsResponse,
@@ -54,7 +54,7 @@ group_answers!(
 
 /// A call's effect on its group, which determines whether it can be retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Effect {
+pub(super) enum GroupCallEffect {
     /// The call is read-only.
     None,
     /// The call is idempotent.
@@ -64,9 +64,9 @@ pub(super) enum Effect {
 }
 
 /// An administrative call for one group.
-pub(super) trait GroupCall: Send + Sync {
+pub(super) trait GroupAdminCall: Send + Sync {
     /// The response type.
-    type Answer: GroupAdminResponse;
+    type Response: GroupAdminResponse;
     /// An error that counts as success if an earlier attempt had an unknown outcome.
     const DONE_BEFORE: Option<ErrorCode> = None;
 
@@ -74,30 +74,37 @@ pub(super) trait GroupCall: Send + Sync {
     fn group(&self) -> &str;
 
     /// The call's effect on the group.
-    fn effect(&self) -> Effect;
+    fn effect(&self) -> GroupCallEffect;
 
     /// The permission that the caller needs on the group.
     fn right(&self) -> Operation;
 
     /// Runs the call on the local coordinator. `REQUEST_TIMED_OUT` means that the outcome is unknown.
-    fn here(&self, service: &Service) -> impl Future<Output = Self::Answer> + Send;
+    fn here(&self, service: &ClientService) -> impl Future<Output = Self::Response> + Send;
 
     /// Forwards the call to the coordinator. An error means that the outcome is unknown.
-    fn there(&self, coordinator: PeerAdmin) -> impl Future<Output = Result<Self::Answer, Status>> + Send;
+    fn there(
+        &self,
+        coordinator: PeerAdminClient,
+    ) -> impl Future<Output = Result<Self::Response, Status>> + Send;
 }
 
-impl Service {
+impl ClientService {
     /// Runs a call at the group's coordinator.
-    pub(super) async fn administer<C: GroupCall>(&self, call: C, reach: ForwardingPolicy) -> C::Answer {
-        let search = Search {
+    pub(super) async fn administer<C: GroupAdminCall>(
+        &self,
+        call: C,
+        reach: ForwardingPolicy,
+    ) -> C::Response {
+        let search = CoordinatorCallOptions {
             reach,
-            until: Instant::now() + PATIENCE,
+            until: Instant::now() + TIMEOUT,
             pause: PAUSE,
         };
         let group = call.group().to_owned();
         // Authorize before forwarding, because the coordinator trusts the forwarding broker.
         if let Err(refused) = self.authorize_group(call.right(), &group) {
-            return C::Answer::failed(kafka_error(refused, "not authorized"));
+            return C::Response::failed(kafka_error(refused, "not authorized"));
         }
         let administering = GroupAdminAttempts {
             service: self,
@@ -109,47 +116,48 @@ impl Service {
 }
 
 struct GroupAdminAttempts<'a, C> {
-    service: &'a Service,
+    service: &'a ClientService,
     call: C,
     verdicts: RetryState,
 }
 
-impl<C: GroupCall> Attempts for GroupAdminAttempts<'_, C> {
-    type Answer = C::Answer;
+impl<C: GroupAdminCall> CoordinatorCallAttempts for GroupAdminAttempts<'_, C> {
+    type Response = C::Response;
 
-    async fn ask(&mut self, coordinator: Coordinator) -> C::Answer {
+    async fn ask(&mut self, coordinator: CoordinatorLocation) -> C::Response {
         let id = match coordinator {
-            Coordinator::Here => return self.call.here(self.service).await,
-            Coordinator::There(id) => id,
+            CoordinatorLocation::Here => return self.call.here(self.service).await,
+            CoordinatorLocation::There(id) => id,
         };
         let unavailable = |status: &Status| kafka_error(ErrorCode::CoordinatorNotAvailable, status.message());
-        let coordinator = match self.service.peer(id, ANSWER).await {
+        let coordinator = match self.service.peer(id, RESPONSE).await {
             Ok(coordinator) => coordinator,
-            Err(status) => return C::Answer::failed(unavailable(&status)),
+            Err(status) => return C::Response::failed(unavailable(&status)),
         };
         self.call.there(coordinator).await.unwrap_or_else(|status| {
-            C::Answer::failed(match self.call.effect() {
-                Effect::None => unavailable(&status),
-                Effect::Repeatable | Effect::Once => {
-                    let silent = format!("broker {id} did not answer ({})", status.message());
+            C::Response::failed(match self.call.effect() {
+                GroupCallEffect::None => unavailable(&status),
+                GroupCallEffect::Repeatable | GroupCallEffect::Once => {
+                    let silent = format!("broker {id} did not respond ({})", status.message());
                     may_have_been_done(self.call.group(), &silent)
                 }
             })
         })
     }
 
-    fn not_found(error: KafkaError) -> C::Answer {
-        C::Answer::failed(error)
+    fn not_found(error: KafkaError) -> C::Response {
+        C::Response::failed(error)
     }
 
-    fn judge(&mut self, answer: C::Answer, last: bool) -> Option<C::Answer> {
-        self.verdicts.judge(answer, last)
+    fn validate(&mut self, response: C::Response, last: bool) -> Option<C::Response> {
+        self.verdicts.validate(response, last)
     }
 }
 
 /// The error for a call with an unknown outcome, including the reason.
 pub(super) fn may_have_been_done(group: &str, why: &str) -> KafkaError {
-    let sentence = format!("{why}: it may have been done; look at group {group} before you ask again");
+    let sentence =
+        format!("{why}: the request may have been applied; describe group {group} before you retry");
     kafka_error(ErrorCode::RequestTimedOut, sentence)
 }
 
@@ -157,8 +165,8 @@ pub(super) fn may_have_been_done(group: &str, why: &str) -> KafkaError {
 /// where the next coordinator will find it.
 pub(super) fn lost_its_group(code: i16) -> Option<&'static str> {
     match ErrorCode::from_code(code)? {
-        ErrorCode::NotCoordinator => Some("the group got another coordinator meanwhile"),
-        ErrorCode::CoordinatorNotAvailable => Some("the coordinator could not write it, or not in time"),
+        ErrorCode::NotCoordinator => Some("the group's coordinator changed during the request"),
+        ErrorCode::CoordinatorNotAvailable => Some("the coordinator's write failed or timed out"),
         _ => None,
     }
 }
@@ -166,14 +174,14 @@ pub(super) fn lost_its_group(code: i16) -> Option<&'static str> {
 /// The retry state of one call.
 #[derive(Debug)]
 struct RetryState {
-    effect: Effect,
+    effect: GroupCallEffect,
     done_before: Option<ErrorCode>,
     /// The error of an earlier attempt with an unknown outcome.
     unknown: Option<KafkaError>,
 }
 
 impl RetryState {
-    fn new(effect: Effect, done_before: Option<ErrorCode>) -> Self {
+    fn new(effect: GroupCallEffect, done_before: Option<ErrorCode>) -> Self {
         Self {
             effect,
             done_before,
@@ -182,9 +190,9 @@ impl RetryState {
     }
 
     /// Returns the final response, or `None` to retry. Never returns `None` for the `last` attempt.
-    fn judge<A: GroupAdminResponse>(&mut self, answer: A, last: bool) -> Option<A> {
-        let Some(error) = answer.error().filter(|error| error.code != 0) else {
-            return Some(answer);
+    fn validate<A: GroupAdminResponse>(&mut self, response: A, last: bool) -> Option<A> {
+        let Some(error) = response.error().filter(|error| error.code != 0) else {
+            return Some(response);
         };
         let code = i16::try_from(error.code).ok().and_then(ErrorCode::from_code);
         let asks_again = match code {
@@ -195,7 +203,7 @@ impl RetryState {
             ) => true,
             Some(ErrorCode::RequestTimedOut) => {
                 self.unknown = Some(error.clone());
-                self.effect == Effect::Repeatable
+                self.effect == GroupCallEffect::Repeatable
             }
             _ => false,
         };
@@ -206,7 +214,7 @@ impl RetryState {
             // The target is gone, removed either by an earlier attempt or by another client.
             Some(_) if code.is_some() && code == self.done_before => Some(A::default()),
             Some(unknown) => Some(A::failed(unknown)),
-            None => Some(answer),
+            None => Some(response),
         }
     }
 }
@@ -219,21 +227,25 @@ mod tests {
         AdminGroupResult::failed(kafka_error(code, code.name()))
     }
 
-    fn code(answer: Option<AdminGroupResult>) -> Option<i16> {
-        let error = answer?.error.unwrap_or_default();
+    fn code(response: Option<AdminGroupResult>) -> Option<i16> {
+        let error = response?.error.unwrap_or_default();
         Some(error.code as i16)
     }
 
-    fn after(effect: Effect, answers: &[ErrorCode], last: bool) -> Option<i16> {
+    fn after(effect: GroupCallEffect, answers: &[ErrorCode], last: bool) -> Option<i16> {
         let mut verdicts = RetryState::new(effect, Some(ErrorCode::GroupIdNotFound));
         let (end, before) = answers.split_last().expect("an answer");
-        for &answer in before {
-            assert_eq!(verdicts.judge(failed(answer), false), None, "{answer:?}");
+        for &response in before {
+            assert_eq!(verdicts.validate(failed(response), false), None, "{response:?}");
         }
-        code(verdicts.judge(failed(*end), last))
+        code(verdicts.validate(failed(*end), last))
     }
 
-    const EFFECTS: [Effect; 3] = [Effect::None, Effect::Repeatable, Effect::Once];
+    const EFFECTS: [GroupCallEffect; 3] = [
+        GroupCallEffect::None,
+        GroupCallEffect::Repeatable,
+        GroupCallEffect::Once,
+    ];
 
     #[test]
     fn a_coordinator_that_is_not_there_yet_is_asked_again() {
@@ -267,9 +279,15 @@ mod tests {
     #[test]
     fn what_must_be_done_once_is_not_done_again() {
         let unknown = ErrorCode::RequestTimedOut;
-        assert_eq!(after(Effect::Once, &[unknown], false), Some(unknown.code()));
-        assert_eq!(after(Effect::Repeatable, &[unknown], false), None);
-        assert_eq!(after(Effect::Repeatable, &[unknown], true), Some(unknown.code()));
+        assert_eq!(
+            after(GroupCallEffect::Once, &[unknown], false),
+            Some(unknown.code())
+        );
+        assert_eq!(after(GroupCallEffect::Repeatable, &[unknown], false), None);
+        assert_eq!(
+            after(GroupCallEffect::Repeatable, &[unknown], true),
+            Some(unknown.code())
+        );
     }
 
     #[test]
@@ -277,7 +295,7 @@ mod tests {
         use ErrorCode::{CoordinatorNotAvailable, NonEmptyGroup, RequestTimedOut};
         for end in [CoordinatorNotAvailable, NonEmptyGroup] {
             let answers = [RequestTimedOut, CoordinatorNotAvailable, end];
-            let told = after(Effect::Repeatable, &answers, true);
+            let told = after(GroupCallEffect::Repeatable, &answers, true);
             assert_eq!(
                 told,
                 Some(RequestTimedOut.code()),
@@ -286,9 +304,12 @@ mod tests {
         }
         // The group is gone, so the deletion counts as successful.
         let answers = [RequestTimedOut, ErrorCode::GroupIdNotFound];
-        assert_eq!(after(Effect::Repeatable, &answers, true), Some(0));
-        let mut verdicts = RetryState::new(Effect::Repeatable, None);
-        assert_eq!(verdicts.judge(failed(RequestTimedOut), false), None);
-        assert_eq!(code(verdicts.judge(AdminGroupResult::default(), false)), Some(0));
+        assert_eq!(after(GroupCallEffect::Repeatable, &answers, true), Some(0));
+        let mut verdicts = RetryState::new(GroupCallEffect::Repeatable, None);
+        assert_eq!(verdicts.validate(failed(RequestTimedOut), false), None);
+        assert_eq!(
+            code(verdicts.validate(AdminGroupResult::default(), false)),
+            Some(0)
+        );
     }
 }

@@ -1,6 +1,6 @@
 //! Deletes an empty group and its committed offsets.
 
-use crate::peers::admin::PeerAdmin;
+use crate::peers::admin::PeerAdminClient;
 use kafka_protocol::messages::GroupId as WireGroupId;
 use kafka_protocol::protocol::StrBytes;
 use protocol::ErrorCode;
@@ -8,16 +8,16 @@ use protocol::grpc::v1::{AdminDeleteGroupsRequest, AdminGroupResult};
 use security::acl::Operation;
 use tonic::Status;
 
-use super::administration::{Effect, GroupCall, lost_its_group, may_have_been_done};
+use super::administration::{GroupAdminCall, GroupCallEffect, lost_its_group, may_have_been_done};
 use super::group_error;
-use crate::service::Service;
+use crate::service::ClientService;
 use coordinator::group::{GroupReply, GroupRequest};
 
 /// Deletes this group.
-pub(super) struct Delete(pub(super) String);
+pub(super) struct DeleteGroupCall(pub(super) String);
 
-impl GroupCall for Delete {
-    type Answer = AdminGroupResult;
+impl GroupAdminCall for DeleteGroupCall {
+    type Response = AdminGroupResult;
     const DONE_BEFORE: Option<ErrorCode> = Some(ErrorCode::GroupIdNotFound);
 
     fn group(&self) -> &str {
@@ -28,11 +28,11 @@ impl GroupCall for Delete {
         Operation::Delete
     }
 
-    fn effect(&self) -> Effect {
-        Effect::Repeatable
+    fn effect(&self) -> GroupCallEffect {
+        GroupCallEffect::Repeatable
     }
 
-    async fn here(&self, service: &Service) -> AdminGroupResult {
+    async fn here(&self, service: &ClientService) -> AdminGroupResult {
         let group = self.group();
         let id = WireGroupId(StrBytes::from_string(group.to_owned()));
         let code = match service.ask_group(2, GroupRequest::Delete(id)).await {
@@ -48,12 +48,12 @@ impl GroupCall for Delete {
         }
     }
 
-    async fn there(&self, mut coordinator: PeerAdmin) -> Result<AdminGroupResult, Status> {
+    async fn there(&self, mut coordinator: PeerAdminClient) -> Result<AdminGroupResult, Status> {
         let request = AdminDeleteGroupsRequest {
             group_ids: vec![self.0.clone()],
         };
         let reply = coordinator.admin_delete_groups(request).await?;
         let deleted = reply.into_inner().groups.into_iter().next();
-        deleted.ok_or_else(|| Status::internal("it says nothing of the group"))
+        deleted.ok_or_else(|| Status::internal("the response does not include the group"))
     }
 }

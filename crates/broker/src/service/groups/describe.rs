@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::peers::admin::PeerAdmin;
+use crate::peers::admin::PeerAdminClient;
 use kafka_protocol::messages::GroupId as WireGroupId;
 use kafka_protocol::messages::describe_groups_response::DescribedGroupMember;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
@@ -16,16 +16,16 @@ use protocol::grpc::v1::{
 use security::acl::Operation;
 use tonic::{Response, Status};
 
-use super::administration::{Effect, GroupAdminResponse as _, GroupCall};
+use super::administration::{GroupAdminCall, GroupAdminResponse as _, GroupCallEffect};
 use super::{assignment, consumer, group_error};
-use crate::service::{ForwardingPolicy, Service};
+use crate::service::{ClientService, ForwardingPolicy};
 use coordinator::group::{GroupReply, GroupRequest};
 
 /// Describes a group.
-pub(super) struct Describe(pub(super) DescribeGroupRequest);
+pub(super) struct DescribeGroupCall(pub(super) DescribeGroupRequest);
 
-impl GroupCall for Describe {
-    type Answer = DescribeGroupResponse;
+impl GroupAdminCall for DescribeGroupCall {
+    type Response = DescribeGroupResponse;
 
     fn group(&self) -> &str {
         &self.0.group_id
@@ -35,15 +35,15 @@ impl GroupCall for Describe {
         Operation::Describe
     }
 
-    fn effect(&self) -> Effect {
-        Effect::None
+    fn effect(&self) -> GroupCallEffect {
+        GroupCallEffect::None
     }
 
-    async fn here(&self, service: &Service) -> DescribeGroupResponse {
+    async fn here(&self, service: &ClientService) -> DescribeGroupResponse {
         service.describe_group_here(self.group()).await
     }
 
-    async fn there(&self, mut coordinator: PeerAdmin) -> Result<DescribeGroupResponse, Status> {
+    async fn there(&self, mut coordinator: PeerAdminClient) -> Result<DescribeGroupResponse, Status> {
         let reply = coordinator.describe_group(self.0.clone()).await;
         reply.map(Response::into_inner)
     }
@@ -51,15 +51,15 @@ impl GroupCall for Describe {
 
 /// The committed offset of one partition.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Committed {
+pub(super) struct CommittedPartitionOffset {
     pub(super) offset: i64,
     pub(super) metadata: String,
 }
 
 /// Committed offsets by topic and partition.
-pub(super) type CommittedOffsets = BTreeMap<(String, i32), Committed>;
+pub(super) type CommittedOffsets = BTreeMap<(String, i32), CommittedPartitionOffset>;
 
-impl Service {
+impl ClientService {
     async fn describe_group_here(&self, group: &str) -> DescribeGroupResponse {
         let failed = |code: i16| {
             let error = group_error(code, group).unwrap_or_default();
@@ -137,7 +137,7 @@ impl Service {
                 let metadata = partition.metadata.map(|text| text.to_string());
                 committed.insert(
                     (topic.name.to_string(), partition.partition_index),
-                    Committed {
+                    CommittedPartitionOffset {
                         offset: partition.committed_offset,
                         metadata: metadata.unwrap_or_default(),
                     },

@@ -19,13 +19,13 @@ use security::acl::Operation;
 use tokio::time::Instant;
 use tonic::{Code, ConnectError, Response, Status};
 
-use super::repeated::{Answering, may_find_it, unavailable};
-use super::search::Coordinator;
+use super::repeated::{CoordinatorResponseFuture, may_find_it, unavailable};
+use super::search::CoordinatorLocation;
 use crate::control_plane::controller_client::MetadataUnconfirmed;
 use crate::coordinators::coordinator_of;
 use crate::relay::{code_of, kafka_error};
-use crate::service::Service;
-use crate::service::access::Grant;
+use crate::service::ClientService;
+use crate::service::access::AuthorizationGrant;
 use coordinator::group::{GroupReply, GroupRequest};
 
 /// The OffsetCommit and OffsetFetch version used for coordinator requests.
@@ -33,11 +33,11 @@ pub(super) const OFFSETS_API: i16 = 9;
 /// The maximum length of a Kafka protocol string, in bytes.
 const LONGEST_STRING: usize = i16::MAX as usize;
 /// The maximum number of offsets in one call.
-const MOST_OFFSETS: usize = 10_000;
+const MAX_OFFSETS: usize = 10_000;
 /// The maximum number of characters of a group id in an error message, which is repeated for every offset.
 const QUOTED_CHARS: usize = 100;
 
-impl Service {
+impl ClientService {
     /// Commits offsets at the group's coordinator. An error applies to the whole call.
     pub(crate) async fn commit(
         &self,
@@ -79,18 +79,18 @@ impl Service {
 
     async fn commit_allowed(
         &self,
-        grant: Grant,
+        grant: AuthorizationGrant,
         request: CommitRequest,
         deadline: Instant,
     ) -> Result<CommitResponse, KafkaError> {
-        let asked = &request;
+        let requested = &request;
         let in_doubt = AtomicBool::new(false);
         let doubt = &in_doubt;
-        let ask = move |coordinator: Coordinator| -> Answering<'_, CommitResponse> {
+        let ask = move |coordinator: CoordinatorLocation| -> CoordinatorResponseFuture<'_, CommitResponse> {
             Box::pin(async move {
                 let answer = match coordinator {
-                    Coordinator::Here => Ok(self.commit_here(asked).await),
-                    Coordinator::There(id) => {
+                    CoordinatorLocation::Here => Ok(self.commit_here(requested).await),
+                    CoordinatorLocation::There(id) => {
                         let peers = &self.broker(grant).peers;
                         let mut peer = match peers.client(id) {
                             Ok(peer) => peer,
@@ -98,10 +98,10 @@ impl Service {
                         };
                         let call = RelayCommitRequest {
                             hello: Some(peers.hello(id)),
-                            request: Some(asked.clone()),
+                            request: Some(requested.clone()),
                         };
                         let reply = peer.commit(call).await.map(Response::into_inner);
-                        reply.map(|reply| answer_of(reply.error, reply.response))
+                        reply.map(|reply| response_of(reply.error, reply.response))
                     }
                 };
                 if leaves_doubt(&answer) {
@@ -141,36 +141,37 @@ impl Service {
             let allowed = view.authorize_topic(&topic.topic, Operation::Describe);
             allowed.map_err(not_allowed)?;
         }
-        let asked = &request;
-        let ask = move |coordinator: Coordinator| -> Answering<'_, CommittedResponse> {
-            Box::pin(async move {
-                match coordinator {
-                    Coordinator::Here => Ok(self.committed_here(asked).await),
-                    Coordinator::There(id) => {
-                        let peers = &self.broker(grant).peers;
-                        let mut peer = match peers.client(id) {
-                            Ok(peer) => peer,
-                            Err(status) => return Ok(Err(unavailable(&status))),
-                        };
-                        let call = RelayCommittedRequest {
-                            hello: Some(peers.hello(id)),
-                            request: Some(asked.clone()),
-                        };
-                        let reply = peer.committed(call).await?.into_inner();
-                        Ok(answer_of(reply.error, reply.response))
+        let requested = &request;
+        let ask =
+            move |coordinator: CoordinatorLocation| -> CoordinatorResponseFuture<'_, CommittedResponse> {
+                Box::pin(async move {
+                    match coordinator {
+                        CoordinatorLocation::Here => Ok(self.committed_here(requested).await),
+                        CoordinatorLocation::There(id) => {
+                            let peers = &self.broker(grant).peers;
+                            let mut peer = match peers.client(id) {
+                                Ok(peer) => peer,
+                                Err(status) => return Ok(Err(unavailable(&status))),
+                            };
+                            let call = RelayCommittedRequest {
+                                hello: Some(peers.hello(id)),
+                                request: Some(requested.clone()),
+                            };
+                            let reply = peer.committed(call).await?.into_inner();
+                            Ok(response_of(reply.error, reply.response))
+                        }
                     }
-                }
-            })
-        };
+                })
+            };
         let asks_again =
-            |answer: &Result<CommittedResponse, KafkaError>| answer.as_ref().is_err_and(may_find_it);
-        let answer = self.ask_repeatedly(&request.group_id, deadline, ask, asks_again);
-        let mut answer = answer.await?;
+            |response: &Result<CommittedResponse, KafkaError>| response.as_ref().is_err_and(may_find_it);
+        let response = self.ask_repeatedly(&request.group_id, deadline, ask, asks_again);
+        let mut response = response.await?;
         // A request for all offsets omits the topics that the caller may not describe.
-        answer
+        response
             .offsets
             .retain(|offset| view.may_with_topic(&offset.topic, Operation::Describe));
-        Ok(answer)
+        Ok(response)
     }
 }
 
@@ -179,7 +180,7 @@ fn not_allowed(refused: ErrorCode) -> KafkaError {
 }
 
 /// Converts another broker's reply to a result.
-fn answer_of<T: Default>(error: Option<KafkaError>, response: Option<T>) -> Result<T, KafkaError> {
+fn response_of<T: Default>(error: Option<KafkaError>, response: Option<T>) -> Result<T, KafkaError> {
     match error {
         Some(error) => Err(error),
         None => Ok(response.unwrap_or_default()),
@@ -220,7 +221,7 @@ fn doubted(answer: Result<CommitResponse, KafkaError>) -> Result<CommitResponse,
         if !may_find_it(&error) && code_of(&error) != ErrorCode::UnknownMemberId {
             return error;
         }
-        let why = "a coordinator did not confirm the commit: it may have been done";
+        let why = "the coordinator did not confirm the commit; it may have been applied";
         kafka_error(ErrorCode::RequestTimedOut, why)
     };
     let mut response = answer.map_err(told)?;
@@ -230,18 +231,20 @@ fn doubted(answer: Result<CommitResponse, KafkaError>) -> Result<CommitResponse,
     Ok(response)
 }
 
-impl Service {
+impl ClientService {
     /// Commits offsets on the local coordinator.
     pub(crate) async fn commit_here(&self, request: &CommitRequest) -> Result<CommitResponse, KafkaError> {
         check_commit(request)?;
         let named = request.offsets.iter();
         let named = named.map(|offset| (offset.topic.as_str(), offset.partition));
-        let unconfirmed = self.catch_up_with(Ok(Grant::FREE), named.collect()).await;
+        let unconfirmed = self
+            .catch_up_with(Ok(AuthorizationGrant::FREE), named.collect())
+            .await;
         let image = self.image();
         // Fail the whole call here. A per-offset `NOT_COORDINATOR` would mean that the coordinator moved during the
         // write.
         if coordinator_of(&image, &request.group_id) != Some(self.broker_id()) {
-            let why = format!("broker {} does not coordinate the group", self.broker_id());
+            let why = format!("broker {} is not the group's coordinator", self.broker_id());
             return Err(kafka_error(ErrorCode::NotCoordinator, why));
         }
         // As in the Kafka API, reject unknown partitions before calling the coordinator.
@@ -250,7 +253,7 @@ impl Service {
             .iter()
             .map(
                 |offset| match unconfirmed.check(&offset.topic, offset.partition) {
-                    Ok(()) => refusal_of(&image, offset),
+                    Ok(()) => rejection_of(&image, offset),
                     Err(error) => Some(kafka_error(error, MetadataUnconfirmed.to_string())),
                 },
             )
@@ -321,11 +324,11 @@ impl Service {
             .with_group_id(wire_group(&request.group_id))
             .with_member_epoch(-1)
             .with_topics((!everything).then(|| named.collect()));
-        let asked = GroupRequest::FetchOffsets {
+        let requested = GroupRequest::FetchOffsets {
             group: fetch,
             require_stable: false,
         };
-        let GroupReply::FetchOffsets(fetched) = self.ask_group(OFFSETS_API, asked).await else {
+        let GroupReply::FetchOffsets(fetched) = self.ask_group(OFFSETS_API, requested).await else {
             return Err(kafka_error(ErrorCode::UnknownServerError, ""));
         };
         if let Some(error) = error_of(fetched.error_code, &request.group_id) {
@@ -404,10 +407,10 @@ fn check_committed(request: &CommittedRequest) -> Result<(), KafkaError> {
 }
 
 fn check_count(offsets: usize) -> Result<(), KafkaError> {
-    if offsets <= MOST_OFFSETS {
+    if offsets <= MAX_OFFSETS {
         return Ok(());
     }
-    let why = format!("a call has at most {MOST_OFFSETS} offsets, not {offsets}");
+    let why = format!("a request must not have more than {MAX_OFFSETS} offsets, but has {offsets}");
     Err(kafka_error(ErrorCode::InvalidRequest, why))
 }
 
@@ -425,7 +428,7 @@ fn check_group(group: &str) -> Result<(), KafkaError> {
     }
     Err(kafka_error(
         ErrorCode::InvalidGroupId,
-        format!("a group's id has at most {LONGEST_STRING} bytes"),
+        format!("a group id must not exceed {LONGEST_STRING} bytes"),
     ))
 }
 
@@ -434,22 +437,25 @@ pub(super) fn wire_group(group: &str) -> WireGroupId {
 }
 
 /// The error for an offset that is rejected before it reaches the coordinator.
-fn refusal_of(image: &ClusterImage, offset: &OffsetToCommit) -> Option<KafkaError> {
+fn rejection_of(image: &ClusterImage, offset: &OffsetToCommit) -> Option<KafkaError> {
     let there = image
         .topic(&offset.topic)
         .is_some_and(|topic| topic.partitions.contains_key(&PartitionIndex(offset.partition)));
     if !there {
-        let why = format!("there is no partition {} of {}", offset.partition, offset.topic);
+        let why = format!(
+            "partition {} of topic {} does not exist",
+            offset.partition, offset.topic
+        );
         return Some(kafka_error(ErrorCode::UnknownTopicOrPartition, why));
     }
     if offset.offset < 0 {
         return Some(kafka_error(
             ErrorCode::InvalidRequest,
-            format!("{} is no offset", offset.offset),
+            format!("{} is not a valid offset", offset.offset),
         ));
     }
     (offset.metadata.len() > LONGEST_STRING).then(|| {
-        let why = format!("metadata have at most {LONGEST_STRING} bytes");
+        let why = format!("offset metadata must not exceed {LONGEST_STRING} bytes");
         kafka_error(ErrorCode::OffsetMetadataTooLarge, why)
     })
 }
@@ -463,14 +469,14 @@ pub(super) fn error_of(code: i16, group: &str) -> Option<KafkaError> {
     let group: String = group.chars().take(QUOTED_CHARS).collect();
     let sentence = match known {
         ErrorCode::UnknownMemberId => {
-            format!("group {group} has members: only they can commit until they are gone")
+            format!("group {group} has active members, so only they can commit offsets")
         }
-        ErrorCode::InvalidGroupId => format!("{group:?} cannot be the name of a group"),
+        ErrorCode::InvalidGroupId => format!("{group:?} is not a valid group id"),
         ErrorCode::OffsetMetadataTooLarge => {
-            "the metadata are longer than offset.metadata.max.bytes".to_owned()
+            "the offset metadata exceeds offset.metadata.max.bytes".to_owned()
         }
         ErrorCode::CoordinatorLoadInProgress => {
-            format!("the coordinator of group {group} is still reading its log")
+            format!("the coordinator of group {group} is still loading")
         }
         _ => String::new(),
     };
@@ -485,32 +491,32 @@ mod tests {
     use tonic::transport::Channel;
 
     use super::*;
-    use crate::relay::lasts;
+    use crate::relay::is_permanent;
 
     fn code<T>(outcome: Result<T, KafkaError>) -> ErrorCode {
         outcome.map_or_else(|error| code_of(&error), |_| ErrorCode::None)
     }
 
     #[test]
-    fn a_name_that_is_answered_for_each_partition_is_a_topics() {
+    fn a_name_that_is_responded_for_each_partition_is_a_topics() {
         let long = "t".repeat(1 << 20);
-        let asked = |topic: &str, partitions: i32| CommittedRequest {
+        let requested = |topic: &str, partitions: i32| CommittedRequest {
             group_id: "g".to_owned(),
             topics: vec![AssignedTopic {
                 topic: topic.to_owned(),
                 partitions: (0..partitions).collect(),
             }],
         };
-        assert_eq!(code(check_committed(&asked("t", 10_000))), ErrorCode::None);
+        assert_eq!(code(check_committed(&requested("t", 10_000))), ErrorCode::None);
         assert_eq!(
-            code(check_committed(&asked("t", 10_001))),
+            code(check_committed(&requested("t", 10_001))),
             ErrorCode::InvalidRequest
         );
-        let refused = check_committed(&asked(&long, 3)).expect_err("too long");
+        let refused = check_committed(&requested(&long, 3)).expect_err("too long");
         assert_eq!(code_of(&refused), ErrorCode::InvalidTopicException);
         assert!(refused.message.len() < 200, "it is not quoted");
         assert_eq!(
-            code(check_committed(&asked("", 1))),
+            code(check_committed(&requested("", 1))),
             ErrorCode::InvalidTopicException
         );
     }
@@ -556,11 +562,11 @@ mod tests {
             ErrorCode::RequestTimedOut,
         ];
         assert_eq!(codes(doubted(Ok(last)).expect("a response")), expected);
-        for (said, told) in [
+        for (output, told) in [
             (ErrorCode::CoordinatorNotAvailable, ErrorCode::RequestTimedOut),
             (ErrorCode::InvalidGroupId, ErrorCode::InvalidGroupId),
         ] {
-            assert_eq!(code(doubted(Err(kafka_error(said, "")))), told);
+            assert_eq!(code(doubted(Err(kafka_error(output, "")))), told);
         }
     }
 
@@ -576,7 +582,7 @@ mod tests {
         let mut peer = RelayClient::new(endpoint.connect_lazy());
         let status = peer.commit(RelayCommitRequest::default()).await;
         let status = status.expect_err("nobody is there");
-        assert!(!lasts(&status), "{status:?}");
+        assert!(!is_permanent(&status), "{status:?}");
         assert!(!leaves_doubt(&Err(status)));
         assert!(!leaves_doubt(&Err(Status::unimplemented("an older broker"))));
         // The oversized message may have been the response.

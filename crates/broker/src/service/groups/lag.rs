@@ -5,17 +5,17 @@ use protocol::grpc::v1::{DescribeGroupLagRequest, DescribeGroupLagResponse, LagS
 use security::acl::Operation;
 use tonic::{Code, Response, Status};
 
-use super::administration::{Effect, GroupAdminResponse as _, GroupCall};
+use super::administration::{GroupAdminCall, GroupAdminResponse as _, GroupCallEffect};
 use super::group_error;
-use crate::peers::admin::PeerAdmin;
+use crate::peers::admin::PeerAdminClient;
 use crate::relay::kafka_error;
-use crate::service::access::Grant;
-use crate::service::{ForwardingPolicy, Service};
+use crate::service::access::AuthorizationGrant;
+use crate::service::{ClientService, ForwardingPolicy};
 
-struct DescribeLag(DescribeGroupLagRequest);
+struct DescribeLagCall(DescribeGroupLagRequest);
 
-impl GroupCall for DescribeLag {
-    type Answer = DescribeGroupLagResponse;
+impl GroupAdminCall for DescribeLagCall {
+    type Response = DescribeGroupLagResponse;
 
     fn group(&self) -> &str {
         &self.0.group_id
@@ -25,13 +25,13 @@ impl GroupCall for DescribeLag {
         Operation::Describe
     }
 
-    fn effect(&self) -> Effect {
-        Effect::None
+    fn effect(&self) -> GroupCallEffect {
+        GroupCallEffect::None
     }
 
-    async fn here(&self, service: &Service) -> DescribeGroupLagResponse {
+    async fn here(&self, service: &ClientService) -> DescribeGroupLagResponse {
         let group = self.group();
-        let history = &service.broker(Grant::FREE).lag_history;
+        let history = &service.broker(AuthorizationGrant::FREE).lag_history;
         if let Some(known) = history.of(group) {
             return known;
         }
@@ -45,12 +45,11 @@ impl GroupCall for DescribeLag {
         }
     }
 
-    async fn there(&self, mut coordinator: PeerAdmin) -> Result<DescribeGroupLagResponse, Status> {
+    async fn there(&self, mut coordinator: PeerAdminClient) -> Result<DescribeGroupLagResponse, Status> {
         match coordinator.describe_group_lag(self.0.clone()).await {
             // Returning this status would cause pointless retries.
             Err(status) if status.code() == Code::Unimplemented => {
-                let why =
-                    "the group's coordinator is of an earlier release, which keeps no history: upgrade it";
+                let why = "the group's coordinator runs an older release without lag history; upgrade it";
                 let error = kafka_error(ErrorCode::UnsupportedVersion, why);
                 Ok(DescribeGroupLagResponse::failed(error))
             }
@@ -59,14 +58,14 @@ impl GroupCall for DescribeLag {
     }
 }
 
-impl Service {
+impl ClientService {
     /// Describes a group's lag.
     pub(crate) async fn describe_group_lag(
         &self,
         request: DescribeGroupLagRequest,
         reach: ForwardingPolicy,
     ) -> DescribeGroupLagResponse {
-        let mut described = self.administer(DescribeLag(request), reach).await;
+        let mut described = self.administer(DescribeLagCall(request), reach).await;
         // The coordinator's response is unfiltered.
         let view = self.view();
         hide_topics(&mut described, |topic| {

@@ -14,46 +14,51 @@ use tokio::time::Instant;
 use tonic::{Response, Status};
 
 use super::PAUSE;
-use crate::service::{ForwardingPolicy, Service};
+use crate::service::{ClientService, ForwardingPolicy};
 use coordinator::group::{GROUP_STATES, GroupKind};
 
 /// How long to retry brokers that are unreachable or still loading their groups.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for one request to a broker.
-const ANSWER: Duration = Duration::from_secs(5);
+const RESPONSE: Duration = Duration::from_secs(5);
 /// The maximum retry delay. The delay doubles after each attempt.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// The `__consumer_offsets` partitions that a broker leads, with their leader epochs.
-type Led = Vec<(PartitionIndex, LeaderEpoch)>;
+type LedOffsetsPartitions = Vec<(PartitionIndex, LeaderEpoch)>;
 
 /// The responses received so far.
 #[derive(Default)]
-struct Answers {
+struct ListGroupsResponses {
     /// Each broker's response, with the partitions that it led when it was queried.
-    by_broker: BTreeMap<BrokerId, (Led, ListGroupsResponse)>,
+    by_broker: BTreeMap<BrokerId, (LedOffsetsPartitions, ListGroupsResponse)>,
 }
 
-impl Answers {
+impl ListGroupsResponses {
     /// Returns the `live` brokers that have no complete response for the partitions they now lead. Drops the responses
     /// of brokers that are down, because their groups move to other brokers.
-    fn missing(&mut self, live: BTreeMap<BrokerId, Led>) -> Vec<(BrokerId, Led)> {
-        self.by_broker.retain(|id, (led, answer)| {
-            live.get(id).is_some_and(|now| now == led) && answer.unavailable.is_empty()
+    fn missing(
+        &mut self,
+        live: BTreeMap<BrokerId, LedOffsetsPartitions>,
+    ) -> Vec<(BrokerId, LedOffsetsPartitions)> {
+        self.by_broker.retain(|id, (led, response)| {
+            live.get(id).is_some_and(|now| now == led) && response.unavailable.is_empty()
         });
-        let asked = live.into_iter();
-        asked.filter(|(id, _)| !self.by_broker.contains_key(id)).collect()
+        let requested = live.into_iter();
+        requested
+            .filter(|(id, _)| !self.by_broker.contains_key(id))
+            .collect()
     }
 
-    fn insert(&mut self, id: BrokerId, led: Led, answer: ListGroupsResponse) {
-        self.by_broker.insert(id, (led, answer));
+    fn insert(&mut self, id: BrokerId, led: LedOffsetsPartitions, response: ListGroupsResponse) {
+        self.by_broker.insert(id, (led, response));
     }
 
     /// The reasons why the list is incomplete.
     fn unavailable(&self) -> impl Iterator<Item = &String> {
         self.by_broker
             .values()
-            .flat_map(|(_, answer)| &answer.unavailable)
+            .flat_map(|(_, response)| &response.unavailable)
     }
 
     fn into_response(self, without_coordinator: Option<String>) -> ListGroupsResponse {
@@ -68,7 +73,7 @@ impl Answers {
     }
 }
 
-impl Service {
+impl ClientService {
     /// Lists the groups that match the filters. Fails if a filter names an unknown state or type.
     pub(crate) async fn list_groups(
         &self,
@@ -79,17 +84,17 @@ impl Service {
         if reach == ForwardingPolicy::Here {
             return Ok(self.list_groups_here(request).await);
         }
-        let deadline = Instant::now() + PATIENCE;
-        let mut answers = Answers::default();
+        let deadline = Instant::now() + TIMEOUT;
+        let mut answers = ListGroupsResponses::default();
         let mut pause = PAUSE;
         loop {
             let image = self.image();
-            let asked = answers.missing(led(&image)).into_iter().map(|(id, led)| {
-                let answer = self.list_groups_of(id, request.clone());
-                async move { (id, led, answer.await) }
+            let requested = answers.missing(led(&image)).into_iter().map(|(id, led)| {
+                let response = self.list_groups_of(id, request.clone());
+                async move { (id, led, response.await) }
             });
-            for (id, led, answer) in futures::future::join_all(asked).await {
-                answers.insert(id, led, answer);
+            for (id, led, response) in futures::future::join_all(requested).await {
+                answers.insert(id, led, response);
             }
             let without = without_coordinator(&image);
             let complete = without.is_none() && answers.unavailable().next().is_none();
@@ -112,7 +117,7 @@ impl Service {
         if id == self.broker_id() {
             return self.list_groups_here(request).await;
         }
-        let reply = match self.peer(id, ANSWER).await {
+        let reply = match self.peer(id, RESPONSE).await {
             Ok(mut peer) => peer.list_groups(request).await,
             Err(status) => Err(status),
         };
@@ -153,10 +158,10 @@ impl Service {
 }
 
 /// The `__consumer_offsets` partitions that each live broker leads.
-fn led(image: &ClusterImage) -> BTreeMap<BrokerId, Led> {
-    let mut led: BTreeMap<BrokerId, Led> = image
+fn led(image: &ClusterImage) -> BTreeMap<BrokerId, LedOffsetsPartitions> {
+    let mut led: BTreeMap<BrokerId, LedOffsetsPartitions> = image
         .live_brokers()
-        .map(|broker| (broker.id, Led::new()))
+        .map(|broker| (broker.id, LedOffsetsPartitions::new()))
         .collect();
     let topic = image.topic(CONSUMER_OFFSETS).into_iter();
     for (&index, partition) in topic.flat_map(|topic| &topic.partitions) {
@@ -179,7 +184,7 @@ fn without_coordinator(image: &ClusterImage) -> Option<String> {
     match without.count() {
         0 => None,
         count => Some(format!(
-            "{count} of {} partitions of {CONSUMER_OFFSETS} have no leader, and their groups no coordinator",
+            "{count} of {} partitions of {CONSUMER_OFFSETS} have no leader, so their groups have no coordinator",
             partitions.len()
         )),
     }
@@ -199,7 +204,7 @@ fn check_names(what: &str, names: &[String], known: &[&str]) -> Result<(), Statu
         return Ok(());
     };
     let known = known.join(", ");
-    let sentence = format!("{name:?} is no {what} of a group; there are {known}");
+    let sentence = format!("{name:?} is not a valid group {what}; expected one of {known}");
     Err(Status::invalid_argument(sentence))
 }
 
@@ -254,10 +259,10 @@ mod tests {
 
     #[test]
     fn only_those_are_asked_again_whose_answer_is_not_whole() {
-        let mut answers = Answers::default();
+        let mut answers = ListGroupsResponses::default();
         let mut ask = |image: &ClusterImage, failing: &[i32]| -> Vec<i32> {
             let missing = answers.missing(led(image));
-            let asked = missing.iter().map(|(id, _)| id.get()).collect();
+            let requested = missing.iter().map(|(id, _)| id.get()).collect();
             for (id, led) in missing {
                 let mut answer = ListGroupsResponse::default();
                 if failing.contains(&id.get()) {
@@ -265,7 +270,7 @@ mod tests {
                 }
                 answers.insert(id, led, answer);
             }
-            asked
+            requested
         };
         let leaderless = image(&[Some(1), Some(2), None], &[]);
         assert_eq!(ask(&leaderless, &[2]), [1, 2]);
@@ -289,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_that_nothing_passes_is_refused() {
+    fn a_filter_that_nothing_passes_is_rejected() {
         let listed = |states: &[&str], types: &[&str]| {
             let names = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect();
             let request = ListGroupsRequest {

@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::group::{Caller, GroupReply, GroupRequest, VisibleTopics};
+use coordinator::group::{GroupClient, GroupReply, GroupRequest, VisibleTopics};
 use kafka_protocol::messages::ListGroupsRequest;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::protocol::StrBytes;
@@ -31,12 +31,12 @@ use protocol::grpc::v1::{
 };
 use security::acl::Operation;
 
-use self::delete::Delete;
-use self::describe::Describe;
+use self::delete::DeleteGroupCall;
+use self::describe::DescribeGroupCall;
 pub(super) use self::offsets::exists;
-use self::reset::Reset;
-use super::access::Grant;
-use super::{ForwardingPolicy, Service, View};
+use self::reset::ResetOffsetsCall;
+use super::access::AuthorizationGrant;
+use super::{AuthorizedMetadataView, ClientService, ForwardingPolicy};
 use crate::relay::kafka_error;
 
 /// The delay between retries.
@@ -44,17 +44,17 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// The groups that this broker coordinates.
 #[derive(Debug, Default)]
-pub(crate) struct GroupsHere {
+pub(crate) struct LocalGroups {
     pub(crate) groups: Vec<ListedGroup>,
     /// The reasons why the list is incomplete, such as a shard that is still loading.
     pub(crate) errors: Vec<ErrorCode>,
 }
 
-impl Service {
+impl ClientService {
     /// The caller in the form that the coordinator expects.
-    fn member(&self, api_version: i16) -> Caller {
+    fn member(&self, api_version: i16) -> GroupClient {
         let address = self.caller().connection.address.ip();
-        Caller {
+        GroupClient {
             client_id: self.caller().client_id.clone(),
             // Kafka uses Java's `hostname/address` format, with an empty host name.
             client_host: StrBytes::from_string(format!("/{address}")),
@@ -75,39 +75,39 @@ impl Service {
     }
 
     /// Authorizes a request and sends it to the local group coordinator. `api_version` is the request's API version.
-    pub(crate) async fn ask_group(&self, api_version: i16, asked: GroupRequest) -> GroupReply {
+    pub(crate) async fn ask_group(&self, api_version: i16, requested: GroupRequest) -> GroupReply {
         // The coordinator rejects requests without a group id.
-        let named = asked.group_id().unwrap_or_default();
-        let grant = match self.authorize_group(right_for(&asked), named) {
+        let named = requested.group_id().unwrap_or_default();
+        let grant = match self.authorize_group(right_for(&requested), named) {
             Ok(grant) => grant,
-            Err(refused) => return asked.refused(api_version, refused),
+            Err(refused) => return requested.refused(api_version, refused),
         };
-        if let GroupRequest::ConsumerHeartbeat { body, .. } = &asked {
+        if let GroupRequest::ConsumerHeartbeat { body, .. } = &requested {
             let view = self.view();
             for topic in body.subscribed_topic_names.iter().flatten() {
                 if let Err(refused) = view.authorize_topic(topic, Operation::Describe) {
-                    return asked.refused(api_version, refused);
+                    return requested.refused(api_version, refused);
                 }
             }
         }
-        if let GroupRequest::Delete(group) = &asked {
+        if let GroupRequest::Delete(group) = &requested {
             self.note_change("delete group", [group.as_str()]);
         }
         let caller = self.member(api_version);
-        if matches!(asked, GroupRequest::FetchOffsets { .. }) {
-            return self.fetch_current_offsets(grant, caller, asked).await;
+        if matches!(requested, GroupRequest::FetchOffsets { .. }) {
+            return self.fetch_current_offsets(grant, caller, requested).await;
         }
-        self.broker(grant).groups.call(caller, asked).await
+        self.broker(grant).groups.call(caller, requested).await
     }
 
     /// Lists the groups that this broker coordinates and that match the filters.
-    pub(crate) async fn groups_here(&self, api_version: i16, filters: ListGroupsRequest) -> GroupsHere {
-        let (member, asked) = (self.member(api_version), GroupRequest::List(filters));
-        let mut here = GroupsHere::default();
-        let groups = &self.broker(Grant::FREE).groups;
+    pub(crate) async fn groups_here(&self, api_version: i16, filters: ListGroupsRequest) -> LocalGroups {
+        let (member, requested) = (self.member(api_version), GroupRequest::List(filters));
+        let mut here = LocalGroups::default();
+        let groups = &self.broker(AuthorizationGrant::FREE).groups;
         let view = self.view();
         let all = view.may_with_cluster(Operation::Describe);
-        for reply in groups.call_all(&member, &asked).await {
+        for reply in groups.call_all(&member, &requested).await {
             match reply {
                 // As in Kafka, omit the groups that the caller may not describe.
                 GroupReply::List(Ok(some)) => here.groups.extend(
@@ -129,7 +129,7 @@ impl Service {
         request: DescribeGroupRequest,
         reach: ForwardingPolicy,
     ) -> DescribeGroupResponse {
-        let mut described = self.administer(Describe(request), reach).await;
+        let mut described = self.administer(DescribeGroupCall(request), reach).await;
         // The coordinator's response is unfiltered.
         let view = self.view();
         let visible = |topic: &str| view.may_with_topic(topic, Operation::Describe);
@@ -166,7 +166,7 @@ impl Service {
                 execute: false,
                 ..request.clone()
             };
-            let preview = self.administer(Reset(preview), reach).await;
+            let preview = self.administer(ResetOffsetsCall(preview), reach).await;
             if preview.offsets.is_empty() {
                 return preview;
             }
@@ -189,7 +189,7 @@ impl Service {
         if let Err(error) = may_commit(&view, named) {
             return refused(error);
         }
-        self.administer(Reset(request), reach).await
+        self.administer(ResetOffsetsCall(request), reach).await
     }
 
     /// Deletes groups that have no members.
@@ -208,7 +208,7 @@ impl Service {
     }
 
     async fn delete_group(&self, group: String, reach: ForwardingPolicy) -> AdminGroupResult {
-        let deleted = self.administer(Delete(group.clone()), reach).await;
+        let deleted = self.administer(DeleteGroupCall(group.clone()), reach).await;
         AdminGroupResult {
             group_id: group,
             ..deleted
@@ -216,7 +216,7 @@ impl Service {
     }
 }
 
-impl View {
+impl AuthorizedMetadataView {
     /// Whether the caller may read members' subscription patterns and their assignors' user data. Both can spell out the
     /// names of topics, and cannot be checked topic by topic.
     pub(crate) fn may_see_opaque_subscriptions(&self) -> bool {
@@ -225,7 +225,10 @@ impl View {
 }
 
 /// Whether the caller may commit offsets for all of these topics.
-fn may_commit<'a>(view: &View, mut topics: impl Iterator<Item = &'a str>) -> Result<(), KafkaError> {
+fn may_commit<'a>(
+    view: &AuthorizedMetadataView,
+    mut topics: impl Iterator<Item = &'a str>,
+) -> Result<(), KafkaError> {
     topics.try_for_each(|topic| match view.authorize_topic(topic, Operation::Read) {
         Ok(_) => Ok(()),
         Err(refused) => Err(kafka_error(refused, format!("not authorized for topic {topic}"))),
@@ -233,8 +236,8 @@ fn may_commit<'a>(view: &View, mut topics: impl Iterator<Item = &'a str>) -> Res
 }
 
 /// The permission that a request needs on its group.
-fn right_for(asked: &GroupRequest) -> Operation {
-    match asked {
+fn right_for(requested: &GroupRequest) -> Operation {
+    match requested {
         GroupRequest::Join { .. }
         | GroupRequest::Sync(_)
         | GroupRequest::Heartbeat(_)
@@ -252,7 +255,10 @@ fn right_for(asked: &GroupRequest) -> Operation {
 
 /// Logs a coordinator reply of the wrong type, which is a bug, and returns the error for the client.
 pub(crate) fn mismatch(reply: &GroupReply) -> ErrorCode {
-    tracing::error!(?reply, "the group coordinator answered another request");
+    tracing::error!(
+        ?reply,
+        "the group coordinator returned an unexpected response type"
+    );
     ErrorCode::UnknownServerError
 }
 
@@ -263,18 +269,18 @@ fn group_error(code: i16, group: &str) -> Option<KafkaError> {
     }
     let known = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
     let sentence = match known {
-        ErrorCode::GroupIdNotFound => format!("there is no group {group}"),
+        ErrorCode::GroupIdNotFound => format!("group {group} does not exist"),
         ErrorCode::NonEmptyGroup => {
             format!(
                 "group {group} has members: stop its consumers, wait for the session timeout, and try again"
             )
         }
-        ErrorCode::InvalidGroupId => format!("{group:?} cannot be the name of a group"),
+        ErrorCode::InvalidGroupId => format!("{group:?} is not a valid group id"),
         ErrorCode::CoordinatorLoadInProgress => {
-            format!("the coordinator of group {group} is still reading its log: try again in a moment")
+            format!("the coordinator of group {group} is still loading; retry in a moment")
         }
         ErrorCode::CoordinatorNotAvailable | ErrorCode::NotCoordinator => {
-            format!("group {group} has no coordinator at the moment: try again")
+            format!("group {group} has no coordinator at the moment; retry")
         }
         _ => String::new(),
     };

@@ -24,19 +24,19 @@ use tonic::Status;
 
 use super::grpc_offsets::{OFFSETS_API, error_of, wire_group};
 use super::repeated::{may_find_it, unavailable};
-use super::search::Coordinator;
-use crate::relay::{code_of, kafka_error, lasts};
-use crate::service::Service;
-use crate::service::access::Grant;
+use super::search::CoordinatorLocation;
+use crate::relay::{code_of, is_permanent, kafka_error};
+use crate::service::ClientService;
+use crate::service::access::AuthorizationGrant;
 use coordinator::group::{GroupReply, GroupRequest};
 
 /// The maximum response size for one group, in bytes. Up to 32 groups of a request are fetched concurrently.
-const ANSWER_BYTES: usize = 4 << 20;
+const RESPONSE_BYTES: usize = 4 << 20;
 /// An upper bound on the encoded size of a partition or topic without its strings: five numbers of eleven bytes each.
 const OVERHEAD_BYTES: usize = 64;
 
 /// A group's committed offsets by topic, or a group-level error.
-type Fetched = Result<Vec<OffsetFetchResponseTopics>, KafkaError>;
+type FetchedGroupOffsets = Result<Vec<OffsetFetchResponseTopics>, KafkaError>;
 
 /// Whether this code only means that the coordinator is elsewhere or not ready.
 pub(super) fn is_about_the_way(code: i16) -> bool {
@@ -53,38 +53,38 @@ pub(super) fn is_relayed(group: &OffsetFetchRequestGroup) -> bool {
     })
 }
 
-impl Service {
+impl ClientService {
     /// Fetches one group's offsets from its coordinator, retrying until `deadline`. After that it returns
     /// COORDINATOR_LOAD_IN_PROGRESS, which every client retries on this broker. If the coordinator is known but cannot
     /// serve a proxied request, NOT_COORDINATOR sends the client there.
-    pub(super) async fn fetch_offsets_elsewhere(
+    pub(super) async fn proxy_offset_fetch(
         &self,
         group: OffsetFetchRequestGroup,
         require_stable: bool,
         deadline: Instant,
     ) -> OffsetFetchResponseGroup {
-        let asked = &group;
-        let answer = self.ask_repeatedly(
+        let requested = &group;
+        let response = self.ask_repeatedly(
             &group.group_id,
             deadline,
-            move |coordinator: Coordinator| {
+            move |coordinator: CoordinatorLocation| {
                 async move {
                     match coordinator {
-                        Coordinator::Here => {
-                            let fetched = self.fetch_here(asked.clone(), require_stable).await;
+                        CoordinatorLocation::Here => {
+                            let fetched = self.fetch_here(requested.clone(), require_stable).await;
                             Ok(fetched.map(Some))
                         }
-                        Coordinator::There(id) => {
-                            let peers = &self.broker(Grant::FREE).peers;
-                            let request = to_wire(peers.hello(id), asked, require_stable);
+                        CoordinatorLocation::There(id) => {
+                            let peers = &self.broker(AuthorizationGrant::FREE).peers;
+                            let request = to_wire(peers.hello(id), requested, require_stable);
                             // Enforce the limit here too, in case the coordinator does not.
                             let mut peer = match peers.client(id) {
-                                Ok(peer) => peer.max_decoding_message_size(ANSWER_BYTES),
+                                Ok(peer) => peer.max_decoding_message_size(RESPONSE_BYTES),
                                 Err(status) => return Ok(Err(unavailable(&status))),
                             };
                             match peer.fetch_offsets(request).await {
                                 Ok(reply) => Ok(from_reply(reply.into_inner()).map(Some)),
-                                Err(status) if lasts(&status) => Ok(Ok(None)),
+                                Err(status) if is_permanent(&status) => Ok(Ok(None)),
                                 Err(status) => Err(status),
                             }
                         }
@@ -92,11 +92,11 @@ impl Service {
                 }
                 .boxed()
             },
-            |answer: &Result<Option<_>, KafkaError>| answer.as_ref().is_err_and(may_find_it),
+            |response: &Result<Option<_>, KafkaError>| response.as_ref().is_err_and(may_find_it),
         );
-        let answer = answer.await;
+        let response = response.await;
         let found = OffsetFetchResponseGroup::default().with_group_id(group.group_id);
-        match told(answer) {
+        match told(response) {
             Ok(topics) => found.with_topics(topics),
             Err(code) => found.with_error_code(code.code()),
         }
@@ -106,9 +106,9 @@ impl Service {
 /// Maps the result to the client's response. `Ok(None)` means that the coordinator is known but cannot serve a proxied
 /// request.
 fn told(
-    answer: Result<Option<Vec<OffsetFetchResponseTopics>>, KafkaError>,
+    response: Result<Option<Vec<OffsetFetchResponseTopics>>, KafkaError>,
 ) -> Result<Vec<OffsetFetchResponseTopics>, ErrorCode> {
-    match answer {
+    match response {
         Ok(topics) => topics.ok_or(ErrorCode::NotCoordinator),
         Err(error) if may_find_it(&error) => Err(ErrorCode::CoordinatorLoadInProgress),
         Err(error) => Err(match code_of(&error) {
@@ -118,7 +118,7 @@ fn told(
     }
 }
 
-impl Service {
+impl ClientService {
     /// Serves an offset fetch proxied by another broker. Fails if the response would be too large.
     pub(crate) async fn fetch_offsets_for_peer(
         &self,
@@ -134,12 +134,12 @@ impl Service {
         }
     }
 
-    async fn fetch_here(&self, group: OffsetFetchRequestGroup, require_stable: bool) -> Fetched {
-        let asked = GroupRequest::FetchOffsets {
+    async fn fetch_here(&self, group: OffsetFetchRequestGroup, require_stable: bool) -> FetchedGroupOffsets {
+        let requested = GroupRequest::FetchOffsets {
             group,
             require_stable,
         };
-        let GroupReply::FetchOffsets(fetched) = self.ask_group(OFFSETS_API, asked).await else {
+        let GroupReply::FetchOffsets(fetched) = self.ask_group(OFFSETS_API, requested).await else {
             return Err(kafka_error(ErrorCode::UnknownServerError, ""));
         };
         match error_of(fetched.error_code, &fetched.group_id) {
@@ -159,8 +159,11 @@ fn to_reply(topics: Vec<OffsetFetchResponseTopics>) -> Result<RelayFetchOffsetsR
         topic.name.len() + OVERHEAD_BYTES + metadata.sum::<usize>()
     };
     let bytes: usize = topics.iter().map(bytes_of).sum();
-    if bytes > ANSWER_BYTES {
-        let why = format!("what the group has committed may be {bytes} bytes, more than {ANSWER_BYTES}");
+    if bytes > RESPONSE_BYTES {
+        let why = format!(
+            "the group's committed offsets may take {bytes} bytes, which exceeds the response limit \
+         of {RESPONSE_BYTES}"
+        );
         return Err(Status::resource_exhausted(why));
     }
     Ok(RelayFetchOffsetsReply {
@@ -228,7 +231,7 @@ fn topic_to_wire(topic: OffsetFetchResponseTopics) -> RelayTopicOffsets {
     }
 }
 
-fn from_reply(reply: RelayFetchOffsetsReply) -> Fetched {
+fn from_reply(reply: RelayFetchOffsetsReply) -> FetchedGroupOffsets {
     if let Some(error) = reply.error {
         return Err(error);
     }
@@ -258,7 +261,7 @@ fn topic_name(name: String) -> WireTopicName {
 mod tests {
     use super::*;
 
-    fn asked(topics: Option<Vec<OffsetFetchRequestTopics>>) -> OffsetFetchRequestGroup {
+    fn requested(topics: Option<Vec<OffsetFetchRequestTopics>>) -> OffsetFetchRequestGroup {
         OffsetFetchRequestGroup::default()
             .with_group_id(wire_group("g"))
             .with_member_id(Some(StrBytes::from_static_str("m")))
@@ -278,12 +281,12 @@ mod tests {
             Some(vec![OffsetFetchRequestTopics::default()]),
             Some(vec![named]),
         ] {
-            let request = asked(topics);
+            let request = requested(topics);
             let relayed = to_wire(InternalHello::default(), &request, true);
             assert!(relayed.require_stable);
             assert_eq!(from_wire(relayed), request);
         }
-        let by_nobody = asked(None).with_member_id(None).with_member_epoch(-1);
+        let by_nobody = requested(None).with_member_id(None).with_member_epoch(-1);
         let relayed = to_wire(InternalHello::default(), &by_nobody, false);
         assert_eq!(from_wire(relayed), by_nobody);
     }
@@ -319,9 +322,9 @@ mod tests {
                     .with_name(topic_name(name.to_owned()))
                     .with_partition_indexes(partitions.to_vec())
             });
-            asked(Some(topics.collect()))
+            requested(Some(topics.collect()))
         };
-        assert!(is_relayed(&asked(None)));
+        assert!(is_relayed(&requested(None)));
         assert!(is_relayed(&named(&[])));
         assert!(is_relayed(&named(&[("t", &[0, 1]), ("u", &[0, 1]), ("t", &[2])])));
         assert!(!is_relayed(&named(&[("t", &[0, 1, 0])])));
@@ -344,11 +347,11 @@ mod tests {
                 .with_partitions(vec![partition; partitions]);
             vec![topic]
         };
-        let most = (ANSWER_BYTES - 1 - OVERHEAD_BYTES) / (4096 + OVERHEAD_BYTES);
-        let reply = to_reply(topics(most)).expect("it fits");
-        assert!(prost::Message::encoded_len(&reply) <= ANSWER_BYTES);
-        let status = to_reply(topics(most + 1)).expect_err("too large");
-        assert!(lasts(&status), "{status}");
+        let limit = (RESPONSE_BYTES - 1 - OVERHEAD_BYTES) / (4096 + OVERHEAD_BYTES);
+        let reply = to_reply(topics(limit)).expect("it fits");
+        assert!(prost::Message::encoded_len(&reply) <= RESPONSE_BYTES);
+        let status = to_reply(topics(limit + 1)).expect_err("too large");
+        assert!(is_permanent(&status), "{status}");
     }
 
     #[test]
@@ -365,8 +368,8 @@ mod tests {
             NotCoordinator,
             RequestTimedOut,
         ] {
-            let answer = Err(kafka_error(passing, ""));
-            assert_eq!(told(answer), Err(CoordinatorLoadInProgress), "{passing}");
+            let response = Err(kafka_error(passing, ""));
+            assert_eq!(told(response), Err(CoordinatorLoadInProgress), "{passing}");
         }
         let stale = Err(kafka_error(StaleMemberEpoch, ""));
         assert_eq!(told(stale), Err(StaleMemberEpoch));

@@ -25,10 +25,10 @@ use tokio::time::Instant;
 
 use super::mismatch;
 use super::offset_fetch_proxy::{is_about_the_way, is_relayed};
-use crate::service::access::Grant;
-use crate::service::{Service, View};
+use crate::service::access::AuthorizationGrant;
+use crate::service::{AuthorizedMetadataView, ClientService};
 
-impl Service {
+impl ClientService {
     /// Commits offsets. The response lists every topic and partition in request order.
     pub(crate) async fn commit_offsets(
         &self,
@@ -169,31 +169,31 @@ impl Service {
         require_stable: bool,
         relay_until: Option<Instant>,
     ) -> OffsetFetchResponseGroup {
-        let asked = GroupRequest::FetchOffsets {
+        let requested = GroupRequest::FetchOffsets {
             group: group.clone(),
             require_stable,
         };
-        let fetched = match self.ask_group(api_version, asked).await {
+        let fetched = match self.ask_group(api_version, requested).await {
             GroupReply::FetchOffsets(fetched) => fetched,
             other => OffsetFetchResponseGroup::default()
                 .with_group_id(group.group_id.clone())
                 .with_error_code(mismatch(&other).code()),
         };
         // There is no coordinator to proxy to until the offsets topic exists.
-        if !is_about_the_way(fetched.error_code) || !self.broker(Grant::FREE).groups.has_topic() {
+        if !is_about_the_way(fetched.error_code) || !self.broker(AuthorizationGrant::FREE).groups.has_topic()
+        {
             return fetched;
         }
         let Some(deadline) = relay_until.filter(|_| is_relayed(&group)) else {
             return fetched;
         };
-        self.fetch_offsets_elsewhere(group, require_stable, deadline)
-            .await
+        self.proxy_offset_fetch(group, require_stable, deadline).await
     }
 }
 
 /// Checks that the partition exists and that the caller may perform `operation` on its topic.
 pub(in crate::service) fn exists(
-    view: &View,
+    view: &AuthorizedMetadataView,
     topic: &str,
     partition: i32,
     operation: Operation,
@@ -207,7 +207,10 @@ pub(in crate::service) fn exists(
 }
 
 /// Removes the topics that the caller may not describe from the request, and returns their error responses.
-fn hide_named(view: &View, group: &mut OffsetFetchRequestGroup) -> Vec<OffsetFetchResponseTopics> {
+fn hide_named(
+    view: &AuthorizedMetadataView,
+    group: &mut OffsetFetchRequestGroup,
+) -> Vec<OffsetFetchResponseTopics> {
     let mut hidden = Vec::new();
     if let Some(topics) = &mut group.topics {
         topics.retain(|topic| {
@@ -221,8 +224,8 @@ fn hide_named(view: &View, group: &mut OffsetFetchRequestGroup) -> Vec<OffsetFet
                     .with_metadata(Some(StrBytes::new()))
                     .with_error_code(refused.code())
             });
-            let answer = OffsetFetchResponseTopics::default().with_name(topic.name.clone());
-            hidden.push(answer.with_partitions(partitions.collect()));
+            let response = OffsetFetchResponseTopics::default().with_name(topic.name.clone());
+            hidden.push(response.with_partitions(partitions.collect()));
             false
         });
     }

@@ -9,35 +9,35 @@ use protocol::{BrokerId, ErrorCode};
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
-use super::search::{Attempts, Coordinator, Search};
-use crate::relay::{code_of, kafka_error, lasts};
-use crate::service::{ForwardingPolicy, Service};
+use super::search::{CoordinatorCallAttempts, CoordinatorCallOptions, CoordinatorLocation};
+use crate::relay::{code_of, is_permanent, kafka_error};
+use crate::service::{ClientService, ForwardingPolicy};
 
 /// The delay between retries.
 const PAUSE: Duration = Duration::from_millis(50);
 /// The maximum number of brokers on which one call may fail with a transport error. The call itself may be crashing
 /// them.
-const MOST_BROKEN: usize = 2;
+const MAX_BROKEN: usize = 2;
 
 /// A pending coordinator response. The outer `Status` is a failure of the gRPC call itself.
-pub(super) type Answering<'a, T> = BoxFuture<'a, Result<Result<T, KafkaError>, Status>>;
+pub(super) type CoordinatorResponseFuture<'a, T> = BoxFuture<'a, Result<Result<T, KafkaError>, Status>>;
 
-impl Service {
+impl ClientService {
     /// Calls the group's coordinator through `ask`, and retries until `deadline` while `asks_again` considers the
     /// result retriable.
     pub(super) async fn ask_repeatedly<'a, T: Send>(
         &self,
         group: &str,
         deadline: Instant,
-        ask: impl Fn(Coordinator) -> Answering<'a, T> + Send + 'a,
+        ask: impl Fn(CoordinatorLocation) -> CoordinatorResponseFuture<'a, T> + Send + 'a,
         asks_again: fn(&Result<T, KafkaError>) -> bool,
     ) -> Result<T, KafkaError> {
-        let search = Search {
+        let search = CoordinatorCallOptions {
             reach: ForwardingPolicy::Cluster,
             until: deadline,
             pause: PAUSE,
         };
-        let repeated = Repeated {
+        let repeated = RetryingCoordinatorCall {
             deadline,
             ask: Box::new(ask),
             asks_again,
@@ -48,43 +48,43 @@ impl Service {
     }
 }
 
-struct Repeated<'a, T> {
+struct RetryingCoordinatorCall<'a, T> {
     deadline: Instant,
-    ask: Box<dyn Fn(Coordinator) -> Answering<'a, T> + Send + 'a>,
+    ask: Box<dyn Fn(CoordinatorLocation) -> CoordinatorResponseFuture<'a, T> + Send + 'a>,
     asks_again: fn(&Result<T, KafkaError>) -> bool,
     broken: BTreeSet<BrokerId>,
     /// Whether the failure is permanent, so that a retry would be pointless.
     is_over: bool,
 }
 
-impl<T: Send> Attempts for Repeated<'_, T> {
-    type Answer = Result<T, KafkaError>;
+impl<T: Send> CoordinatorCallAttempts for RetryingCoordinatorCall<'_, T> {
+    type Response = Result<T, KafkaError>;
 
-    async fn ask(&mut self, coordinator: Coordinator) -> Self::Answer {
-        let answer = (self.ask)(coordinator);
-        match timeout_at(self.deadline, answer).await {
-            Ok(Ok(answer)) => answer,
+    async fn ask(&mut self, coordinator: CoordinatorLocation) -> Self::Response {
+        let response = (self.ask)(coordinator);
+        match timeout_at(self.deadline, response).await {
+            Ok(Ok(response)) => response,
             Ok(Err(status)) => {
-                self.is_over = lasts(&status);
-                if let Coordinator::There(id) = coordinator {
+                self.is_over = is_permanent(&status);
+                if let CoordinatorLocation::There(id) = coordinator {
                     self.broken.insert(id);
                 }
                 Err(unavailable(&status))
             }
             Err(_) => Err(kafka_error(
                 ErrorCode::RequestTimedOut,
-                "the coordinator did not answer in time",
+                "the request to the coordinator timed out",
             )),
         }
     }
 
-    fn not_found(error: KafkaError) -> Self::Answer {
+    fn not_found(error: KafkaError) -> Self::Response {
         Err(error)
     }
 
-    fn judge(&mut self, answer: Self::Answer, last: bool) -> Option<Self::Answer> {
-        let is_over = last || self.is_over || self.broken.len() >= MOST_BROKEN;
-        (is_over || !(self.asks_again)(&answer)).then_some(answer)
+    fn validate(&mut self, response: Self::Response, last: bool) -> Option<Self::Response> {
+        let is_over = last || self.is_over || self.broken.len() >= MAX_BROKEN;
+        (is_over || !(self.asks_again)(&response)).then_some(response)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use crate::peers::admin::PeerAdmin;
+use crate::peers::admin::PeerAdminClient;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -19,17 +19,19 @@ use protocol::grpc::v1::{
 use security::acl::Operation;
 use tonic::{Response, Status};
 
-use super::administration::{Effect, GroupAdminResponse as _, GroupCall, lost_its_group, may_have_been_done};
+use super::administration::{
+    GroupAdminCall, GroupAdminResponse as _, GroupCallEffect, lost_its_group, may_have_been_done,
+};
 use super::describe::CommittedOffsets;
 use super::group_error;
 use crate::relay::kafka_error;
-use crate::service::{ForwardingPolicy, Grant, Service};
+use crate::service::{AuthorizationGrant, ClientService, ForwardingPolicy};
 
 /// Resets a group's committed offsets, or previews the reset.
-pub(super) struct Reset(pub(super) ResetGroupOffsetsRequest);
+pub(super) struct ResetOffsetsCall(pub(super) ResetGroupOffsetsRequest);
 
-impl GroupCall for Reset {
-    type Answer = ResetGroupOffsetsResponse;
+impl GroupAdminCall for ResetOffsetsCall {
+    type Response = ResetGroupOffsetsResponse;
 
     fn group(&self) -> &str {
         &self.0.group_id
@@ -39,20 +41,20 @@ impl GroupCall for Reset {
         Operation::Read
     }
 
-    fn effect(&self) -> Effect {
+    fn effect(&self) -> GroupCallEffect {
         match (self.0.execute, self.0.to) {
-            (false, _) | (_, None) => Effect::None,
+            (false, _) | (_, None) => GroupCallEffect::None,
             // A retry would shift the already shifted offset.
-            (true, Some(To::ShiftBy(_))) => Effect::Once,
-            (true, Some(_)) => Effect::Repeatable,
+            (true, Some(To::ShiftBy(_))) => GroupCallEffect::Once,
+            (true, Some(_)) => GroupCallEffect::Repeatable,
         }
     }
 
-    async fn here(&self, service: &Service) -> ResetGroupOffsetsResponse {
+    async fn here(&self, service: &ClientService) -> ResetGroupOffsetsResponse {
         service.reset_offsets_here(&self.0).await
     }
 
-    async fn there(&self, mut coordinator: PeerAdmin) -> Result<ResetGroupOffsetsResponse, Status> {
+    async fn there(&self, mut coordinator: PeerAdminClient) -> Result<ResetGroupOffsetsResponse, Status> {
         let request = self.0.clone();
         let reply = coordinator.reset_group_offsets(request).await;
         reply.map(Response::into_inner)
@@ -60,23 +62,23 @@ impl GroupCall for Reset {
 }
 
 /// A commit's error codes, by topic and partition.
-type Codes = BTreeMap<(String, i32), i16>;
+type CommitErrorCodes = BTreeMap<(String, i32), i16>;
 
 /// A partition's start and end offsets, and the offset at the requested time.
-struct Bounds {
+struct PartitionOffsetBounds {
     earliest: OffsetAnswer,
     latest: OffsetAnswer,
     at_time: Option<OffsetAnswer>,
 }
 
-impl Service {
+impl ClientService {
     async fn reset_offsets_here(&self, request: &ResetGroupOffsetsRequest) -> ResetGroupOffsetsResponse {
         let failed = |error| ResetGroupOffsetsResponse::failed(error);
         let group = request.group_id.as_str();
         let Some(to) = request.to else {
             return failed(kafka_error(
                 ErrorCode::InvalidRequest,
-                "say where to: earliest, latest, an offset, a time, a duration or a shift",
+                "give a reset target: earliest, latest, an offset, a time, a duration or a shift",
             ));
         };
         if let Err(code) = self.check_resettable(group, request.topics.is_empty()).await {
@@ -87,7 +89,14 @@ impl Service {
             Err(code) => return failed(group_error(code, group).unwrap_or_default()),
         };
         // A lagging image would leave out partitions that were just added.
-        if !request.topics.is_empty() && self.broker(Grant::FREE).controller.current_image().await.is_err() {
+        if !request.topics.is_empty()
+            && self
+                .broker(AuthorizationGrant::FREE)
+                .controller
+                .current_image()
+                .await
+                .is_err()
+        {
             let code = ErrorCode::CoordinatorLoadInProgress.code();
             return failed(group_error(code, group).unwrap_or_default());
         }
@@ -155,7 +164,12 @@ impl Service {
         selected.into_iter().collect()
     }
 
-    async fn bounds(&self, partitions: &[(String, i32)], to: To, read_committed: bool) -> Vec<Bounds> {
+    async fn bounds(
+        &self,
+        partitions: &[(String, i32)],
+        to: To,
+        read_committed: bool,
+    ) -> Vec<PartitionOffsetBounds> {
         let time = match to {
             To::TimestampMs(time) => Some(time),
             To::DurationMs(duration) => Some(now_ms().saturating_sub(duration)),
@@ -193,7 +207,7 @@ impl Service {
         earliest
             .into_iter()
             .zip(latest)
-            .map(|(earliest, latest)| Bounds {
+            .map(|(earliest, latest)| PartitionOffsetBounds {
                 earliest,
                 latest,
                 at_time: at_time.next(),
@@ -227,7 +241,7 @@ impl Service {
             .with_group_id(WireGroupId(StrBytes::from_string(group.to_owned())))
             .with_generation_id_or_member_epoch(-1)
             .with_topics(topics.collect());
-        let mut codes = Codes::new();
+        let mut codes = CommitErrorCodes::new();
         for topic in self.commit_offsets(9, commit).await.topics {
             for partition in topic.partitions {
                 let place = (topic.name.to_string(), partition.partition_index);
@@ -239,7 +253,11 @@ impl Service {
 }
 
 /// Records the commit result of each offset. A returned error applies to all of them.
-fn committed_as(group: &str, offsets: &mut [ResetOffset], codes: &Codes) -> Result<(), KafkaError> {
+fn committed_as(
+    group: &str,
+    offsets: &mut [ResetOffset],
+    codes: &CommitErrorCodes,
+) -> Result<(), KafkaError> {
     if let Some(why) = codes.values().copied().find_map(lost_its_group) {
         return Err(may_have_been_done(group, why));
     }
@@ -263,15 +281,15 @@ fn committed_as(group: &str, offsets: &mut [ResetOffset], codes: &Codes) -> Resu
 }
 
 /// The offset to commit, clamped to the partition's start and end offsets.
-fn target(to: To, before: Option<i64>, bounds: &Bounds) -> Result<i64, KafkaError> {
-    let known = |answer: &OffsetAnswer| match (&answer.error, answer.offset) {
+fn target(to: To, before: Option<i64>, bounds: &PartitionOffsetBounds) -> Result<i64, KafkaError> {
+    let known = |response: &OffsetAnswer| match (&response.error, response.offset) {
         (Some(error), _) if error.code != 0 => Err(error.clone()),
         (_, offset) => Ok(offset),
     };
     let nothing = || {
         kafka_error(
             ErrorCode::OffsetNotAvailable,
-            "the partition's leader does not know its bounds",
+            "the partition's leader did not return its start and end offsets",
         )
     };
     let earliest = known(&bounds.earliest)?.ok_or_else(nothing)?;
@@ -284,12 +302,12 @@ fn target(to: To, before: Option<i64>, bounds: &Bounds) -> Result<i64, KafkaErro
             .ok_or_else(|| {
                 kafka_error(
                     ErrorCode::InvalidRequest,
-                    "nothing is committed for the partition, so there is nothing to shift",
+                    "the partition has no committed offset to shift",
                 )
             })?
             .saturating_add(by),
         To::TimestampMs(_) | To::DurationMs(_) => match &bounds.at_time {
-            Some(answer) => known(answer)?.unwrap_or(latest),
+            Some(response) => known(response)?.unwrap_or(latest),
             None => latest,
         },
     };
@@ -305,17 +323,17 @@ fn now_ms() -> i64 {
 mod tests {
     use super::*;
 
-    fn answer(offset: Option<i64>) -> OffsetAnswer {
+    fn response(offset: Option<i64>) -> OffsetAnswer {
         OffsetAnswer {
             offset,
             ..OffsetAnswer::default()
         }
     }
 
-    fn bounds(at_time: Option<OffsetAnswer>) -> Bounds {
-        Bounds {
-            earliest: answer(Some(10)),
-            latest: answer(Some(20)),
+    fn bounds(at_time: Option<OffsetAnswer>) -> PartitionOffsetBounds {
+        PartitionOffsetBounds {
+            earliest: response(Some(10)),
+            latest: response(Some(20)),
             at_time,
         }
     }
@@ -340,11 +358,11 @@ mod tests {
     #[test]
     fn a_time_after_the_last_record_is_the_end() {
         assert_eq!(
-            target(To::TimestampMs(1), None, &bounds(Some(answer(Some(17))))),
+            target(To::TimestampMs(1), None, &bounds(Some(response(Some(17))))),
             Ok(17)
         );
         assert_eq!(
-            target(To::DurationMs(1), None, &bounds(Some(answer(None)))),
+            target(To::DurationMs(1), None, &bounds(Some(response(None)))),
             Ok(20)
         );
     }
@@ -358,7 +376,7 @@ mod tests {
         }
     }
 
-    fn codes(codes: &[(i32, ErrorCode)]) -> Codes {
+    fn codes(codes: &[(i32, ErrorCode)]) -> CommitErrorCodes {
         let codes = codes.iter();
         codes
             .map(|&(partition, code)| (("t".to_owned(), partition), code.code()))
@@ -398,21 +416,21 @@ mod tests {
     #[test]
     fn a_shift_is_done_once() {
         let effect = |to, execute| {
-            Reset(ResetGroupOffsetsRequest {
+            ResetOffsetsCall(ResetGroupOffsetsRequest {
                 to,
                 execute,
                 ..ResetGroupOffsetsRequest::default()
             })
             .effect()
         };
-        assert_eq!(effect(Some(To::ShiftBy(-1)), true), Effect::Once);
-        assert_eq!(effect(Some(To::DurationMs(1)), true), Effect::Repeatable);
-        assert_eq!(effect(Some(To::ShiftBy(-1)), false), Effect::None);
-        assert_eq!(effect(None, true), Effect::None);
+        assert_eq!(effect(Some(To::ShiftBy(-1)), true), GroupCallEffect::Once);
+        assert_eq!(effect(Some(To::DurationMs(1)), true), GroupCallEffect::Repeatable);
+        assert_eq!(effect(Some(To::ShiftBy(-1)), false), GroupCallEffect::None);
+        assert_eq!(effect(None, true), GroupCallEffect::None);
     }
 
     #[test]
-    fn a_partition_whose_leader_is_unknown_is_refused() {
+    fn a_partition_whose_leader_is_unknown_is_rejected() {
         let mut bounds = bounds(None);
         bounds.latest.error = Some(kafka_error(ErrorCode::LeaderNotAvailable, "gone"));
         let error = target(To::Latest(LatestOffset {}), None, &bounds).expect_err("no leader");

@@ -7,19 +7,19 @@ use protocol::{BrokerId, ErrorCode};
 use tokio::time::{Instant, sleep};
 
 use crate::relay::kafka_error;
-use crate::service::access::Grant;
-use crate::service::{ForwardingPolicy, Service};
+use crate::service::access::AuthorizationGrant;
+use crate::service::{ClientService, ForwardingPolicy};
 
 /// The location of a group's coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Coordinator {
+pub(super) enum CoordinatorLocation {
     Here,
     There(BrokerId),
 }
 
 /// The forwarding and retry settings for a coordinator call.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Search {
+pub(super) struct CoordinatorCallOptions {
     pub(super) reach: ForwardingPolicy,
     /// The deadline for starting an attempt.
     pub(super) until: Instant,
@@ -28,52 +28,56 @@ pub(super) struct Search {
 }
 
 /// A coordinator call and its retry policy.
-pub(super) trait Attempts {
+pub(super) trait CoordinatorCallAttempts {
     /// The result of an attempt.
-    type Answer;
+    type Response;
 
     /// Makes one attempt.
-    fn ask(&mut self, coordinator: Coordinator) -> impl Future<Output = Self::Answer> + Send;
+    fn ask(&mut self, coordinator: CoordinatorLocation) -> impl Future<Output = Self::Response> + Send;
 
     /// The result of an attempt that found no coordinator.
-    fn not_found(error: KafkaError) -> Self::Answer;
+    fn not_found(error: KafkaError) -> Self::Response;
 
     /// Returns the final result, or `None` to retry. Must not return `None` for the `last` attempt.
-    fn judge(&mut self, answer: Self::Answer, last: bool) -> Option<Self::Answer>;
+    fn validate(&mut self, response: Self::Response, last: bool) -> Option<Self::Response>;
 }
 
-impl Service {
+impl ClientService {
     /// Calls the group's coordinator, with retries.
-    pub(super) async fn at_coordinator<A: Attempts>(
+    pub(super) async fn at_coordinator<A: CoordinatorCallAttempts>(
         &self,
         group: &str,
-        search: Search,
+        search: CoordinatorCallOptions,
         mut attempts: A,
-    ) -> A::Answer {
+    ) -> A::Response {
         loop {
-            let answer = match self.coordinator(group, search.reach).await {
+            let response = match self.coordinator(group, search.reach).await {
                 Ok(coordinator) => attempts.ask(coordinator).await,
                 Err(error) => A::not_found(error),
             };
             let last =
                 search.reach == ForwardingPolicy::Here || Instant::now() + search.pause >= search.until;
-            let judged = attempts.judge(answer, last);
-            debug_assert!(judged.is_some() || !last, "the last attempt is answered");
-            if let Some(answer) = judged {
-                return answer;
+            let validated = attempts.validate(response, last);
+            debug_assert!(validated.is_some() || !last, "the last attempt always returns");
+            if let Some(response) = validated {
+                return response;
             }
             sleep(search.pause).await;
         }
     }
 
-    async fn coordinator(&self, group: &str, reach: ForwardingPolicy) -> Result<Coordinator, KafkaError> {
-        match self.broker(Grant::FREE).groups.locate(group).await {
-            Ok(id) if id == self.broker_id() => Ok(Coordinator::Here),
+    async fn coordinator(
+        &self,
+        group: &str,
+        reach: ForwardingPolicy,
+    ) -> Result<CoordinatorLocation, KafkaError> {
+        match self.broker(AuthorizationGrant::FREE).groups.locate(group).await {
+            Ok(id) if id == self.broker_id() => Ok(CoordinatorLocation::Here),
             Ok(_) if reach == ForwardingPolicy::Here => {
-                let why = "this broker does not coordinate the group";
+                let why = "this broker is not the group's coordinator";
                 Err(kafka_error(ErrorCode::NotCoordinator, why))
             }
-            Ok(id) => Ok(Coordinator::There(id)),
+            Ok(id) => Ok(CoordinatorLocation::There(id)),
             Err((code, why)) => Err(kafka_error(code, why)),
         }
     }

@@ -7,13 +7,13 @@ use std::time::Duration;
 use security::quota::QuotaKey;
 use tokio::time::sleep;
 
-use crate::service::Service;
-use crate::service::access::Grant;
+use crate::service::ClientService;
+use crate::service::access::AuthorizationGrant;
 
 /// How often a throttled call checks whether its quota was raised.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-impl Service {
+impl ClientService {
     /// Waits until the caller is within this quota.
     pub(crate) async fn wait_for_quota(&self, key: QuotaKey) {
         loop {
@@ -21,13 +21,13 @@ impl Service {
             if wait.is_zero() {
                 return;
             }
-            sleep(wait.min(LOOK_AGAIN)).await;
+            sleep(wait.min(POLL_INTERVAL)).await;
         }
     }
 
     /// Charges bytes that the caller wrote or read. Returns the remaining throttle time.
     pub(crate) fn charge_quota(&self, key: QuotaKey, bytes: usize) -> Duration {
-        let quotas = &self.broker(Grant::FREE).quotas;
+        let quotas = &self.broker(AuthorizationGrant::FREE).quotas;
         quotas.charge_bytes(key, self.caller(), bytes)
     }
 }

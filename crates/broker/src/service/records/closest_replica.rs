@@ -5,11 +5,11 @@ use protocol::{BrokerId, Offset, PartitionIndex};
 use replication::Partition;
 
 use crate::config::ReplicaSelector;
-use crate::partitions::read::ReadFrom;
-use crate::service::Service;
-use crate::service::access::Grant;
+use crate::partitions::read::ReadableReplicas;
+use crate::service::ClientService;
+use crate::service::access::AuthorizationGrant;
 
-impl Service {
+impl ClientService {
     /// Selects where a consumer reads a partition. `replica` is the local replica, and `reader` is the consumer's rack
     /// and fetch offset.
     ///
@@ -17,18 +17,18 @@ impl Service {
     /// connected to its leader. Otherwise consumers would wait for records that other replicas already have.
     pub(in crate::service) fn read_from(
         &self,
-        grant: Grant,
+        grant: AuthorizationGrant,
         image: &ClusterImage,
         topic: &Topic,
         partition: PartitionIndex,
         replica: &Partition,
         reader: Option<(&str, Offset)>,
-    ) -> ReadFrom {
+    ) -> ReadableReplicas {
         let broker = self.broker(grant);
         let Some((rack, from)) =
             reader.filter(|_| broker.config.replica_selector == ReplicaSelector::RackAware)
         else {
-            return ReadFrom::Leader;
+            return ReadableReplicas::Leader;
         };
         let leader = topic
             .partitions
@@ -38,13 +38,13 @@ impl Service {
         if leader != Some(me) {
             let follows = leader.is_some_and(|leader| broker.lost_leaders.lost_since(leader).is_none());
             return if follows {
-                ReadFrom::AnyReplica
+                ReadableReplicas::AnyReplica
             } else {
-                ReadFrom::Leader
+                ReadableReplicas::Leader
             };
         }
         if rack.is_empty() || broker.config.rack.as_deref() == Some(rack) {
-            return ReadFrom::Leader;
+            return ReadableReplicas::Leader;
         }
         let near = |id: BrokerId| {
             let broker = image.brokers.get(&id);
@@ -62,6 +62,8 @@ impl Service {
         let closest = followers
             .filter(|(id, _)| near(*id))
             .max_by_key(|&(id, end)| (end, std::cmp::Reverse(id)));
-        closest.map_or(ReadFrom::Leader, |(id, _)| ReadFrom::Elsewhere(id))
+        closest.map_or(ReadableReplicas::Leader, |(id, _)| {
+            ReadableReplicas::Elsewhere(id)
+        })
     }
 }

@@ -6,11 +6,11 @@ use protocol::{
 };
 use replication::FetchedRecords;
 use security::acl::Operation;
-use storage::{Records, Transfer};
+use storage::{Records, TransferMode};
 
-use crate::partitions::read::{self, Limits, ReadFrom, Wanted};
-use crate::service::access::Grant;
-use crate::service::{Allowed, Service, TopicRef, View};
+use crate::partitions::read::{self, FetchLimits, PartitionFetchParams, ReadableReplicas};
+use crate::service::access::AuthorizationGrant;
+use crate::service::{AuthorizedMetadataView, AuthorizedTopic, ClientService, TopicRef};
 
 /// The partitions to fetch from one topic.
 #[derive(Debug)]
@@ -34,8 +34,8 @@ pub(crate) struct FetchPartition {
 /// Options that apply to all partitions of a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FetchOptions<'a> {
-    pub(crate) limits: Limits,
-    pub(crate) transfer: Transfer,
+    pub(crate) limits: FetchLimits,
+    pub(crate) transfer: TransferMode,
     /// Whether the client supports Zstandard (KIP-110).
     pub(crate) zstd: bool,
     /// The client's `client.rack`, which may be empty. `None` if the client does not support follower fetching.
@@ -44,32 +44,39 @@ pub(crate) struct FetchOptions<'a> {
 
 /// The fetch result for one partition.
 #[derive(Debug)]
-pub(crate) struct Read {
+pub(crate) struct PartitionReadResult {
     pub(crate) found: Result<FetchedRecords<Records>, ErrorCode>,
     /// The replica that the client should fetch from instead.
     pub(crate) preferred_replica: Option<BrokerId>,
 }
 
-impl Service {
+impl ClientService {
     /// Reads each partition, and waits if too little data is available. Returns one result per partition, in request
     /// order. The total size is capped at what the caller's quota allows in one response.
-    pub(crate) async fn fetch(&self, topics: &[FetchTopic], mut options: FetchOptions<'_>) -> Vec<Read> {
-        let broker = self.broker(Grant::FREE);
-        let most = broker.quotas.most_fetched(self.caller());
-        options.limits.max_bytes = options.limits.max_bytes.min(most);
+    pub(crate) async fn fetch(
+        &self,
+        topics: &[FetchTopic],
+        mut options: FetchOptions<'_>,
+    ) -> Vec<PartitionReadResult> {
+        let broker = self.broker(AuthorizationGrant::FREE);
+        let limit = broker.quotas.max_fetched(self.caller());
+        options.limits.max_bytes = options.limits.max_bytes.min(limit);
         let wanted = self.wanted(topics, options);
         let found = read::read(&wanted, options.limits, &broker.memory).await;
-        let answers = found.into_iter().zip(&wanted).map(|(found, wanted)| Read {
-            found,
-            preferred_replica: match wanted.replicas {
-                ReadFrom::Elsewhere(id) => Some(id),
-                ReadFrom::Leader | ReadFrom::AnyReplica => None,
-            },
-        });
+        let answers = found
+            .into_iter()
+            .zip(&wanted)
+            .map(|(found, wanted)| PartitionReadResult {
+                found,
+                preferred_replica: match wanted.replicas {
+                    ReadableReplicas::Elsewhere(id) => Some(id),
+                    ReadableReplicas::Leader | ReadableReplicas::AnyReplica => None,
+                },
+            });
         answers.collect()
     }
 
-    fn wanted(&self, topics: &[FetchTopic], options: FetchOptions<'_>) -> Vec<Wanted> {
+    fn wanted(&self, topics: &[FetchTopic], options: FetchOptions<'_>) -> Vec<PartitionFetchParams> {
         let view = self.view();
         let mut wanted = Vec::with_capacity(topics.iter().map(|topic| topic.partitions.len()).sum());
         for topic in topics {
@@ -86,9 +93,9 @@ impl Service {
                         let reader = options.rack.map(|rack| (rack, read.from));
                         self.read_from(topic.grant, image, &topic, read.partition, replica, reader)
                     }
-                    _ => ReadFrom::Leader,
+                    _ => ReadableReplicas::Leader,
                 };
-                Wanted {
+                PartitionFetchParams {
                     from: read.from,
                     max_bytes: read.max_bytes,
                     current_leader_epoch: read.current_leader_epoch,
@@ -105,10 +112,10 @@ impl Service {
     /// Rejects a topic that is configured for Zstandard if the client does not support it.
     fn readable<'a>(
         &self,
-        view: &View,
-        topic: Allowed<'a>,
+        view: &AuthorizedMetadataView,
+        topic: AuthorizedTopic<'a>,
         options: FetchOptions<'_>,
-    ) -> Result<Allowed<'a>, ErrorCode> {
+    ) -> Result<AuthorizedTopic<'a>, ErrorCode> {
         let always_zstd = || {
             let defaults = &self.broker(topic.grant).config.node_defaults;
             let settings = TopicSettings::resolve(view.whole(topic.grant), &topic.name, defaults);

@@ -12,36 +12,36 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::partitions::append::AppendError;
-use crate::partitions::read::Limits;
-use crate::partitions::validation::Validator;
-use crate::relay::{Appended, PartitionRead, Relay};
-use crate::service::Service;
-use crate::service::access::Grant;
+use crate::partitions::read::FetchLimits;
+use crate::partitions::validation::BatchValidator;
+use crate::relay::{AppendedBatch, PartitionRead, RequestRelay};
+use crate::service::ClientService;
+use crate::service::access::AuthorizationGrant;
 
-impl Service {
-    /// Appends one batch on `leader`. The caller must already be authorized for the topic. See [`Relay::append`].
+impl ClientService {
+    /// Appends one batch on `leader`. The caller must already be authorized for the topic. See [`RequestRelay::append`].
     pub(crate) async fn append_at(
         &self,
-        grant: Grant,
+        grant: AuthorizationGrant,
         leader: BrokerId,
         tp: TopicPartition,
         batch: Bytes,
         acks: Acks,
         deadline: Instant,
-    ) -> Result<Appended, AppendError> {
-        let relay = Relay::new(Arc::clone(self.broker(grant)));
+    ) -> Result<AppendedBatch, AppendError> {
+        let relay = RequestRelay::new(Arc::clone(self.broker(grant)));
         relay.append(leader, tp, batch, acks, deadline).await
     }
 
     /// Reads from `leader` and returns one result per read, in order. The bytes count against the caller's quota.
     pub(crate) async fn read_at(
         &self,
-        grant: Grant,
+        grant: AuthorizationGrant,
         leader: BrokerId,
         reads: &[PartitionRead],
-        limits: Limits,
+        limits: FetchLimits,
     ) -> Vec<Result<FetchedRecords, ErrorCode>> {
-        let relay = Relay::new(Arc::clone(self.broker(grant)));
+        let relay = RequestRelay::new(Arc::clone(self.broker(grant)));
         let found = relay.read(leader, reads, limits).await;
         let bytes = found.iter().flatten().map(|found| found.records.len()).sum();
         self.charge_quota(QuotaKey::ConsumerByteRate, bytes);
@@ -50,7 +50,7 @@ impl Service {
 
     /// Subscribes to metadata images, for streams that re-evaluate their state on each change.
     pub(crate) fn images(&self) -> watch::Receiver<Arc<ClusterImage>> {
-        self.broker(Grant::FREE).images.subscribe()
+        self.broker(AuthorizationGrant::FREE).images.subscribe()
     }
 
     /// The effective configuration of a topic.
@@ -58,17 +58,17 @@ impl Service {
         TopicSettings::resolve(
             &self.image(),
             topic,
-            &self.broker(Grant::FREE).config.node_defaults,
+            &self.broker(AuthorizationGrant::FREE).config.node_defaults,
         )
     }
 
     /// The timestamp for records that have none, in milliseconds since the Unix epoch.
     pub(crate) fn stamp_ms(&self) -> i64 {
-        self.broker(Grant::FREE).clock.stamp_ms()
+        self.broker(AuthorizationGrant::FREE).clock.stamp_ms()
     }
 
     /// The record validator, which has a thread pool for expensive work.
-    pub(crate) fn validator(&self) -> &Validator {
-        &self.broker(Grant::FREE).appender.validator
+    pub(crate) fn validator(&self) -> &BatchValidator {
+        &self.broker(AuthorizationGrant::FREE).appender.validator
     }
 }

@@ -1,14 +1,14 @@
 //! Looks up the earliest offset, the latest offset or an offset by timestamp in partitions that this broker leads.
 
 use protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
-use replication::{Isolation, PartitionReadError, TimestampedOffset};
+use replication::{FetchIsolation, PartitionReadError, TimestampedOffset};
 use security::acl::Operation;
 
-use crate::service::{Service, TopicRef};
+use crate::service::{ClientService, TopicRef};
 
 /// The offset to look up.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum OffsetAt {
+pub(crate) enum OffsetSpec {
     /// The log start offset.
     Earliest,
     /// The high watermark or last stable offset, depending on the isolation level.
@@ -38,15 +38,15 @@ impl From<TimestampedOffset> for FoundOffset {
     }
 }
 
-impl Service {
+impl ClientService {
     /// Looks up an offset. Returns `None` if no record matches. `current` is the leader epoch that the caller believes
     /// is current.
     pub(crate) async fn find_offset(
         &self,
         topic: &TopicRef,
         partition: PartitionIndex,
-        at: OffsetAt,
-        isolation: Isolation,
+        at: OffsetSpec,
+        isolation: FetchIsolation,
         current: Option<LeaderEpoch>,
     ) -> Result<Option<FoundOffset>, ErrorCode> {
         let view = self.view();
@@ -61,15 +61,15 @@ impl Service {
             })
         };
         let found = match at {
-            OffsetAt::Earliest => replica.earliest(current).map(position),
-            OffsetAt::Latest => replica
+            OffsetSpec::Earliest => replica.earliest(current).map(position),
+            OffsetSpec::Latest => replica
                 .latest(current, isolation)
                 .map(|(offset, epoch)| position((offset, Some(epoch)))),
-            OffsetAt::MaxTimestamp => replica
+            OffsetSpec::MaxTimestamp => replica
                 .max_timestamp(current, isolation)
                 .await
                 .map(|found| found.map(Into::into)),
-            OffsetAt::Timestamp(time) => replica
+            OffsetSpec::Timestamp(time) => replica
                 .offset_for_timestamp(time, current, isolation)
                 .await
                 .map(|found| found.map(Into::into)),

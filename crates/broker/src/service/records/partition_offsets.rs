@@ -9,26 +9,26 @@ use metadata::ClusterImage;
 use protocol::grpc::v1::offset_query::At;
 use protocol::grpc::v1::{AdminListOffsetsRequest, OffsetAnswer, OffsetQuery};
 use protocol::{BrokerId, ErrorCode, Offset, PartitionIndex, TopicPartition};
-use replication::{Isolation, PartitionReadError};
+use replication::{FetchIsolation, PartitionReadError};
 use security::acl::Operation;
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
 use crate::context::BrokerContext;
 use crate::relay::{code_of, kafka_error};
-use crate::service::access::Grant;
-use crate::service::{ForwardingPolicy, Service};
+use crate::service::access::AuthorizationGrant;
+use crate::service::{ClientService, ForwardingPolicy};
 use first_record::first_record;
 
 /// The overall timeout, including retries.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for one request to a leader. It is shorter than the overall timeout, because a hung leader may be
 /// replaced in the meantime.
 const ATTEMPT: Duration = Duration::from_secs(3);
 /// The delay before retrying after a leader change.
 const PAUSE: Duration = Duration::from_millis(100);
 
-impl Service {
+impl ClientService {
     /// Authorizes each query and runs it at its partition's leader.
     pub(crate) async fn find_offsets(
         &self,
@@ -40,10 +40,12 @@ impl Service {
             .iter()
             .map(|query| view.authorize_topic(&query.topic, Operation::Describe).err())
             .collect();
-        let asked = queries.iter().zip(&refused);
-        let asked = asked.filter(|(_, refused)| refused.is_none());
-        let asked = asked.map(|(query, _)| query.clone()).collect();
-        let found = Leaders(self.broker(Grant::FREE)).find_offsets(asked, reach).await;
+        let requested = queries.iter().zip(&refused);
+        let requested = requested.filter(|(_, refused)| refused.is_none());
+        let requested = requested.map(|(query, _)| query.clone()).collect();
+        let found = LeaderOffsetLookup(self.broker(AuthorizationGrant::FREE))
+            .find_offsets(requested, reach)
+            .await;
         let mut found = found.into_iter();
         let answers = queries
             .iter()
@@ -58,20 +60,20 @@ impl Service {
 
 /// Sends offset queries to partition leaders.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Leaders<'a>(pub(crate) &'a BrokerContext);
+pub(crate) struct LeaderOffsetLookup<'a>(pub(crate) &'a BrokerContext);
 
-impl Leaders<'_> {
+impl LeaderOffsetLookup<'_> {
     /// Runs each query at its partition's leader, with retries.
     pub(crate) async fn find_offsets(
         self,
         queries: Vec<OffsetQuery>,
         reach: ForwardingPolicy,
     ) -> Vec<OffsetAnswer> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let mut answers = vec![None; queries.len()];
         loop {
             self.ask_leaders(&queries, &mut answers, reach, deadline).await;
-            let unsettled = |answer: &Option<OffsetAnswer>| answer.as_ref().is_none_or(asks_again);
+            let unsettled = |response: &Option<OffsetAnswer>| response.as_ref().is_none_or(asks_again);
             if reach == ForwardingPolicy::Here || Instant::now() >= deadline || !answers.iter().any(unsettled)
             {
                 break;
@@ -81,8 +83,8 @@ impl Leaders<'_> {
         answers
             .into_iter()
             .zip(&queries)
-            .map(|(answer, query)| {
-                answer.unwrap_or_else(|| failed(query, ErrorCode::LeaderNotAvailable, "nobody answered"))
+            .map(|(response, query)| {
+                response.unwrap_or_else(|| failed(query, ErrorCode::LeaderNotAvailable, "nobody answered"))
             })
             .collect()
     }
@@ -100,7 +102,7 @@ impl Leaders<'_> {
         let me = self.0.config.node_id;
         let mut elsewhere: BTreeMap<BrokerId, Vec<usize>> = BTreeMap::new();
         for (at, query) in queries.iter().enumerate() {
-            if answers[at].as_ref().is_some_and(|answer| !asks_again(answer)) {
+            if answers[at].as_ref().is_some_and(|response| !asks_again(response)) {
                 continue;
             }
             answers[at] = Some(match leader(&image, query) {
@@ -108,7 +110,7 @@ impl Leaders<'_> {
                 Ok(_) if reach == ForwardingPolicy::Here => failed(
                     query,
                     ErrorCode::NotLeaderOrFollower,
-                    "this broker does not lead it",
+                    "this broker is not the partition's leader",
                 ),
                 Ok((_, leader)) => {
                     elsewhere.entry(leader).or_default().push(at);
@@ -117,12 +119,12 @@ impl Leaders<'_> {
                 Err((code, why)) => failed(query, code, why),
             });
         }
-        let asked = elsewhere.into_iter().map(|(leader, positions)| async move {
+        let requested = elsewhere.into_iter().map(|(leader, positions)| async move {
             let queries: Vec<OffsetQuery> = positions.iter().map(|&at| queries[at].clone()).collect();
             let replies = self.ask_peer(leader, queries, until).await;
             positions.into_iter().zip(replies)
         });
-        for replies in futures::future::join_all(asked).await {
+        for replies in futures::future::join_all(requested).await {
             for (at, reply) in replies {
                 answers[at] = Some(reply);
             }
@@ -144,17 +146,17 @@ impl Leaders<'_> {
         };
         let reply = timeout_at(until, call).await;
         let silent = |_| {
-            let why = format!("broker {leader}, which leads the partition, does not answer");
+            let why = format!("the partition's leader, broker {leader}, does not respond");
             Err(Status::deadline_exceeded(why))
         };
         match reply.unwrap_or_else(silent) {
             Ok(reply) if reply.get_ref().answers.len() == queries.len() => {
                 let answers = reply.into_inner().answers.into_iter().zip(&queries);
                 answers
-                    .map(|(answer, query)| retriable_if_unknown(answer, query))
+                    .map(|(response, query)| retriable_if_unknown(response, query))
                     .collect()
             }
-            Ok(_) => all_failed(&queries, "it answered something else"),
+            Ok(_) => all_failed(&queries, "the leader returned an unexpected response"),
             Err(status) => all_failed(&queries, status.message()),
         }
     }
@@ -167,16 +169,16 @@ impl Leaders<'_> {
                 offset,
                 error: None,
             },
-            Err(code) => failed(query, code, "the leader cannot say now"),
+            Err(code) => failed(query, code, "the offset is not available from the leader yet"),
         }
     }
 
     async fn position(&self, tp: TopicPartition, query: &OffsetQuery) -> Result<Option<i64>, ErrorCode> {
         let replica = self.0.replicas.partition(tp)?;
         let isolation = if query.read_committed {
-            Isolation::ReadCommitted
+            FetchIsolation::ReadCommitted
         } else {
-            Isolation::ReadUncommitted
+            FetchIsolation::ReadUncommitted
         };
         let offset = match query.at {
             Some(At::Earliest(_)) => match query.first_record_from {
@@ -200,7 +202,7 @@ fn leader(
 ) -> Result<(TopicPartition, BrokerId), (ErrorCode, &'static str)> {
     let topic = image
         .topic(&query.topic)
-        .ok_or((ErrorCode::UnknownTopicOrPartition, "there is no such topic"))?;
+        .ok_or((ErrorCode::UnknownTopicOrPartition, "the topic does not exist"))?;
     let index = PartitionIndex(query.partition);
     let partition = topic.partitions.get(&index).ok_or((
         ErrorCode::UnknownTopicOrPartition,
@@ -208,26 +210,26 @@ fn leader(
     ))?;
     let leader = partition
         .leader
-        .ok_or((ErrorCode::LeaderNotAvailable, "nobody leads the partition"))?;
+        .ok_or((ErrorCode::LeaderNotAvailable, "the partition has no leader"))?;
     Ok((TopicPartition::new(topic.id, index), leader))
 }
 
 /// This broker knows the partition, so a leader that does not may only lag. If the topic was deleted, this broker's own
 /// image will say so.
-fn retriable_if_unknown(answer: OffsetAnswer, query: &OffsetQuery) -> OffsetAnswer {
-    match answer.error.as_ref().map(code_of) {
+fn retriable_if_unknown(response: OffsetAnswer, query: &OffsetQuery) -> OffsetAnswer {
+    match response.error.as_ref().map(code_of) {
         Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId) => failed(
             query,
             ErrorCode::LeaderNotAvailable,
             "the leader does not know the partition yet",
         ),
-        _ => answer,
+        _ => response,
     }
 }
 
 /// Whether the result is a retriable error.
-fn asks_again(answer: &OffsetAnswer) -> bool {
-    let code = answer.error.as_ref().map_or(0, |error| error.code);
+fn asks_again(response: &OffsetAnswer) -> bool {
+    let code = response.error.as_ref().map_or(0, |error| error.code);
     [
         ErrorCode::LeaderNotAvailable,
         ErrorCode::NotLeaderOrFollower,

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use metadata::configs::TopicSettings;
 use protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
-use replication::{EpochEnd, Partition, PartitionReadError, RoleError};
+use replication::{EpochEndOffset, Partition, PartitionReadError, RoleError};
 use security::acl::Operation;
 use tokio::time::{Instant, timeout_at};
 
-use crate::service::{Service, TopicRef};
+use crate::service::{ClientService, TopicRef};
 
-impl Service {
+impl ClientService {
     /// Deletes the records before `up_to`, or all committed records, and returns the new log start offset. Waits until
     /// every live replica has deleted them, so that a failover cannot bring them back. After REQUEST_TIMED_OUT the
     /// deletion still takes effect.
@@ -64,7 +64,7 @@ impl Service {
         partition: PartitionIndex,
         epoch: LeaderEpoch,
         current: Option<LeaderEpoch>,
-    ) -> Result<Option<EpochEnd>, ErrorCode> {
+    ) -> Result<Option<EpochEndOffset>, ErrorCode> {
         let view = self.view();
         let topic = view.topic(topic, Operation::Describe)?;
         let tp = TopicPartition::new(topic.id, partition);

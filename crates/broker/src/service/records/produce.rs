@@ -6,17 +6,17 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use coordinator::transaction::{Partitions, Producer, TransactionalId};
+use coordinator::transaction::{ProducerIdAndEpoch, TransactionPartitions, TransactionalId};
 use metadata::configs::verifies_partitions;
 use protocol::{ErrorCode, PartitionIndex, TopicName, batch::TransactionVersion};
-use replication::{Acks, AppendTicket, Permit, TransactionVerification};
+use replication::{Acks, AppendTicket, TransactionPermit, TransactionVerification};
 use security::acl::Operation;
 
 use crate::coordinators::transactions_served;
 use crate::partitions::append::{AppendError, AppendOptions, ValidatedBatch};
-use crate::relay::{JoinTransaction, join};
-use crate::service::access::Grant;
-use crate::service::{Allowed, Service, TopicRef, View};
+use crate::relay::{AddOrVerifyPartitions, join};
+use crate::service::access::AuthorizationGrant;
+use crate::service::{AuthorizedMetadataView, AuthorizedTopic, ClientService, TopicRef};
 
 /// The client id under which Kafka lets its tools write to internal topics.
 const ADMIN_CLIENT: &str = "__admin_client";
@@ -34,7 +34,7 @@ pub(crate) struct ProduceOptions {
 
 /// The records for one partition, which must form exactly one batch.
 #[derive(Clone, Debug)]
-pub(crate) struct Produced<'a> {
+pub(crate) struct ProducedPartitionData<'a> {
     pub(crate) topic: &'a TopicRef,
     pub(crate) partition: PartitionIndex,
     pub(crate) records: Option<Bytes>,
@@ -55,7 +55,7 @@ pub(crate) struct YieldBudget {
 }
 
 impl YieldBudget {
-    async fn take(&mut self, produced: &Produced<'_>) {
+    async fn take(&mut self, produced: &ProducedPartitionData<'_>) {
         if self.looked_at > TURN_BYTES {
             self.looked_at = 0;
             tokio::task::yield_now().await;
@@ -66,19 +66,19 @@ impl YieldBudget {
 
 /// A validated batch that waits for transaction verification.
 struct PendingTransactionalBatch {
-    judged: ValidatedBatch,
-    permit: Permit,
+    validated: ValidatedBatch,
+    permit: TransactionPermit,
     /// The producer, if the batch is transactional.
-    producer: Option<Producer>,
+    producer: Option<ProducerIdAndEpoch>,
     /// The partition, if the coordinator must verify it first.
-    asked: Option<(TopicName, PartitionIndex)>,
+    requested: Option<(TopicName, PartitionIndex)>,
 }
 
-impl Service {
+impl ClientService {
     /// Validates the records and queues the append. Appends happen in the order in which these calls complete.
     pub(crate) async fn produce(
         &self,
-        produced: Produced<'_>,
+        produced: ProducedPartitionData<'_>,
         options: ProduceOptions,
         turns: &mut YieldBudget,
     ) -> Result<AppendTicket, AppendError> {
@@ -86,7 +86,7 @@ impl Service {
         let view = self.view();
         let topic = look_up(produced.topic, &view)?;
         let producing = self.producing(options);
-        let Produced {
+        let ProducedPartitionData {
             partition, records, ..
         } = produced;
         let (broker, image) = (self.broker(topic.grant), view.whole(topic.grant));
@@ -96,14 +96,14 @@ impl Service {
             .await
     }
 
-    /// Like [`Service::produce`], for all batches of a transactional request. Returns one result per batch, in order.
+    /// Like [`ClientService::produce`], for all batches of a transactional request. Returns one result per batch, in order.
     pub(crate) async fn produce_in_transaction(
         &self,
         transaction: ProducerTransaction,
-        produced: Vec<Produced<'_>>,
+        produced: Vec<ProducedPartitionData<'_>>,
         options: ProduceOptions,
     ) -> Vec<Result<AppendTicket, AppendError>> {
-        let refuse = |error, why: &str| {
+        let reject = |error, why: &str| {
             produced
                 .iter()
                 .map(|_| Err(AppendError::new(error, why)))
@@ -111,26 +111,26 @@ impl Service {
         };
         let id = transaction.transactional_id.as_str();
         if let Err(error) = self.authorize_transactional_id(Operation::Write, id) {
-            return refuse(error, "not authorized for the transactional id");
+            return reject(error, "not authorized for the transactional id");
         }
         if let Err(error) = transactions_served(&self.image()) {
-            return refuse(
+            return reject(
                 error,
-                "this cluster has no transactions before its feature levels are upgraded",
+                "transactions are not available until the cluster's feature levels are upgraded",
             );
         }
         let mut turns = YieldBudget::default();
-        let mut entering = Vec::with_capacity(produced.len());
+        let mut pending_batch = Vec::with_capacity(produced.len());
         for produced in produced {
             turns.take(&produced).await;
-            entering.push(self.enter(produced, options, transaction.version).await);
+            pending_batch.push(self.enter(produced, options, transaction.version).await);
         }
-        let refused = self.ask_coordinator(transaction, &entering).await;
-        let appended = entering.into_iter().map(|entering| {
-            let entering = entering?;
-            match refused.why(&entering) {
+        let refused = self.ask_coordinator(transaction, &pending_batch).await;
+        let appended = pending_batch.into_iter().map(|pending_batch| {
+            let pending_batch = pending_batch?;
+            match refused.why(&pending_batch) {
                 Some(why) => Err(why),
-                None => Ok(entering.judged.append(entering.permit)),
+                None => Ok(pending_batch.validated.append(pending_batch.permit)),
             }
         });
         appended.collect()
@@ -139,7 +139,7 @@ impl Service {
     /// Validates one partition's records and determines whether the coordinator must verify the partition.
     async fn enter(
         &self,
-        produced: Produced<'_>,
+        produced: ProducedPartitionData<'_>,
         options: ProduceOptions,
         version: TransactionVersion,
     ) -> Result<PendingTransactionalBatch, AppendError> {
@@ -151,32 +151,33 @@ impl Service {
             ..self.producing(options)
         };
         let partition = produced.partition;
-        let judged = broker
+        let validated = broker
             .appender
             .validate(image, &topic, partition, produced.records, producing)
             .await?;
-        let Some((id, epoch)) = judged.transactional_producer() else {
+        let Some((id, epoch)) = validated.transactional_producer() else {
             return Ok(PendingTransactionalBatch {
-                judged,
-                permit: Permit::Inside,
+                validated,
+                permit: TransactionPermit::Inside,
                 producer: None,
-                asked: None,
+                requested: None,
             });
         };
         let nobody_asks =
             version == TransactionVersion::V1 && !verifies_partitions(image, &broker.config.node_defaults);
-        let (permit, asked) = match judged.replica().join_transaction(id, epoch, version)? {
-            TransactionVerification::Open => (Permit::Inside, None),
-            TransactionVerification::Ask(_) if nobody_asks => (Permit::Unverified, None),
-            TransactionVerification::Ask(guard) => {
-                (Permit::Begin(guard), Some((topic.name.clone(), partition)))
-            }
+        let (permit, requested) = match validated.replica().join_transaction(id, epoch, version)? {
+            TransactionVerification::Open => (TransactionPermit::Inside, None),
+            TransactionVerification::Ask(_) if nobody_asks => (TransactionPermit::Unverified, None),
+            TransactionVerification::Ask(guard) => (
+                TransactionPermit::Begin(guard),
+                Some((topic.name.clone(), partition)),
+            ),
         };
         Ok(PendingTransactionalBatch {
-            judged,
+            validated,
             permit,
-            producer: Some(Producer { id, epoch }),
-            asked,
+            producer: Some(ProducerIdAndEpoch { id, epoch }),
+            requested,
         })
     }
 
@@ -184,32 +185,36 @@ impl Service {
     async fn ask_coordinator(
         &self,
         transaction: ProducerTransaction,
-        entering: &[Result<PendingTransactionalBatch, AppendError>],
+        pending_batch: &[Result<PendingTransactionalBatch, AppendError>],
     ) -> TransactionRejection {
-        let entering = || entering.iter().flatten();
-        let producers: BTreeSet<Producer> = entering().filter_map(|entering| entering.producer).collect();
+        let pending_batch = || pending_batch.iter().flatten();
+        let producers: BTreeSet<ProducerIdAndEpoch> = pending_batch()
+            .filter_map(|pending_batch| pending_batch.producer)
+            .collect();
         if producers.len() > 1 {
             return TransactionRejection::Transactional;
         }
-        let asked: Partitions = entering().filter_map(|entering| entering.asked.clone()).collect();
-        let Some(producer) = producers.into_iter().next().filter(|_| !asked.is_empty()) else {
-            return TransactionRejection::Missing(Partitions::default());
+        let requested: TransactionPartitions = pending_batch()
+            .filter_map(|pending_batch| pending_batch.requested.clone())
+            .collect();
+        let Some(producer) = producers.into_iter().next().filter(|_| !requested.is_empty()) else {
+            return TransactionRejection::Missing(TransactionPartitions::default());
         };
         let ProducerTransaction {
             transactional_id,
             version,
         } = transaction;
-        let joining = entering().filter(|entering| entering.asked.is_some());
-        let topic_ids = joining.map(|entering| entering.judged.replica().tp().topic_id);
-        let joining = JoinTransaction {
+        let joining = pending_batch().filter(|pending_batch| pending_batch.requested.is_some());
+        let topic_ids = joining.map(|pending_batch| pending_batch.validated.replica().tp().topic_id);
+        let joining = AddOrVerifyPartitions {
             topic_ids: topic_ids.collect(),
             transactional_id,
             producer,
-            partitions: asked,
+            partitions: requested,
             version,
         };
         // Each partition was authorized when its batch was validated.
-        match join(self.broker(Grant::FREE), joining).await {
+        match join(self.broker(AuthorizationGrant::FREE), joining).await {
             Ok(missing) => TransactionRejection::Missing(missing),
             Err(error) => TransactionRejection::Asked(error),
         }
@@ -234,23 +239,23 @@ enum TransactionRejection {
     /// All batches that needed verification, because the coordinator call failed.
     Asked(ErrorCode),
     /// The batches for partitions that are not in the transaction.
-    Missing(Partitions),
+    Missing(TransactionPartitions),
 }
 
 impl TransactionRejection {
     /// The error for this batch, if it is rejected.
-    fn why(&self, entering: &PendingTransactionalBatch) -> Option<AppendError> {
+    fn why(&self, pending_batch: &PendingTransactionalBatch) -> Option<AppendError> {
         match self {
-            Self::Transactional => entering.producer.is_some().then(|| {
+            Self::Transactional => pending_batch.producer.is_some().then(|| {
                 let why = "the request has transactional batches of several producers";
                 AppendError::new(ErrorCode::InvalidProducerIdMapping, why)
             }),
-            Self::Asked(error) => entering.asked.is_some().then(|| {
-                let why = format!("{error}: the transaction's coordinator did not agree to the partition");
+            Self::Asked(error) => pending_batch.requested.is_some().then(|| {
+                let why = format!("{error}: the transaction coordinator did not add or verify the partition");
                 AppendError::new(*error, why)
             }),
             Self::Missing(missing) => {
-                let (topic, partition) = entering.asked.as_ref()?;
+                let (topic, partition) = pending_batch.requested.as_ref()?;
                 missing.contains(topic, *partition).then(|| {
                     let why = format!("{topic}-{partition} was not added to the transaction");
                     AppendError::new(ErrorCode::TransactionAbortable, why)
@@ -260,11 +265,14 @@ impl TransactionRejection {
     }
 }
 
-fn look_up<'a>(topic: &TopicRef, view: &'a View) -> Result<Allowed<'a>, AppendError> {
+fn look_up<'a>(
+    topic: &TopicRef,
+    view: &'a AuthorizedMetadataView,
+) -> Result<AuthorizedTopic<'a>, AppendError> {
     view.topic(topic, Operation::Write).map_err(|error| match error {
         ErrorCode::TopicAuthorizationFailed => {
             AppendError::new(error, "not authorized to write to the topic")
         }
-        error => AppendError::new(error, format!("{error}: this broker does not know the topic")),
+        error => AppendError::new(error, format!("{error}: the topic is unknown to this broker")),
     })
 }

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use coordinator::group::{Caller, GroupReply, GroupRequest};
+use coordinator::group::{GroupClient, GroupReply, GroupRequest};
 use metadata::ClusterImage;
 use protocol::grpc::v1::KafkaError;
 use protocol::{ErrorCode, PartitionIndex, TopicId};
@@ -17,17 +17,17 @@ use tokio::time::Instant;
 use crate::control_plane::controller_client::{ControllerClient, MetadataUnconfirmed};
 use crate::control_plane::session::ImageStore;
 use crate::relay::kafka_error;
-use crate::service::Service;
-use crate::service::access::Grant;
+use crate::service::ClientService;
+use crate::service::access::AuthorizationGrant;
 
 /// How long an offset fetch waits for a deletion to be applied.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The partitions of a request for which this broker's image could not be confirmed, by topic.
 #[derive(Debug, Default)]
-pub(crate) struct Unconfirmed(BTreeMap<String, BTreeSet<i32>>);
+pub(crate) struct UnconfirmedPartitions(BTreeMap<String, BTreeSet<i32>>);
 
-impl Unconfirmed {
+impl UnconfirmedPartitions {
     /// Needs the controller only if there is a partition in doubt.
     async fn after_catching_up(controller: &ControllerClient, in_doubt: Vec<(&str, i32)>) -> Self {
         let mut unconfirmed = Self::default();
@@ -75,39 +75,39 @@ impl From<MetadataUnconfirmed> for KafkaError {
     }
 }
 
-impl Service {
+impl ClientService {
     /// Catches up before offsets of `partitions` are changed. That needs the controller only if one of them is unknown or
     /// about to change, or if heartbeat responses are overdue.
     pub(in crate::service) async fn catch_up_with(
         &self,
-        allowed: Result<Grant, ErrorCode>,
+        allowed: Result<AuthorizationGrant, ErrorCode>,
         mut partitions: Vec<(&str, i32)>,
-    ) -> Unconfirmed {
+    ) -> UnconfirmedPartitions {
         let Ok(grant) = allowed else {
-            return Unconfirmed::default();
+            return UnconfirmedPartitions::default();
         };
         let (broker, view) = (self.broker(grant), self.view());
         if broker.images.is_in_contact() {
             keep_unsettled(&broker.images, &mut partitions);
         }
         partitions.retain(|(topic, _)| view.may_with_topic(topic, Operation::Read));
-        Unconfirmed::after_catching_up(&broker.controller, partitions).await
+        UnconfirmedPartitions::after_catching_up(&broker.controller, partitions).await
     }
 
     /// Catches up if one of `partitions` is unknown or about to change, so that a view taken afterwards may report it as
     /// absent. Partition 0 stands for its topic.
-    pub(crate) async fn confirm_partitions(&self, mut partitions: Vec<(&str, i32)>) -> Unconfirmed {
-        let (broker, view) = (self.broker(Grant::FREE), self.view());
+    pub(crate) async fn confirm_partitions(&self, mut partitions: Vec<(&str, i32)>) -> UnconfirmedPartitions {
+        let (broker, view) = (self.broker(AuthorizationGrant::FREE), self.view());
         keep_unsettled(&broker.images, &mut partitions);
         partitions.retain(|(topic, _)| view.may_with_topic(topic, Operation::Describe));
-        Unconfirmed::after_catching_up(&broker.controller, partitions).await
+        UnconfirmedPartitions::after_catching_up(&broker.controller, partitions).await
     }
 
     /// Fetches committed offsets from the local coordinator, but none of a topic whose deletion this broker has received.
     pub(in crate::service) async fn fetch_current_offsets(
         &self,
-        grant: Grant,
-        caller: Caller,
+        grant: AuthorizationGrant,
+        caller: GroupClient,
         request: GroupRequest,
     ) -> GroupReply {
         let broker = self.broker(grant);

@@ -5,34 +5,36 @@ use metadata::configs::{self, DescribedConfig};
 use protocol::{BrokerId, ErrorCode, TopicName};
 use security::acl::Operation;
 
-use crate::service::Service;
+use crate::service::ClientService;
 
 /// Why this broker cannot describe a resource's configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum NotDescribed {
+pub(crate) enum DescribeConfigsError {
     #[error("topic {0} does not exist")]
     NoSuchTopic(TopicName),
     #[error("not authorized")]
     Refused(ErrorCode),
     /// Only that broker knows its static configuration.
-    #[error("this is broker {me}: ask broker {owner} for its own configuration")]
+    #[error("this is broker {me}; send the request to broker {owner}, whose configuration it asks for")]
     OfAnother { me: BrokerId, owner: BrokerId },
 }
 
-impl Service {
+impl ClientService {
     /// A resource's effective configuration, from this broker's image and static configuration.
     pub(crate) fn describe_configs(
         &self,
         resource: &ConfigResource,
-    ) -> Result<Vec<DescribedConfig>, NotDescribed> {
+    ) -> Result<Vec<DescribedConfig>, DescribeConfigsError> {
         let grant = self.authorize_configs(Operation::DescribeConfigs, resource);
-        let grant = grant.map_err(NotDescribed::Refused)?;
+        let grant = grant.map_err(DescribeConfigsError::Refused)?;
         let (image, me) = (self.image(), self.broker_id());
         match resource {
             ConfigResource::Topic(name) if image.topic(name.as_str()).is_none() => {
-                Err(NotDescribed::NoSuchTopic(name.clone()))
+                Err(DescribeConfigsError::NoSuchTopic(name.clone()))
             }
-            &ConfigResource::Broker(owner) if owner != me => Err(NotDescribed::OfAnother { me, owner }),
+            &ConfigResource::Broker(owner) if owner != me => {
+                Err(DescribeConfigsError::OfAnother { me, owner })
+            }
             _ => Ok(configs::describe(
                 &image,
                 resource,

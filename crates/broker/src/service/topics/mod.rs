@@ -11,17 +11,17 @@ use std::collections::BTreeMap;
 use protocol::ErrorCode;
 use security::acl::Operation;
 
-use super::Service;
-use super::access::Grant;
+use super::ClientService;
+use super::access::AuthorizationGrant;
 
-impl Service {
+impl ClientService {
     /// Creates the missing topics that have valid names, if `auto.create.topics.enable` is set. Returns the errors by
     /// topic name. Created topics are already in this broker's image on return.
     pub(crate) async fn create_missing_topics<'a>(
         &self,
         names: impl Iterator<Item = &'a str>,
     ) -> BTreeMap<String, ErrorCode> {
-        let broker = self.broker(Grant::FREE);
+        let broker = self.broker(AuthorizationGrant::FREE);
         if !broker.config.auto_create_topics {
             return BTreeMap::new();
         }

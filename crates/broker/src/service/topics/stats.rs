@@ -11,17 +11,17 @@ use tonic::Status;
 
 use crate::context::BrokerContext;
 use crate::monitoring::stats::TopicStatsByName;
-use crate::service::access::Grant;
-use crate::service::{ForwardingPolicy, Service};
+use crate::service::access::AuthorizationGrant;
+use crate::service::{ClientService, ForwardingPolicy};
 
 /// The timeout for another broker's statistics.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
-impl Service {
+impl ClientService {
     /// Statistics for all topics, or only for partitions that this broker leads. The result is unfiltered, so remove
     /// topics that the client may not describe before returning it.
     pub(crate) async fn figures(&self, reach: ForwardingPolicy) -> Arc<TopicStatsByName> {
-        let broker = self.broker(Grant::FREE);
+        let broker = self.broker(AuthorizationGrant::FREE);
         match reach {
             ForwardingPolicy::Here => broker.figures.here.get(async { measure_here(broker) }).await,
             ForwardingPolicy::Cluster => broker.figures.everywhere.get(gather(broker)).await,
@@ -31,10 +31,10 @@ impl Service {
     /// The cluster's health, computed by `look`. All callers that may describe the cluster share the result.
     pub(crate) async fn health(
         &self,
-        _: Grant,
+        _: AuthorizationGrant,
         look: impl Future<Output = Result<DescribeHealthResponse, Status>>,
     ) -> Result<DescribeHealthResponse, Status> {
-        let broker = self.broker(Grant::FREE);
+        let broker = self.broker(AuthorizationGrant::FREE);
         (*broker.figures.health.get(look).await).clone()
     }
 }
@@ -55,13 +55,13 @@ async fn gather(broker: &BrokerContext) -> TopicStatsByName {
     let image = broker.images.current();
     let others = image.live_brokers().map(|other| other.id);
     let others = others.filter(|id| *id != broker.config.node_id);
-    let asked = others.map(|id| async move { (id, ask(broker, id).await) });
-    let answers = join_all(asked).await;
+    let requested = others.map(|id| async move { (id, ask(broker, id).await) });
+    let answers = join_all(requested).await;
     let mut known = measure_here(broker);
-    for (id, answer) in answers {
-        match answer {
-            Ok(answer) => {
-                for topic in answer.topics {
+    for (id, response) in answers {
+        match response {
+            Ok(response) => {
+                for topic in response.topics {
                     if let Some(figures) = topic.figures {
                         known.add(topic.name, &figures);
                     }
@@ -81,17 +81,18 @@ async fn ask(broker: &BrokerContext, id: BrokerId) -> Result<ListTopicsResponse,
         include_figures: true,
     };
     let asking = async {
-        let mut peer = broker.peers.admin(id, PATIENCE).await?;
+        let mut peer = broker.peers.admin(id, TIMEOUT).await?;
         peer.list_topics(request).await
     };
-    let answer = timeout(PATIENCE, asking).await;
-    let answer = answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("it does not answer")))?;
-    let answer = answer.into_inner();
+    let response = timeout(TIMEOUT, asking).await;
+    let response =
+        response.unwrap_or_else(|_| Err(Status::deadline_exceeded("the broker does not respond")))?;
+    let response = response.into_inner();
     // A broker that supports statistics returns only the topics that it leads, each with statistics.
-    if answer.topics.iter().any(|topic| topic.figures.is_none()) {
+    if response.topics.iter().any(|topic| topic.figures.is_none()) {
         return Err(Status::unimplemented(
-            "it is of an earlier release, which has no figures",
+            "the broker runs an older release without topic statistics",
         ));
     }
-    Ok(answer)
+    Ok(response)
 }

@@ -1,6 +1,6 @@
 //! Aborts a transaction manually, through its coordinator or, if it hangs, by writing a marker to its partition.
 
-use coordinator::transaction::{InitializeProducer, Status, TransactionRequest, TransactionView};
+use coordinator::transaction::{InitializeProducer, TransactionRequest, TransactionStatus, TransactionView};
 use futures::StreamExt;
 use protocol::batch::{EndMarker, TransactionEnd, TransactionVersion};
 use protocol::grpc::v1::abort_transaction_request::Transaction;
@@ -15,17 +15,17 @@ use tokio::time::{Instant, sleep};
 use tonic::Response;
 
 use super::hanging::in_partition;
-use super::{EveryTransaction, PAUSE, asks_again, sentence};
-use crate::relay::end_all_here;
+use super::{PAUSE, TransactionAdmin, asks_again, sentence};
 use crate::relay::kafka_error;
+use crate::relay::write_markers_locally;
 use crate::service::ForwardingPolicy;
 
 /// How long to wait for an aborted transaction's markers.
 const MARKED_WITHIN: Duration = Duration::from_secs(30);
 
-type Aborted = Result<(), KafkaError>;
+type AbortResult = Result<(), KafkaError>;
 
-impl EveryTransaction<'_> {
+impl TransactionAdmin<'_> {
     /// Aborts a transaction and waits for completion. With [`ForwardingPolicy::Here`], this fails unless this broker is
     /// the coordinator or partition leader.
     pub(crate) async fn abort(
@@ -36,18 +36,18 @@ impl EveryTransaction<'_> {
         let aborted = match request.transaction {
             Some(Transaction::TransactionalId(id)) => self.abort_coordinated(&id, reach).await,
             Some(Transaction::Hanging(place)) if reach == ForwardingPolicy::Here => {
-                self.end_here(&place).await
+                self.write_marker_locally(&place).await
             }
             Some(Transaction::Hanging(place)) => self.abort_hanging(place).await,
             None => Err(kafka_error(
                 ErrorCode::InvalidRequest,
-                "the request names no transaction",
+                "the request does not identify a transaction",
             )),
         };
         AbortTransactionResponse { error: aborted.err() }
     }
 
-    async fn abort_coordinated(self, id: &str, reach: ForwardingPolicy) -> Aborted {
+    async fn abort_coordinated(self, id: &str, reach: ForwardingPolicy) -> AbortResult {
         let deadline = Instant::now() + MARKED_WITHIN;
         loop {
             let aborted = match self.coordinator_of_transaction(id) {
@@ -75,20 +75,24 @@ impl EveryTransaction<'_> {
     }
 
     /// Fences the producer, which aborts its open transaction, and waits for the markers.
-    async fn abort_as_coordinator(self, id: &str, deadline: Instant) -> Aborted {
+    async fn abort_as_coordinator(self, id: &str, deadline: Instant) -> AbortResult {
         let describe = async || {
             let described = self.0.transactions.describe(id).await;
             described.map_err(|error| sentence(error, id))
         };
         let view = describe().await?;
         match view.status {
-            Status::Ongoing => self.take_place(&view).await?,
-            Status::PrepareAbort => {}
-            Status::PrepareCommit => {
-                let why = format!("the transaction of {id} is committed, and its markers are on their way");
+            TransactionStatus::Ongoing => self.take_place(&view).await?,
+            TransactionStatus::PrepareAbort => {}
+            TransactionStatus::PrepareCommit => {
+                let why = format!(
+                    "the transaction of {id} is already committed, and its markers are being written"
+                );
                 return Err(kafka_error(ErrorCode::InvalidTxnState, why));
             }
-            Status::Empty | Status::CompleteCommit | Status::CompleteAbort => {
+            TransactionStatus::Empty
+            | TransactionStatus::CompleteCommit
+            | TransactionStatus::CompleteAbort => {
                 let why = format!(
                     "{id} has no open transaction: its state is {}",
                     view.status.name()
@@ -98,7 +102,7 @@ impl EveryTransaction<'_> {
         }
         loop {
             let view = describe().await?;
-            if view.status != Status::PrepareAbort {
+            if view.status != TransactionStatus::PrepareAbort {
                 return Ok(());
             }
             if Instant::now() >= deadline {
@@ -108,7 +112,7 @@ impl EveryTransaction<'_> {
                     .map(|(topic, partition)| format!("{topic}-{partition}"))
                     .collect();
                 let why = format!(
-                    "it is aborted, and these partitions do not know it yet: {}",
+                    "the transaction is aborted, but these partitions have not received the marker yet: {}",
                     left.join(", ")
                 );
                 return Err(kafka_error(ErrorCode::RequestTimedOut, why));
@@ -117,7 +121,7 @@ impl EveryTransaction<'_> {
         }
     }
 
-    async fn take_place(self, view: &TransactionView) -> Aborted {
+    async fn take_place(self, view: &TransactionView) -> AbortResult {
         let id = &view.transactional_id;
         let initialize = TransactionRequest::Initialize(InitializeProducer {
             transactional_id: id.clone(),
@@ -133,7 +137,7 @@ impl EveryTransaction<'_> {
     }
 
     /// Aborts a transaction only if no coordinator knows it.
-    async fn abort_hanging(self, place: TransactionInPartition) -> Aborted {
+    async fn abort_hanging(self, place: TransactionInPartition) -> AbortResult {
         let open = self
             .open_everywhere(&FindHangingTransactionsRequest {
                 topic: place.topic.clone(),
@@ -146,48 +150,56 @@ impl EveryTransaction<'_> {
         let Some(meant) = found.find(|open| is_meant(open.partition, open.first_offset)) else {
             let mut why = nothing_open(&place);
             if let Some(unavailable) = open.unavailable.first() {
-                why = format!("{why}, as far as leaders could be asked ({unavailable})");
+                why = format!("{why}, according to the partition leaders that responded ({unavailable})");
             }
             return Err(kafka_error(ErrorCode::InvalidTxnState, why));
         };
         let known = self.known_to_coordinators(std::slice::from_ref(&meant)).await;
         let known = known.map_err(|unavailable| {
             let why = format!(
-                "nobody can say whether a coordinator will end it: {}",
+                "cannot determine whether a coordinator will complete the transaction: {}",
                 unavailable.join("; ")
             );
             kafka_error(ErrorCode::CoordinatorNotAvailable, why)
         })?;
         if let Some(id) = known.get(&in_partition(&meant)) {
-            let why = format!("it does not hang: it belongs to transactional id {id}; abort that one");
+            let why = format!(
+                "the transaction is not hanging: it belongs to transactional id {id}. Abort it by \
+             that id"
+            );
             return Err(kafka_error(ErrorCode::InvalidTxnState, why));
         }
         let leader = BrokerId(meant.leader);
         if leader == self.0.config.node_id {
-            self.end_here(&place).await
+            self.write_marker_locally(&place).await
         } else {
             self.pass_on(leader, Transaction::Hanging(place)).await
         }
     }
 
     /// Writes the abort marker as the partition leader, if the transaction is still open.
-    async fn end_here(self, place: &TransactionInPartition) -> Aborted {
+    async fn write_marker_locally(self, place: &TransactionInPartition) -> AbortResult {
         let image = self.0.images.current();
         let topic = image.topic(&place.topic).ok_or_else(|| {
-            let why = format!("there is no topic {}", place.topic);
+            let why = format!("topic {} does not exist", place.topic);
             kafka_error(ErrorCode::UnknownTopicOrPartition, why)
         })?;
         let tp = TopicPartition::new(topic.id, PartitionIndex(place.partition));
         let end = self.abort_marker(tp, place).map_err(|error| match error {
             ErrorCode::InvalidTxnState => kafka_error(error, nothing_open(place)),
-            error => kafka_error(error, "the partition's leader has changed: try again"),
+            error => kafka_error(error, "the partition's leader has changed; retry"),
         })?;
         let deadline = Instant::now() + MARKED_WITHIN;
-        let ended = end_all_here(self.0, vec![(tp, end)], deadline).next().await;
+        let ended = write_markers_locally(self.0, vec![(tp, end)], deadline)
+            .next()
+            .await;
         match ended {
             Some((_, Ok(()))) => Ok(()),
-            Some((_, Err(error))) => Err(kafka_error(error, "the marker was not written, or not in time")),
-            None => Err(kafka_error(ErrorCode::UnknownServerError, "nothing was written")),
+            Some((_, Err(error))) => Err(kafka_error(error, "writing the abort marker failed or timed out")),
+            None => Err(kafka_error(
+                ErrorCode::UnknownServerError,
+                "no abort marker was written",
+            )),
         }
     }
 
@@ -219,7 +231,7 @@ impl EveryTransaction<'_> {
         })
     }
 
-    async fn pass_on(self, to: BrokerId, transaction: Transaction) -> Aborted {
+    async fn pass_on(self, to: BrokerId, transaction: Transaction) -> AbortResult {
         let request = AbortTransactionRequest {
             transaction: Some(transaction),
         };
@@ -229,7 +241,7 @@ impl EveryTransaction<'_> {
         };
         let reply = reply.map_err(|status| {
             let why = format!(
-                "broker {to} did not answer ({}): it may have been done",
+                "broker {to} did not respond ({}); the transaction may have been aborted",
                 status.message()
             );
             kafka_error(ErrorCode::RequestTimedOut, why)

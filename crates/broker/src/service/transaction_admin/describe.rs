@@ -8,12 +8,12 @@ use protocol::{BrokerId, ErrorCode, TRANSACTION_STATE};
 use tokio::time::{Instant, sleep};
 use tonic::Response;
 
-use super::{ANSWER, EveryTransaction, PATIENCE, PAUSE, asks_again, sentence};
+use super::{PAUSE, RESPONSE, TIMEOUT, TransactionAdmin, asks_again, sentence};
 use crate::coordinators::transaction_located_in;
 use crate::relay::kafka_error;
 use crate::service::ForwardingPolicy;
 
-impl EveryTransaction<'_> {
+impl TransactionAdmin<'_> {
     /// Describes the id at its coordinator. With [`ForwardingPolicy::Here`], this fails unless this broker is the
     /// coordinator.
     pub(crate) async fn describe(
@@ -21,7 +21,7 @@ impl EveryTransaction<'_> {
         transactional_id: &str,
         reach: ForwardingPolicy,
     ) -> DescribeTransactionResponse {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             match self.describe_once(transactional_id, reach).await {
                 Err(error)
@@ -60,7 +60,7 @@ impl EveryTransaction<'_> {
         let request = DescribeTransactionRequest {
             transactional_id: transactional_id.to_owned(),
         };
-        let reply = match self.0.peers.admin(coordinator, ANSWER).await {
+        let reply = match self.0.peers.admin(coordinator, RESPONSE).await {
             Ok(mut peer) => peer.describe_transaction(request).await.map(Response::into_inner),
             Err(status) => Err(status),
         };

@@ -14,7 +14,7 @@ use protocol::grpc::v1::{
 };
 use tonic::Response;
 
-use super::{ANSWER, Confirmation, EveryTransaction};
+use super::{MetadataConfirmationMode, RESPONSE, TransactionAdmin};
 use crate::service::ForwardingPolicy;
 
 /// How long a transaction may outlast the maximum timeout. Coordinators check timeouts only periodically, and writing
@@ -22,20 +22,20 @@ use crate::service::ForwardingPolicy;
 const GRACE: Duration = Duration::from_secs(300);
 
 /// A transaction in a partition: topic, partition, producer id.
-type InPartition = (String, i32, i64);
+type PartitionTransactionKey = (String, i32, i64);
 
 /// The transactional id that owns each transaction in a partition.
-type Known = BTreeMap<InPartition, String>;
+type TransactionOwners = BTreeMap<PartitionTransactionKey, String>;
 
 /// The open transactions that partition leaders reported.
 #[derive(Debug, Default)]
-pub(super) struct Open {
+pub(super) struct ReportedOpenTransactions {
     pub(super) transactions: Vec<HangingTransaction>,
     /// The brokers that could not be queried, with the reasons.
     pub(super) unavailable: Vec<String>,
 }
 
-impl EveryTransaction<'_> {
+impl TransactionAdmin<'_> {
     /// Finds hanging transactions. With [`ForwardingPolicy::Here`], returns the open transactions in partitions that
     /// this broker leads, without checking with coordinators.
     pub(crate) async fn find_hanging(
@@ -69,7 +69,7 @@ impl EveryTransaction<'_> {
         let request = FindHangingTransactionsRequest::default();
         let mut open = self.open_here(&request);
         if let Err(unavailable) = self.keep_unknown(&mut open).await {
-            tracing::debug!(?unavailable, "nobody can say which transactions hang");
+            tracing::debug!(?unavailable, "cannot determine which transactions are hanging");
             return Vec::new();
         }
         keep_open(&mut open, &self.open_here(&request));
@@ -122,14 +122,17 @@ impl EveryTransaction<'_> {
     }
 
     /// The open transactions in all partitions of the cluster.
-    pub(super) async fn open_everywhere(self, request: &FindHangingTransactionsRequest) -> Open {
+    pub(super) async fn open_everywhere(
+        self,
+        request: &FindHangingTransactionsRequest,
+    ) -> ReportedOpenTransactions {
         let image = self.0.images.current();
-        let asked = image
+        let requested = image
             .live_brokers()
             .map(|broker| self.open_at(broker.id, request.clone()));
-        let mut open = Open::default();
-        for answer in futures::future::join_all(asked).await {
-            match answer {
+        let mut open = ReportedOpenTransactions::default();
+        for response in futures::future::join_all(requested).await {
+            match response {
                 Ok(transactions) => open.transactions.extend(transactions),
                 Err(why) => open.unavailable.push(why),
             }
@@ -149,7 +152,7 @@ impl EveryTransaction<'_> {
         if id == self.0.config.node_id {
             return Ok(self.open_here(&request));
         }
-        let reply = match self.0.peers.admin(id, ANSWER).await {
+        let reply = match self.0.peers.admin(id, RESPONSE).await {
             Ok(mut peer) => peer
                 .find_hanging_transactions(request)
                 .await
@@ -166,7 +169,7 @@ impl EveryTransaction<'_> {
     pub(super) async fn known_to_coordinators(
         self,
         open: &[HangingTransaction],
-    ) -> Result<Known, Vec<String>> {
+    ) -> Result<TransactionOwners, Vec<String>> {
         let mut producer_ids: Vec<i64> = open.iter().map(|open| open.producer_id).collect();
         producer_ids.sort_unstable();
         producer_ids.dedup();
@@ -175,13 +178,17 @@ impl EveryTransaction<'_> {
             producer_ids,
         };
         let listed = self
-            .list(request, ForwardingPolicy::Cluster, Confirmation::Controller)
+            .list(
+                request,
+                ForwardingPolicy::Cluster,
+                MetadataConfirmationMode::Controller,
+            )
             .await;
         let listed = listed.map_err(|status| vec![status.message().to_owned()])?;
         if !listed.unavailable.is_empty() {
             return Err(listed.unavailable);
         }
-        let mut known = Known::new();
+        let mut known = TransactionOwners::new();
         for listed in listed.transactions {
             let id = listed.transactional_id;
             let described = self.describe(&id, ForwardingPolicy::Cluster).await;
@@ -199,7 +206,7 @@ impl EveryTransaction<'_> {
     }
 }
 
-pub(super) fn in_partition(open: &HangingTransaction) -> InPartition {
+pub(super) fn in_partition(open: &HangingTransaction) -> PartitionTransactionKey {
     (open.topic.clone(), open.partition, open.producer_id)
 }
 

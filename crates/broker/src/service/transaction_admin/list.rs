@@ -2,32 +2,32 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coordinator::transaction::{ListFilter, Status as TransactionStatus};
+use coordinator::transaction::{ListFilter, TransactionStatus};
 use protocol::grpc::v1::{ListTransactionsRequest, ListTransactionsResponse, TransactionSummary};
 use protocol::{BrokerId, ProducerId, TRANSACTION_STATE};
 use tokio::time::{Instant, sleep};
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Request, Response, Status};
 
-use super::{ANSWER, EveryTransaction, PATIENCE, PAUSE, coordinators};
+use super::{PAUSE, RESPONSE, TIMEOUT, TransactionAdmin, coordinators};
 use crate::control_plane::controller_client::MetadataUnconfirmed;
 use crate::control_plane::session::ImageStore;
 use crate::coordinators::transactions_served;
 use crate::service::ForwardingPolicy;
 
-/// The header by which a broker passes [`Confirmation::Heartbeats`] on to another. Older brokers ignore it.
+/// The header by which a broker passes [`MetadataConfirmationMode::Heartbeats`] on to another. Older brokers ignore it.
 const HEARTBEATS_SUFFICE: &str = "ottla-heartbeats-suffice";
 
 /// How brokers make sure that they know the current coordinators before they call a list complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Confirmation {
+pub(crate) enum MetadataConfirmationMode {
     /// By the controller, for callers that act on a transaction's absence.
     Controller,
     /// By recent heartbeat responses, and by the controller only in doubt. For lists that are only displayed.
     Heartbeats,
 }
 
-impl Confirmation {
+impl MetadataConfirmationMode {
     /// The confirmation that the request's sender requires.
     pub(crate) fn of_request(reach: ForwardingPolicy, headers: &MetadataMap) -> Self {
         if reach == ForwardingPolicy::Here && !headers.contains_key(HEARTBEATS_SUFFICE) {
@@ -54,36 +54,36 @@ impl Confirmation {
     }
 }
 
-impl EveryTransaction<'_> {
+impl TransactionAdmin<'_> {
     /// Lists the transactions that match the filters. Fails if a filter names an unknown state.
     pub(crate) async fn list(
         self,
         request: ListTransactionsRequest,
         reach: ForwardingPolicy,
-        confirmation: Confirmation,
+        confirmation: MetadataConfirmationMode,
     ) -> Result<ListTransactionsResponse, Status> {
         let filter = filter(&request)?;
         if reach == ForwardingPolicy::Here {
             return Ok(self.list_transactions_here(filter, confirmation).await);
         }
         if transactions_served(&self.0.images.current()).is_err() {
-            let why = "this cluster has no transactions before `ottla features upgrade`";
+            let why = "transactions are not available until you run `ottla features upgrade`";
             return Err(Status::failed_precondition(why));
         }
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let image = self.0.images.current();
-            let asked = image
+            let requested = image
                 .live_brokers()
                 .map(|broker| self.list_transactions_of(broker.id, request.clone(), confirmation));
-            let answers = futures::future::join_all(asked).await;
+            let answers = futures::future::join_all(requested).await;
             let asked_of = coordinators(&image);
             let mut all = merged(answers);
             let without = asked_of.iter().filter(|(_, leader, _)| leader.is_none()).count();
             if without > 0 {
                 all.unavailable.push(format!(
-                    "{without} of {} partitions of {TRANSACTION_STATE} have no leader, and their transactions no \
-                     coordinator",
+                    "{without} of {} partitions of {TRANSACTION_STATE} have no leader, so their transactions have \
+                     no coordinator",
                     asked_of.len()
                 ));
             }
@@ -93,7 +93,7 @@ impl EveryTransaction<'_> {
                     .push(format!("broker {}: {error}", self.0.config.node_id));
             }
             if coordinators(&self.0.images.current()) != asked_of {
-                let moved = "coordinators have changed while they were asked";
+                let moved = "the coordinators changed during the request";
                 all.unavailable.push(moved.to_owned());
             }
             if all.unavailable.is_empty() || Instant::now() >= deadline {
@@ -105,7 +105,10 @@ impl EveryTransaction<'_> {
         }
     }
 
-    async fn confirm_coordinators(self, confirmation: Confirmation) -> Result<(), MetadataUnconfirmed> {
+    async fn confirm_coordinators(
+        self,
+        confirmation: MetadataConfirmationMode,
+    ) -> Result<(), MetadataUnconfirmed> {
         if confirmation.needs_controller(&self.0.images) {
             self.0.controller.current_image().await?;
         }
@@ -116,12 +119,12 @@ impl EveryTransaction<'_> {
         self,
         id: BrokerId,
         request: ListTransactionsRequest,
-        confirmation: Confirmation,
+        confirmation: MetadataConfirmationMode,
     ) -> ListTransactionsResponse {
         let reply = if id == self.0.config.node_id {
             self.list_all_here(&request, confirmation).await
         } else {
-            match self.0.peers.admin(id, ANSWER).await {
+            match self.0.peers.admin(id, RESPONSE).await {
                 Ok(mut peer) => {
                     let reply = peer.list_transactions(confirmation.pass_on(request)).await;
                     reply.map(Response::into_inner)
@@ -138,7 +141,7 @@ impl EveryTransaction<'_> {
     async fn list_all_here(
         self,
         request: &ListTransactionsRequest,
-        confirmation: Confirmation,
+        confirmation: MetadataConfirmationMode,
     ) -> Result<ListTransactionsResponse, Status> {
         Ok(self.list_transactions_here(filter(request)?, confirmation).await)
     }
@@ -146,7 +149,7 @@ impl EveryTransaction<'_> {
     async fn list_transactions_here(
         self,
         filter: ListFilter,
-        confirmation: Confirmation,
+        confirmation: MetadataConfirmationMode,
     ) -> ListTransactionsResponse {
         let me = self.0.config.node_id;
         // An unlisted transaction counts as hanging, so this broker must know every shard that is assigned to it.
@@ -176,9 +179,9 @@ impl EveryTransaction<'_> {
 fn merged(answers: Vec<ListTransactionsResponse>) -> ListTransactionsResponse {
     let mut transactions = BTreeMap::new();
     let mut unavailable = Vec::new();
-    for answer in answers {
-        unavailable.extend(answer.unavailable);
-        for transaction in answer.transactions {
+    for response in answers {
+        unavailable.extend(response.unavailable);
+        for transaction in response.transactions {
             transactions.insert(transaction.transactional_id.clone(), transaction);
         }
     }
@@ -196,7 +199,7 @@ fn filter(request: &ListTransactionsRequest) -> Result<ListFilter, Status> {
         fits.next().ok_or_else(|| {
             let known = TransactionStatus::ALL.map(TransactionStatus::name).join(", ");
             Status::invalid_argument(format!(
-                "{name:?} is no state of a transaction; there are {known}"
+                "{name:?} is not a transaction state; expected one of {known}"
             ))
         })
     };
@@ -221,32 +224,35 @@ mod tests {
         let images = ImageStore::new();
         images.publish(image(1, &[]));
         assert!(
-            Confirmation::Heartbeats.needs_controller(&images),
+            MetadataConfirmationMode::Heartbeats.needs_controller(&images),
             "no heartbeat yet"
         );
         images.note_contact(SessionTimings {
             heartbeat: Duration::from_secs(1),
             timeout: Duration::from_secs(60),
         });
-        assert!(!Confirmation::Heartbeats.needs_controller(&images));
-        assert!(Confirmation::Controller.needs_controller(&images));
+        assert!(!MetadataConfirmationMode::Heartbeats.needs_controller(&images));
+        assert!(MetadataConfirmationMode::Controller.needs_controller(&images));
         images.receive(&image(2, &[(TRANSACTION_STATE, 7)]));
         assert!(
-            Confirmation::Heartbeats.needs_controller(&images),
+            MetadataConfirmationMode::Heartbeats.needs_controller(&images),
             "new coordinators"
         );
 
-        for confirmation in [Confirmation::Controller, Confirmation::Heartbeats] {
+        for confirmation in [
+            MetadataConfirmationMode::Controller,
+            MetadataConfirmationMode::Heartbeats,
+        ] {
             let passed_on = confirmation.pass_on(());
             assert_eq!(
-                Confirmation::of_request(ForwardingPolicy::Here, passed_on.metadata()),
+                MetadataConfirmationMode::of_request(ForwardingPolicy::Here, passed_on.metadata()),
                 confirmation
             );
         }
     }
 
     #[test]
-    fn a_state_that_there_is_not_is_refused() {
+    fn a_state_that_there_is_not_is_rejected() {
         let named = |states: &[&str]| {
             filter(&ListTransactionsRequest {
                 states: states.iter().map(|&state| state.to_owned()).collect(),

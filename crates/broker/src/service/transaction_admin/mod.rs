@@ -20,32 +20,32 @@ use security::acl::Operation;
 
 use tonic::Status;
 
-pub(crate) use self::list::Confirmation;
-use super::{ForwardingPolicy, Service};
+pub(crate) use self::list::MetadataConfirmationMode;
+use super::{ClientService, ForwardingPolicy};
 use crate::context::BrokerContext;
 use crate::relay::kafka_error;
 
 /// How long to retry brokers that are unreachable or still loading their transactions.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for one request to a broker.
-const ANSWER: Duration = Duration::from_secs(5);
+const RESPONSE: Duration = Duration::from_secs(5);
 /// The delay between retries.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Runs transaction operations across all brokers.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct EveryTransaction<'a>(pub(crate) &'a Arc<BrokerContext>);
+pub(crate) struct TransactionAdmin<'a>(pub(crate) &'a Arc<BrokerContext>);
 
-impl Service {
+impl ClientService {
     /// Lists the transactional ids that match the filters. Fails if a filter names an unknown state.
     pub(crate) async fn list_every_transaction(
         &self,
         request: ListTransactionsRequest,
         reach: ForwardingPolicy,
-        confirmation: Confirmation,
+        confirmation: MetadataConfirmationMode,
     ) -> Result<ListTransactionsResponse, Status> {
         let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
-        EveryTransaction(self.broker(grant))
+        TransactionAdmin(self.broker(grant))
             .list(request, reach, confirmation)
             .await
     }
@@ -58,7 +58,7 @@ impl Service {
     ) -> DescribeTransactionResponse {
         match self.authorize_transactional_id(Operation::Describe, id) {
             Ok(grant) => {
-                let mut described = EveryTransaction(self.broker(grant)).describe(id, reach).await;
+                let mut described = TransactionAdmin(self.broker(grant)).describe(id, reach).await;
                 let view = self.view();
                 described
                     .partitions
@@ -80,7 +80,7 @@ impl Service {
         reach: ForwardingPolicy,
     ) -> Result<FindHangingTransactionsResponse, Status> {
         let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
-        let found = EveryTransaction(self.broker(grant)).find_hanging(request, reach);
+        let found = TransactionAdmin(self.broker(grant)).find_hanging(request, reach);
         Ok(found.await)
     }
 
@@ -103,7 +103,7 @@ impl Service {
             None => "",
         };
         self.note_change("abort transaction", [of]);
-        EveryTransaction(self.broker(grant)).abort(request, reach).await
+        TransactionAdmin(self.broker(grant)).abort(request, reach).await
     }
 }
 
@@ -127,13 +127,13 @@ fn coordinators(image: &ClusterImage) -> Vec<(PartitionIndex, Option<BrokerId>, 
 /// Adds a readable message to a coordinator's error code.
 fn sentence(error: ErrorCode, transactional_id: &str) -> KafkaError {
     let why = match error {
-        ErrorCode::TransactionalIdNotFound => format!("there is no transactional id {transactional_id}"),
-        ErrorCode::InvalidRequest => format!("{transactional_id:?} cannot be a transactional id"),
+        ErrorCode::TransactionalIdNotFound => format!("transactional id {transactional_id} does not exist"),
+        ErrorCode::InvalidRequest => format!("{transactional_id:?} is not a valid transactional id"),
         ErrorCode::CoordinatorLoadInProgress => {
-            format!("the coordinator of {transactional_id} is still reading its log: try again in a moment")
+            format!("the coordinator of {transactional_id} is still loading; retry in a moment")
         }
         ErrorCode::CoordinatorNotAvailable | ErrorCode::NotCoordinator => {
-            format!("{transactional_id} has no coordinator at the moment: try again")
+            format!("{transactional_id} has no coordinator at the moment; retry")
         }
         _ => String::new(),
     };

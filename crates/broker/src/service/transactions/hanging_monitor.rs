@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::context::BrokerContext;
 use crate::metric_names;
-use crate::service::EveryTransaction;
+use crate::service::TransactionAdmin;
 
 /// The interval between checks. Coordinators are queried only about transactions older than the maximum timeout.
 const INTERVAL: Duration = Duration::from_secs(30);
@@ -20,7 +20,7 @@ const INTERVAL: Duration = Duration::from_secs(30);
 pub(crate) async fn watch(broker: Arc<BrokerContext>, stop: CancellationToken) {
     let mut clock = tokio::time::interval(INTERVAL);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let transactions = EveryTransaction(&broker);
+    let transactions = TransactionAdmin(&broker);
     let mut told = BTreeSet::new();
     loop {
         tokio::select! {
@@ -40,12 +40,15 @@ pub(crate) async fn watch(broker: Arc<BrokerContext>, stop: CancellationToken) {
             transactions.hanging_here().await
         };
         metrics::gauge!(metric_names::HANGING_TRANSACTIONS).set(hanging.len() as f64);
-        told = tell(&hanging, &told);
+        told = notify(&hanging, &told);
     }
 }
 
 /// Logs each hanging transaction once. Returns the current set, to pass as `told` next time.
-fn tell(hanging: &[HangingTransaction], told: &BTreeSet<Place>) -> BTreeSet<Place> {
+fn notify(
+    hanging: &[HangingTransaction],
+    told: &BTreeSet<HangingTransactionKey>,
+) -> BTreeSet<HangingTransactionKey> {
     for transaction in hanging.iter().filter(|open| !told.contains(&place(open))) {
         let HangingTransaction {
             topic,
@@ -58,17 +61,18 @@ fn tell(hanging: &[HangingTransaction], told: &BTreeSet<Place>) -> BTreeSet<Plac
             partition,
             first_offset,
             producer_id = transaction.producer_id,
-            "a transaction hangs: no coordinator will end it, and read_committed consumers cannot read past it; \
-             end it with `ottla transactions abort --topic {topic} --partition {partition} --start-offset {first_offset}`"
+            "found a hanging transaction: no coordinator will complete it, and read_committed consumers cannot \
+             read past it. Abort it with `ottla transactions abort --topic {topic} --partition {partition} \
+             --start-offset {first_offset}`"
         );
     }
     hanging.iter().map(place).collect()
 }
 
 /// Topic, partition, first offset.
-type Place = (String, i32, i64);
+type HangingTransactionKey = (String, i32, i64);
 
-fn place(open: &HangingTransaction) -> Place {
+fn place(open: &HangingTransaction) -> HangingTransactionKey {
     (open.topic.clone(), open.partition, open.first_offset)
 }
 
@@ -83,8 +87,8 @@ mod tests {
             first_offset,
             ..HangingTransaction::default()
         };
-        let told = tell(&[at(1), at(2)], &BTreeSet::new());
+        let told = notify(&[at(1), at(2)], &BTreeSet::new());
         assert_eq!(told.len(), 2);
-        assert_eq!(tell(&[at(2)], &told), BTreeSet::from([("t".to_owned(), 0, 2)]));
+        assert_eq!(notify(&[at(2)], &told), BTreeSet::from([("t".to_owned(), 0, 2)]));
     }
 }

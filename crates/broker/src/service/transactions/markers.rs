@@ -7,35 +7,35 @@ use security::acl::Operation;
 use tokio::time::Instant;
 
 use crate::coordinators::transactions_served;
-use crate::relay::end_all_here;
-use crate::service::access::Grant;
-use crate::service::{Service, TopicRef};
+use crate::relay::write_markers_locally;
+use crate::service::access::AuthorizationGrant;
+use crate::service::{ClientService, TopicRef};
 
 /// A transaction marker for one partition.
 #[derive(Clone, Debug)]
-pub(crate) struct WrittenMarker {
+pub(crate) struct ClientTransactionMarker {
     pub(crate) topic: TopicRef,
     pub(crate) partition: PartitionIndex,
     pub(crate) end: EndTransaction,
 }
 
-impl Service {
+impl ClientService {
     /// The timestamp for new markers.
     pub(crate) fn timestamp(&self) -> i64 {
-        self.broker(Grant::FREE).clock.stamp_ms()
+        self.broker(AuthorizationGrant::FREE).clock.stamp_ms()
     }
 
     /// Writes markers to partitions that this broker leads, waiting until `deadline`. Returns one result per marker, in
     /// order.
     pub(crate) async fn write_markers(
         &self,
-        markers: Vec<WrittenMarker>,
+        markers: Vec<ClientTransactionMarker>,
         deadline: Instant,
     ) -> Vec<Result<(), ErrorCode>> {
         let image = self.image();
         // As in Kafka, either permission is sufficient.
         let allowed = if self.view().may_with_cluster(Operation::ClusterAction) {
-            Ok(Grant::FREE)
+            Ok(AuthorizationGrant::FREE)
         } else {
             self.authorize_cluster(Operation::Alter)
         };
@@ -53,7 +53,7 @@ impl Service {
             })
         });
         let (indices, ends): (Vec<usize>, Vec<_>) = found.unzip();
-        let mut ended = end_all_here(self.broker(grant), ends, deadline);
+        let mut ended = write_markers_locally(self.broker(grant), ends, deadline);
         while let Some((nth, result)) = ended.next().await {
             results[indices[nth]] = result;
         }

@@ -7,29 +7,29 @@ pub(crate) mod views;
 
 use coordinator::runtime::placement;
 use coordinator::transaction::{
-    AddPartitions, EndTransaction, InitializeProducer, Partitions, Producer, TransactionReply,
-    TransactionRequest, TransactionalId,
+    AddPartitions, EndTransaction, InitializeProducer, ProducerIdAndEpoch, TransactionPartitions,
+    TransactionReply, TransactionRequest, TransactionalId,
 };
 use protocol::batch::{TransactionEnd, TransactionVersion};
 use protocol::{CONSUMER_OFFSETS, ErrorCode, ProducerId, TopicName};
 use security::acl::Operation;
 
-use super::Service;
-use super::access::Grant;
+use super::ClientService;
+use super::access::AuthorizationGrant;
 use crate::coordinators::transactions_served;
 
-impl Service {
+impl ClientService {
     /// Allocates a new producer id. The caller needs Write on some topic, or `IdempotentWrite` on the cluster.
     pub(crate) async fn fresh_producer_id(&self) -> Result<ProducerId, ErrorCode> {
         let grant = if self.may_with_some_topic(Operation::Write) {
-            Grant::FREE
+            AuthorizationGrant::FREE
         } else {
             self.authorize_cluster(Operation::IdempotentWrite)?
         };
         self.next_producer_id(grant).await
     }
 
-    async fn next_producer_id(&self, grant: Grant) -> Result<ProducerId, ErrorCode> {
+    async fn next_producer_id(&self, grant: AuthorizationGrant) -> Result<ProducerId, ErrorCode> {
         self.broker(grant).producer_ids.next().await
     }
 
@@ -39,8 +39,8 @@ impl Service {
         &self,
         transactional_id: TransactionalId,
         timeout_ms: i32,
-        current: Option<Producer>,
-    ) -> Result<Producer, ErrorCode> {
+        current: Option<ProducerIdAndEpoch>,
+    ) -> Result<ProducerIdAndEpoch, ErrorCode> {
         let id = transactional_id.clone();
         let grant = self.authorize_transactional_id(Operation::Write, id.as_str())?;
         let initialize = TransactionRequest::Initialize(InitializeProducer {
@@ -56,8 +56,8 @@ impl Service {
     pub(crate) async fn add_to_transaction(
         &self,
         transactional_id: TransactionalId,
-        producer: Producer,
-        partitions: Partitions,
+        producer: ProducerIdAndEpoch,
+        partitions: TransactionPartitions,
     ) -> Result<(), ErrorCode> {
         let id = transactional_id.clone();
         let add = TransactionRequest::Add(AddPartitions {
@@ -74,7 +74,7 @@ impl Service {
     pub(crate) async fn add_group_to_transaction(
         &self,
         transactional_id: TransactionalId,
-        producer: Producer,
+        producer: ProducerIdAndEpoch,
         group: &str,
     ) -> Result<(), ErrorCode> {
         self.authorize_transactional_id(Operation::Write, transactional_id.as_str())?;
@@ -89,7 +89,7 @@ impl Service {
         let home = placement::home_of(&image, CONSUMER_OFFSETS, group);
         let home = home.ok_or(ErrorCode::CoordinatorNotAvailable)?;
         let topic = TopicName::new(CONSUMER_OFFSETS).expect("a topic's name");
-        let partitions = Partitions::from_iter([(topic, home)]);
+        let partitions = TransactionPartitions::from_iter([(topic, home)]);
         self.add_to_transaction(transactional_id, producer, partitions)
             .await
     }
@@ -98,10 +98,10 @@ impl Service {
     pub(crate) async fn end_transaction(
         &self,
         transactional_id: TransactionalId,
-        producer: Producer,
+        producer: ProducerIdAndEpoch,
         end: TransactionEnd,
         version: TransactionVersion,
-    ) -> Result<Producer, ErrorCode> {
+    ) -> Result<ProducerIdAndEpoch, ErrorCode> {
         let grant = self.authorize_transactional_id(Operation::Write, transactional_id.as_str())?;
         let fresh_producer_id = if version == TransactionVersion::V2 && producer.is_spent() {
             self.next_producer_id(grant).await.ok()
@@ -123,11 +123,14 @@ impl Service {
         &self,
         id: &TransactionalId,
         request: TransactionRequest,
-    ) -> Result<Producer, ErrorCode> {
+    ) -> Result<ProducerIdAndEpoch, ErrorCode> {
         match self.transaction(id, request).await? {
             TransactionReply::Producer(producer) => Ok(producer),
             other => {
-                tracing::error!(?other, "the transaction coordinator answered another request");
+                tracing::error!(
+                    ?other,
+                    "the transaction coordinator returned an unexpected response type"
+                );
                 Err(ErrorCode::UnknownServerError)
             }
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use coordinator::group::{GroupReply, GroupRequest};
 use coordinator::runtime::{TransactionWriter, placement};
-use coordinator::transaction::{Partitions, Producer};
+use coordinator::transaction::{ProducerIdAndEpoch, TransactionPartitions};
 use kafka_protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
@@ -13,16 +13,16 @@ use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use metadata::configs::verifies_partitions;
 use protocol::batch::TransactionVersion;
 use protocol::{CONSUMER_OFFSETS, ErrorCode, ProducerEpoch, ProducerId, TopicPartition};
-use replication::{PartitionAppendError, Permit, TransactionVerification};
+use replication::{PartitionAppendError, TransactionPermit, TransactionVerification};
 use security::acl::Operation;
 
 use crate::coordinators::transactions_served;
-use crate::relay::{JoinTransaction, join};
-use crate::service::access::Grant;
+use crate::relay::{AddOrVerifyPartitions, join};
+use crate::service::access::AuthorizationGrant;
 use crate::service::groups::exists;
-use crate::service::{Service, mismatch};
+use crate::service::{ClientService, mismatch};
 
-impl Service {
+impl ClientService {
     /// Commits offsets that take effect when the producer's transaction commits. The response lists every topic and
     /// partition in request order.
     pub(crate) async fn commit_offsets_in_transaction(
@@ -74,7 +74,7 @@ impl Service {
     /// Verifies that the group's partition is in the transaction, or adds it.
     async fn writer_for(
         &self,
-        grant: Grant,
+        grant: AuthorizationGrant,
         version: TransactionVersion,
         request: &TxnOffsetCommitRequest,
     ) -> Result<TransactionWriter, ErrorCode> {
@@ -88,7 +88,7 @@ impl Service {
         let home = home.ok_or(ErrorCode::NotCoordinator)?;
         let replica = broker.replicas.partition(TopicPartition::new(topic.id, home));
         let replica = replica.map_err(|_elsewhere| ErrorCode::NotCoordinator)?;
-        let producer = Producer {
+        let producer = ProducerIdAndEpoch {
             id: ProducerId(request.producer_id.0),
             epoch: ProducerEpoch(request.producer_epoch),
         };
@@ -96,21 +96,21 @@ impl Service {
         let nobody_asks =
             version == TransactionVersion::V1 && !verifies_partitions(&image, &broker.config.node_defaults);
         let permit = match joining.map_err(code_for_group)? {
-            TransactionVerification::Open => Permit::Inside,
-            TransactionVerification::Ask(_) if nobody_asks => Permit::Unverified,
+            TransactionVerification::Open => TransactionPermit::Inside,
+            TransactionVerification::Ask(_) if nobody_asks => TransactionPermit::Unverified,
             TransactionVerification::Ask(guard) => {
-                let asked = JoinTransaction {
+                let requested = AddOrVerifyPartitions {
                     transactional_id: request.transactional_id.as_str().into(),
                     producer,
-                    partitions: Partitions::from_iter([(topic.name.clone(), home)]),
+                    partitions: TransactionPartitions::from_iter([(topic.name.clone(), home)]),
                     topic_ids: [topic.id].into(),
                     version,
                 };
-                let missing = join(broker, asked).await.map_err(from_coordinator)?;
+                let missing = join(broker, requested).await.map_err(from_coordinator)?;
                 if !missing.is_empty() {
                     return Err(ErrorCode::TransactionAbortable);
                 }
-                Permit::Begin(guard)
+                TransactionPermit::Begin(guard)
             }
         };
         Ok(TransactionWriter {
@@ -126,8 +126,8 @@ impl Service {
         api_version: i16,
         body: TxnOffsetCommitRequest,
     ) -> Result<TxnOffsetCommitResponse, ErrorCode> {
-        let asked = GroupRequest::CommitInTransaction { body, writer };
-        match self.ask_group(api_version, asked).await {
+        let requested = GroupRequest::CommitInTransaction { body, writer };
+        match self.ask_group(api_version, requested).await {
             GroupReply::CommitInTransaction(decided) => Ok(decided),
             other => Err(mismatch(&other)),
         }

@@ -5,10 +5,10 @@ use protocol::{ErrorCode, PartitionIndex, ProducerId, TopicName, TopicPartition}
 use replication::{ProducerEntry, RoleError};
 use security::acl::Operation;
 
-use crate::service::Service;
-use crate::service::access::Grant;
+use crate::service::ClientService;
+use crate::service::access::AuthorizationGrant;
 
-impl Service {
+impl ClientService {
     /// Describes a transactional id, if this broker coordinates it.
     pub(crate) async fn describe_transaction(
         &self,
@@ -32,7 +32,11 @@ impl Service {
         filter: ListFilter,
     ) -> Result<Vec<ListedTransaction>, ErrorCode> {
         // Ids that the caller may not describe are omitted.
-        let mut listed = self.broker(Grant::FREE).transactions.list(filter).await?;
+        let mut listed = self
+            .broker(AuthorizationGrant::FREE)
+            .transactions
+            .list(filter)
+            .await?;
         let view = self.view();
         listed.retain(|listed| {
             view.may_with_transactional_id(listed.transactional_id.as_str(), Operation::Describe)

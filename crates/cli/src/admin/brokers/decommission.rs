@@ -9,7 +9,7 @@ use protocol::grpc::v1::{
     DescribeBrokerRequest, ListBrokersRequest, ShutdownBrokerRequest,
 };
 
-use super::{Admin, answer, check};
+use super::{AuthenticatedAdminClient, check, response_of};
 use crate::admin::balance::{stuck_lines, stuck_replicas};
 use crate::printable::print_line;
 
@@ -17,18 +17,22 @@ use crate::printable::print_line;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Starts draining the broker if the other brokers have room for its replicas.
-pub(super) async fn drain(client: &mut Admin, id: i32) -> anyhow::Result<()> {
+pub(super) async fn drain(client: &mut AuthenticatedAdminClient, id: i32) -> anyhow::Result<()> {
     check_room(client, id).await?;
     let request = AdminDrainBrokerRequest {
         broker_id: id,
         resume: false,
     };
-    check(answer(client.admin_drain_broker(request).await)?.error.as_ref())
+    check(
+        response_of(client.admin_drain_broker(request).await)?
+            .error
+            .as_ref(),
+    )
 }
 
 /// Fails if the replicas would fill the other brokers' disks. A broker that does not respond counts as full.
-async fn check_room(client: &mut Admin, id: i32) -> anyhow::Result<()> {
-    let brokers = answer(client.list_brokers(ListBrokersRequest {}).await)?.brokers;
+async fn check_room(client: &mut AuthenticatedAdminClient, id: i32) -> anyhow::Result<()> {
+    let brokers = response_of(client.list_brokers(ListBrokersRequest {}).await)?.brokers;
     let (mut to_move, mut free) = (0, 0);
     for broker in brokers {
         let request = DescribeBrokerRequest {
@@ -49,15 +53,16 @@ async fn check_room(client: &mut Admin, id: i32) -> anyhow::Result<()> {
     }
     ensure!(
         to_move <= free,
-        "broker {id} holds {to_move} bytes, and the others have {free} free: add a broker or a disk first"
+        "broker {id} holds {to_move} bytes, but the other brokers have only {free} bytes free; add a broker or a \
+         disk first"
     );
     Ok(())
 }
 
-pub(super) async fn decommission(mut client: Admin, id: i32) -> anyhow::Result<ExitCode> {
+pub(super) async fn decommission(mut client: AuthenticatedAdminClient, id: i32) -> anyhow::Result<ExitCode> {
     let broker = find(&mut client, id).await?;
     let broker = broker.with_context(|| format!("no broker {id} is registered"))?;
-    let quorum = answer(client.admin_describe_quorum(AdminDescribeQuorumRequest {}).await)?;
+    let quorum = response_of(client.admin_describe_quorum(AdminDescribeQuorumRequest {}).await)?;
     let is_voter = quorum.voters.iter().any(|voter| voter.node_id == id);
     ensure!(
         !is_voter || broker.fenced,
@@ -86,7 +91,7 @@ pub(super) async fn decommission(mut client: Admin, id: i32) -> anyhow::Result<E
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     if find(&mut client, id).await?.is_some_and(|broker| !broker.fenced) {
-        answer(
+        response_of(
             client
                 .shutdown_broker(ShutdownBrokerRequest { broker_id: id })
                 .await,
@@ -98,7 +103,7 @@ pub(super) async fn decommission(mut client: Admin, id: i32) -> anyhow::Result<E
     }
     let request = AdminUnregisterBrokerRequest { broker_id: id };
     check(
-        answer(client.admin_unregister_broker(request).await)?
+        response_of(client.admin_unregister_broker(request).await)?
             .error
             .as_ref(),
     )?;
@@ -111,7 +116,7 @@ pub(super) async fn decommission(mut client: Admin, id: i32) -> anyhow::Result<E
     Ok(ExitCode::SUCCESS)
 }
 
-async fn find(client: &mut Admin, id: i32) -> anyhow::Result<Option<BrokerNode>> {
-    let listed = answer(client.list_brokers(ListBrokersRequest {}).await)?;
+async fn find(client: &mut AuthenticatedAdminClient, id: i32) -> anyhow::Result<Option<BrokerNode>> {
+    let listed = response_of(client.list_brokers(ListBrokersRequest {}).await)?;
     Ok(listed.brokers.into_iter().find(|broker| broker.broker_id == id))
 }

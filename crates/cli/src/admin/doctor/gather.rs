@@ -11,26 +11,28 @@ use protocol::grpc::v1::{
     DiagnoseBrokerRequest, ListBrokersRequest,
 };
 
-use super::observation::{ClockOffset, Cluster, Contact, Observation, Outcome};
+use super::observation::{ClockOffset, ClusterObservation, DoctorObservation, ProbeOutcome, ProbedAddress};
 use crate::admin::bootstrap::{CallError, call, connect};
-use crate::admin::{Admin, ClientConfig};
+use crate::admin::{AuthenticatedAdminClient, ClientConfig};
 
 /// A connection attempt, and the connection if it succeeded.
-struct Attempt {
-    contact: Contact,
-    client: Option<Admin>,
+struct ConnectionAttempt {
+    contact: ProbedAddress,
+    client: Option<AuthenticatedAdminClient>,
 }
 
-pub(super) async fn gather(config: &ClientConfig, addresses: &[String]) -> Observation {
+pub(super) async fn gather(config: &ClientConfig, addresses: &[String]) -> DoctorObservation {
     let attempts = join_all(addresses.iter().map(|address| attempt(config, address))).await;
     let usable = attempts
         .iter()
-        .filter_map(|Attempt { contact, client }| Some((rank(contact)?, contact, client.as_ref()?)));
+        .filter_map(|ConnectionAttempt { contact, client }| {
+            Some((rank(contact)?, contact, client.as_ref()?))
+        });
     let cluster = match usable.min_by_key(|(rank, ..)| *rank) {
         Some((_, entry, client)) => Some(cluster(config, entry, client, &attempts).await),
         None => None,
     };
-    Observation {
+    DoctorObservation {
         security: config.security,
         bootstrap: attempts.into_iter().map(|attempt| attempt.contact).collect(),
         cluster,
@@ -38,30 +40,30 @@ pub(super) async fn gather(config: &ClientConfig, addresses: &[String]) -> Obser
 }
 
 /// Ranks a bootstrap server by how much it can report about its cluster. Lower is better; `None` means nothing.
-fn rank(contact: &Contact) -> Option<u8> {
+fn rank(contact: &ProbedAddress) -> Option<u8> {
     match contact.outcome {
-        Outcome::Answered(ref listener, _) if contact.cluster_id().is_some() => {
+        ProbeOutcome::Answered(ref listener, _) if contact.cluster_id().is_some() => {
             Some(u8::from(listener.stale_metadata))
         }
-        Outcome::Answered(..) => Some(2),
-        Outcome::Failed(CallError::Unimplemented) => Some(3),
-        Outcome::Failed(_) | Outcome::Unreachable(_) => None,
+        ProbeOutcome::Answered(..) => Some(2),
+        ProbeOutcome::Failed(CallError::Unimplemented) => Some(3),
+        ProbeOutcome::Failed(_) | ProbeOutcome::Unreachable(_) => None,
     }
 }
 
-async fn attempt(config: &ClientConfig, address: &str) -> Attempt {
+async fn attempt(config: &ClientConfig, address: &str) -> ConnectionAttempt {
     let (outcome, client) = match connect(config, address).await {
         Ok(mut client) => (describe_listener(&mut client).await, Some(client)),
-        Err(failure) => (Outcome::Unreachable(failure), None),
+        Err(failure) => (ProbeOutcome::Unreachable(failure), None),
     };
     let address = address.to_owned();
-    Attempt {
-        contact: Contact { address, outcome },
+    ConnectionAttempt {
+        contact: ProbedAddress { address, outcome },
         client,
     }
 }
 
-async fn describe_listener(client: &mut Admin) -> Outcome {
+async fn describe_listener(client: &mut AuthenticatedAdminClient) -> ProbeOutcome {
     let sent_ms = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default()
@@ -71,13 +73,18 @@ async fn describe_listener(client: &mut Admin) -> Outcome {
         Ok(listener) => {
             let error_ms = sent.elapsed().as_millis() as i64 / 2;
             let ahead_ms = listener.clock_ms.saturating_sub(sent_ms + error_ms);
-            Outcome::Answered(listener, ClockOffset { ahead_ms, error_ms })
+            ProbeOutcome::Answered(listener, ClockOffset { ahead_ms, error_ms })
         }
-        Err(error) => Outcome::Failed(error),
+        Err(error) => ProbeOutcome::Failed(error),
     }
 }
 
-async fn cluster(config: &ClientConfig, entry: &Contact, client: &Admin, bootstrap: &[Attempt]) -> Cluster {
+async fn cluster(
+    config: &ClientConfig,
+    entry: &ProbedAddress,
+    client: &AuthenticatedAdminClient,
+    bootstrap: &[ConnectionAttempt],
+) -> ClusterObservation {
     let brokers = call(client.clone().list_brokers(ListBrokersRequest {}))
         .await
         .map(|listed| listed.brokers);
@@ -92,7 +99,7 @@ async fn cluster(config: &ClientConfig, entry: &Contact, client: &Admin, bootstr
 
     // Query a broker directly if possible, since the internal ports may be broken. Otherwise forward the request over
     // the internal ports, since its client port may be broken.
-    let direct: BTreeMap<BrokerId, &Admin> = advertised
+    let direct: BTreeMap<BrokerId, &AuthenticatedAdminClient> = advertised
         .iter()
         .filter_map(|(_, attempt)| attempt.as_ref())
         .chain(bootstrap)
@@ -119,7 +126,7 @@ async fn cluster(config: &ClientConfig, entry: &Contact, client: &Admin, bootstr
     let contacts = advertised
         .into_iter()
         .map(|(id, attempt)| (id, attempt.map(|attempt| attempt.contact)));
-    Cluster {
+    ClusterObservation {
         entry: entry.clone(),
         advertised: contacts.collect(),
         brokers,
@@ -129,7 +136,7 @@ async fn cluster(config: &ClientConfig, entry: &Contact, client: &Admin, bootstr
     }
 }
 
-fn advertised_addresses(entry: &Contact, registered: &[BrokerNode]) -> Vec<(BrokerId, Option<String>)> {
+fn advertised_addresses(entry: &ProbedAddress, registered: &[BrokerNode]) -> Vec<(BrokerId, Option<String>)> {
     if let Some(listener) = entry.listener() {
         let brokers = listener.brokers.iter();
         return brokers

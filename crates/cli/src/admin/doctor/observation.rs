@@ -12,22 +12,22 @@ use crate::admin::bootstrap::CallError;
 use crate::admin::client_config::ClientSecurity;
 
 #[derive(Clone, Debug)]
-pub(super) struct Observation {
+pub(super) struct DoctorObservation {
     pub(super) security: ClientSecurity,
-    pub(super) bootstrap: Vec<Contact>,
+    pub(super) bootstrap: Vec<ProbedAddress>,
     /// `None` if no bootstrap server accepted this client.
-    pub(super) cluster: Option<Cluster>,
+    pub(super) cluster: Option<ClusterObservation>,
 }
 
 /// An address that this machine has tried.
 #[derive(Clone, Debug)]
-pub(super) struct Contact {
+pub(super) struct ProbedAddress {
     pub(super) address: String,
-    pub(super) outcome: Outcome,
+    pub(super) outcome: ProbeOutcome,
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Outcome {
+pub(super) enum ProbeOutcome {
     Unreachable(ConnectFailure),
     Failed(CallError),
     /// The broker responded. Includes its clock's offset from this machine's.
@@ -42,11 +42,11 @@ pub(super) struct ClockOffset {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Cluster {
+pub(super) struct ClusterObservation {
     /// The bootstrap server that was asked about the cluster.
-    pub(super) entry: Contact,
+    pub(super) entry: ProbedAddress,
     /// Each broker's advertised address. `None` if the broker lacks the listener.
-    pub(super) advertised: BTreeMap<BrokerId, Option<Contact>>,
+    pub(super) advertised: BTreeMap<BrokerId, Option<ProbedAddress>>,
     pub(super) brokers: Result<Vec<BrokerNode>, CallError>,
     pub(super) health: Result<DescribeHealthResponse, CallError>,
     /// Moves of replicas that cannot start or finish.
@@ -54,11 +54,11 @@ pub(super) struct Cluster {
     pub(super) diagnoses: BTreeMap<BrokerId, Result<DiagnoseBrokerResponse, CallError>>,
 }
 
-impl Contact {
+impl ProbedAddress {
     pub(super) fn listener(&self) -> Option<&DescribeListenerResponse> {
         match &self.outcome {
-            Outcome::Answered(listener, _) => Some(listener),
-            Outcome::Unreachable(_) | Outcome::Failed(_) => None,
+            ProbeOutcome::Answered(listener, _) => Some(listener),
+            ProbeOutcome::Unreachable(_) | ProbeOutcome::Failed(_) => None,
         }
     }
 
@@ -79,7 +79,7 @@ impl Contact {
     }
 }
 
-impl Cluster {
+impl ClusterObservation {
     /// The diagnoses that were received.
     pub(super) fn diagnosed(&self) -> impl Iterator<Item = (BrokerId, &DiagnoseBrokerResponse)> {
         self.diagnoses

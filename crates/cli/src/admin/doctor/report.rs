@@ -9,7 +9,7 @@ use crate::printable::printable;
 
 /// The kinds of problems, with causes ordered before their effects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Check {
+pub(super) enum CheckKind {
     Bootstrap,
     Dns,
     Protocol,
@@ -29,7 +29,7 @@ pub(super) enum Check {
     Balance,
 }
 
-impl Check {
+impl CheckKind {
     const fn name(self) -> &'static str {
         match self {
             Self::Bootstrap => "bootstrap",
@@ -53,7 +53,7 @@ impl Check {
     }
 }
 
-impl Serialize for Check {
+impl Serialize for CheckKind {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(self.name())
     }
@@ -61,7 +61,7 @@ impl Serialize for Check {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Level {
+pub(super) enum FindingSeverity {
     /// Client requests are failing.
     Critical,
     /// Client requests are not failing yet.
@@ -73,8 +73,8 @@ pub(super) enum Level {
 /// One problem.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Finding {
-    pub(super) level: Level,
-    pub(super) check: Check,
+    pub(super) level: FindingSeverity,
+    pub(super) check: CheckKind,
     /// The affected resource. With `check`, it identifies the problem across observations while its numbers change.
     pub(super) subject: String,
     pub(super) problem: String,
@@ -83,39 +83,39 @@ pub(super) struct Finding {
 
 /// Something that could not be checked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(super) struct Unchecked {
+pub(super) struct SkippedCheck {
     pub(super) subject: String,
     pub(super) reason: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Verdict {
+pub(super) enum HealthVerdict {
     Healthy = 0,
     Unhealthy = 1,
     Unknown = 2,
 }
 
-impl From<Verdict> for ExitCode {
-    fn from(verdict: Verdict) -> Self {
+impl From<HealthVerdict> for ExitCode {
+    fn from(verdict: HealthVerdict) -> Self {
         Self::from(verdict as u8)
     }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Report {
+pub(super) struct DoctorReport {
     pub(super) findings: Vec<Finding>,
-    pub(super) unchecked: Vec<Unchecked>,
+    pub(super) unchecked: Vec<SkippedCheck>,
     pub(super) notes: Vec<Finding>,
 }
 
-impl Report {
+impl DoctorReport {
     pub(super) fn add(&mut self, finding: Finding) {
         self.findings.push(finding);
     }
 
     pub(super) fn skip(&mut self, subject: impl ToString, reason: impl ToString) {
-        self.unchecked.push(Unchecked {
+        self.unchecked.push(SkippedCheck {
             subject: subject.to_string(),
             reason: reason.to_string(),
         });
@@ -138,13 +138,13 @@ impl Report {
         self
     }
 
-    pub(super) fn verdict(&self) -> Verdict {
+    pub(super) fn verdict(&self) -> HealthVerdict {
         if !self.findings.is_empty() {
-            Verdict::Unhealthy
+            HealthVerdict::Unhealthy
         } else if self.unchecked.is_empty() {
-            Verdict::Healthy
+            HealthVerdict::Healthy
         } else {
-            Verdict::Unknown
+            HealthVerdict::Unknown
         }
     }
 
@@ -153,13 +153,13 @@ impl Report {
     }
 }
 
-impl fmt::Display for Report {
+impl fmt::Display for DoctorReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for finding in self.findings.iter().chain(&self.notes) {
             let level = match finding.level {
-                Level::Critical => "critical",
-                Level::Warning => "warning",
-                Level::Note => "note",
+                FindingSeverity::Critical => "critical",
+                FindingSeverity::Warning => "warning",
+                FindingSeverity::Note => "note",
             };
             writeln!(
                 f,
@@ -169,7 +169,7 @@ impl fmt::Display for Report {
             )?;
             writeln!(f, "  {}\n", printable(&finding.next_step))?;
         }
-        for Unchecked { subject, reason } in &self.unchecked {
+        for SkippedCheck { subject, reason } in &self.unchecked {
             writeln!(
                 f,
                 "Could not be checked: {}: {}.",
@@ -178,10 +178,10 @@ impl fmt::Display for Report {
             )?;
         }
         match (self.verdict(), self.findings.len()) {
-            (Verdict::Healthy, _) => write!(f, "No problems found."),
-            (Verdict::Unknown, _) => write!(f, "No problems found in what could be checked."),
-            (Verdict::Unhealthy, 1) => write!(f, "1 problem found."),
-            (Verdict::Unhealthy, count) => write!(f, "{count} problems found."),
+            (HealthVerdict::Healthy, _) => write!(f, "No problems found."),
+            (HealthVerdict::Unknown, _) => write!(f, "No problems found in what could be checked."),
+            (HealthVerdict::Unhealthy, 1) => write!(f, "1 problem found."),
+            (HealthVerdict::Unhealthy, count) => write!(f, "{count} problems found."),
         }
     }
 }
@@ -190,11 +190,11 @@ impl fmt::Display for Report {
 mod tests {
     use super::*;
 
-    fn report(subject: &str, problem: &str) -> Report {
-        let mut report = Report::default();
+    fn report(subject: &str, problem: &str) -> DoctorReport {
+        let mut report = DoctorReport::default();
         report.add(Finding {
-            level: Level::Warning,
-            check: Check::Clock,
+            level: FindingSeverity::Warning,
+            check: CheckKind::Clock,
             subject: subject.to_owned(),
             problem: problem.to_owned(),
             next_step: "Set it.".to_owned(),
@@ -207,9 +207,12 @@ mod tests {
         let first = report("broker 1", "95 s ahead.");
         let again = report("broker 1", "96 s ahead.");
         assert_eq!(again.clone().confirmed_by(&first), again);
-        assert_eq!(Report::default().confirmed_by(&first).verdict(), Verdict::Healthy);
+        assert_eq!(
+            DoctorReport::default().confirmed_by(&first).verdict(),
+            HealthVerdict::Healthy
+        );
         let another = report("broker 2", "95 s ahead.").confirmed_by(&first);
-        assert_eq!(another.verdict(), Verdict::Unknown);
+        assert_eq!(another.verdict(), HealthVerdict::Unknown);
         assert!(another.unchecked[0].reason.ends_with("95 s ahead"));
     }
 

@@ -11,7 +11,10 @@ use protocol::grpc::v1::{
 };
 use serde_json::Value;
 
-use super::{Admin, Format, Target, answer, assigned, failure, incomplete, or_none, output::Rows};
+use super::{
+    AuthenticatedAdminClient, ConnectionArgs, OutputFormat, assigned, failure, incomplete, or_none,
+    output::OutputTable, response_of,
+};
 use crate::printable::eprint_line;
 
 /// The number of groups described concurrently. Each request takes seconds while a partition has no leader.
@@ -19,15 +22,15 @@ const MAX_CONCURRENT_REQUESTS: usize = 32;
 
 /// Arguments of `ottla groups`.
 #[derive(Debug, clap::Args)]
-pub struct Groups {
+pub struct GroupsArgs {
     #[command(subcommand)]
-    action: Action,
+    action: GroupsCommand,
     #[command(flatten)]
-    target: Target,
+    target: ConnectionArgs,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Action {
+enum GroupsCommand {
     /// List all consumer groups in the cluster.
     #[command(after_help = "Example:\n  ottla groups list --state Stable")]
     List {
@@ -56,7 +59,7 @@ enum Action {
     #[command(
         after_help = "Example:\n  ottla groups reset-offsets billing --topic orders --to-earliest --execute"
     )]
-    ResetOffsets(reset::ResetOffsets),
+    ResetOffsets(reset::ResetOffsetsArgs),
     /// Delete empty groups and their committed offsets.
     #[command(after_help = "Example:\n  ottla groups delete billing")]
     Delete {
@@ -66,14 +69,14 @@ enum Action {
     },
 }
 
-impl Groups {
+impl GroupsArgs {
     /// Runs the command and returns its exit code.
     pub fn run(self) -> anyhow::Result<ExitCode> {
         let format = self.target.output;
         match self.action {
-            Action::List { states, types } => self.target.run(async |mut client| {
-                let reply = answer(client.list_groups(ListGroupsRequest { states, types }).await)?;
-                let mut rows = Rows::new(["group", "type", "state", "protocol type", "coordinator"]);
+            GroupsCommand::List { states, types } => self.target.run(async |mut client| {
+                let reply = response_of(client.list_groups(ListGroupsRequest { states, types }).await)?;
+                let mut rows = OutputTable::new(["group", "type", "state", "protocol type", "coordinator"]);
                 for group in reply.groups {
                     rows.push([
                         group.group_id.into(),
@@ -86,20 +89,20 @@ impl Groups {
                 rows.print(format);
                 Ok(incomplete(&reply.unavailable))
             }),
-            Action::Describe { groups } => self.target.run(async |client| {
-                let (found, code) = describe(&client, groups, Missing::Fails).await?;
+            GroupsCommand::Describe { groups } => self.target.run(async |client| {
+                let (found, code) = describe(&client, groups, MissingGroupPolicy::Fails).await?;
                 print_members(found, format);
                 Ok(code)
             }),
-            Action::Lag { groups } => self.target.run(async |mut client| {
+            GroupsCommand::Lag { groups } => self.target.run(async |mut client| {
                 let mut code = ExitCode::SUCCESS;
                 let (names, missing) = if groups.is_empty() {
-                    let listed = answer(client.list_groups(ListGroupsRequest::default()).await)?;
+                    let listed = response_of(client.list_groups(ListGroupsRequest::default()).await)?;
                     code = incomplete(&listed.unavailable);
                     let names = listed.groups.into_iter().map(|group| group.group_id);
-                    (names.collect(), Missing::IsGone)
+                    (names.collect(), MissingGroupPolicy::IsGone)
                 } else {
-                    (groups, Missing::Fails)
+                    (groups, MissingGroupPolicy::Fails)
                 };
                 let (found, described) = describe(&client, names, missing).await?;
                 print_lag(found, format);
@@ -109,15 +112,15 @@ impl Groups {
                     described
                 })
             }),
-            Action::ResetOffsets(reset) => {
+            GroupsCommand::ResetOffsets(reset) => {
                 let request = reset.request()?;
                 self.target
                     .run(async |mut client| reset::run(&mut client, request, format).await)
             }
-            Action::Delete { groups } => self.target.run(async |mut client| {
+            GroupsCommand::Delete { groups } => self.target.run(async |mut client| {
                 let request = AdminDeleteGroupsRequest { group_ids: groups };
-                let reply = answer(client.admin_delete_groups(request).await)?;
-                let mut rows = Rows::new(["group"]);
+                let reply = response_of(client.admin_delete_groups(request).await)?;
+                let mut rows = OutputTable::new(["group"]);
                 let mut code = ExitCode::SUCCESS;
                 for group in reply.groups {
                     if let Some(sentence) = failure(group.error.as_ref()) {
@@ -136,7 +139,7 @@ impl Groups {
 
 /// How to handle a group that does not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Missing {
+enum MissingGroupPolicy {
     /// The user named the group, so this is an error.
     Fails,
     /// The group was just listed and has since been deleted.
@@ -145,14 +148,14 @@ enum Missing {
 
 /// Describes each group. Failures go to standard error and set the exit code.
 async fn describe(
-    client: &Admin,
+    client: &AuthenticatedAdminClient,
     groups: Vec<String>,
-    missing: Missing,
+    missing: MissingGroupPolicy,
 ) -> anyhow::Result<(Vec<DescribeGroupResponse>, ExitCode)> {
     let mut found = Vec::with_capacity(groups.len());
     let mut code = ExitCode::SUCCESS;
     for some in groups.chunks(MAX_CONCURRENT_REQUESTS) {
-        let asked: Vec<_> = some
+        let requested: Vec<_> = some
             .iter()
             .map(|group_id| {
                 let mut client = client.clone();
@@ -162,10 +165,10 @@ async fn describe(
                 tokio::spawn(async move { client.describe_group(request).await })
             })
             .collect();
-        for (group_id, reply) in some.iter().zip(asked) {
-            let reply = answer(reply.await?)?;
+        for (group_id, reply) in some.iter().zip(requested) {
+            let reply = response_of(reply.await?)?;
             let is_gone = reply.error.as_ref().is_some_and(is_not_found);
-            if is_gone && missing == Missing::IsGone {
+            if is_gone && missing == MissingGroupPolicy::IsGone {
                 continue;
             }
             if let Some(sentence) = failure(reply.error.as_ref()) {
@@ -183,8 +186,8 @@ fn is_not_found(error: &KafkaError) -> bool {
     error.code == i32::from(ErrorCode::GroupIdNotFound.code())
 }
 
-fn print_members(groups: Vec<DescribeGroupResponse>, format: Format) {
-    let mut rows = Rows::new([
+fn print_members(groups: Vec<DescribeGroupResponse>, format: OutputFormat) {
+    let mut rows = OutputTable::new([
         "group",
         "type",
         "state",
@@ -241,8 +244,8 @@ fn of_member(member: &GroupMember) -> [Value; 7] {
     ]
 }
 
-fn print_lag(groups: Vec<DescribeGroupResponse>, format: Format) {
-    let mut rows = Rows::new([
+fn print_lag(groups: Vec<DescribeGroupResponse>, format: OutputFormat) {
+    let mut rows = OutputTable::new([
         "group",
         "topic",
         "partition",

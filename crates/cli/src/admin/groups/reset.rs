@@ -6,14 +6,14 @@ use anyhow::Context;
 use protocol::grpc::v1::reset_group_offsets_request::To;
 use protocol::grpc::v1::{AssignedTopic, EarliestOffset, LatestOffset, ResetGroupOffsetsRequest};
 
-use super::{Format, answer, failure};
-use crate::admin::output::Rows;
-use crate::admin::{Admin, check, timestamp};
+use super::{OutputFormat, failure, response_of};
+use crate::admin::output::OutputTable;
+use crate::admin::{AuthenticatedAdminClient, check, timestamp};
 use crate::printable::eprint_line;
 
 /// Arguments of `ottla groups reset-offsets`.
 #[derive(Debug, clap::Args)]
-pub(super) struct ResetOffsets {
+pub(super) struct ResetOffsetsArgs {
     /// The group id. The group must have no members.
     group: String,
     /// Only this topic, as `topic` or `topic:0,1`. Default: all partitions with a committed offset.
@@ -56,7 +56,7 @@ struct ResetTarget {
     shift_by: Option<i64>,
 }
 
-impl ResetOffsets {
+impl ResetOffsetsArgs {
     pub(super) fn request(self) -> anyhow::Result<ResetGroupOffsetsRequest> {
         let to = self.to;
         let to = if to.to_earliest {
@@ -99,12 +99,12 @@ fn topic(text: &str) -> anyhow::Result<AssignedTopic> {
 }
 
 pub(super) async fn run(
-    client: &mut Admin,
+    client: &mut AuthenticatedAdminClient,
     request: ResetGroupOffsetsRequest,
-    format: Format,
+    format: OutputFormat,
 ) -> anyhow::Result<ExitCode> {
     let (group, executed) = (request.group_id.clone(), request.execute);
-    let reply = answer(client.reset_group_offsets(request).await);
+    let reply = response_of(client.reset_group_offsets(request).await);
     let reply = if executed {
         // Without a response, it is unknown whether the reset was applied.
         reply.context("the offsets may have been reset: check `ottla groups lag` before retrying")?
@@ -112,7 +112,7 @@ pub(super) async fn run(
         reply?
     };
     check(reply.error.as_ref())?;
-    let mut rows = Rows::new(["group", "topic", "partition", "before", "after"]);
+    let mut rows = OutputTable::new(["group", "topic", "partition", "before", "after"]);
     let mut code = ExitCode::SUCCESS;
     for offset in reply.offsets {
         if let Some(sentence) = failure(offset.error.as_ref()) {

@@ -7,14 +7,14 @@ use protocol::grpc::v1::PartitionTarget;
 use serde::Deserialize;
 
 #[derive(Debug, Deserialize)]
-struct Plan {
+struct ReassignmentPlan {
     #[serde(default = "first_version")]
     version: i32,
-    partitions: Vec<Entry>,
+    partitions: Vec<ReassignmentPlanEntry>,
 }
 
 #[derive(Debug, Deserialize)]
-struct Entry {
+struct ReassignmentPlanEntry {
     topic: String,
     partition: i32,
     replicas: Vec<i32>,
@@ -34,14 +34,14 @@ pub(super) fn read(path: &Path) -> anyhow::Result<Vec<PartitionTarget>> {
 }
 
 fn parse(text: &str) -> anyhow::Result<Vec<PartitionTarget>> {
-    let plan: Plan = serde_json::from_str(text.trim_start_matches('\u{feff}'))?;
+    let plan: ReassignmentPlan = serde_json::from_str(text.trim_start_matches('\u{feff}'))?;
     ensure!(
         plan.version == first_version(),
         "its version is {}; only version 1 is supported",
         plan.version
     );
     let targets = plan.partitions.into_iter().map(|entry| {
-        let Entry {
+        let ReassignmentPlanEntry {
             topic,
             partition,
             replicas,

@@ -10,12 +10,14 @@ use protocol::grpc::v1::{
     PartitionRecovery, ReplicaSize,
 };
 
-use super::super::{Admin, Format, answer, check, confirm, failure, output::Rows};
+use super::super::{
+    AuthenticatedAdminClient, OutputFormat, check, confirm, failure, output::OutputTable, response_of,
+};
 use crate::printable::{eprint_line, eprint_report};
 
 /// Arguments of `ottla partitions recover`.
 #[derive(Debug, clap::Args)]
-pub(super) struct Recover {
+pub(super) struct RecoverPartitionArgs {
     /// The topic. Without --partition, all of its leaderless partitions are recovered.
     #[arg(required_unless_present = "all")]
     topic: Option<String>,
@@ -55,8 +57,12 @@ struct LeaderlessPartition {
     substitute: Option<i32>,
 }
 
-impl Recover {
-    pub(super) async fn run(self, mut client: Admin, format: Format) -> anyhow::Result<ExitCode> {
+impl RecoverPartitionArgs {
+    pub(super) async fn run(
+        self,
+        mut client: AuthenticatedAdminClient,
+        format: OutputFormat,
+    ) -> anyhow::Result<ExitCode> {
         let cases = self.leaderless(&mut client).await?;
         if cases.is_empty() {
             eprint_line!("Every selected partition has a leader: there is nothing to recover.");
@@ -64,7 +70,7 @@ impl Recover {
         }
         let mut chosen = Vec::new();
         for case in &cases {
-            eprint_report(&case.tell());
+            eprint_report(&case.notify());
             chosen.extend(case.choice().map(|(leader, _)| PartitionRecovery {
                 topic: case.topic.clone(),
                 partition: case.description.partition,
@@ -81,15 +87,15 @@ impl Recover {
         let request = AdminRecoverPartitionsRequest {
             partitions: chosen.clone(),
         };
-        let results = answer(client.admin_recover_partitions(request).await)?.results;
-        let mut rows = Rows::new(["topic", "partition", "leader", "result"]);
+        let results = response_of(client.admin_recover_partitions(request).await)?.results;
+        let mut rows = OutputTable::new(["topic", "partition", "leader", "result"]);
         let mut code = ExitCode::SUCCESS;
-        for (wish, error) in chosen.into_iter().zip(results) {
+        for (requested_change, error) in chosen.into_iter().zip(results) {
             let result = failure(Some(&error)).inspect(|_| code = ExitCode::FAILURE);
             rows.push([
-                wish.topic.into(),
-                wish.partition.into(),
-                wish.leader.into(),
+                requested_change.topic.into(),
+                requested_change.partition.into(),
+                requested_change.leader.into(),
                 result.unwrap_or_else(|| "recovered".to_owned()).into(),
             ]);
         }
@@ -98,12 +104,15 @@ impl Recover {
     }
 
     /// The selected partitions that have no leader, with the state of their replicas.
-    async fn leaderless(&self, client: &mut Admin) -> anyhow::Result<Vec<LeaderlessPartition>> {
+    async fn leaderless(
+        &self,
+        client: &mut AuthenticatedAdminClient,
+    ) -> anyhow::Result<Vec<LeaderlessPartition>> {
         let request = DescribeTopicsRequest {
             names: self.topic.iter().cloned().collect(),
         };
         let mut cases = Vec::new();
-        for topic in answer(client.describe_topics(request).await)?.topics {
+        for topic in response_of(client.describe_topics(request).await)?.topics {
             check(topic.error.as_ref())?;
             if let Some(wanted) = self.partition {
                 let is_there = topic.partitions.iter().any(|found| found.partition == wanted);
@@ -122,8 +131,8 @@ impl Recover {
         }
         look_at_replicas(client, &mut cases).await;
         if cases.iter().any(|case| case.choice().is_none()) {
-            let brokers = answer(client.list_brokers(ListBrokersRequest {}).await)?.brokers;
-            let balance = answer(
+            let brokers = response_of(client.list_brokers(ListBrokersRequest {}).await)?.brokers;
+            let balance = response_of(
                 client
                     .admin_describe_balance(AdminDescribeBalanceRequest {})
                     .await,
@@ -159,17 +168,17 @@ fn choose_substitutes(cases: &mut [LeaderlessPartition], mut brokers: Vec<Broker
 }
 
 /// Asks each broker once for all its replicas.
-async fn look_at_replicas(client: &mut Admin, cases: &mut [LeaderlessPartition]) {
-    let mut asked: BTreeMap<i32, BTreeMap<String, Vec<i32>>> = BTreeMap::new();
+async fn look_at_replicas(client: &mut AuthenticatedAdminClient, cases: &mut [LeaderlessPartition]) {
+    let mut requested: BTreeMap<i32, BTreeMap<String, Vec<i32>>> = BTreeMap::new();
     for case in cases.iter() {
         for &broker in &case.description.replicas {
-            let topics = asked.entry(broker).or_default();
+            let topics = requested.entry(broker).or_default();
             let partitions = topics.entry(case.topic.clone()).or_default();
             partitions.push(case.description.partition);
         }
     }
     let mut told = BTreeMap::new();
-    for (broker_id, topics) in asked {
+    for (broker_id, topics) in requested {
         let topics = topics.into_iter();
         let request = DescribeBrokerRequest {
             broker_id,
@@ -209,7 +218,7 @@ fn found(told: &Result<Vec<ReplicaSize>, String>, topic: &str, partition: i32) -
             end,
         },
         Some(None) => ReplicaState::Silent(
-            "it runs an older release that does not report its log end offset".to_owned(),
+            "the broker runs an older release that does not report its log end offset".to_owned(),
         ),
         None => ReplicaState::Nothing,
     }
@@ -236,7 +245,7 @@ impl LeaderlessPartition {
     }
 
     /// Describes the replicas and the possible data loss.
-    fn tell(&self) -> String {
+    fn notify(&self) -> String {
         let choice = self.choice();
         let mut lines = vec![format!(
             "{}-{} has no leader:",
@@ -369,10 +378,10 @@ mod tests {
             .each_ref()
             .map(|case| case.choice().map(|(leader, _)| leader));
         assert_eq!(leaders, [Some(3), Some(4), None, None]);
-        assert!(cases[3].tell().contains("`ottla brokers unregister 1`"));
+        assert!(cases[3].notify().contains("`ottla brokers unregister 1`"));
         assert!(
             cases[0]
-                .tell()
+                .notify()
                 .contains("All records of the partition will be lost")
         );
     }
@@ -424,7 +433,7 @@ mod tests {
 
     #[test]
     fn a_person_reads_who_has_what_and_what_is_lost() {
-        let older = case(vec![(1, log(2, 9))]).tell();
+        let older = case(vec![(1, log(2, 9))]).notify();
         assert!(
             older.contains("its disk with every acknowledged record is missing"),
             "{older}"
@@ -436,7 +445,7 @@ mod tests {
             ),
             (2, log(3, 42)),
         ]);
-        let told = case.tell();
+        let told = case.notify();
         for part in [
             "broker 1: does not answer: refused; has every acknowledged record",
             "broker 2: offsets 0 to 41, the last of leader epoch 3; will lead",

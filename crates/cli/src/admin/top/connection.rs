@@ -6,35 +6,35 @@ use futures::future::select_ok;
 use protocol::grpc::v1::{DescribeListenerRequest, DescribeListenerResponse};
 
 use crate::admin::bootstrap::{CallError, call, connect};
-use crate::admin::{Admin, ClientConfig};
+use crate::admin::{AuthenticatedAdminClient, ClientConfig};
 
 #[derive(Clone)]
-pub(super) struct Connection {
+pub(super) struct BrokerConnection {
     pub(super) address: String,
-    pub(super) client: Admin,
+    pub(super) client: AuthenticatedAdminClient,
 }
 
 /// The brokers that can be asked.
-pub(super) struct Brokers {
+pub(super) struct BrokerCandidates {
     config: ClientConfig,
     /// Never empty.
     bootstrap: Vec<String>,
     /// The most recently received cluster id and addresses.
     listener: Option<DescribeListenerResponse>,
-    current: Option<Connection>,
+    current: Option<BrokerConnection>,
 }
 
 /// A connection that works, with its listener unless the broker is of an earlier release.
-type Verified = (Connection, Option<DescribeListenerResponse>);
+type VerifiedConnection = (BrokerConnection, Option<DescribeListenerResponse>);
 
 /// The head start of other brokers over one that has lost the controllers.
 const STALE_BROKER_DELAY: std::time::Duration = std::time::Duration::from_millis(500);
 
-fn is_stale((_, listener): &Verified) -> bool {
+fn is_stale((_, listener): &VerifiedConnection) -> bool {
     listener.as_ref().is_some_and(|listener| listener.stale_metadata)
 }
 
-impl Brokers {
+impl BrokerCandidates {
     pub(super) fn new(config: ClientConfig, bootstrap: Vec<String>) -> Self {
         Self {
             config,
@@ -45,7 +45,7 @@ impl Brokers {
     }
 
     /// The last connection if it still works, else one to whichever broker answers first.
-    pub(super) async fn connection(&mut self) -> Result<Connection, String> {
+    pub(super) async fn connection(&mut self) -> Result<BrokerConnection, String> {
         let kept = match self.current.take() {
             Some(current) => self.verify(current).await.ok().filter(|kept| !is_stale(kept)),
             None => None,
@@ -60,7 +60,7 @@ impl Brokers {
         Ok(self.current.insert(connection).clone())
     }
 
-    async fn connect_to_any(&self) -> Result<Verified, String> {
+    async fn connect_to_any(&self) -> Result<VerifiedConnection, String> {
         let brokers = self.listener.iter().flat_map(|listener| &listener.brokers);
         let advertised = brokers.filter_map(|broker| broker.address.as_ref());
         let addresses: BTreeSet<&String> = advertised.chain(&self.bootstrap).collect();
@@ -70,10 +70,10 @@ impl Brokers {
         select_ok(attempts).await.map(|(verified, _)| verified)
     }
 
-    async fn connect_to(&self, address: &str) -> Result<Verified, String> {
+    async fn connect_to(&self, address: &str) -> Result<VerifiedConnection, String> {
         let verified = match connect(&self.config, address).await {
             Ok(client) => {
-                self.verify(Connection {
+                self.verify(BrokerConnection {
                     address: address.to_owned(),
                     client,
                 })
@@ -87,7 +87,7 @@ impl Brokers {
         verified.map_err(|why| format!("cannot use {address}: {why}"))
     }
 
-    async fn verify(&self, mut connection: Connection) -> Result<Verified, String> {
+    async fn verify(&self, mut connection: BrokerConnection) -> Result<VerifiedConnection, String> {
         let listener = match call(connection.client.describe_listener(DescribeListenerRequest {})).await {
             Ok(listener) => listener,
             // If another broker has served this call before, skip one that cannot: it may still be starting.
@@ -95,9 +95,11 @@ impl Brokers {
             Err(error) => return Err(error.to_string()),
         };
         match &self.listener {
-            _ if listener.cluster_id.is_empty() => Err("it has not reached a controller yet".to_owned()),
+            _ if listener.cluster_id.is_empty() => {
+                Err("the broker has not reached a controller yet".to_owned())
+            }
             Some(known) if known.cluster_id != listener.cluster_id => {
-                Err("it belongs to another cluster".to_owned())
+                Err("the broker belongs to another cluster".to_owned())
             }
             _ => Ok((connection, Some(listener))),
         }

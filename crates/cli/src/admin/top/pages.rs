@@ -4,33 +4,33 @@ use protocol::BrokerId;
 use protocol::grpc::v1::{BrokerLogDirectory, BrokerNode, LagTrend, QuorumReplica};
 use ratatui::style::Color;
 
-use super::snapshot::Snapshot;
-use super::table::Column::{Figure, Name, Text};
-use super::table::{Cell, Table};
+use super::snapshot::ClusterSnapshot;
+use super::table::TableColumn::{Name, Statistic, Text};
+use super::table::{Table, TableCell};
 use crate::admin::units;
 
 /// Controllers hear from each other several times a second.
 const SILENT_AFTER_MS: i64 = 3_000;
 
-fn bytes(value: Option<f64>) -> Cell {
-    Cell::figure(value, |value| units::bytes(value as u64))
+fn bytes(value: Option<f64>) -> TableCell {
+    TableCell::statistic(value, |value| units::bytes(value as u64))
 }
 
-fn count(value: Option<f64>) -> Cell {
-    Cell::figure(value, |value| units::count(value.round() as u64))
+fn count(value: Option<f64>) -> TableCell {
+    TableCell::statistic(value, |value| units::count(value.round() as u64))
 }
 
-pub(super) fn topics(known: &Snapshot) -> Table {
+pub(super) fn topics(known: &ClusterSnapshot) -> Table {
     let topics = known.topics.last.iter().flat_map(|listed| &listed.topics);
     let rows = topics.map(|topic| {
         let figures = topic.figures.unwrap_or_default();
         let state = match (topic.offline, topic.under_replicated) {
-            (0, 0) => Cell::text("ok"),
-            (0, count) => Cell::text(&format!("{count} under-repl.")).colored(Color::Yellow),
-            (count, _) => Cell::text(&format!("{count} offline")).colored(Color::Red),
+            (0, 0) => TableCell::text("ok"),
+            (0, count) => TableCell::text(&format!("{count} under-repl.")).colored(Color::Yellow),
+            (count, _) => TableCell::text(&format!("{count} offline")).colored(Color::Red),
         };
         vec![
-            Cell::text(&topic.name),
+            TableCell::text(&topic.name),
             state,
             bytes(topic.figures.map(|figures| figures.size_bytes as f64)),
             bytes(figures.bytes_in_per_second),
@@ -43,11 +43,11 @@ pub(super) fn topics(known: &Snapshot) -> Table {
         columns: &[
             Name("TOPIC"),
             Text("STATE", 14),
-            Figure("SIZE", 8),
-            Figure("IN/S", 8),
-            Figure("OUT/S", 8),
-            Figure("RECORDS/S", 10),
-            Figure("PARTS", 6),
+            Statistic("SIZE", 8),
+            Statistic("IN/S", 8),
+            Statistic("OUT/S", 8),
+            Statistic("RECORDS/S", 10),
+            Statistic("PARTS", 6),
         ],
         sorted_by: 3,
         rows: rows.collect(),
@@ -59,31 +59,33 @@ pub(super) fn topics(known: &Snapshot) -> Table {
     }
 }
 
-pub(super) fn groups(known: &Snapshot) -> Table {
+pub(super) fn groups(known: &ClusterSnapshot) -> Table {
     let groups = known.groups.last.iter().flat_map(|listed| &listed.groups);
     let rows = groups.map(|group| {
         let lag = known.lags.get(&group.group_id);
         let newest = lag.and_then(|lag| lag.newest);
         let trend = match lag.map(|lag| lag.trend).unwrap_or_default() {
-            LagTrend::TrendUnknown => Cell::text("-"),
-            LagTrend::Steady => Cell::text("steady").weighing(0.0),
-            LagTrend::CatchingUp => Cell::text("catching up").weighing(1.0),
-            LagTrend::FallingBehind => Cell::text("falling behind").weighing(2.0).colored(Color::Yellow),
-            LagTrend::Stuck => Cell::text("stuck").weighing(3.0).colored(Color::Red),
+            LagTrend::TrendUnknown => TableCell::text("-"),
+            LagTrend::Steady => TableCell::text("steady").weighing(0.0),
+            LagTrend::CatchingUp => TableCell::text("catching up").weighing(1.0),
+            LagTrend::FallingBehind => TableCell::text("falling behind")
+                .weighing(2.0)
+                .colored(Color::Yellow),
+            LagTrend::Stuck => TableCell::text("stuck").weighing(3.0).colored(Color::Red),
         };
         vec![
-            Cell::text(&group.group_id),
-            Cell::figure(newest.map(|lag| lag.seconds), units::duration),
+            TableCell::text(&group.group_id),
+            TableCell::statistic(newest.map(|lag| lag.seconds), units::duration),
             count(newest.map(|lag| lag.records as f64)),
             trend,
-            Cell::text(&group.state),
+            TableCell::text(&group.state),
         ]
     });
     Table {
         columns: &[
             Name("GROUP"),
-            Figure("LAG", 10),
-            Figure("RECORDS", 15),
+            Statistic("LAG", 10),
+            Statistic("RECORDS", 15),
             Text("TREND", 14),
             Text("STATE", 11),
         ],
@@ -98,7 +100,7 @@ pub(super) fn groups(known: &Snapshot) -> Table {
 }
 
 /// A row for each log directory of a broker, and for each controller.
-pub(super) fn nodes(known: &Snapshot) -> Table {
+pub(super) fn nodes(known: &ClusterSnapshot) -> Table {
     let mut rows = Vec::new();
     for broker in known.brokers.last.iter().flat_map(|listed| &listed.brokers) {
         match known.disks.get(&BrokerId(broker.broker_id)) {
@@ -114,10 +116,10 @@ pub(super) fn nodes(known: &Snapshot) -> Table {
         columns: &[
             Text("NODE", 15),
             Text("STATE", 12),
-            Figure("LEADS", 6),
-            Figure("SIZE", 8),
-            Figure("FREE", 8),
-            Figure("USED", 5),
+            Statistic("LEADS", 6),
+            Statistic("SIZE", 8),
+            Statistic("FREE", 8),
+            Statistic("USED", 5),
             Name("DIRECTORY"),
         ],
         sorted_by: 0,
@@ -126,17 +128,17 @@ pub(super) fn nodes(known: &Snapshot) -> Table {
     }
 }
 
-fn node_name(role: &str, id: BrokerId) -> Cell {
-    Cell::text(&format!("{role} {id}")).weighing(-f64::from(id.get()))
+fn node_name(role: &str, id: BrokerId) -> TableCell {
+    TableCell::text(&format!("{role} {id}")).weighing(-f64::from(id.get()))
 }
 
-fn broker_row(broker: &BrokerNode, disk: Option<&BrokerLogDirectory>) -> Vec<Cell> {
+fn broker_row(broker: &BrokerNode, disk: Option<&BrokerLogDirectory>) -> Vec<TableCell> {
     let state = match disk {
-        _ if broker.fenced => Cell::text("fenced").colored(Color::Red),
-        _ if broker.in_controlled_shutdown => Cell::text("stopping").colored(Color::Yellow),
-        Some(disk) if !disk.offline.is_empty() => Cell::text("disk offline").colored(Color::Red),
-        Some(disk) if !disk.full.is_empty() => Cell::text("disk full").colored(Color::Red),
-        _ => Cell::text("ok"),
+        _ if broker.fenced => TableCell::text("fenced").colored(Color::Red),
+        _ if broker.in_controlled_shutdown => TableCell::text("stopping").colored(Color::Yellow),
+        Some(disk) if !disk.offline.is_empty() => TableCell::text("disk offline").colored(Color::Red),
+        Some(disk) if !disk.full.is_empty() => TableCell::text("disk full").colored(Color::Red),
+        _ => TableCell::text("ok"),
     };
     let online = disk.filter(|disk| disk.total_bytes > 0);
     let used = online.map(|disk| 1.0 - disk.usable_bytes as f64 / disk.total_bytes as f64);
@@ -146,18 +148,22 @@ fn broker_row(broker: &BrokerNode, disk: Option<&BrokerLogDirectory>) -> Vec<Cel
         count(Some(broker.leaders.into())),
         bytes(online.map(|disk| disk.replica_bytes as f64)),
         bytes(online.map(|disk| disk.usable_bytes as f64)),
-        Cell::figure(used, |used| format!("{:.0}%", used * 100.0)),
-        Cell::text(disk.map_or("-", |disk| &disk.path)),
+        TableCell::statistic(used, |used| format!("{:.0}%", used * 100.0)),
+        TableCell::text(disk.map_or("-", |disk| &disk.path)),
     ]
 }
 
-fn controller_row(voter: &QuorumReplica, active: Option<BrokerId>) -> Vec<Cell> {
+fn controller_row(voter: &QuorumReplica, active: Option<BrokerId>) -> Vec<TableCell> {
     let id = BrokerId(voter.node_id);
     let state = match (active, voter.last_seen_ago_ms) {
-        (None, _) => Cell::text("unknown").colored(Color::Yellow),
-        (Some(active), _) if active == id => Cell::text("active"),
-        (_, Some(..SILENT_AFTER_MS)) => Cell::text("follower"),
-        _ => Cell::text("silent").colored(Color::Red),
+        (None, _) => TableCell::text("unknown").colored(Color::Yellow),
+        (Some(active), _) if active == id => TableCell::text("active"),
+        (_, Some(..SILENT_AFTER_MS)) => TableCell::text("follower"),
+        _ => TableCell::text("silent").colored(Color::Red),
     };
-    [vec![node_name("controller", id), state], vec![Cell::default(); 5]].concat()
+    [
+        vec![node_name("controller", id), state],
+        vec![TableCell::default(); 5],
+    ]
+    .concat()
 }

@@ -12,9 +12,9 @@ use protocol::grpc::v1::{
 };
 use tokio::sync::watch::Sender;
 
-use super::connection::{Brokers, Connection};
-use super::snapshot::{Lag, Snapshot};
-use crate::admin::Admin;
+use super::connection::{BrokerCandidates, BrokerConnection};
+use super::snapshot::{ClusterSnapshot, GroupLagTrend};
+use crate::admin::AuthenticatedAdminClient;
 use crate::admin::bootstrap::call;
 
 /// Coordinators measure lag every ten seconds.
@@ -25,10 +25,14 @@ const LAGS_AT_ONCE: usize = 8;
 /// The time budget for lag requests in one round, so that a hanging coordinator does not delay other updates.
 const LAGS_FOR: Duration = Duration::from_secs(1);
 
-pub(super) async fn run(mut brokers: Brokers, interval: Duration, snapshot: Sender<Snapshot>) -> Infallible {
+pub(super) async fn run(
+    mut brokers: BrokerCandidates,
+    interval: Duration,
+    snapshot: Sender<ClusterSnapshot>,
+) -> Infallible {
     loop {
         match brokers.connection().await {
-            Ok(Connection { address, client }) => {
+            Ok(BrokerConnection { address, client }) => {
                 snapshot.send_modify(|known| {
                     known.source = Some((address, Instant::now()));
                     known.disconnected = None;
@@ -47,33 +51,33 @@ pub(super) async fn run(mut brokers: Brokers, interval: Duration, snapshot: Send
     }
 }
 
-async fn health(mut client: Admin, snapshot: &Sender<Snapshot>) {
-    let answer = call(client.describe_health(DescribeHealthRequest {})).await;
-    snapshot.send_modify(|known| known.health.update(answer));
+async fn health(mut client: AuthenticatedAdminClient, snapshot: &Sender<ClusterSnapshot>) {
+    let response = call(client.describe_health(DescribeHealthRequest {})).await;
+    snapshot.send_modify(|known| known.health.update(response));
 }
 
-async fn quorum(mut client: Admin, snapshot: &Sender<Snapshot>) {
-    let answer = call(client.admin_describe_quorum(AdminDescribeQuorumRequest {})).await;
-    snapshot.send_modify(|known| known.quorum.update(answer));
+async fn quorum(mut client: AuthenticatedAdminClient, snapshot: &Sender<ClusterSnapshot>) {
+    let response = call(client.admin_describe_quorum(AdminDescribeQuorumRequest {})).await;
+    snapshot.send_modify(|known| known.quorum.update(response));
 }
 
-async fn topics(mut client: Admin, snapshot: &Sender<Snapshot>) {
+async fn topics(mut client: AuthenticatedAdminClient, snapshot: &Sender<ClusterSnapshot>) {
     let request = ListTopicsRequest {
         include_internal: true,
         include_figures: true,
     };
-    let answer = call(client.list_topics(request)).await;
-    snapshot.send_modify(|known| known.topics.update(answer));
+    let response = call(client.list_topics(request)).await;
+    snapshot.send_modify(|known| known.topics.update(response));
 }
 
-async fn brokers_and_disks(client: &Admin, snapshot: &Sender<Snapshot>) {
-    let answer = call(client.clone().list_brokers(ListBrokersRequest {})).await;
-    let brokers = answer.iter().flat_map(|listed| &listed.brokers);
+async fn brokers_and_disks(client: &AuthenticatedAdminClient, snapshot: &Sender<ClusterSnapshot>) {
+    let response = call(client.clone().list_brokers(ListBrokersRequest {})).await;
+    let brokers = response.iter().flat_map(|listed| &listed.brokers);
     let live: Vec<i32> = brokers
         .filter(|broker| !broker.fenced)
         .map(|broker| broker.broker_id)
         .collect();
-    snapshot.send_modify(|known| known.brokers.update(answer));
+    snapshot.send_modify(|known| known.brokers.update(response));
     let disks = live.into_iter().map(async |broker_id| {
         let request = DescribeBrokerRequest {
             broker_id,
@@ -86,20 +90,20 @@ async fn brokers_and_disks(client: &Admin, snapshot: &Sender<Snapshot>) {
     snapshot.send_modify(|known| known.disks = disks.into_iter().flatten().collect());
 }
 
-async fn groups_and_lags(client: &Admin, snapshot: &Sender<Snapshot>) {
-    let answer = call(client.clone().list_groups(ListGroupsRequest::default())).await;
+async fn groups_and_lags(client: &AuthenticatedAdminClient, snapshot: &Sender<ClusterSnapshot>) {
+    let response = call(client.clone().list_groups(ListGroupsRequest::default())).await;
     snapshot.send_modify(|known| {
-        if let Ok(listed) = &answer {
+        if let Ok(listed) = &response {
             let ids: HashSet<&String> = listed.groups.iter().map(|group| &group.group_id).collect();
             known.lags.retain(|id, _| ids.contains(id));
         }
-        known.groups.update(answer);
+        known.groups.update(response);
     });
-    let asked = Instant::now();
-    let due = lags_due(&snapshot.borrow(), asked);
+    let requested = Instant::now();
+    let due = lags_due(&snapshot.borrow(), requested);
     let lags = due
         .into_iter()
-        .take_while(|_| asked.elapsed() < LAGS_FOR)
+        .take_while(|_| requested.elapsed() < LAGS_FOR)
         .map(async |group_id| {
             let request = DescribeGroupLagRequest {
                 group_id: group_id.clone(),
@@ -108,23 +112,30 @@ async fn groups_and_lags(client: &Admin, snapshot: &Sender<Snapshot>) {
                 .await
                 .unwrap_or_default();
             let (newest, trend) = (lag.samples.last().copied(), lag.trend());
-            (group_id, Lag { asked, newest, trend })
+            (
+                group_id,
+                GroupLagTrend {
+                    requested,
+                    newest,
+                    trend,
+                },
+            )
         });
     let lags: Vec<_> = stream::iter(lags).buffer_unordered(LAGS_AT_ONCE).collect().await;
     snapshot.send_modify(|known| known.lags.extend(lags));
 }
 
 /// The groups to poll next: those never polled, then the least recently polled.
-pub(super) fn lags_due(known: &Snapshot, now: Instant) -> Vec<String> {
+pub(super) fn lags_due(known: &ClusterSnapshot, now: Instant) -> Vec<String> {
     let groups = known.groups.last.iter().flat_map(|listed| &listed.groups);
     let mut due: Vec<_> = groups
         .map(|group| {
             (
-                known.lags.get(&group.group_id).map(|lag| lag.asked),
+                known.lags.get(&group.group_id).map(|lag| lag.requested),
                 &group.group_id,
             )
         })
-        .filter(|(asked, _)| asked.is_none_or(|asked| now - asked >= LAG_FRESH_FOR))
+        .filter(|(requested, _)| requested.is_none_or(|requested| now - requested >= LAG_FRESH_FOR))
         .collect();
     due.sort_unstable();
     due.into_iter()

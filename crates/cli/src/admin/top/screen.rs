@@ -11,9 +11,9 @@ use ratatui::text::Line;
 use ratatui::widgets::{Paragraph, Tabs, Wrap};
 
 use super::pages;
-use super::snapshot::Snapshot;
+use super::snapshot::ClusterSnapshot;
 use super::table::Table;
-use super::view::{Mode, PAGES, Page, View};
+use super::view::{InputMode, PAGES, Page, ViewState};
 use crate::admin::units;
 use crate::printable::printable;
 
@@ -26,7 +26,7 @@ j, k, Up, Down        scroll; also PgUp, PgDn, Home, End
 ?                     this help
 q, Ctrl-C             quit";
 
-pub(super) fn draw(frame: &mut Frame<'_>, known: &Snapshot, view: &mut View, now: Instant) {
+pub(super) fn draw(frame: &mut Frame<'_>, known: &ClusterSnapshot, view: &mut ViewState, now: Instant) {
     let notice = notice(known, view.page);
     let heights = [
         Length(1),
@@ -42,8 +42,8 @@ pub(super) fn draw(frame: &mut Frame<'_>, known: &Snapshot, view: &mut View, now
         Tabs::new(PAGES.map(|(_, title, _)| title)).select(view.page as usize),
         tabs,
     );
-    if let Some((address, answered)) = &known.source {
-        let age = units::duration((now - *answered).as_secs_f64());
+    if let Some((address, responded)) = &known.source {
+        let age = units::duration((now - *responded).as_secs_f64());
         frame.render_widget(line(&format!("{address}, {age} ago")).right_aligned(), source);
     }
     frame.render_widget(whole_words(headline(known).bold()), health);
@@ -51,7 +51,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, known: &Snapshot, view: &mut View, now
     frame.render_widget(notice.map(|notice| line(&notice).yellow()), notices);
     frame.render_widget(footer(view), bottom);
     let table = match view.page {
-        _ if view.mode == Mode::Help => return frame.render_widget(Paragraph::new(HELP), body),
+        _ if view.mode == InputMode::Help => return frame.render_widget(Paragraph::new(HELP), body),
         Page::Overview => return overview(frame, body, known, view),
         Page::Topics => pages::topics(known),
         Page::Groups => pages::groups(known),
@@ -81,7 +81,7 @@ fn color(level: HealthLevel) -> Color {
 }
 
 /// The health summary. A stale "healthy" status is never shown.
-fn headline(known: &Snapshot) -> Line<'static> {
+fn headline(known: &ClusterSnapshot) -> Line<'static> {
     match (&known.disconnected, &known.health.error, &known.health.last) {
         (Some(_), ..) => line("No broker responds; retrying. The data below is stale.").red(),
         (None, Some(error), _) => line(&format!("Health is not known: {error}.")).yellow(),
@@ -104,8 +104,8 @@ fn figures(health: &DescribeHealthResponse) -> Line<'static> {
 }
 
 /// Why the page is old or incomplete.
-fn notice(known: &Snapshot, page: Page) -> Option<String> {
-    let Snapshot { topics, groups, .. } = known;
+fn notice(known: &ClusterSnapshot, page: Page) -> Option<String> {
+    let ClusterSnapshot { topics, groups, .. } = known;
     let parts = [
         (
             Page::Topics,
@@ -133,20 +133,20 @@ fn notice(known: &Snapshot, page: Page) -> Option<String> {
     })
 }
 
-fn footer(view: &View) -> Line<'static> {
+fn footer(view: &ViewState) -> Line<'static> {
     match view.mode {
-        Mode::Search => line(&format!("/{}_", view.search)),
-        Mode::GoTo => line("go to: o overview  t topics  g groups  n nodes"),
-        Mode::Help => line("any key goes back").dim(),
-        Mode::Browse if view.search.is_empty() => {
+        InputMode::Search => line(&format!("/{}_", view.search)),
+        InputMode::GoTo => line("go to: o overview  t topics  g groups  n nodes"),
+        InputMode::Help => line("any key goes back").dim(),
+        InputMode::Browse if view.search.is_empty() => {
             line("Tab next page  / search  s sort  ? help  q quit").dim()
         }
-        Mode::Browse => line(&format!("/{}  (Esc ends the search)", view.search)),
+        InputMode::Browse => line(&format!("/{}  (Esc ends the search)", view.search)),
     }
 }
 
 /// The problems and notes, if there are any, and the top of each table.
-fn overview(frame: &mut Frame<'_>, area: Rect, known: &Snapshot, view: &mut View) {
+fn overview(frame: &mut Frame<'_>, area: Rect, known: &ClusterSnapshot, view: &mut ViewState) {
     let health = known.health.last.iter();
     let problems: Vec<_> = health
         .flat_map(|health| health.problems.iter().chain(&health.notes))

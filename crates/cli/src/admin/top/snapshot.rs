@@ -12,32 +12,32 @@ use protocol::grpc::v1::{
 use crate::admin::bootstrap::CallError;
 
 #[derive(Debug, Default)]
-pub(super) struct Snapshot {
+pub(super) struct ClusterSnapshot {
     /// The broker that answered last, and when.
     pub(super) source: Option<(String, Instant)>,
     /// Why no broker answers now.
     pub(super) disconnected: Option<String>,
-    pub(super) health: Polled<DescribeHealthResponse>,
-    pub(super) brokers: Polled<ListBrokersResponse>,
-    pub(super) quorum: Polled<AdminDescribeQuorumResponse>,
-    pub(super) topics: Polled<ListTopicsResponse>,
-    pub(super) groups: Polled<ListGroupsResponse>,
+    pub(super) health: LastPollResult<DescribeHealthResponse>,
+    pub(super) brokers: LastPollResult<ListBrokersResponse>,
+    pub(super) quorum: LastPollResult<AdminDescribeQuorumResponse>,
+    pub(super) topics: LastPollResult<ListTopicsResponse>,
+    pub(super) groups: LastPollResult<ListGroupsResponse>,
     /// The log directories of the brokers that reported them.
     pub(super) disks: HashMap<BrokerId, Vec<BrokerLogDirectory>>,
     /// By group.
-    pub(super) lags: HashMap<String, Lag>,
+    pub(super) lags: HashMap<String, GroupLagTrend>,
 }
 
 /// The last response to a call. It stays on the screen if the next call fails.
 #[derive(Debug, Default)]
-pub(super) struct Polled<T> {
+pub(super) struct LastPollResult<T> {
     pub(super) last: Option<T>,
     pub(super) error: Option<CallError>,
 }
 
-impl<T> Polled<T> {
-    pub(super) fn update(&mut self, answer: Result<T, CallError>) {
-        match answer {
+impl<T> LastPollResult<T> {
+    pub(super) fn update(&mut self, response: Result<T, CallError>) {
+        match response {
             Ok(value) => (self.last, self.error) = (Some(value), None),
             Err(error) => self.error = Some(error),
         }
@@ -45,8 +45,8 @@ impl<T> Polled<T> {
 }
 
 #[derive(Debug)]
-pub(super) struct Lag {
-    pub(super) asked: Instant,
+pub(super) struct GroupLagTrend {
+    pub(super) requested: Instant,
     /// `None`: not measured yet, or the coordinator did not answer.
     pub(super) newest: Option<LagSample>,
     pub(super) trend: LagTrend,

@@ -8,29 +8,29 @@ use ratatui::style::{Color, Stylize};
 use ratatui::text::Line;
 use ratatui::widgets::{self, Row};
 
-use super::view::View;
+use super::view::ViewState;
 use crate::printable::printable;
 
 /// A column's title, and what is in it.
 #[derive(Clone, Copy)]
-pub(super) enum Column {
+pub(super) enum TableColumn {
     /// Text that takes the width that is left.
     Name(&'static str),
     /// Text of this width.
     Text(&'static str, u16),
     /// Figures of this width.
-    Figure(&'static str, u16),
+    Statistic(&'static str, u16),
 }
 
 #[derive(Clone, Default)]
-pub(super) struct Cell {
+pub(super) struct TableCell {
     text: String,
     /// Larger ones come first, then cells without one, by their text.
     weight: Option<f64>,
     color: Color,
 }
 
-impl Cell {
+impl TableCell {
     pub(super) fn text(text: &str) -> Self {
         Self {
             text: printable(text),
@@ -39,7 +39,7 @@ impl Cell {
     }
 
     /// A dash where the figure is not known.
-    pub(super) fn figure(value: Option<f64>, format: fn(f64) -> String) -> Self {
+    pub(super) fn statistic(value: Option<f64>, format: fn(f64) -> String) -> Self {
         value.map_or_else(
             || Self::text("-"),
             |value| Self::text(&format(value)).weighing(value),
@@ -66,24 +66,25 @@ impl Cell {
 }
 
 pub(super) struct Table {
-    pub(super) columns: &'static [Column],
+    pub(super) columns: &'static [TableColumn],
     /// An index of `columns`.
     pub(super) sorted_by: usize,
     /// Each has a cell for every column.
-    pub(super) rows: Vec<Vec<Cell>>,
+    pub(super) rows: Vec<Vec<TableCell>>,
     /// The text shown if there are no rows.
     pub(super) if_empty: &'static str,
 }
 
 impl Table {
     /// Applies the user's search and sort order.
-    pub(super) fn arranged(mut self, view: &View) -> Self {
+    pub(super) fn arranged(mut self, view: &ViewState) -> Self {
         if !view.search.is_empty() {
             let wanted = view.search.to_lowercase();
             self.rows.retain(|row| {
                 let mut cells = row.iter().zip(self.columns);
                 cells.any(|(cell, column)| {
-                    !matches!(column, Column::Figure(..)) && cell.text.to_lowercase().contains(&wanted)
+                    !matches!(column, TableColumn::Statistic(..))
+                        && cell.text.to_lowercase().contains(&wanted)
                 })
             });
             self.if_empty = "Nothing matches; Esc ends the search.";
@@ -100,7 +101,8 @@ impl Table {
     /// The titles and these rows.
     pub(super) fn widget(&self, rows: Range<usize>) -> widgets::Table<'_> {
         let titles = self.columns.iter().enumerate().map(|(index, column)| {
-            let (Column::Name(title) | Column::Text(title, _) | Column::Figure(title, _)) = column;
+            let (TableColumn::Name(title) | TableColumn::Text(title, _) | TableColumn::Statistic(title, _)) =
+                column;
             let mark = if index == self.sorted_by { "*" } else { "" };
             column.aligned(Line::from(format!("{title}{mark}")))
         });
@@ -111,8 +113,8 @@ impl Table {
             )
         });
         let widths = self.columns.iter().map(|column| match *column {
-            Column::Name(_) => Constraint::Fill(1),
-            Column::Text(_, width) | Column::Figure(_, width) => Constraint::Length(width),
+            TableColumn::Name(_) => Constraint::Fill(1),
+            TableColumn::Text(_, width) | TableColumn::Statistic(_, width) => Constraint::Length(width),
         });
         widgets::Table::new(rows, widths).header(Row::new(titles).reversed())
     }
@@ -129,17 +131,17 @@ impl Table {
     }
 }
 
-impl Column {
+impl TableColumn {
     fn least_width(self) -> u16 {
         match self {
             Self::Name(_) => 12,
-            Self::Text(_, width) | Self::Figure(_, width) => width,
+            Self::Text(_, width) | Self::Statistic(_, width) => width,
         }
     }
 
     fn aligned(self, line: Line<'_>) -> Line<'_> {
         match self {
-            Self::Figure(..) => line.right_aligned(),
+            Self::Statistic(..) => line.right_aligned(),
             Self::Name(_) | Self::Text(..) => line,
         }
     }

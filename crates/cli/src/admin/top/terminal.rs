@@ -23,7 +23,7 @@ const ENDING_SIGNALS: [SignalKind; 4] = [
 /// and it would vanish with the alternate screen.
 static ORIGINAL: Mutex<Option<Termios>> = Mutex::new(None);
 
-pub(super) enum Event {
+pub(super) enum TerminalEvent {
     Key(Key),
     Resized,
     /// A signal, or the end of the input.
@@ -74,13 +74,13 @@ impl Terminal {
         self.screen.draw(draw).map(drop)
     }
 
-    pub(super) async fn event(&mut self) -> Event {
+    pub(super) async fn event(&mut self) -> TerminalEvent {
         let endings = select_all(self.endings.iter_mut().map(|ending| Box::pin(ending.recv())));
         tokio::select! {
-            key = self.keys.recv() => key.map_or(Event::End(ExitCode::FAILURE), Event::Key),
-            _ = self.resized.recv() => Event::Resized,
+            key = self.keys.recv() => key.map_or(TerminalEvent::End(ExitCode::FAILURE), TerminalEvent::Key),
+            _ = self.resized.recv() => TerminalEvent::Resized,
             // As shells count a death by that signal.
-            (_, index, _) = endings => Event::End(ExitCode::from(128 + ENDING_SIGNALS[index].as_raw_value() as u8)),
+            (_, index, _) = endings => TerminalEvent::End(ExitCode::from(128 + ENDING_SIGNALS[index].as_raw_value() as u8)),
         }
     }
 }

@@ -9,14 +9,14 @@ use protocol::grpc::v1::{
 };
 use ratatui::{Terminal, backend::TestBackend, buffer::Cell, termion::input::TermRead};
 
-use super::snapshot::{Lag, Snapshot};
-use super::{poll::lags_due, screen, view::View};
+use super::snapshot::{ClusterSnapshot, GroupLagTrend};
+use super::{poll::lags_due, screen, view::ViewState};
 use crate::admin::bootstrap::CallError;
 
 const END: &str = "\x1b[F";
 const PAGE_UP: &str = "\x1b[5~";
 
-fn add_topic(known: &mut Snapshot, name: &str, bytes_in: f64, bytes_out: f64) {
+fn add_topic(known: &mut ClusterSnapshot, name: &str, bytes_in: f64, bytes_out: f64) {
     known
         .topics
         .last
@@ -35,7 +35,7 @@ fn add_topic(known: &mut Snapshot, name: &str, bytes_in: f64, bytes_out: f64) {
         });
 }
 
-fn add_group(known: &mut Snapshot, id: &str) {
+fn add_group(known: &mut ClusterSnapshot, id: &str) {
     let group = GroupSummary {
         group_id: id.to_owned(),
         state: "Stable".to_owned(),
@@ -44,11 +44,11 @@ fn add_group(known: &mut Snapshot, id: &str) {
     known.groups.last.get_or_insert_default().groups.push(group);
 }
 
-fn cluster() -> Snapshot {
+fn cluster() -> ClusterSnapshot {
     let now = Instant::now();
-    let mut known = Snapshot {
+    let mut known = ClusterSnapshot {
         source: Some(("b1:9092".to_owned(), now)),
-        ..Snapshot::default()
+        ..ClusterSnapshot::default()
     };
     known.health.update(Ok(DescribeHealthResponse {
         summary: "All is well.".to_owned(),
@@ -81,8 +81,8 @@ fn cluster() -> Snapshot {
     });
     known.lags.insert(
         "billing".to_owned(),
-        Lag {
-            asked: now,
+        GroupLagTrend {
+            requested: now,
             newest,
             trend: LagTrend::Stuck,
         },
@@ -91,10 +91,10 @@ fn cluster() -> Snapshot {
 }
 
 /// The lines that are not blank, with single spaces, seven seconds after the last answer.
-fn screen_of_size(known: &Snapshot, keys: &str, (width, height): (u16, u16)) -> Vec<String> {
+fn screen_of_size(known: &ClusterSnapshot, keys: &str, (width, height): (u16, u16)) -> Vec<String> {
     let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
     let now = known.source.as_ref().unwrap().1 + Duration::from_secs(7);
-    let (mut view, mut keys) = (View::default(), keys.as_bytes().keys());
+    let (mut view, mut keys) = (ViewState::default(), keys.as_bytes().keys());
     loop {
         terminal
             .draw(|frame| screen::draw(frame, known, &mut view, now))
@@ -110,7 +110,7 @@ fn screen_of_size(known: &Snapshot, keys: &str, (width, height): (u16, u16)) -> 
         .collect()
 }
 
-fn screen(known: &Snapshot, keys: &str) -> Vec<String> {
+fn screen(known: &ClusterSnapshot, keys: &str) -> Vec<String> {
     screen_of_size(known, keys, (80, 24))
 }
 
@@ -154,7 +154,7 @@ fn keys_change_page_order_and_search() {
         assert!(lines[4].starts_with(first_row), "{keys:?}: {lines:#?}");
     }
     for key in b"q\x03".keys() {
-        assert!(View::default().press(key.unwrap()).is_break());
+        assert!(ViewState::default().press(key.unwrap()).is_break());
     }
 }
 
@@ -176,7 +176,7 @@ fn old_data_stays_and_is_called_old() {
     known.topics.update(Err(CallError::TimedOut));
     assert_eq!(
         screen(&known, "gt")[6],
-        "Topics are not up to date: there is no answer"
+        "Topics are not up to date: the node does not respond"
     );
     known.disconnected = Some("refused".to_owned());
     let lines = screen(&known, "gt");
@@ -217,10 +217,10 @@ fn small_terminals_lose_columns_and_no_digits() {
 fn groups_take_turns_to_be_asked_for_their_lag() {
     let mut known = cluster();
     add_group(&mut known, "new");
-    let asked = known.lags["billing"].asked;
-    assert_eq!(lags_due(&known, asked), ["audit", "new"]);
+    let requested = known.lags["billing"].requested;
+    assert_eq!(lags_due(&known, requested), ["audit", "new"]);
     assert_eq!(
-        lags_due(&known, asked + Duration::from_secs(5)),
+        lags_due(&known, requested + Duration::from_secs(5)),
         ["audit", "new", "billing"]
     );
 }

@@ -23,7 +23,7 @@ pub(super) const PAGES: [(Page, &str, char); 4] = [
 
 /// What the next key means.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Mode {
+pub(super) enum InputMode {
     #[default]
     Browse,
     /// After `g`.
@@ -33,9 +33,9 @@ pub(super) enum Mode {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct View {
+pub(super) struct ViewState {
     pub(super) page: Page,
-    pub(super) mode: Mode,
+    pub(super) mode: InputMode,
     pub(super) search: String,
     /// By how many columns the sort column was moved on from the table's default.
     pub(super) sort_shift: usize,
@@ -44,18 +44,18 @@ pub(super) struct View {
     visible_rows: usize,
 }
 
-impl View {
+impl ViewState {
     /// Handles a key press. Returns `Break` if the user quits.
     pub(super) fn press(&mut self, key: Key) -> ControlFlow<()> {
         match (self.mode, key) {
-            (_, Key::Ctrl('c')) | (Mode::Browse, Key::Char('q')) => return ControlFlow::Break(()),
-            (Mode::Browse, _) => self.browse(key),
-            (Mode::Search, _) => self.edit_search(key),
-            (Mode::GoTo, _) => match PAGES.iter().position(|(.., letter)| key == Key::Char(*letter)) {
+            (_, Key::Ctrl('c')) | (InputMode::Browse, Key::Char('q')) => return ControlFlow::Break(()),
+            (InputMode::Browse, _) => self.browse(key),
+            (InputMode::Search, _) => self.edit_search(key),
+            (InputMode::GoTo, _) => match PAGES.iter().position(|(.., letter)| key == Key::Char(*letter)) {
                 Some(index) => self.open(index),
-                None => self.mode = Mode::Browse,
+                None => self.mode = InputMode::Browse,
             },
-            (Mode::Help, _) => self.mode = Mode::Browse,
+            (InputMode::Help, _) => self.mode = InputMode::Browse,
         }
         ControlFlow::Continue(())
     }
@@ -69,9 +69,9 @@ impl View {
 
     fn browse(&mut self, key: Key) {
         match key {
-            Key::Char('g') => self.mode = Mode::GoTo,
-            Key::Char('/') => self.mode = Mode::Search,
-            Key::Char('?') => self.mode = Mode::Help,
+            Key::Char('g') => self.mode = InputMode::GoTo,
+            Key::Char('/') => self.mode = InputMode::Search,
+            Key::Char('?') => self.mode = InputMode::Help,
             Key::Char('s') => (self.sort_shift, self.first_row) = (self.sort_shift + 1, 0),
             Key::Esc => self.search.clear(),
             Key::Char('\t') | Key::Right => self.open(self.page as usize + 1),
@@ -88,8 +88,8 @@ impl View {
 
     fn edit_search(&mut self, key: Key) {
         match key {
-            Key::Char('\n') => self.mode = Mode::Browse,
-            Key::Esc => (self.mode, self.search) = (Mode::Browse, String::new()),
+            Key::Char('\n') => self.mode = InputMode::Browse,
+            Key::Esc => (self.mode, self.search) = (InputMode::Browse, String::new()),
             Key::Backspace | Key::Ctrl('h') => drop(self.search.pop()),
             Key::Char(letter) => self.search.push(letter),
             _ => {}

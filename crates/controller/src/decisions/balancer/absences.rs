@@ -10,7 +10,7 @@ use std::time::Duration;
 use metadata::ClusterImage;
 use protocol::BrokerId;
 
-use super::{Absent, Now, Obstacle, Reason, operators};
+use super::{DownBroker, MonotonicTime, MoveObstacle, ReplicaMoveReason, operators};
 
 /// How long a broker is expected to come back if the recovery delay is disabled. This is the delay's default.
 const BRIEF_MS: u64 = 900_000;
@@ -28,8 +28,8 @@ pub(super) struct DowntimeTracker {
 
 #[derive(Clone, Copy, Debug)]
 struct BrokerDowntime {
-    since: Now,
-    back_since: Option<Now>,
+    since: MonotonicTime,
+    back_since: Option<MonotonicTime>,
     /// Its replicas are being replaced. Later failures of other brokers do not stop that.
     given_up: bool,
     /// The previous controller had already started to replace its replicas.
@@ -46,7 +46,7 @@ pub(super) fn unregistered(image: &ClusterImage) -> impl Iterator<Item = BrokerI
 
 impl DowntimeTracker {
     /// Records which brokers are down now.
-    pub(super) fn observe(&mut self, image: &ClusterImage, delay: Option<Duration>, now: Now) {
+    pub(super) fn observe(&mut self, image: &ClusterImage, delay: Option<Duration>, now: MonotonicTime) {
         self.delay_ms = delay.map(|delay| u64::try_from(delay.as_millis()).unwrap_or(u64::MAX));
         let settled_after = self.delay_ms.unwrap_or(0) / 2;
         let is_first_round = !std::mem::replace(&mut self.has_observed, true);
@@ -92,16 +92,20 @@ impl DowntimeTracker {
     }
 
     /// Brokers that are no longer expected back but whose replicas are not being rebuilt, with the reason.
-    pub(super) fn not_replaced(&self, image: &ClusterImage, now: Now) -> Vec<(BrokerId, Obstacle)> {
+    pub(super) fn not_replaced(
+        &self,
+        image: &ClusterImage,
+        now: MonotonicTime,
+    ) -> Vec<(BrokerId, MoveObstacle)> {
         if self.delay_ms.is_none() {
             return unregistered(image)
-                .map(|id| (id, Obstacle::RecoveryOff))
+                .map(|id| (id, MoveObstacle::RecoveryOff))
                 .collect();
         }
         self.absent()
             .filter(|(_, away)| !away.given_up && away.recovery_in_ms(self.delay_ms, now) == Some(0))
             .filter(|(id, _)| !metadata::configs::is_drained(image, *id))
-            .map(|(id, _)| (id, Obstacle::Outage))
+            .map(|(id, _)| (id, MoveObstacle::Outage))
             .collect()
     }
 
@@ -111,13 +115,13 @@ impl DowntimeTracker {
     }
 
     /// Whether a broker that is down or shutting down is still expected back.
-    pub(super) fn is_brief(&self, broker: BrokerId, now: Now) -> bool {
+    pub(super) fn is_brief(&self, broker: BrokerId, now: MonotonicTime) -> bool {
         let away = self.away.get(&broker);
         away.is_none_or(|away| now < away.since.plus(self.brief_ms()))
     }
 
     /// Whether the broker has been down for too long to keep a copy waiting for it.
-    pub(super) fn is_lost_destination(&self, broker: BrokerId, now: Now) -> bool {
+    pub(super) fn is_lost_destination(&self, broker: BrokerId, now: MonotonicTime) -> bool {
         let timeout = DESTINATION_TIMEOUT_MS.min(self.brief_ms());
         let away = self.away.get(&broker).filter(|away| away.back_since.is_none());
         away.is_some_and(|away| now >= away.since.plus(timeout))
@@ -159,8 +163,8 @@ impl DowntimeTracker {
         counted.len() * 3 >= image.brokers.len() || !affected.is_subset(&alive)
     }
 
-    pub(super) fn report(&self, now: Now) -> Vec<Absent> {
-        let absent = self.absent().map(|(broker, away)| Absent {
+    pub(super) fn report(&self, now: MonotonicTime) -> Vec<DownBroker> {
+        let absent = self.absent().map(|(broker, away)| DownBroker {
             broker,
             for_ms: now.0.saturating_sub(away.since.0),
             recovery_in_ms: away
@@ -173,7 +177,7 @@ impl DowntimeTracker {
 
 impl BrokerDowntime {
     /// The remaining recovery delay; `None` if recovery is disabled.
-    fn recovery_in_ms(&self, delay_ms: Option<u64>, now: Now) -> Option<u64> {
+    fn recovery_in_ms(&self, delay_ms: Option<u64>, now: MonotonicTime) -> Option<u64> {
         let left = self.since.plus(delay_ms?).0.saturating_sub(now.0);
         Some(if self.inherited { 0 } else { left })
     }
@@ -183,7 +187,7 @@ impl BrokerDowntime {
 fn being_replaced(image: &ClusterImage) -> BTreeSet<BrokerId> {
     let reassigned = image.reassigned.iter().copied();
     reassigned
-        .filter(|&tp| operators::automatic_reason(image, tp) == Some(Reason::Recovery))
+        .filter(|&tp| operators::automatic_reason(image, tp) == Some(ReplicaMoveReason::Recovery))
         .filter_map(|tp| image.partition(tp))
         // If several replicas are being removed, one may only be the source of an earlier balancing move.
         .filter_map(|partition| match partition.removing[..] {

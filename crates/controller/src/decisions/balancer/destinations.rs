@@ -3,7 +3,7 @@
 use metadata::{BrokerRegistration, PartitionRegistration};
 use protocol::{BrokerId, TopicPartition};
 
-use super::{Obstacle, Round, operators};
+use super::{BalancingRound, MoveObstacle, operators};
 use crate::decisions::free_space::DiskFit;
 
 /// Why no broker can take a replica now.
@@ -11,7 +11,7 @@ use crate::decisions::free_space::DiskFit;
 pub(super) enum NoDestination {
     /// A suitable broker has to finish other copies first.
     Busy,
-    Blocked(Obstacle),
+    Blocked(MoveObstacle),
 }
 
 /// A replica that needs another broker.
@@ -25,7 +25,10 @@ pub(super) struct ReplicaToReplace<'a> {
 
 /// Chooses a broker for a replica that must move. It shares a rack with another replica only if no other rack can take
 /// the replica and no broker in another rack is merely restarting.
-pub(super) fn choose(round: &Round<'_>, vacancy: &ReplicaToReplace<'_>) -> Result<BrokerId, NoDestination> {
+pub(super) fn choose(
+    round: &BalancingRound<'_>,
+    vacancy: &ReplicaToReplace<'_>,
+) -> Result<BrokerId, NoDestination> {
     let (new_racks, used_racks) = candidates(round, vacancy);
     if let Some(decided) = best(round, vacancy, &new_racks, |_| true) {
         return decided;
@@ -34,7 +37,7 @@ pub(super) fn choose(round: &Round<'_>, vacancy: &ReplicaToReplace<'_>) -> Resul
         broker.rack.is_some() && !broker.is_eligible() && round.absences.is_brief(broker.id, round.now)
     };
     if let Some(broker) = new_racks.iter().find(is_restarting) {
-        return Err(NoDestination::Blocked(Obstacle::RackUnavailable(broker.id)));
+        return Err(NoDestination::Blocked(MoveObstacle::RackUnavailable(broker.id)));
     }
     best(round, vacancy, &used_racks, |_| true).unwrap_or_else(|| {
         let all = [new_racks, used_racks].concat();
@@ -44,7 +47,7 @@ pub(super) fn choose(round: &Round<'_>, vacancy: &ReplicaToReplace<'_>) -> Resul
 
 /// Chooses a broker in a rack that has no replica of the partition yet, for a move that is not urgent.
 pub(super) fn choose_in_new_rack(
-    round: &Round<'_>,
+    round: &BalancingRound<'_>,
     vacancy: &ReplicaToReplace<'_>,
 ) -> Result<BrokerId, NoDestination> {
     let (new_racks, _) = candidates(round, vacancy);
@@ -56,7 +59,7 @@ pub(super) fn choose_in_new_rack(
 /// The brokers that could hold the replica, whether up or down, in two lists: those in racks without a remaining
 /// replica, and the rest.
 fn candidates<'a>(
-    round: &Round<'a>,
+    round: &BalancingRound<'a>,
     vacancy: &ReplicaToReplace<'_>,
 ) -> (Vec<&'a BrokerRegistration>, Vec<&'a BrokerRegistration>) {
     let brokers = &round.view.image.brokers;
@@ -76,7 +79,7 @@ fn candidates<'a>(
 
 /// Chooses the best of `brokers`. Returns `None` if none can take the replica, even after finishing its other copies.
 fn best(
-    round: &Round<'_>,
+    round: &BalancingRound<'_>,
     vacancy: &ReplicaToReplace<'_>,
     brokers: &[&BrokerRegistration],
     allowed: impl Fn(BrokerId) -> bool,
@@ -118,24 +121,28 @@ fn best(
 }
 
 /// Why none of these brokers can take the replica.
-fn obstacle(round: &Round<'_>, vacancy: &ReplicaToReplace<'_>, brokers: &[&BrokerRegistration]) -> Obstacle {
+fn obstacle(
+    round: &BalancingRound<'_>,
+    vacancy: &ReplicaToReplace<'_>,
+    brokers: &[&BrokerRegistration],
+) -> MoveObstacle {
     let ReplicaToReplace { tp, partition, .. } = *vacancy;
     let others = brokers.iter().filter(|broker| broker.id != vacancy.replaced);
     let (live, down): (Vec<&BrokerRegistration>, Vec<_>) =
         others.copied().partition(|broker| broker.is_eligible());
     let is_destination_full = round.without_space.contains(&(tp, vacancy.replaced));
     if is_destination_full || live.iter().any(|broker| round.can_open_files(broker.id)) {
-        Obstacle::NoSpace
+        MoveObstacle::NoSpace
     } else if let Some(broker) = live.first() {
-        Obstacle::FileLimit(broker.id)
+        MoveObstacle::FileLimit(broker.id)
     } else if let Some(broker) = down.first() {
-        Obstacle::BrokerDown(broker.id)
+        MoveObstacle::BrokerDown(broker.id)
     } else if partition.adding.contains(&vacancy.replaced) && !round.leaving.contains(&vacancy.replaced) {
-        Obstacle::BrokerDown(vacancy.replaced)
+        MoveObstacle::BrokerDown(vacancy.replaced)
     } else if partition.adding.contains(&vacancy.replaced) && operators::is_reassigning(round.view.image, tp)
     {
-        Obstacle::DestinationGone(vacancy.replaced)
+        MoveObstacle::DestinationGone(vacancy.replaced)
     } else {
-        Obstacle::NoBroker
+        MoveObstacle::NoBroker
     }
 }

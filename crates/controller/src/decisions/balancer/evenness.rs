@@ -13,11 +13,11 @@ use std::collections::BTreeSet;
 use metadata::{ClusterImage, PartitionRegistration};
 use protocol::{BrokerId, TopicPartition};
 
-use super::{Now, Reason, Round};
+use super::{BalancingRound, MonotonicTime, ReplicaMoveReason};
 
 /// The minimum difference between the most and the least loaded broker.
 #[derive(Clone, Copy)]
-struct Margin {
+struct ImbalanceMargin {
     /// The difference at which balancing starts.
     noticeable: u64,
     /// The difference below which balancing stops.
@@ -25,11 +25,11 @@ struct Margin {
 }
 
 /// The margin for replica counts and leader counts.
-const COUNTS: Margin = Margin {
+const COUNTS: ImbalanceMargin = ImbalanceMargin {
     noticeable: 10,
     worth: 2,
 };
-const BYTES: Margin = Margin {
+const BYTES: ImbalanceMargin = ImbalanceMargin {
     noticeable: 10 << 30,
     worth: 1 << 30,
 };
@@ -45,25 +45,25 @@ const LEADERS: usize = 100;
 const LOOKED_AT: usize = 1_000;
 
 /// A broker's load in replicas, leaders or bytes.
-type Load = (u64, BrokerId);
+type BrokerLoad = (u64, BrokerId);
 
 #[derive(Debug, Default)]
-pub(super) struct Evenness {
-    replicas: Spread,
-    leaders: Spread,
-    bytes: Spread,
+pub(super) struct LoadBalancingState {
+    replicas: LoadSpreadTracker,
+    leaders: LoadSpreadTracker,
+    bytes: LoadSpreadTracker,
 }
 
 /// Tracks whether one kind of load is being balanced, with hysteresis between start and stop.
 #[derive(Debug, Default)]
-struct Spread {
+struct LoadSpreadTracker {
     under_way: bool,
 }
 
-impl Spread {
+impl LoadSpreadTracker {
     /// Returns whether these loads need balancing, and remembers the result.
-    fn asks(&mut self, loads: &[Load], margin: Margin) -> bool {
-        let (Some((least, _)), Some((most, _))) = (loads.iter().min(), loads.iter().max()) else {
+    fn asks(&mut self, loads: &[BrokerLoad], margin: ImbalanceMargin) -> bool {
+        let (Some((least, _)), Some((limit, _))) = (loads.iter().min(), loads.iter().max()) else {
             return false;
         };
         let total: u128 = loads.iter().map(|(load, _)| u128::from(*load)).sum();
@@ -72,19 +72,19 @@ impl Spread {
         } else {
             (120, margin.noticeable)
         };
-        let above = u128::from(*most) * loads.len() as u128 * 100 > total * percent;
-        self.under_way = above && most - least >= apart;
+        let above = u128::from(*limit) * loads.len() as u128 * 100 > total * percent;
+        self.under_way = above && limit - least >= apart;
         self.under_way
     }
 }
 
-impl Evenness {
+impl LoadBalancingState {
     /// Starts moves that balance replica counts, or else leaders, or else bytes. A broker's byte total counts only if
     /// it was reported after `since`.
     pub(super) fn even_out(
         &mut self,
-        round: &mut Round<'_>,
-        since: Now,
+        round: &mut BalancingRound<'_>,
+        since: MonotonicTime,
         rests: impl Fn(TopicPartition, BrokerId) -> bool,
     ) {
         let image = round.view.image;
@@ -134,7 +134,7 @@ fn held_by(image: &ClusterImage, broker: BrokerId) -> u64 {
 /// The fullest broker's partitions that can be changed now and for which `helps` is true. The limit is applied last, so
 /// that partitions that are already balanced do not hide the rest.
 fn movable<'a>(
-    round: &Round<'a>,
+    round: &BalancingRound<'a>,
     fullest: BrokerId,
     rests: &impl Fn(TopicPartition, BrokerId) -> bool,
     helps: impl Fn(&PartitionRegistration) -> bool,
@@ -148,14 +148,14 @@ fn movable<'a>(
         .collect()
 }
 
-/// The brokers that would still have less than `most` with one more.
-fn takers(loads: &[Load], most: u64) -> BTreeSet<BrokerId> {
-    let light = loads.iter().filter(|(load, _)| load + 1 < most);
+/// The brokers that would still have less than `limit` with one more.
+fn takers(loads: &[BrokerLoad], limit: u64) -> BTreeSet<BrokerId> {
+    let light = loads.iter().filter(|(load, _)| load + 1 < limit);
     light.map(|&(_, id)| id).collect()
 }
 
 /// Returns the partition if it has a leader and a full ISR, is not being reassigned, and has not moved in this round.
-fn unchanging<'a>(round: &Round<'a>, tp: TopicPartition) -> Option<&'a PartitionRegistration> {
+fn unchanging<'a>(round: &BalancingRound<'a>, tp: TopicPartition) -> Option<&'a PartitionRegistration> {
     let partition = round.view.image.partition(tp)?;
     let is_whole = partition.leader.is_some() && partition.isr.len() == partition.replicas.len();
     let is_taken = partition.is_reassigned() || round.has_moved(tp);
@@ -164,7 +164,7 @@ fn unchanging<'a>(round: &Round<'a>, tp: TopicPartition) -> Option<&'a Partition
 
 /// Whether the replica on `from` may move to `to`.
 fn fits(
-    round: &Round<'_>,
+    round: &BalancingRound<'_>,
     tp: TopicPartition,
     partition: &PartitionRegistration,
     from: BrokerId,
@@ -185,23 +185,23 @@ fn with_instead(partition: &PartitionRegistration, from: BrokerId, to: BrokerId)
 /// Moves the largest suitable replica from the fullest broker to one that holds fewer bytes. If the destination already
 /// has at least as many replicas, a small one moves back in exchange.
 fn move_bytes(
-    round: &mut Round<'_>,
-    loads: &mut [Load],
+    round: &mut BalancingRound<'_>,
+    loads: &mut [BrokerLoad],
     rests: &impl Fn(TopicPartition, BrokerId) -> bool,
 ) -> bool {
     loads.sort_unstable();
-    let Some(&(most, fullest)) = loads.last() else {
+    let Some(&(limit, fullest)) = loads.last() else {
         return false;
     };
     let (image, disks) = (round.view.image, round.view.disks);
-    let movable_to = |round: &Round<'_>, tp: TopicPartition, from: BrokerId, to: BrokerId| {
+    let movable_to = |round: &BalancingRound<'_>, tp: TopicPartition, from: BrokerId, to: BrokerId| {
         let partition = unchanging(round, tp).filter(|_| !rests(tp, from))?;
         fits(round, tp, partition, from, to).then(|| with_instead(partition, from, to))
     };
     for at in 0..loads.len() {
         let (least, emptiest) = loads[at];
         // Moving more than half the difference would only reverse the imbalance.
-        let half = (most - least) / 2;
+        let half = (limit - least) / 2;
         if half == 0 || !round.has_capacity(emptiest) {
             continue;
         }
@@ -229,12 +229,12 @@ fn move_bytes(
             let Some((small, other, instead)) = back else {
                 continue;
             };
-            if !round.reassign(other, &instead, Reason::EvenBytes) {
+            if !round.reassign(other, &instead, ReplicaMoveReason::EvenBytes) {
                 continue;
             }
             gained -= small;
         }
-        if round.reassign(tp, &target, Reason::EvenBytes) {
+        if round.reassign(tp, &target, ReplicaMoveReason::EvenBytes) {
             loads[at].0 += gained;
             if let Some(last) = loads.last_mut() {
                 last.0 -= gained;
@@ -247,21 +247,21 @@ fn move_bytes(
 
 /// Moves a replica from the fullest broker to the emptiest that can take one of its partitions.
 fn move_one(
-    round: &mut Round<'_>,
-    loads: &mut [Load],
+    round: &mut BalancingRound<'_>,
+    loads: &mut [BrokerLoad],
     rests: &impl Fn(TopicPartition, BrokerId) -> bool,
 ) -> bool {
     loads.sort_unstable();
-    let Some(&(most, fullest)) = loads.last() else {
+    let Some(&(limit, fullest)) = loads.last() else {
         return false;
     };
-    let takers = takers(loads, most);
+    let takers = takers(loads, limit);
     let candidates = movable(round, fullest, rests, |partition| {
         takers.iter().any(|id| !partition.replicas.contains(id))
     });
     for at in 0..loads.len() {
         let (load, emptiest) = loads[at];
-        if load + 1 >= most || !round.has_capacity(emptiest) {
+        if load + 1 >= limit || !round.has_capacity(emptiest) {
             continue;
         }
         // Prefer to move follower replicas, because moving a leader is more disruptive.
@@ -274,7 +274,7 @@ fn move_one(
             continue;
         };
         let target = with_instead(partition, fullest, emptiest);
-        if round.reassign(*tp, &target, Reason::EvenReplicas) {
+        if round.reassign(*tp, &target, ReplicaMoveReason::EvenReplicas) {
             loads[at].0 += 1;
             if let Some(last) = loads.last_mut() {
                 last.0 -= 1;
@@ -301,22 +301,22 @@ fn spares_racks(
 
 /// Changes the preferred leader of one partition, away from the broker that is preferred for the most partitions.
 fn hand_over_one(
-    round: &mut Round<'_>,
-    loads: &mut [Load],
+    round: &mut BalancingRound<'_>,
+    loads: &mut [BrokerLoad],
     rests: &impl Fn(TopicPartition, BrokerId) -> bool,
 ) -> bool {
     loads.sort_unstable();
-    let Some(&(most, busiest)) = loads.last() else {
+    let Some(&(limit, busiest)) = loads.last() else {
         return false;
     };
-    let takers = takers(loads, most);
+    let takers = takers(loads, limit);
     let candidates = movable(round, busiest, rests, |partition| {
         partition.preferred_leader() == Some(busiest)
             && partition.replicas.iter().any(|id| takers.contains(id))
     });
     for at in 0..loads.len() {
         let (load, idlest) = loads[at];
-        if load + 1 >= most {
+        if load + 1 >= limit {
             continue;
         }
         let holds =
@@ -328,7 +328,7 @@ fn hand_over_one(
         if let Some(position) = target.iter().position(|&id| id == idlest) {
             target.swap(0, position);
         }
-        if round.reassign(*tp, &target, Reason::EvenLeaders) {
+        if round.reassign(*tp, &target, ReplicaMoveReason::EvenLeaders) {
             loads[at].0 += 1;
             if let Some(last) = loads.last_mut() {
                 last.0 -= 1;

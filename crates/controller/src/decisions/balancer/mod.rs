@@ -33,10 +33,10 @@ use protocol::{BrokerId, TopicPartition, features::REASSIGNMENT};
 
 use self::absences::DowntimeTracker;
 use self::operators::PinnedWhileDown;
-pub use self::report::{Absent, Balance, Move, Obstacle, Reason, Stuck};
-use self::round::Round;
+pub use self::report::{BalancerStatus, DownBroker, MoveObstacle, ReplicaMove, ReplicaMoveReason, StuckMove};
+use self::round::BalancingRound;
 pub use self::stalls::stalled_reassignments;
-use super::{Now, Outcome, View};
+use super::{ControllerResult, DecisionContext, MonotonicTime};
 
 /// How long a replica or leadership that was moved for balance stays on its new broker.
 const REST_MS: u64 = 3_600_000;
@@ -49,23 +49,28 @@ pub struct Balancer {
     absences: DowntimeTracker,
     named_while_down: PinnedWhileDown,
     /// Replicas and leaderships that were moved for balance, and the time until which they may not move again.
-    resting: BTreeMap<(TopicPartition, BrokerId), Now>,
+    resting: BTreeMap<(TopicPartition, BrokerId), MonotonicTime>,
     /// Destinations that ran out of space, and until when they are not tried again.
-    avoided: BTreeMap<(TopicPartition, BrokerId), Now>,
+    avoided: BTreeMap<(TopicPartition, BrokerId), MonotonicTime>,
     /// Partitions with a replica outside the ISR.
     under_replicated: BTreeSet<TopicPartition>,
     racks: racks::RackSpread,
-    evenness: evenness::Evenness,
-    stuck: Vec<Stuck>,
+    evenness: evenness::LoadBalancingState,
+    stuck: Vec<StuckMove>,
     /// When a copy was last in progress. Brokers' byte totals from before then are stale.
-    copied_at: Now,
+    copied_at: MonotonicTime,
     /// The image of the last round.
     seen: ClusterImage,
 }
 
 impl Balancer {
     /// Decides which moves to start, redirect or withdraw now. `seed` breaks ties.
-    pub fn tick(&mut self, view: View<'_>, now: Now, seed: u64) -> Outcome<Vec<Move>> {
+    pub fn tick(
+        &mut self,
+        view: DecisionContext<'_>,
+        now: MonotonicTime,
+        seed: u64,
+    ) -> ControllerResult<Vec<ReplicaMove>> {
         let image = view.image;
         let settings = BalancerSettings::resolve(image, view.defaults);
         self.absences.observe(image, settings.recovery_delay, now);
@@ -73,13 +78,13 @@ impl Balancer {
         self.avoided.retain(|_, until| now < *until);
         self.follow_changes(image, now);
 
-        let mut round = Round::new(view, &self.absences, &self.avoided, now, seed);
+        let mut round = BalancingRound::new(view, &self.absences, &self.avoided, now, seed);
         for (broker, obstacle) in self.absences.not_replaced(image, now) {
             round.report_all_stuck(broker, obstacle);
         }
         if image.metadata_version() < REASSIGNMENT {
             for broker in round.leaving.clone() {
-                round.report_all_stuck(broker, Obstacle::FeatureLevel);
+                round.report_all_stuck(broker, MoveObstacle::FeatureLevel);
             }
         } else if view.disks.is_complete(image) {
             for &tp in self
@@ -104,7 +109,7 @@ impl Balancer {
         if round.is_copying() {
             self.copied_at = now;
         }
-        let Round {
+        let BalancingRound {
             moves,
             records,
             stuck,
@@ -118,14 +123,14 @@ impl Balancer {
         self.avoided
             .extend(unpredictable.map(|copy| (copy, now.plus(AVOID_MS))));
         self.let_rest(&moves, now);
-        Outcome {
+        ControllerResult {
             records,
             reply: moves,
         }
     }
 
     /// Updates the per-partition state. The cost is proportional to the changes since the last round.
-    fn follow_changes(&mut self, image: &ClusterImage, now: Now) {
+    fn follow_changes(&mut self, image: &ClusterImage, now: MonotonicTime) {
         let delta = ImageDelta::between(&self.seen, image);
         if !delta.removed_topics.is_empty() {
             self.under_replicated
@@ -150,13 +155,13 @@ impl Balancer {
         self.seen = image.clone();
     }
 
-    fn let_rest(&mut self, moves: &[Move], now: Now) {
+    fn let_rest(&mut self, moves: &[ReplicaMove], now: MonotonicTime) {
         for moved in moves {
             let got = match moved.reason {
-                Reason::EvenReplicas | Reason::EvenBytes => {
+                ReplicaMoveReason::EvenReplicas | ReplicaMoveReason::EvenBytes => {
                     moved.to.iter().find(|id| !moved.from.contains(id))
                 }
-                Reason::EvenLeaders => moved.to.first(),
+                ReplicaMoveReason::EvenLeaders => moved.to.first(),
                 _ => None,
             };
             if let Some(&broker) = got {
@@ -166,24 +171,24 @@ impl Balancer {
     }
 
     /// The state of balancing, for operators. See also [`stalled_reassignments`].
-    pub fn report(&self, view: View<'_>, now: Now) -> Balance {
+    pub fn report(&self, view: DecisionContext<'_>, now: MonotonicTime) -> BalancerStatus {
         let image = view.image;
         let brokers = image.brokers.keys().copied();
         let origins = image.assignment_origins.values();
-        let mut balance = Balance {
+        let mut balance = BalancerStatus {
             absent: self.absences.report(now),
             drained: brokers.filter(|&id| is_drained(image, id)).collect(),
             unregistered: absences::unregistered(image).collect(),
             pinned_partitions: origins.filter(|origin| !origin.pinned.is_empty()).count(),
             stuck: self.stuck.clone(),
-            ..Balance::default()
+            ..BalancerStatus::default()
         };
         for &tp in &image.reassigned {
             let Some((partition, reason)) = image.partition(tp).zip(operators::automatic_reason(image, tp))
             else {
                 continue;
             };
-            balance.moves.push(Move {
+            balance.moves.push(ReplicaMove {
                 partition: tp,
                 from: partition.original(),
                 to: partition.target(),

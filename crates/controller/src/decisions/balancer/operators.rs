@@ -6,12 +6,12 @@ use metadata::ClusterImage;
 use protocol::grpc::v1::MoveReason;
 use protocol::{BrokerId, TopicPartition};
 
-use super::{Now, Reason};
+use super::{MonotonicTime, ReplicaMoveReason};
 
 /// Why the balancer last moved the partition. `None` if an operator moved it, it was never moved, or the reason is
 /// unknown.
-pub(super) fn automatic_reason(image: &ClusterImage, tp: TopicPartition) -> Option<Reason> {
-    Reason::from_record(image.assignment_origins.get(&tp)?.reason)
+pub(super) fn automatic_reason(image: &ClusterImage, tp: TopicPartition) -> Option<ReplicaMoveReason> {
+    ReplicaMoveReason::from_record(image.assignment_origins.get(&tp)?.reason)
 }
 
 /// Whether an operator's reassignment is in progress. One that an older controller started counts as an operator's.
@@ -52,7 +52,7 @@ pub(super) struct PinnedWhileDown(BTreeMap<TopicPartition, GracePeriod>);
 #[derive(Debug)]
 struct GracePeriod {
     brokers: Vec<BrokerId>,
-    ends: Now,
+    ends: MonotonicTime,
 }
 
 impl PinnedWhileDown {
@@ -62,7 +62,7 @@ impl PinnedWhileDown {
         before: &ClusterImage,
         image: &ClusterImage,
         tp: TopicPartition,
-        ends: Now,
+        ends: MonotonicTime,
     ) {
         let origin = image.assignment_origins.get(&tp);
         let is_request = match origin {
@@ -81,13 +81,13 @@ impl PinnedWhileDown {
         }
     }
 
-    pub(super) fn expire(&mut self, image: &ClusterImage, now: Now) {
+    pub(super) fn expire(&mut self, image: &ClusterImage, now: MonotonicTime) {
         self.0
             .retain(|&tp, grace| now < grace.ends || is_reassigning(image, tp));
     }
 
     /// When the broker's restarted delay ends, if the operator named it while it was down.
-    pub(super) fn grace_ends(&self, tp: TopicPartition, broker: BrokerId) -> Option<Now> {
+    pub(super) fn grace_ends(&self, tp: TopicPartition, broker: BrokerId) -> Option<MonotonicTime> {
         let grace = self.0.get(&tp)?;
         grace.brokers.contains(&broker).then_some(grace.ends)
     }

@@ -7,7 +7,7 @@ use metadata::PartitionRegistration;
 use protocol::{BrokerId, TopicPartition};
 
 use super::destinations::{self, NoDestination, ReplicaToReplace};
-use super::{Obstacle, Reason, Round, operators};
+use super::{BalancingRound, MoveObstacle, ReplicaMoveReason, operators};
 
 #[derive(Debug, Default)]
 pub(super) struct RackSpread {
@@ -28,7 +28,7 @@ impl RackSpread {
 
     /// Starts the moves that brokers have capacity for. Unless `balancing` is enabled, it only corrects the
     /// balancer's own placements.
-    pub(super) fn restore(&mut self, round: &mut Round<'_>, balancing: bool) {
+    pub(super) fn restore(&mut self, round: &mut BalancingRound<'_>, balancing: bool) {
         let image = round.view.image;
         self.follow_racks(round);
         let available = self.racks.values().collect::<BTreeSet<_>>().len();
@@ -51,7 +51,7 @@ impl RackSpread {
         });
     }
 
-    fn follow_racks(&mut self, round: &Round<'_>) {
+    fn follow_racks(&mut self, round: &BalancingRound<'_>) {
         let image = round.view.image;
         let staying = image
             .brokers
@@ -71,7 +71,7 @@ impl RackSpread {
 
 /// Moves one of the replicas that share a rack to another rack.
 fn separate(
-    round: &mut Round<'_>,
+    round: &mut BalancingRound<'_>,
     racks: &BTreeMap<BrokerId, String>,
     (tp, partition): (TopicPartition, &PartitionRegistration),
     balancing: bool,
@@ -92,11 +92,15 @@ fn separate(
     };
     // Older controllers record no origin, so an operator may have chosen these replicas.
     if !image.assignment_origins.contains_key(&tp) {
-        round.stuck.push(tp, replaced, Obstacle::SharedRackUnknownOrigin);
+        round
+            .stuck
+            .push(tp, replaced, MoveObstacle::SharedRackUnknownOrigin);
         return;
     }
     if !balancing && operators::automatic_reason(image, tp).is_none() {
-        round.stuck.push(tp, replaced, Obstacle::SharedRackBalancingOff);
+        round
+            .stuck
+            .push(tp, replaced, MoveObstacle::SharedRackBalancingOff);
         return;
     }
     let vacancy = ReplicaToReplace {
@@ -109,13 +113,13 @@ fn separate(
         Ok(destination) => {
             let replace = |&id: &BrokerId| if id == replaced { destination } else { id };
             let target: Vec<_> = replicas.iter().map(replace).collect();
-            round.reassign(tp, &target, Reason::RackSpread);
+            round.reassign(tp, &target, ReplicaMoveReason::RackSpread);
         }
         Err(NoDestination::Busy) => {}
         Err(NoDestination::Blocked(why)) => {
             let why = match why {
-                Obstacle::BrokerDown(id) => Obstacle::RackUnavailable(id),
-                _ => Obstacle::SharedRackNoSpace,
+                MoveObstacle::BrokerDown(id) => MoveObstacle::RackUnavailable(id),
+                _ => MoveObstacle::SharedRackNoSpace,
             };
             round.stuck.push(tp, replaced, why);
         }

@@ -7,10 +7,10 @@ use protocol::{BrokerId, TopicPartition};
 
 use super::destinations::{self, NoDestination, ReplicaToReplace};
 use super::operators::{self, PinnedWhileDown};
-use super::{Obstacle, Reason, Round};
+use super::{BalancingRound, MoveObstacle, ReplicaMoveReason};
 
 /// Starts as many moves as the brokers can take, first for the partitions with the smallest ISR.
-pub(super) fn recover(round: &mut Round<'_>, named_while_down: &PinnedWhileDown) {
+pub(super) fn recover(round: &mut BalancingRound<'_>, named_while_down: &PinnedWhileDown) {
     let image = round.view.image;
     let on_leaving = round
         .leaving
@@ -26,7 +26,7 @@ pub(super) fn recover(round: &mut Round<'_>, named_while_down: &PinnedWhileDown)
             continue;
         };
         if is_obsolete(round, tp, partition) {
-            round.reassign(tp, &partition.original(), Reason::Returned);
+            round.reassign(tp, &partition.original(), ReplicaMoveReason::Returned);
         } else {
             repair(round, tp, partition, named_while_down);
         }
@@ -34,18 +34,18 @@ pub(super) fn recover(round: &mut Round<'_>, named_while_down: &PinnedWhileDown)
 }
 
 /// Whether the balancer is replacing a broker that came back and is in sync before its replacement.
-fn is_obsolete(round: &Round<'_>, tp: TopicPartition, partition: &PartitionRegistration) -> bool {
+fn is_obsolete(round: &BalancingRound<'_>, tp: TopicPartition, partition: &PartitionRegistration) -> bool {
     let in_sync = |id: &BrokerId| partition.isr.contains(id);
     let is_back = |id: &BrokerId| in_sync(id) && !round.leaving.contains(id);
     !partition.removing.is_empty()
-        && operators::automatic_reason(round.view.image, tp) == Some(Reason::Recovery)
+        && operators::automatic_reason(round.view.image, tp) == Some(ReplicaMoveReason::Recovery)
         && partition.removing.iter().all(is_back)
         && !partition.adding.iter().any(in_sync)
 }
 
 /// Replaces as many of the partition's unusable replicas as possible, and reports the others.
 fn repair(
-    round: &mut Round<'_>,
+    round: &mut BalancingRound<'_>,
     tp: TopicPartition,
     partition: &PartitionRegistration,
     named_while_down: &PinnedWhileDown,
@@ -56,12 +56,12 @@ fn repair(
     for &id in &before {
         if overrides_drain(round, tp, id) {
             unusable.retain(|&other| other != id);
-            round.stuck.push(tp, id, Obstacle::PinnedToDrained(id));
+            round.stuck.push(tp, id, MoveObstacle::PinnedToDrained(id));
         }
     }
     if partition.leader.is_none() {
         for id in unusable {
-            round.stuck.push(tp, id, Obstacle::NoLeader);
+            round.stuck.push(tp, id, MoveObstacle::NoLeader);
         }
         return;
     }
@@ -72,7 +72,7 @@ fn repair(
         let source = original.iter().copied().find(|id| !target.contains(id));
         let source = source.filter(|_| partition.adding.contains(&replaced));
         let withdrawal = source.filter(|_| in_progress.is_some());
-        let instead = if withdrawal.is_some() && in_progress.is_some_and(Reason::is_optional) {
+        let instead = if withdrawal.is_some() && in_progress.is_some_and(ReplicaMoveReason::is_optional) {
             withdrawal
         } else {
             let vacancy = ReplicaToReplace {
@@ -105,7 +105,7 @@ fn repair(
 
 /// Whether the replica stays on a drained broker because an operator put it there during the drain. It is still
 /// replaced once the broker is gone.
-fn overrides_drain(round: &Round<'_>, tp: TopicPartition, id: BrokerId) -> bool {
+fn overrides_drain(round: &BalancingRound<'_>, tp: TopicPartition, id: BrokerId) -> bool {
     let image = round.view.image;
     let is_gone = || {
         let broker = image.brokers.get(&id);
@@ -116,11 +116,15 @@ fn overrides_drain(round: &Round<'_>, tp: TopicPartition, id: BrokerId) -> bool 
 
 /// A replica that an operator is removing takes the place of a lost one if no other broker can, and the reassignment
 /// has nothing left to copy. It would never complete otherwise.
-fn last_resort(round: &Round<'_>, vacancy: &ReplicaToReplace<'_>, none: NoDestination) -> Option<BrokerId> {
+fn last_resort(
+    round: &BalancingRound<'_>,
+    vacancy: &ReplicaToReplace<'_>,
+    none: NoDestination,
+) -> Option<BrokerId> {
     let partition = vacancy.partition;
     let is_temporary = matches!(
         none,
-        NoDestination::Busy | NoDestination::Blocked(Obstacle::RackUnavailable(_))
+        NoDestination::Busy | NoDestination::Blocked(MoveObstacle::RackUnavailable(_))
     );
     let is_copying = |id: &BrokerId| !partition.isr.contains(id) && round.view.is_eligible(*id);
     if is_temporary || partition.adding.contains(&vacancy.replaced) || partition.adding.iter().any(is_copying)
@@ -134,7 +138,7 @@ fn last_resort(round: &Round<'_>, vacancy: &ReplicaToReplace<'_>, none: NoDestin
 
 /// Whether a broker among the partition's target replicas must be replaced.
 fn must_be_replaced(
-    round: &Round<'_>,
+    round: &BalancingRound<'_>,
     tp: TopicPartition,
     partition: &PartitionRegistration,
     id: BrokerId,
@@ -170,18 +174,18 @@ fn must_be_replaced(
 }
 
 fn reason(
-    round: &Round<'_>,
+    round: &BalancingRound<'_>,
     original: &[BrokerId],
     target: &[BrokerId],
-    in_progress: Option<Reason>,
-) -> Reason {
+    in_progress: Option<ReplicaMoveReason>,
+) -> ReplicaMoveReason {
     if target.len() == original.len() && target.iter().all(|id| original.contains(id)) {
-        return Reason::Withdrawn;
+        return ReplicaMoveReason::Withdrawn;
     }
     let mut removed = original.iter().filter(|id| !target.contains(id));
     match removed.find(|id| round.leaving.contains(id)) {
-        Some(&id) if is_drained(round.view.image, id) => Reason::Drain,
-        Some(_) => Reason::Recovery,
-        None => in_progress.unwrap_or(Reason::Recovery),
+        Some(&id) if is_drained(round.view.image, id) => ReplicaMoveReason::Drain,
+        Some(_) => ReplicaMoveReason::Recovery,
+        None => in_progress.unwrap_or(ReplicaMoveReason::Recovery),
     }
 }

@@ -10,7 +10,7 @@ const STUCK_PER_BROKER: usize = 100;
 
 /// Why replicas are moved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reason {
+pub enum ReplicaMoveReason {
     /// Their broker is gone.
     Recovery,
     /// Their broker is drained.
@@ -29,7 +29,7 @@ pub enum Reason {
     Withdrawn,
 }
 
-impl Reason {
+impl ReplicaMoveReason {
     /// Whether the move can be abandoned without leaving a replica on a broker that is gone or drained.
     pub(super) fn is_optional(self) -> bool {
         !matches!(self, Self::Recovery | Self::Drain)
@@ -64,7 +64,7 @@ impl Reason {
     }
 }
 
-impl fmt::Display for Reason {
+impl fmt::Display for ReplicaMoveReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Recovery => "its broker is gone",
@@ -81,7 +81,7 @@ impl fmt::Display for Reason {
 
 /// A change of one partition's target replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Move {
+pub struct ReplicaMove {
     /// The partition.
     pub partition: TopicPartition,
     /// The target replicas before the move.
@@ -89,23 +89,23 @@ pub struct Move {
     /// The new target replicas.
     pub to: Vec<BrokerId>,
     /// The reason for the move.
-    pub reason: Reason,
+    pub reason: ReplicaMoveReason,
 }
 
 /// A move that cannot start or finish.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Stuck {
+pub struct StuckMove {
     /// The partition.
     pub partition: TopicPartition,
     /// The broker that the replica must leave or, if no replica leaves, the broker that the move waits for.
     pub broker: BrokerId,
     /// What blocks the move.
-    pub why: Obstacle,
+    pub why: MoveObstacle,
 }
 
 /// What keeps a move from starting or finishing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Obstacle {
+pub enum MoveObstacle {
     /// The partition has no leader to copy from.
     #[error("the partition has no leader to copy from")]
     NoLeader,
@@ -156,7 +156,7 @@ pub enum Obstacle {
     PinnedToDrained(BrokerId),
 }
 
-impl Obstacle {
+impl MoveObstacle {
     /// What an operator can do about it. The commands name the given partition.
     pub fn next_step(self, topic: &str, partition: i32) -> String {
         let reassign =
@@ -213,15 +213,15 @@ impl Obstacle {
 
 /// Stuck moves, limited per broker so that one broker's cannot hide another's.
 #[derive(Debug, Default)]
-pub(super) struct StuckList(BTreeMap<BrokerId, Vec<Stuck>>);
+pub(super) struct StuckMoveList(BTreeMap<BrokerId, Vec<StuckMove>>);
 
-impl StuckList {
+impl StuckMoveList {
     /// Adds a stuck move unless the broker has reached the limit. Returns whether it was added.
-    pub(super) fn push(&mut self, partition: TopicPartition, broker: BrokerId, why: Obstacle) -> bool {
+    pub(super) fn push(&mut self, partition: TopicPartition, broker: BrokerId, why: MoveObstacle) -> bool {
         let listed = self.0.entry(broker).or_default();
         let has_room = listed.len() < STUCK_PER_BROKER;
         if has_room {
-            listed.push(Stuck {
+            listed.push(StuckMove {
                 partition,
                 broker,
                 why,
@@ -230,14 +230,14 @@ impl StuckList {
         has_room
     }
 
-    pub(super) fn into_vec(self) -> Vec<Stuck> {
+    pub(super) fn into_vec(self) -> Vec<StuckMove> {
         self.0.into_values().flatten().collect()
     }
 }
 
 /// A broker that is down.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Absent {
+pub struct DownBroker {
     /// The broker.
     pub broker: BrokerId,
     /// How long it has been down, as far as this controller knows, in milliseconds.
@@ -249,9 +249,9 @@ pub struct Absent {
 
 /// The balancer's current inputs and moves.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Balance {
+pub struct BalancerStatus {
     /// Brokers that are down.
-    pub absent: Vec<Absent>,
+    pub absent: Vec<DownBroker>,
     /// Brokers that are drained.
     pub drained: Vec<BrokerId>,
     /// Brokers that are unregistered and still have replicas assigned.
@@ -259,17 +259,17 @@ pub struct Balance {
     /// How many partitions have replicas that an operator placed.
     pub pinned_partitions: usize,
     /// The balancer's moves in progress.
-    pub moves: Vec<Move>,
+    pub moves: Vec<ReplicaMove>,
     /// The moves that wait for disk space, each with the destination brokers whose disks are full.
     pub lack_room: BTreeMap<TopicPartition, Vec<BrokerId>>,
     /// The moves that cannot start or finish.
-    pub stuck: Vec<Stuck>,
+    pub stuck: Vec<StuckMove>,
 }
 
-impl Balance {
+impl BalancerStatus {
     /// Adds stalled reassignments, except those that the balancer has already reported as stuck.
-    pub fn add_stalled(&mut self, stalled: Vec<Stuck>) {
-        let key = |stuck: &Stuck| (stuck.partition, stuck.broker);
+    pub fn add_stalled(&mut self, stalled: Vec<StuckMove>) {
+        let key = |stuck: &StuckMove| (stuck.partition, stuck.broker);
         let listed: BTreeSet<_> = self.stuck.iter().map(key).collect();
         self.stuck
             .extend(stalled.into_iter().filter(|stuck| !listed.contains(&key(stuck))));

@@ -7,40 +7,42 @@ use protocol::grpc::v1::{MetadataRecord, MoveReason};
 use protocol::{BrokerId, TopicPartition};
 
 use super::absences::DowntimeTracker;
-use super::report::StuckList;
-use super::{Move, Obstacle, Reason, operators};
-use crate::decisions::{Now, Placer, View, free_space::copies_without_space, reassignments::reassign};
+use super::report::StuckMoveList;
+use super::{MoveObstacle, ReplicaMove, ReplicaMoveReason, operators};
+use crate::decisions::{
+    DecisionContext, MonotonicTime, ReplicaPlacer, free_space::copies_without_space, reassignments::reassign,
+};
 
 /// The maximum number of concurrent copies to one broker: enough to keep its disk busy, and few enough that each
 /// finishes soon.
 const COPIES_PER_BROKER: usize = 10;
 
-pub(super) struct Round<'a> {
-    pub(super) view: View<'a>,
-    pub(super) now: Now,
+pub(super) struct BalancingRound<'a> {
+    pub(super) view: DecisionContext<'a>,
+    pub(super) now: MonotonicTime,
     pub(super) absences: &'a DowntimeTracker,
-    pub(super) placer: Placer<'a>,
+    pub(super) placer: ReplicaPlacer<'a>,
     /// Brokers that replicas must leave: down for longer than the recovery delay, unregistered or drained.
     pub(super) leaving: BTreeSet<BrokerId>,
     /// Copies in progress that do not fit on their destination.
     pub(super) without_space: BTreeSet<(TopicPartition, BrokerId)>,
-    avoided: &'a BTreeMap<(TopicPartition, BrokerId), Now>,
+    avoided: &'a BTreeMap<(TopicPartition, BrokerId), MonotonicTime>,
     /// The number of copies that are making progress, by destination, including those that operators started.
     copies: BTreeMap<BrokerId, usize>,
     /// The number of replicas assigned to each broker in this round. The view does not include them.
     added: BTreeMap<BrokerId, usize>,
     moved: BTreeSet<TopicPartition>,
-    pub(super) moves: Vec<Move>,
+    pub(super) moves: Vec<ReplicaMove>,
     pub(super) records: Vec<MetadataRecord>,
-    pub(super) stuck: StuckList,
+    pub(super) stuck: StuckMoveList,
 }
 
-impl<'a> Round<'a> {
+impl<'a> BalancingRound<'a> {
     pub(super) fn new(
-        view: View<'a>,
+        view: DecisionContext<'a>,
         absences: &'a DowntimeTracker,
-        avoided: &'a BTreeMap<(TopicPartition, BrokerId), Now>,
-        now: Now,
+        avoided: &'a BTreeMap<(TopicPartition, BrokerId), MonotonicTime>,
+        now: MonotonicTime,
         seed: u64,
     ) -> Self {
         let image = view.image;
@@ -62,7 +64,7 @@ impl<'a> Round<'a> {
             view,
             now,
             absences,
-            placer: Placer::new(view, seed),
+            placer: ReplicaPlacer::new(view, seed),
             leaving: absences.gone(image).chain(drained).collect(),
             without_space,
             avoided,
@@ -71,12 +73,17 @@ impl<'a> Round<'a> {
             moved: BTreeSet::new(),
             moves: Vec::new(),
             records: Vec::new(),
-            stuck: StuckList::default(),
+            stuck: StuckMoveList::default(),
         }
     }
 
     /// Starts or redirects the partition's reassignment. Returns whether it produced a record.
-    pub(super) fn reassign(&mut self, tp: TopicPartition, target: &[BrokerId], reason: Reason) -> bool {
+    pub(super) fn reassign(
+        &mut self,
+        tp: TopicPartition,
+        target: &[BrokerId],
+        reason: ReplicaMoveReason,
+    ) -> bool {
         let image = self.view.image;
         // The view does not include this round's decisions, so a second record would contradict the first.
         let Some(partition) = image.partition(tp).filter(|_| !self.has_moved(tp)) else {
@@ -101,7 +108,7 @@ impl<'a> Round<'a> {
                 }
                 self.records.push(record);
                 self.moved.insert(tp);
-                self.moves.push(Move {
+                self.moves.push(ReplicaMove {
                     partition: tp,
                     from: partition.target(),
                     to: target.to_vec(),
@@ -111,7 +118,7 @@ impl<'a> Round<'a> {
             }
             Ok(None) => false,
             Err(error) => {
-                tracing::debug!(%tp, %error, "a replica cannot be moved");
+                tracing::debug!(%tp, %error, "the balancer cannot move a replica");
                 false
             }
         }
@@ -159,7 +166,7 @@ impl<'a> Round<'a> {
     }
 
     /// Reports that none of the broker's replicas can leave it.
-    pub(super) fn report_all_stuck(&mut self, broker: BrokerId, why: Obstacle) {
+    pub(super) fn report_all_stuck(&mut self, broker: BrokerId, why: MoveObstacle) {
         for &tp in self
             .view
             .image

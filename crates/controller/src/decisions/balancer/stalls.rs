@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use metadata::PartitionRegistration;
 use protocol::{BrokerId, TopicPartition};
 
-use super::report::StuckList;
-use super::{Obstacle, Stuck, operators};
-use crate::decisions::{View, free_space::copies_without_space};
+use super::report::StuckMoveList;
+use super::{MoveObstacle, StuckMove, operators};
+use crate::decisions::{DecisionContext, free_space::copies_without_space};
 
 /// The reassignments that wait for something other than their copies.
-pub fn stalled_reassignments(view: View<'_>) -> Vec<Stuck> {
+pub fn stalled_reassignments(view: DecisionContext<'_>) -> Vec<StuckMove> {
     let without_space = copies_without_space(view);
-    let mut stuck = StuckList::default();
+    let mut stuck = StuckMoveList::default();
     for &tp in &view.image.reassigned {
         let Some(partition) = view.image.partition(tp) else {
             continue;
@@ -32,15 +32,15 @@ pub fn stalled_reassignments(view: View<'_>) -> Vec<Stuck> {
 
 /// The broker that the reassignment waits for, and why.
 fn stall(
-    view: View<'_>,
+    view: DecisionContext<'_>,
     tp: TopicPartition,
     partition: &PartitionRegistration,
     without_space: &BTreeSet<(TopicPartition, BrokerId)>,
-) -> Option<(BrokerId, Obstacle)> {
+) -> Option<(BrokerId, MoveObstacle)> {
     let mut lagging = partition.target();
     lagging.retain(|id| !partition.isr.contains(id));
     if partition.leader.is_none() {
-        return Some((*lagging.first()?, Obstacle::NoLeader));
+        return Some((*lagging.first()?, MoveObstacle::NoLeader));
     }
     // While new replicas are being copied, the reassignment may well complete without the other lagging ones.
     if lagging.iter().any(|id| partition.adding.contains(id)) {
@@ -50,13 +50,13 @@ fn stall(
         let is_named_destination =
             partition.adding.contains(&id) && operators::is_reassigning(view.image, tp);
         let why = if !view.is_eligible(id) && is_named_destination {
-            Obstacle::DestinationGone(id)
+            MoveObstacle::DestinationGone(id)
         } else if !view.is_eligible(id) {
-            Obstacle::BrokerDown(id)
+            MoveObstacle::BrokerDown(id)
         } else if view.image.is_replica_offline(partition, id) {
-            Obstacle::DirectoryOffline(id)
+            MoveObstacle::DirectoryOffline(id)
         } else if without_space.contains(&(tp, id)) || view.disks.full.holds(partition, id) {
-            Obstacle::DestinationFull(id)
+            MoveObstacle::DestinationFull(id)
         } else {
             return None;
         };

@@ -15,12 +15,12 @@ const HOSTS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
 /// The cluster time for brokers with these hosts and clocks, and a controller whose clock is correct.
 fn agreed(clocks: &[(&str, Option<i64>)]) -> Option<i64> {
-    most_say(clocks.iter().copied(), T)
+    max_say(clocks.iter().copied(), T)
 }
 
 /// The cluster time for brokers on separate hosts.
 fn apart(clocks: &[Option<i64>]) -> Option<i64> {
-    most_say(HOSTS.into_iter().zip(clocks.iter().copied()), T)
+    max_say(HOSTS.into_iter().zip(clocks.iter().copied()), T)
 }
 
 #[test]
@@ -52,11 +52,11 @@ fn a_single_clock_is_compared_with_the_controller_s() {
     assert_eq!(apart(&[Some(T + 30 * DAY)]), Some(T));
     let alone = [("a", Some(T))];
     assert_eq!(
-        most_say(alone.into_iter(), 1000),
+        max_say(alone.into_iter(), 1000),
         Some(T),
         "the controller's was reset"
     );
-    assert_eq!(most_say(alone.into_iter(), T - DAY), Some(T - DAY));
+    assert_eq!(max_say(alone.into_iter(), T - DAY), Some(T - DAY));
 }
 
 #[test]
@@ -93,26 +93,33 @@ fn image(brokers: i32) -> ClusterImage {
 fn clocks_go_on_after_their_brokers_have_gone() {
     let image = image(3);
     let mut clocks = ClusterClock::default();
-    clocks.told(BrokerId(1), T + 30 * DAY, Now(0));
-    assert_eq!(clocks.agreed_ms(&image, T, Now(0)), None);
-    clocks.told(BrokerId(2), T + 50, Now(50));
-    assert_eq!(clocks.agreed_ms(&image, T, Now(50)), Some(T + 50), "at once");
+    clocks.told(BrokerId(1), T + 30 * DAY, MonotonicTime(0));
+    assert_eq!(clocks.agreed_ms(&image, T, MonotonicTime(0)), None);
+    clocks.told(BrokerId(2), T + 50, MonotonicTime(50));
+    assert_eq!(
+        clocks.agreed_ms(&image, T, MonotonicTime(50)),
+        Some(T + 50),
+        "at once"
+    );
     for passed in [100, 249, 251, 60_000] {
-        let agreed = clocks.agreed_ms(&image, T, Now(passed));
+        let agreed = clocks.agreed_ms(&image, T, MonotonicTime(passed));
         assert_eq!(agreed, Some(T + passed as i64));
     }
     // The broker restarted with an older release, which does not report its clock.
-    clocks.told(BrokerId(2), 0, Now(60_000));
-    assert_eq!(clocks.agreed_ms(&image, T, Now(60_000)), None);
+    clocks.told(BrokerId(2), 0, MonotonicTime(60_000));
+    assert_eq!(clocks.agreed_ms(&image, T, MonotonicTime(60_000)), None);
 }
 
 #[test]
 fn a_broker_that_was_unregistered_is_not_waited_for() {
     let mut clocks = ClusterClock::default();
-    clocks.told(BrokerId(1), T, Now(0));
-    assert_eq!(clocks.agreed_ms(&image(2), T, Now(0)), None);
+    clocks.told(BrokerId(1), T, MonotonicTime(0));
+    assert_eq!(clocks.agreed_ms(&image(2), T, MonotonicTime(0)), None);
     let later = T + FRESH_MS as i64;
-    assert_eq!(clocks.agreed_ms(&image(1), later, Now(FRESH_MS)), Some(later));
+    assert_eq!(
+        clocks.agreed_ms(&image(1), later, MonotonicTime(FRESH_MS)),
+        Some(later)
+    );
 }
 
 /// Clocks that are correct except for heartbeat latency.
@@ -131,7 +138,7 @@ proptest! {
     ) {
         let clocks = std::iter::repeat_n((HOSTS[0], Some(wrong)), of_wrong)
             .chain(others.into_iter().map(|(host, clock)| (HOSTS[host], clock)));
-        prop_assert!(most_say(clocks, T).is_none_or(|agreed| agreed <= T));
+        prop_assert!(max_say(clocks, T).is_none_or(|agreed| agreed <= T));
     }
 
     /// If at least three machines report their clocks, one wrong clock cannot hold the cluster time back either.

@@ -47,7 +47,7 @@ fn image(fenced: bool) -> ClusterImage {
         .expect("fits")
 }
 
-fn connect(tracker: &mut SessionTracker, now: Now) -> SessionId {
+fn connect(tracker: &mut SessionTracker, now: MonotonicTime) -> SessionId {
     let address = "host:1".to_owned();
     tracker.connected(B, BrokerEpoch(5), incarnation(), address, Offset(10), now)
 }
@@ -76,55 +76,66 @@ fn only_probe(actions: Vec<SessionAction>) -> SessionId {
 #[test]
 fn a_broker_that_does_not_come_to_a_new_controller_is_probed_and_fenced_where_it_is_dead() {
     for dead in [ProbeResult::Refused, ProbeResult::OtherIncarnation] {
-        let mut tracker = SessionTracker::new(TIMEOUT, &image(false), Now(100));
-        assert_eq!(tracker.next_deadline(), Some(Now(100 + GRACE_MS)));
-        assert_eq!(tracker.tick(Now(99 + GRACE_MS)), []);
-        let id = only_probe(tracker.tick(Now(100 + GRACE_MS)));
-        assert_eq!(tracker.next_deadline(), Some(Now(3100)), "one probe at a time");
-        let fence = tracker.probe_result(B, id, dead, Now(700));
+        let mut tracker = SessionTracker::new(TIMEOUT, &image(false), MonotonicTime(100));
+        assert_eq!(tracker.next_deadline(), Some(MonotonicTime(100 + GRACE_MS)));
+        assert_eq!(tracker.tick(MonotonicTime(99 + GRACE_MS)), []);
+        let id = only_probe(tracker.tick(MonotonicTime(100 + GRACE_MS)));
+        assert_eq!(
+            tracker.next_deadline(),
+            Some(MonotonicTime(3100)),
+            "one probe at a time"
+        );
+        let fence = tracker.probe_result(B, id, dead, MonotonicTime(700));
         assert_eq!(fence, Some(SessionAction::Fence(B)));
-        assert_eq!(tracker.probe_result(B, id, dead, Now(701)), None);
+        assert_eq!(tracker.probe_result(B, id, dead, MonotonicTime(701)), None);
     }
-    let fenced = SessionTracker::new(TIMEOUT, &image(true), Now(100));
+    let fenced = SessionTracker::new(TIMEOUT, &image(true), MonotonicTime(100));
     assert_eq!(fenced.next_deadline(), None);
 }
 
 #[test]
 fn a_broker_that_is_silent_to_a_new_controller_has_its_full_session_timeout() {
     for undecided in [ProbeResult::Silent, ProbeResult::Alive] {
-        let mut tracker = SessionTracker::new(TIMEOUT, &image(false), Now(100));
-        let id = only_probe(tracker.tick(Now(600)));
-        assert_eq!(tracker.probe_result(B, id, undecided, Now(1100)), None);
-        assert_eq!(tracker.tick(Now(1199)), []);
-        assert_eq!(only_probe(tracker.tick(Now(1200))), id, "asked again");
-        assert_eq!(tracker.probe_result(B, id, undecided, Now(3000)), None);
-        assert_eq!(tracker.tick(Now(3099)), []);
-        assert_eq!(tracker.tick(Now(3100)), [SessionAction::Fence(B)]);
+        let mut tracker = SessionTracker::new(TIMEOUT, &image(false), MonotonicTime(100));
+        let id = only_probe(tracker.tick(MonotonicTime(600)));
+        assert_eq!(tracker.probe_result(B, id, undecided, MonotonicTime(1100)), None);
+        assert_eq!(tracker.tick(MonotonicTime(1199)), []);
+        assert_eq!(only_probe(tracker.tick(MonotonicTime(1200))), id, "asked again");
+        assert_eq!(tracker.probe_result(B, id, undecided, MonotonicTime(3000)), None);
+        assert_eq!(tracker.tick(MonotonicTime(3099)), []);
+        assert_eq!(tracker.tick(MonotonicTime(3100)), [SessionAction::Fence(B)]);
     }
 }
 
 #[test]
 fn a_broker_that_came_meanwhile_is_not_fenced_by_an_old_probe() {
-    let mut tracker = SessionTracker::new(TIMEOUT, &image(false), Now(0));
-    let expected = only_probe(tracker.tick(Now(500)));
+    let mut tracker = SessionTracker::new(TIMEOUT, &image(false), MonotonicTime(0));
+    let expected = only_probe(tracker.tick(MonotonicTime(500)));
     // The broker connects as a new incarnation. The probed incarnation is dead, but this one is alive.
     let reborn = IncarnationId::from_slice(&[2; 16]).expect("16 bytes");
     let address = "host:1".to_owned();
-    let session = tracker.connected(B, BrokerEpoch(11), reborn, address, Offset(11), Now(510));
+    let session = tracker.connected(
+        B,
+        BrokerEpoch(11),
+        reborn,
+        address,
+        Offset(11),
+        MonotonicTime(510),
+    );
     for late in [ProbeResult::Refused, ProbeResult::OtherIncarnation] {
-        assert_eq!(tracker.probe_result(B, expected, late, Now(520)), None);
+        assert_eq!(tracker.probe_result(B, expected, late, MonotonicTime(520)), None);
     }
     // A probe of the new session does count.
-    let actions = tracker.disconnected(B, session, Now(530));
+    let actions = tracker.disconnected(B, session, MonotonicTime(530));
     assert!(
         matches!(actions.as_slice(), [SessionAction::Probe { incarnation, .. }] if *incarnation == reborn)
     );
     assert_eq!(
-        tracker.probe_result(B, expected, ProbeResult::Refused, Now(540)),
+        tracker.probe_result(B, expected, ProbeResult::Refused, MonotonicTime(540)),
         None
     );
     assert_eq!(
-        tracker.probe_result(B, session, ProbeResult::Refused, Now(540)),
+        tracker.probe_result(B, session, ProbeResult::Refused, MonotonicTime(540)),
         Some(SessionAction::Fence(B))
     );
 }
@@ -134,14 +145,14 @@ fn what_an_earlier_epoch_of_this_controller_asked_for_means_nothing() {
     let claimed_in = |epoch: i32| {
         let mut image = image(false);
         image.epoch = LeaderEpoch(epoch);
-        SessionTracker::new(TIMEOUT, &image, Now(0))
+        SessionTracker::new(TIMEOUT, &image, MonotonicTime(0))
     };
-    let earlier = only_probe(claimed_in(4).tick(Now(500)));
+    let earlier = only_probe(claimed_in(4).tick(MonotonicTime(500)));
     let mut tracker = claimed_in(6);
-    let later = only_probe(tracker.tick(Now(500)));
+    let later = only_probe(tracker.tick(MonotonicTime(500)));
     assert_ne!(earlier, later);
     assert_eq!(
-        tracker.probe_result(B, earlier, ProbeResult::Refused, Now(600)),
+        tracker.probe_result(B, earlier, ProbeResult::Refused, MonotonicTime(600)),
         None
     );
 }
@@ -159,18 +170,18 @@ fn no_more_probes_at_once_than_bounded_and_who_waits_longest_is_next() {
         })
         .collect();
     let image = ClusterImage::default().speculate(&records).expect("fits");
-    let mut tracker = SessionTracker::new(TIMEOUT, &image, Now(0));
-    let mut asked = Vec::new();
+    let mut tracker = SessionTracker::new(TIMEOUT, &image, MonotonicTime(0));
+    let mut requested = Vec::new();
     let mut now = 500;
     // Each probe times out, and is due again before the other brokers have been probed.
-    while asked.len() < many as usize {
-        assert_eq!(tracker.next_deadline(), Some(Now(now.min(500))));
-        let actions = tracker.tick(Now(now));
+    while requested.len() < many as usize {
+        assert_eq!(tracker.next_deadline(), Some(MonotonicTime(now.min(500))));
+        let actions = tracker.tick(MonotonicTime(now));
         assert_eq!(actions.len(), PROBES_AT_ONCE);
-        assert_eq!(tracker.tick(Now(now)), [], "all are under way");
+        assert_eq!(tracker.tick(MonotonicTime(now)), [], "all are under way");
         assert_eq!(
             tracker.next_deadline(),
-            Some(Now(TIMEOUT)),
+            Some(MonotonicTime(TIMEOUT)),
             "nothing to do until one ends"
         );
         now += 500;
@@ -178,10 +189,10 @@ fn no_more_probes_at_once_than_bounded_and_who_waits_longest_is_next() {
             let SessionAction::Probe { broker, session, .. } = action else {
                 panic!("not a probe: {action:?}");
             };
-            assert!(!asked.contains(&broker), "{broker} is asked twice");
-            asked.push(broker);
+            assert!(!requested.contains(&broker), "{broker} is asked twice");
+            requested.push(broker);
             assert_eq!(
-                tracker.probe_result(broker, session, ProbeResult::Silent, Now(now)),
+                tracker.probe_result(broker, session, ProbeResult::Silent, MonotonicTime(now)),
                 None
             );
         }
@@ -190,15 +201,21 @@ fn no_more_probes_at_once_than_bounded_and_who_waits_longest_is_next() {
 
 #[test]
 fn a_broker_is_unfenced_once_it_has_caught_up() {
-    let mut tracker = SessionTracker::new(TIMEOUT, &image(true), Now(0));
-    let id = connect(&mut tracker, Now(0));
-    assert_eq!(tracker.heartbeat(B, id, Offset(9), true, Now(1)), Ok(vec![]));
+    let mut tracker = SessionTracker::new(TIMEOUT, &image(true), MonotonicTime(0));
+    let id = connect(&mut tracker, MonotonicTime(0));
+    assert_eq!(
+        tracker.heartbeat(B, id, Offset(9), true, MonotonicTime(1)),
+        Ok(vec![])
+    );
     let unfence = SessionAction::Unfence(B, BrokerEpoch(5));
     assert_eq!(
-        tracker.heartbeat(B, id, Offset(10), true, Now(2)),
+        tracker.heartbeat(B, id, Offset(10), true, MonotonicTime(2)),
         Ok(vec![unfence])
     );
-    assert_eq!(tracker.heartbeat(B, id, Offset(10), false, Now(3)), Ok(vec![]));
+    assert_eq!(
+        tracker.heartbeat(B, id, Offset(10), false, MonotonicTime(3)),
+        Ok(vec![])
+    );
     assert!(tracker.all_applied(&image(false), Offset(10)));
     assert!(!tracker.all_applied(&image(false), Offset(11)));
 }
@@ -206,49 +223,64 @@ fn a_broker_is_unfenced_once_it_has_caught_up() {
 #[test]
 fn a_dead_process_is_fenced_by_the_probe() {
     for dead in [ProbeResult::Refused, ProbeResult::OtherIncarnation] {
-        let mut tracker = SessionTracker::new(TIMEOUT, &image(false), Now(0));
-        let id = connect(&mut tracker, Now(0));
-        assert_eq!(tracker.disconnected(B, id, Now(0)), [probe(id)]);
-        let fence = tracker.probe_result(B, id, dead, Now(1));
+        let mut tracker = SessionTracker::new(TIMEOUT, &image(false), MonotonicTime(0));
+        let id = connect(&mut tracker, MonotonicTime(0));
+        assert_eq!(tracker.disconnected(B, id, MonotonicTime(0)), [probe(id)]);
+        let fence = tracker.probe_result(B, id, dead, MonotonicTime(1));
         assert_eq!(fence, Some(SessionAction::Fence(B)));
     }
 }
 
 #[test]
 fn a_silent_broker_is_probed_until_the_session_timeout() {
-    let mut tracker = SessionTracker::new(TIMEOUT, &image(false), Now(0));
-    let id = connect(&mut tracker, Now(0));
-    assert_eq!(tracker.disconnected(B, id, Now(0)), [probe(id)]);
-    assert_eq!(tracker.probe_result(B, id, ProbeResult::Silent, Now(500)), None);
-    assert_eq!(tracker.next_deadline(), Some(Now(600)));
-    assert_eq!(tracker.tick(Now(600)), [probe(id)]);
-    assert_eq!(tracker.probe_result(B, id, ProbeResult::Alive, Now(700)), None);
-    assert_eq!(tracker.tick(Now(3000)), [SessionAction::Fence(B)]);
-    assert_eq!(tracker.probe_result(B, id, ProbeResult::Refused, Now(3001)), None);
+    let mut tracker = SessionTracker::new(TIMEOUT, &image(false), MonotonicTime(0));
+    let id = connect(&mut tracker, MonotonicTime(0));
+    assert_eq!(tracker.disconnected(B, id, MonotonicTime(0)), [probe(id)]);
+    assert_eq!(
+        tracker.probe_result(B, id, ProbeResult::Silent, MonotonicTime(500)),
+        None
+    );
+    assert_eq!(tracker.next_deadline(), Some(MonotonicTime(600)));
+    assert_eq!(tracker.tick(MonotonicTime(600)), [probe(id)]);
+    assert_eq!(
+        tracker.probe_result(B, id, ProbeResult::Alive, MonotonicTime(700)),
+        None
+    );
+    assert_eq!(tracker.tick(MonotonicTime(3000)), [SessionAction::Fence(B)]);
+    assert_eq!(
+        tracker.probe_result(B, id, ProbeResult::Refused, MonotonicTime(3001)),
+        None
+    );
 }
 
 #[test]
 fn news_of_an_old_session_means_nothing() {
-    let mut tracker = SessionTracker::new(TIMEOUT, &image(false), Now(0));
-    let old = connect(&mut tracker, Now(0));
-    assert_eq!(tracker.disconnected(B, old, Now(0)), [probe(old)]);
-    let new = connect(&mut tracker, Now(10));
-    assert_eq!(tracker.probe_result(B, old, ProbeResult::Refused, Now(11)), None);
-    assert_eq!(tracker.disconnected(B, old, Now(11)), []);
+    let mut tracker = SessionTracker::new(TIMEOUT, &image(false), MonotonicTime(0));
+    let old = connect(&mut tracker, MonotonicTime(0));
+    assert_eq!(tracker.disconnected(B, old, MonotonicTime(0)), [probe(old)]);
+    let new = connect(&mut tracker, MonotonicTime(10));
     assert_eq!(
-        tracker.heartbeat(B, old, Offset(1), false, Now(12)),
+        tracker.probe_result(B, old, ProbeResult::Refused, MonotonicTime(11)),
+        None
+    );
+    assert_eq!(tracker.disconnected(B, old, MonotonicTime(11)), []);
+    assert_eq!(
+        tracker.heartbeat(B, old, Offset(1), false, MonotonicTime(12)),
         Err(SessionEnded)
     );
-    assert_eq!(tracker.heartbeat(B, new, Offset(1), false, Now(12)), Ok(vec![]));
+    assert_eq!(
+        tracker.heartbeat(B, new, Offset(1), false, MonotonicTime(12)),
+        Ok(vec![])
+    );
 }
 
 #[test]
 fn a_connected_broker_that_falls_silent_is_fenced_and_its_session_is_over() {
-    let mut tracker = SessionTracker::new(TIMEOUT, &image(false), Now(0));
-    let id = connect(&mut tracker, Now(0));
-    assert_eq!(tracker.tick(Now(3000)), [SessionAction::Fence(B)]);
+    let mut tracker = SessionTracker::new(TIMEOUT, &image(false), MonotonicTime(0));
+    let id = connect(&mut tracker, MonotonicTime(0));
+    assert_eq!(tracker.tick(MonotonicTime(3000)), [SessionAction::Fence(B)]);
     assert_eq!(
-        tracker.heartbeat(B, id, Offset(1), true, Now(3001)),
+        tracker.heartbeat(B, id, Offset(1), true, MonotonicTime(3001)),
         Err(SessionEnded)
     );
 }

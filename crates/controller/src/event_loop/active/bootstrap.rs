@@ -17,12 +17,12 @@ pub(super) fn missing(
     lineage: LineageId,
     credentials: &FirstCredentials,
 ) -> Vec<MetadataRecord> {
-    let newborn = is_newborn(image);
-    let may_have_lineage = newborn || image.metadata_version() >= NUMBERED_ENTRIES;
+    let fresh = is_fresh(image);
+    let may_have_lineage = fresh || image.metadata_version() >= NUMBERED_ENTRIES;
     let lineage = (may_have_lineage && image.lineage.is_none()).then_some(lineage);
     let name = (image.cluster_id.is_none() || lineage.is_some())
         .then(|| records::cluster_record(cluster_id, lineage));
-    let levels = newborn.then(|| {
+    let levels = fresh.then(|| {
         SUPPORTED.iter().map(|feature| {
             records::record(Record::Feature(FeatureRecord {
                 name: feature.name.to_owned(),
@@ -30,7 +30,7 @@ pub(super) fn missing(
             }))
         })
     });
-    let credentials = if newborn { credentials.records() } else { &[] };
+    let credentials = if fresh { credentials.records() } else { &[] };
     name.into_iter()
         .chain(levels.into_iter().flatten())
         .chain(credentials.iter().cloned())
@@ -39,7 +39,7 @@ pub(super) fn missing(
 
 /// Whether the log has no decisions yet. Only such a log may start at the highest feature levels, because any other
 /// cluster may have nodes of an older version.
-pub(super) fn is_newborn(image: &ClusterImage) -> bool {
+pub(super) fn is_fresh(image: &ClusterImage) -> bool {
     image.cluster_id.is_none()
         && image.features.is_empty()
         && image.brokers.is_empty()

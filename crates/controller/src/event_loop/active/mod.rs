@@ -16,13 +16,13 @@ use metadata::{ClusterImage, configs::NodeDefaults};
 use protocol::grpc::v1::{ControllerAddress, MetadataRecord};
 use protocol::{BrokerId, ClaimId, ClusterId, DirectoryId, IncarnationId, LeaderEpoch, LineageId, Offset};
 
-use super::batch::{PackedEntry, RecordGroup};
-use super::operation::{CommitOutcome, Decided, Operation};
-use super::session_messages::{Applied, OpenSession, SessionEnd};
+use super::batch::{BatchedProposal, DecisionRecords};
+use super::operation::{CommitOutcome, ControllerOperation, OperationDecision};
+use super::session_messages::{AppliedOffsetsByBroker, OpenSessionRequest, SessionEndReason};
 use super::waiting::{CommitWaiter, SessionLink};
 use crate::decisions::{
-    self, Balance, Balancer, BrokerError, ClusterClock, DiskUsage, Now, Outcome, ReplicaLimits,
-    SessionAction, SessionId, SessionTracker, View,
+    self, Balancer, BalancerStatus, BrokerError, ClusterClock, ControllerResult, DecisionContext, DiskUsage,
+    MonotonicTime, ReplicaLimits, SessionAction, SessionId, SessionTracker,
 };
 use crate::first_credentials::FirstCredentials;
 
@@ -31,8 +31,8 @@ const REBALANCE_MAX: usize = 1000;
 
 /// An action that the event loop must carry out.
 #[derive(Debug)]
-pub(super) enum Effect {
-    /// Probe the broker's internal port, and report the result with [`Active::probed`].
+pub(super) enum EventLoopAction {
+    /// Probe the broker's internal port, and report the result with [`ActiveControllerState::probed`].
     Probe {
         broker: BrokerId,
         address: String,
@@ -40,16 +40,16 @@ pub(super) enum Effect {
         session: SessionId,
     },
     /// Another process with the broker's id has a session. Probe whether it is still running and, if it is not, call
-    /// [`Active::register`] again.
-    ProbeRival {
+    /// [`ActiveControllerState::register`] again.
+    ProbeDuplicate {
         address: String,
         incarnation: IncarnationId,
-        open: OpenSession,
+        open: OpenSessionRequest,
     },
 }
 
 /// A claim that has been committed and applied.
-pub(super) struct Claim {
+pub(super) struct LeadershipClaim {
     /// The Raft term.
     pub(super) epoch: LeaderEpoch,
     pub(super) id: ClaimId,
@@ -60,7 +60,7 @@ pub(super) struct Claim {
 }
 
 /// The state of one claim.
-pub(super) struct Active {
+pub(super) struct ActiveControllerState {
     /// The Raft term.
     pub(super) epoch: LeaderEpoch,
     /// The id that every entry of this claim carries.
@@ -77,26 +77,26 @@ pub(super) struct Active {
     links: BTreeMap<BrokerId, SessionLink>,
     replica_limits: ReplicaLimits,
     balancer: Balancer,
-    decided: Vec<RecordGroup<CommitWaiter>>,
+    decided: Vec<DecisionRecords<CommitWaiter>>,
     /// Entries that are to be proposed, in order.
-    packed: VecDeque<PackedEntry<CommitWaiter>>,
+    packed: VecDeque<BatchedProposal<CommitWaiter>>,
     /// The sequence number of the claim's last proposed entry; 0 while its entries are not numbered.
     sequence: u64,
-    effects: Vec<Effect>,
+    effects: Vec<EventLoopAction>,
     /// Log directories whose failure this process has already logged.
-    offline_dirs_told: BTreeSet<(BrokerId, DirectoryId)>,
+    offline_dirs_reported: BTreeSet<(BrokerId, DirectoryId)>,
     disks: DiskUsage,
 }
 
-impl Active {
+impl ActiveControllerState {
     /// Starts from the committed image that contains the claim.
     pub(super) fn new(
-        claim: Claim,
+        claim: LeadershipClaim,
         defaults: NodeDefaults,
         cluster_id: &ClusterId,
         session_timeout_ms: u64,
         image: &ClusterImage,
-        now: Now,
+        now: MonotonicTime,
     ) -> Self {
         let mut active = Self {
             epoch: claim.epoch,
@@ -115,7 +115,7 @@ impl Active {
             packed: VecDeque::new(),
             sequence: 0,
             effects: Vec::new(),
-            offline_dirs_told: BTreeSet::new(),
+            offline_dirs_reported: BTreeSet::new(),
             disks: DiskUsage::awaiting(image),
         };
         active.begin();
@@ -124,36 +124,36 @@ impl Active {
 
     /// Makes the first decisions of every claim.
     fn begin(&mut self) {
-        self.complete_founding();
-        let Outcome { records, .. } = decisions::publish_agreed_defaults(self.view());
+        self.complete_bootstrap();
+        let ControllerResult { records, .. } = decisions::publish_agreed_defaults(self.view());
         self.take(records, CommitWaiter::Nobody);
     }
 
     /// Takes the effects that have accumulated since the last call.
-    pub(super) fn take_effects(&mut self) -> Vec<Effect> {
+    pub(super) fn take_effects(&mut self) -> Vec<EventLoopAction> {
         std::mem::take(&mut self.effects)
     }
 
-    /// When [`Active::tick`] has something to do next.
-    pub(super) fn next_deadline(&self) -> Option<Now> {
+    /// When [`ActiveControllerState::tick`] has something to do next.
+    pub(super) fn next_deadline(&self) -> Option<MonotonicTime> {
         self.tracker.next_deadline()
     }
 
     /// Decides a request.
-    pub(super) fn operate(&mut self, operation: Box<dyn Operation>) {
-        let Decided { records, answer } = operation.decide(self.view());
-        self.take(records, CommitWaiter::ResponseCallback(answer));
+    pub(super) fn operate(&mut self, operation: Box<dyn ControllerOperation>) {
+        let OperationDecision { records, response } = operation.decide(self.view());
+        self.take(records, CommitWaiter::ResponseCallback(response));
     }
 
     /// Handles expired deadlines.
-    pub(super) fn tick(&mut self, now: Now) {
-        self.complete_founding();
+    pub(super) fn tick(&mut self, now: MonotonicTime) {
+        self.complete_bootstrap();
         let actions = self.tracker.tick(now);
         self.act(actions);
     }
 
     /// Adds any bootstrap records that the log lacks.
-    fn complete_founding(&mut self) {
+    fn complete_bootstrap(&mut self) {
         let records = bootstrap::missing(
             &self.speculative,
             &self.cluster_id,
@@ -167,15 +167,15 @@ impl Active {
     pub(super) fn rebalance(&mut self) {
         let outcome = decisions::rebalance_leaders(self.view(), REBALANCE_MAX);
         if outcome.reply > 0 {
-            tracing::info!(partitions = outcome.reply, "preferred leaders take over");
+            tracing::info!(partitions = outcome.reply, "electing preferred leaders");
         }
         self.take(outcome.records, CommitWaiter::Nobody);
     }
 
     /// Moves replicas off brokers that are gone or drained, and balances the others. Returns the balancer's report.
-    pub(super) fn balance(&mut self, now: Now, seed: u64) -> Balance {
+    pub(super) fn balance(&mut self, now: MonotonicTime, seed: u64) -> BalancerStatus {
         let mut balancer = std::mem::take(&mut self.balancer);
-        let Outcome { records, reply } = balancer.tick(self.view(), now, seed);
+        let ControllerResult { records, reply } = balancer.tick(self.view(), now, seed);
         if let Some(first) = reply.first() {
             tracing::info!(partitions = reply.len(), why = %first.reason, "replicas move");
         }
@@ -196,7 +196,7 @@ impl Active {
                     && self.speculative.scram_credentials == image.scram_credentials
                     && self.speculative.client_quotas == image.client_quotas
                     && self.speculative.next_producer_id == image.next_producer_id,
-                "what was speculated is not what was committed"
+                "the speculative metadata differs from the committed metadata"
             );
             self.speculative = image.clone();
         }
@@ -204,26 +204,26 @@ impl Active {
             let state = self.state_of(broker, link, image);
             link.signal.send_if_modified(|signal| {
                 // A changed offset alone needs no notification, because the entries carry it.
-                let news = (
+                let update = (
                     signal.state.fenced,
                     signal.state.caught_up,
                     signal.state.may_shut_down,
                 ) != (state.fenced, state.caught_up, state.may_shut_down);
-                if news {
+                if update {
                     signal.state = state;
                 }
-                news
+                update
             });
         }
     }
 
     /// The metadata offset that each live broker has applied.
-    pub(super) fn applied(&self, committed: &ClusterImage) -> Applied {
+    pub(super) fn applied(&self, committed: &ClusterImage) -> AppliedOffsetsByBroker {
         let brokers = committed.live_brokers().map(|broker| {
             let applied = self.tracker.applied(broker.id);
             (broker.id, applied.unwrap_or(Offset(-1)))
         });
-        Applied {
+        AppliedOffsetsByBroker {
             brokers: brokers.collect(),
         }
     }
@@ -231,13 +231,13 @@ impl Active {
     /// Steps down. Ends every session and fails the decisions that were not proposed.
     pub(super) fn depose(&mut self, active: Option<&ControllerAddress>) {
         for link in std::mem::take(&mut self.links).into_values() {
-            link.end(SessionEnd::NotActive(active.cloned()));
+            link.end(SessionEndReason::NotActive(active.cloned()));
         }
         self.fail_decided();
     }
 
-    fn view(&self) -> View<'_> {
-        View {
+    fn view(&self) -> DecisionContext<'_> {
+        DecisionContext {
             image: &self.speculative,
             defaults: &self.defaults,
             replica_limits: &self.replica_limits,
@@ -253,7 +253,7 @@ impl Active {
                     address,
                     incarnation,
                     session,
-                } => self.effects.push(Effect::Probe {
+                } => self.effects.push(EventLoopAction::Probe {
                     broker,
                     address,
                     incarnation,
@@ -268,21 +268,24 @@ impl Active {
     }
 
     fn fence(&mut self, broker: BrokerId) {
-        let Outcome { records, .. } = decisions::fence(self.view(), broker);
+        let ControllerResult { records, .. } = decisions::fence(self.view(), broker);
         if !records.is_empty() {
             tracing::info!(%broker, changes = records.len(), "fencing a broker");
         }
         self.take(records, CommitWaiter::Nobody);
         if let Some(link) = self.links.remove(&broker) {
-            link.end(SessionEnd::Fenced);
+            link.end(SessionEndReason::Fenced);
         }
     }
 
-    fn decide(&mut self, decision: impl FnOnce(View<'_>) -> Result<Outcome<()>, BrokerError>) {
+    fn decide(
+        &mut self,
+        decision: impl FnOnce(DecisionContext<'_>) -> Result<ControllerResult<()>, BrokerError>,
+    ) {
         match decision(self.view()) {
-            Ok(Outcome { records, .. }) => self.take(records, CommitWaiter::Nobody),
+            Ok(ControllerResult { records, .. }) => self.take(records, CommitWaiter::Nobody),
             // The broker has registered again since. Its new session will report its state.
-            Err(error) => tracing::debug!(%error, "a decision about a broker came too late"),
+            Err(error) => tracing::debug!(%error, "dropping an outdated decision about a broker"),
         }
     }
 
@@ -294,10 +297,10 @@ impl Active {
         match self.speculative.speculate(&records) {
             Ok(image) => {
                 self.speculative = image;
-                self.decided.push(RecordGroup { records, waiting });
+                self.decided.push(DecisionRecords { records, waiting });
             }
             Err(error) => {
-                tracing::error!(%error, "a decision contradicts the metadata; it is not proposed");
+                tracing::error!(%error, "dropping a decision whose records conflict with the metadata");
                 waiting.fail(CommitOutcome::Contradiction(error.to_string()));
             }
         }

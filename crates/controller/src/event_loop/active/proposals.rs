@@ -8,8 +8,8 @@ use metadata::{ClusterImage, records};
 use protocol::features::NUMBERED_ENTRIES;
 use protocol::grpc::v1::MetadataEntry;
 
-use super::{Active, bootstrap};
-use crate::event_loop::batch::{ENTRY_BYTES, PackedEntry, pack};
+use super::{ActiveControllerState, bootstrap};
+use crate::event_loop::batch::{BatchedProposal, ENTRY_BYTES, pack};
 use crate::event_loop::operation::CommitOutcome;
 use crate::event_loop::waiting::CommitWaiter;
 
@@ -23,19 +23,19 @@ pub(in crate::event_loop) enum Next {
     Unchanged(Vec<CommitWaiter>),
 }
 
-impl Active {
+impl ActiveControllerState {
     /// Returns the next step, in the order of the decisions.
     pub(in crate::event_loop) fn next(&mut self, committed: &ClusterImage, nothing_in_flight: bool) -> Next {
         let numbered = self.sequence > 0
             || committed.metadata_version() >= NUMBERED_ENTRIES
-            || bootstrap::is_newborn(committed);
+            || bootstrap::is_fresh(committed);
         if !numbered && !nothing_in_flight {
             return Next::Nothing;
         }
         if self.packed.is_empty() {
             self.packed = pack(std::mem::take(&mut self.decided), ENTRY_BYTES).into();
         }
-        let Some(PackedEntry { records, waiting }) = self.packed.pop_front() else {
+        let Some(BatchedProposal { records, waiting }) = self.packed.pop_front() else {
             return Next::Nothing;
         };
         if records.is_empty() {

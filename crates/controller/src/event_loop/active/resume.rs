@@ -4,10 +4,10 @@
 use metadata::ClusterImage;
 use protocol::ClaimId;
 
-use super::Active;
-use crate::decisions::Now;
+use super::ActiveControllerState;
+use crate::decisions::MonotonicTime;
 
-impl Active {
+impl ActiveControllerState {
     /// Drops every decision that is not in `committed`. None of them is proposed later.
     pub(in crate::event_loop) fn drop_speculation(&mut self, committed: &ClusterImage) {
         self.speculative = committed.clone();
@@ -15,7 +15,12 @@ impl Active {
     }
 
     /// Continues under a new claim, from the committed image that contains it.
-    pub(in crate::event_loop) fn resume(&mut self, claim: ClaimId, committed: &ClusterImage, now: Now) {
+    pub(in crate::event_loop) fn resume(
+        &mut self,
+        claim: ClaimId,
+        committed: &ClusterImage,
+        now: MonotonicTime,
+    ) {
         self.drop_speculation(committed);
         self.claim = claim;
         self.sequence = 0;

@@ -9,25 +9,25 @@ use protocol::{
 };
 use tokio::sync::watch;
 
-use super::{Active, Effect};
-use crate::decisions::{self, Now, Outcome, ProbeResult, Registered, SessionId};
+use super::{ActiveControllerState, EventLoopAction};
+use crate::decisions::{self, ControllerResult, MonotonicTime, ProbeResult, RegistrationResult, SessionId};
 use crate::event_loop::session_messages::{
-    OpenSession, OpenSessionError, OpenedSession, SessionEnd, SessionSignal,
+    OpenSessionError, OpenSessionRequest, OpenedSession, SessionEndReason, SessionSignal,
 };
 use crate::event_loop::waiting::{CommitWaiter, PendingSession, SessionLink};
 
-impl Active {
+impl ActiveControllerState {
     /// Handles a broker's request for a session. `next_offset` is a lower bound for the next entry's offset.
-    /// `rival_is_gone` is true if a probe has shown that the previous process with this id is gone.
+    /// `duplicate_is_gone` is true if a probe has shown that the previous process with this id is gone.
     pub(in crate::event_loop) fn register(
         &mut self,
-        open: OpenSession,
+        open: OpenSessionRequest,
         committed: &ClusterImage,
         next_offset: Offset,
-        rival_is_gone: bool,
+        duplicate_is_gone: bool,
     ) {
         let register = &open.register;
-        let refuse = |open: OpenSession, code: ErrorCode, message: String| {
+        let reject = |open: OpenSessionRequest, code: ErrorCode, message: String| {
             let _ = open.reply.send(Err(OpenSessionError::Refused(KafkaError {
                 code: code.code().into(),
                 message,
@@ -40,27 +40,27 @@ impl Active {
         }
         if register.metadata_offset > committed.offset.map_or(-1, Offset::get) {
             let message = format!(
-                "the broker has applied metadata up to offset {}, the quorum has committed {}: the quorum \
-                 has lost entries, or is another one",
+                "the broker has applied metadata up to offset {}, but the quorum has committed only {}: the \
+                 quorum has lost entries, or is a different quorum",
                 register.metadata_offset,
                 committed.offset.map_or(-1, Offset::get)
             );
-            refuse(open, ErrorCode::UnknownServerError, message);
+            reject(open, ErrorCode::UnknownServerError, message);
             return;
         }
         let hello = register.hello.clone().unwrap_or_default();
         let broker = BrokerId(hello.node_id);
         let incarnation = IncarnationId::from_slice(&hello.incarnation_id).unwrap_or_default();
-        let rival = self
+        let duplicate = self
             .tracker
             .connected_incarnation(broker)
-            .filter(|&rival| rival != incarnation);
-        if let (Some(rival), false) = (rival, rival_is_gone)
+            .filter(|&duplicate| duplicate != incarnation);
+        if let (Some(duplicate), false) = (duplicate, duplicate_is_gone)
             && let Some(known) = self.speculative.brokers.get(&broker)
         {
-            self.effects.push(Effect::ProbeRival {
+            self.effects.push(EventLoopAction::ProbeDuplicate {
                 address: known.internal_address.clone(),
-                incarnation: rival,
+                incarnation: duplicate,
                 open,
             });
             return;
@@ -68,10 +68,10 @@ impl Active {
         let next_epoch = BrokerEpoch(next_offset.get());
         match decisions::register(self.view(), register, next_epoch, false) {
             Err(error) => {
-                let refusal = decisions::kafka_error(&error);
-                let _ = open.reply.send(Err(OpenSessionError::Refused(refusal)));
+                let rejection = decisions::kafka_error(&error);
+                let _ = open.reply.send(Err(OpenSessionError::Refused(rejection)));
             }
-            Ok(Outcome { records, reply }) => {
+            Ok(ControllerResult { records, reply }) => {
                 self.replica_limits.note(broker, register.max_replicas);
                 let pending = PendingSession {
                     registered: reply,
@@ -85,7 +85,7 @@ impl Active {
     }
 
     /// Rejects a broker because another process with its id is alive.
-    pub(in crate::event_loop) fn refuse_rival(open: OpenSession) {
+    pub(in crate::event_loop) fn reject_duplicate(open: OpenSessionRequest) {
         let broker = BrokerId(open.register.hello.as_ref().map_or(-1, |hello| hello.node_id));
         let error = decisions::RegisterError::Duplicate { broker };
         let _ = open
@@ -99,9 +99,9 @@ impl Active {
         pending: PendingSession,
         committed_at: Offset,
         committed: &ClusterImage,
-        now: Now,
+        now: MonotonicTime,
     ) {
-        let Registered { broker, epoch, .. } = pending.registered;
+        let RegistrationResult { broker, epoch, .. } = pending.registered;
         let current = self
             .speculative
             .brokers
@@ -109,7 +109,7 @@ impl Active {
             .is_some_and(|known| known.epoch == epoch);
         if !current {
             // Another incarnation registered meanwhile.
-            pending.refuse(OpenSessionError::NotActive);
+            pending.reject(OpenSessionError::NotActive);
             return;
         }
         let session = self.tracker.connected(
@@ -139,7 +139,7 @@ impl Active {
         let state = self.state_of(broker, &link, committed);
         link.signal.send_modify(|signal| signal.state = state);
         if let Some(replaced) = self.links.insert(broker, link) {
-            replaced.end(SessionEnd::Replaced);
+            replaced.end(SessionEndReason::Replaced);
         }
         if pending.reply.send(Ok(opened)).is_err() {
             // The stream ended before its session began.
@@ -154,7 +154,7 @@ impl Active {
         session: SessionId,
         heartbeat: &Heartbeat,
         committed: &ClusterImage,
-        (now, wall_ms): (Now, i64),
+        (now, wall_ms): (MonotonicTime, i64),
     ) {
         let Some(link) = self.links.get_mut(&broker).filter(|link| link.session == session) else {
             return;
@@ -172,7 +172,7 @@ impl Active {
             Ok(actions) => self.act(actions),
             Err(_over) => {
                 if let Some(link) = self.links.remove(&broker) {
-                    link.end(SessionEnd::Fenced);
+                    link.end(SessionEndReason::Fenced);
                 }
                 return;
             }
@@ -191,7 +191,7 @@ impl Active {
                 ..self.state_of(broker, link, committed)
             };
             link.signal.send_modify(|signal| {
-                signal.answered += 1;
+                signal.responded += 1;
                 signal.state = state;
             });
         }
@@ -213,7 +213,7 @@ impl Active {
             .collect();
         if !offline.is_empty() {
             for &directory in &offline {
-                if self.offline_dirs_told.insert((broker, directory)) {
+                if self.offline_dirs_reported.insert((broker, directory)) {
                     tracing::warn!(%broker, %directory, "a log directory went offline");
                 }
             }
@@ -221,19 +221,24 @@ impl Active {
         }
         let full = heartbeat.full_log_dirs.iter();
         let full = full.filter_map(|id| DirectoryId::from_slice(id)).collect();
-        if self.disks.full.tell(broker, full) {
+        if self.disks.full.notify(broker, full) {
             self.decide(|view| decisions::relieve_full_directories(view, broker, epoch, &view.disks.full));
         }
     }
 
     /// Handles the end of a session's stream.
-    pub(in crate::event_loop) fn disconnected(&mut self, broker: BrokerId, session: SessionId, now: Now) {
+    pub(in crate::event_loop) fn disconnected(
+        &mut self,
+        broker: BrokerId,
+        session: SessionId,
+        now: MonotonicTime,
+    ) {
         let current = self.links.get(&broker).filter(|link| link.session == session);
-        let Some(said_goodbye) = current.map(|link| link.signal.borrow().state.may_shut_down) else {
+        let Some(shutdown_acknowledged) = current.map(|link| link.signal.borrow().state.may_shut_down) else {
             return;
         };
         self.links.remove(&broker);
-        if said_goodbye {
+        if shutdown_acknowledged {
             // The broker completed a controlled shutdown.
             self.tracker.forget(broker);
             self.fence(broker);
@@ -249,10 +254,10 @@ impl Active {
         broker: BrokerId,
         session: SessionId,
         result: ProbeResult,
-        now: Now,
+        now: MonotonicTime,
     ) {
         if let Some(action) = self.tracker.probe_result(broker, session, result, now) {
-            tracing::info!(%broker, ?result, "a broker's process is gone");
+            tracing::info!(%broker, ?result, "a broker's process has exited");
             self.act([action]);
         }
     }
@@ -268,7 +273,7 @@ impl Active {
         for broker in gone {
             self.tracker.forget(broker);
             if let Some(link) = self.links.remove(&broker) {
-                link.end(SessionEnd::Fenced);
+                link.end(SessionEndReason::Fenced);
             }
         }
     }

@@ -6,7 +6,7 @@ use protocol::grpc::v1::{BrokerChangeRecord, MetadataEntry, RegisterBrokerRecord
 use tokio::sync::oneshot;
 
 use super::*;
-use crate::event_loop::operation::{Call, CallError, CallResult};
+use crate::event_loop::operation::{AwaitedOperation, CallError, CallResult};
 
 const EPOCH: LeaderEpoch = LeaderEpoch(3);
 
@@ -14,15 +14,15 @@ fn cluster() -> ClusterId {
     ClusterId::new("tests").expect("valid")
 }
 
-fn active(image: &ClusterImage) -> Active {
+fn active(image: &ClusterImage) -> ActiveControllerState {
     let defaults = NodeDefaults::default();
-    let claim = Claim {
+    let claim = LeadershipClaim {
         epoch: EPOCH,
         id: image.claim,
         lineage: LineageId::random(),
         first_credentials: FirstCredentials::default(),
     };
-    Active::new(claim, defaults, &cluster(), 3000, image, Now(0))
+    ActiveControllerState::new(claim, defaults, &cluster(), 3000, image, MonotonicTime(0))
 }
 
 /// An image with `records` applied, followed by a claim.
@@ -33,8 +33,8 @@ fn claimed(records: Vec<MetadataRecord>) -> ClusterImage {
 }
 
 /// Sets a cluster-wide key, and returns the receiver of the result.
-fn set(active: &mut Active, key: &'static str) -> oneshot::Receiver<CallResult<()>> {
-    let (operation, result) = Call::new(move |_: View<'_>| Outcome {
+fn set(active: &mut ActiveControllerState, key: &'static str) -> oneshot::Receiver<CallResult<()>> {
+    let (operation, result) = AwaitedOperation::new(move |_: DecisionContext<'_>| ControllerResult {
         records: vec![records::config_record(
             &ConfigResource::ClusterDefault,
             key,
@@ -114,7 +114,7 @@ fn nothing_that_was_decided_on_a_dropped_speculation_is_proposed() {
     let mut active = active(&image);
     let mut dropped = set(&mut active, "a");
     // The broker's session times out, and its fencing is not committed either.
-    active.tick(Now(10_000));
+    active.tick(MonotonicTime(10_000));
     assert!(active.speculative.brokers[&BrokerId(1)].fenced);
     active.take_effects();
     active.drop_speculation(&image);
@@ -124,11 +124,11 @@ fn nothing_that_was_decided_on_a_dropped_speculation_is_proposed() {
     let again = ClaimId::random();
     let entry = records::claim_entry(again);
     let image = image.apply(Offset(11), EPOCH, Some(&entry)).expect("fits");
-    active.resume(again, &image, Now(10_100));
+    active.resume(again, &image, MonotonicTime(10_100));
     assert!(
         matches!(
             active.take_effects()[..],
-            [Effect::Probe {
+            [EventLoopAction::Probe {
                 broker: BrokerId(1),
                 ..
             }]
@@ -138,7 +138,7 @@ fn nothing_that_was_decided_on_a_dropped_speculation_is_proposed() {
     let _result = set(&mut active, "b");
     let entry = proposed(active.next(&image, true)).expect("decided anew");
     assert_eq!((entry.claim_id, entry.records.len()), (again.to_vec().into(), 1));
-    active.tick(Now(20_000));
+    active.tick(MonotonicTime(20_000));
     assert!(
         active.speculative.brokers[&BrokerId(1)].fenced,
         "and given up again"

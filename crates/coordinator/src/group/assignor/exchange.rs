@@ -19,11 +19,11 @@ use std::collections::BTreeMap;
 use super::{
     MemberIndex,
     rack_swaps::RackSwapSearch,
-    racks::{RackIndex, Racks},
+    racks::{RackIndex, RackTable},
 };
 
 /// The racks in which a unit is local, each with the number of local partitions. All units use the same rack order.
-pub(super) type Locality = Vec<(RackIndex, u32)>;
+pub(super) type RackLocality = Vec<(RackIndex, u32)>;
 
 /// The smallest unit of assignment: one partition, or co-partitioned partitions of several topics.
 #[derive(Clone, Debug)]
@@ -33,11 +33,11 @@ pub(super) struct AssignmentUnit {
     /// The unit's owner in the previous assignment.
     pub(super) former: Option<MemberIndex>,
     /// The racks in which the unit is local.
-    pub(super) near: Locality,
+    pub(super) near: RackLocality,
 }
 
 /// Swaps units between their owners to maximize locality. Every member keeps the same number of units.
-pub(super) fn exchange(units: &mut [AssignmentUnit], racks: &Racks<'_>) {
+pub(super) fn exchange(units: &mut [AssignmentUnit], racks: &RackTable<'_>) {
     if units.windows(2).all(|pair| pair[0].near == pair[1].near) {
         return;
     }
@@ -52,7 +52,7 @@ pub(super) fn exchange(units: &mut [AssignmentUnit], racks: &Racks<'_>) {
 
 /// Distributes the units that moved into each rack among the rack's members, so that each member receives as many as it
 /// gave away. A unit goes to its previous owner if possible, and otherwise to the first member with room.
-fn distribute(units: &mut [AssignmentUnit], now_in: impl Iterator<Item = RackIndex>, racks: &Racks<'_>) {
+fn distribute(units: &mut [AssignmentUnit], now_in: impl Iterator<Item = RackIndex>, racks: &RackTable<'_>) {
     let came = units.iter_mut().zip(now_in);
     let mut came: Vec<(&mut AssignmentUnit, RackIndex)> = came
         .filter(|(unit, rack)| racks.of_member(unit.owner) != *rack)

@@ -15,7 +15,7 @@ use protocol::TopicId;
 
 use super::{
     Assignment, MemberIndex, MemberSpec, TopicPartition,
-    racks::Racks,
+    racks::RackTable,
     uniform::{former_owners, improve_locality},
 };
 use crate::group::{
@@ -60,7 +60,7 @@ pub(super) fn assign(
         .enumerate()
         .flat_map(|(place, partitions)| partitions.into_iter().map(move |partition| (partition, place)))
         .collect();
-    if let Some(racks) = Racks::of(members, topics.into_iter()) {
+    if let Some(racks) = RackTable::of(members, topics.into_iter()) {
         improve_locality(&mut owned, &former_owners(members), &racks, view);
     }
     let mut assignments = vec![Assignment::new(); members.len()];

@@ -21,25 +21,25 @@ use super::racks::RackIndex;
 
 /// A unit that one rack can pass to another. The greatest offer is the best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct SwapOffer {
+struct RackSwapCandidate {
     /// The unit's value in the receiving rack minus its value in the current rack.
     gain: i64,
     /// Breaks ties in favor of the last unit, which keeps ranges contiguous for longer.
-    unit: UnitIndex,
+    unit: AssignmentUnitIndex,
 }
 
 /// A unit's index, in the order in which the units were added.
-type UnitIndex = usize;
+type AssignmentUnitIndex = usize;
 
 #[derive(Debug)]
-struct ValuedUnit {
+struct ScoredAssignmentUnit {
     /// The rack that currently has the unit.
     rack: RackIndex,
     /// The unit's value by rack. It is positive in the listed racks and zero in all others.
     value: BTreeMap<RackIndex, i64>,
 }
 
-impl ValuedUnit {
+impl ScoredAssignmentUnit {
     fn value_in(&self, rack: RackIndex) -> i64 {
         self.value.get(&rack).copied().unwrap_or(0)
     }
@@ -47,19 +47,19 @@ impl ValuedUnit {
 
 /// A rack's offers, best first. The heaps may still contain units that have left the rack.
 #[derive(Clone, Debug)]
-struct RackOffers {
+struct RackSwapCandidates {
     /// Every unit, valued as if it were worth nothing in any other rack.
-    to_any: BinaryHeap<SwapOffer>,
+    to_any: BinaryHeap<RackSwapCandidate>,
     /// For each receiving rack, the units that have a positive value there.
-    to: Vec<BinaryHeap<SwapOffer>>,
+    to: Vec<BinaryHeap<RackSwapCandidate>>,
 }
 
 /// The state of the search: the racks, their units and their prices.
 #[derive(Debug)]
 pub(super) struct RackSwapSearch {
-    units: Vec<ValuedUnit>,
+    units: Vec<ScoredAssignmentUnit>,
     /// Indexed by rack, like the fields below.
-    offers_by_rack: Vec<RackOffers>,
+    offers_by_rack: Vec<RackSwapCandidates>,
     prices: Vec<i64>,
     /// The rack whose offer set this rack's price. It is cleared when that rack's offers change.
     raised_by: Vec<Option<RackIndex>>,
@@ -71,7 +71,7 @@ pub(super) struct RackSwapSearch {
 
 impl RackSwapSearch {
     pub(super) fn new(racks: usize) -> Self {
-        let rack_offers = RackOffers {
+        let rack_offers = RackSwapCandidates {
             to_any: BinaryHeap::new(),
             to: vec![BinaryHeap::new(); racks],
         };
@@ -97,7 +97,7 @@ impl RackSwapSearch {
         if is_kept {
             *value.entry(rack).or_default() += 1;
         }
-        self.units.push(ValuedUnit { rack, value });
+        self.units.push(ScoredAssignmentUnit { rack, value });
         self.put(self.units.len() - 1, rack);
     }
 
@@ -121,11 +121,11 @@ impl RackSwapSearch {
     }
 
     /// Moves a unit into a rack and pushes its offers from there.
-    fn put(&mut self, number: UnitIndex, rack: RackIndex) {
+    fn put(&mut self, number: AssignmentUnitIndex, rack: RackIndex) {
         let unit = &mut self.units[number];
         unit.rack = rack;
         let here = unit.value_in(rack);
-        let offer = |there: i64| SwapOffer {
+        let offer = |there: i64| RackSwapCandidate {
             gain: there - here,
             unit: number,
         };
@@ -137,7 +137,7 @@ impl RackSwapSearch {
     }
 
     /// Returns the best offer from one rack to another, or `None` if the rack has no units.
-    fn best(&mut self, from: RackIndex, to: RackIndex) -> Option<SwapOffer> {
+    fn best(&mut self, from: RackIndex, to: RackIndex) -> Option<RackSwapCandidate> {
         self.examined += 1;
         let rack_offers = &mut self.offers_by_rack[from];
         let heaps = [&mut rack_offers.to_any, &mut rack_offers.to[to]];
@@ -190,7 +190,7 @@ impl RackSwapSearch {
     }
 
     /// Returns the unit that each rack in a cycle should pass on, or `None` if the cycle has no gain.
-    fn units_to_swap(&mut self, cycle: &[RackIndex]) -> Option<Vec<UnitIndex>> {
+    fn units_to_swap(&mut self, cycle: &[RackIndex]) -> Option<Vec<AssignmentUnitIndex>> {
         let mut gain = 0;
         let mut units = Vec::with_capacity(cycle.len());
         for (step, &from) in cycle.iter().enumerate() {

@@ -16,18 +16,18 @@ use std::{
 use super::{MemberIndex, MemberSpec};
 use crate::group::topics::TopicView;
 
-/// A rack's index in [`Racks`].
+/// A rack's index in [`RackTable`].
 pub(super) type RackIndex = usize;
 
 /// The racks that contain both members and replicas.
 #[derive(Debug)]
-pub(super) struct Racks<'p> {
+pub(super) struct RackTable<'p> {
     numbers: BTreeMap<&'p str, RackIndex>,
     /// Each member's rack, by member index. Members without any local partition share the index after the last rack.
     of_members: Vec<RackIndex>,
 }
 
-impl<'p> Racks<'p> {
+impl<'p> RackTable<'p> {
     /// Indexes the racks. Returns `None` if no partition of these topics is local to any member.
     pub(super) fn of<'t>(
         members: &[MemberSpec<'p>],

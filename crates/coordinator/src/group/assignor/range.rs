@@ -17,7 +17,7 @@ use protocol::{PartitionIndex, TopicId};
 use super::{
     Assignment, GroupSpec, MemberIndex, MemberSpec,
     exchange::{AssignmentUnit, exchange},
-    racks::{RackIndex, Racks},
+    racks::{RackIndex, RackTable},
 };
 use crate::group::{ids::MemberId, topics::TopicView};
 
@@ -31,7 +31,7 @@ pub(super) fn assign(spec: &GroupSpec<'_>) -> BTreeMap<MemberId, Assignment> {
     let members = in_order(spec);
     let subscribed = subscribed(spec, &members);
     let topics = subscribed.iter().flat_map(|subscribed| &subscribed.topics);
-    let racks = Racks::of(&members, topics.copied());
+    let racks = RackTable::of(&members, topics.copied());
     let mut assignments = vec![Assignment::new(); members.len()];
     for SubscribedTopics { by, topics } in subscribed {
         let mut alike: BTreeMap<usize, Vec<&TopicView>> = BTreeMap::new();
@@ -101,7 +101,7 @@ fn cut(partitions: usize, subscribers: &[MemberIndex]) -> Vec<MemberIndex> {
 }
 
 /// Swaps partitions to improve locality. Partitions with the same number in these topics move together.
-fn improve_locality(owners: &mut [MemberIndex], topics: &[&TopicView], racks: &Racks<'_>) {
+fn improve_locality(owners: &mut [MemberIndex], topics: &[&TopicView], racks: &RackTable<'_>) {
     let units = owners.iter().enumerate().map(|(partition, &owner)| {
         let mut near: BTreeMap<RackIndex, u32> = BTreeMap::new();
         for topic in topics {

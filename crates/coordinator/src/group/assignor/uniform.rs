@@ -21,7 +21,7 @@ use super::{
     Assignment, GroupSpec, MemberIndex, MemberSpec, TopicPartition,
     exchange::{AssignmentUnit, exchange},
     homogeneous,
-    racks::Racks,
+    racks::RackTable,
 };
 use crate::group::{ids::MemberId, topics::TopicsView};
 
@@ -63,7 +63,7 @@ pub(super) fn former_owners(members: &[MemberSpec<'_>]) -> BTreeMap<TopicPartiti
 pub(super) fn improve_locality(
     owned: &mut [(TopicPartition, MemberIndex)],
     former: &BTreeMap<TopicPartition, MemberIndex>,
-    racks: &Racks<'_>,
+    racks: &RackTable<'_>,
     topics: &TopicsView,
 ) {
     let units = owned.iter().map(|&(partition, owner)| {
@@ -86,14 +86,14 @@ pub(super) fn improve_locality(
 }
 
 /// A topic with at least one subscriber.
-struct Topic {
+struct SubscribedTopic {
     id: TopicId,
     subscribers: Vec<MemberIndex>,
     /// Each partition's owner.
     owners: Vec<Option<MemberIndex>>,
 }
 
-impl Topic {
+impl SubscribedTopic {
     /// Returns the partitions with their owners. All partitions must be assigned.
     fn owned(&self) -> impl Iterator<Item = (TopicPartition, MemberIndex)> {
         self.owners.iter().enumerate().map(move |(index, owner)| {
@@ -115,7 +115,7 @@ impl Topic {
 
 /// An assignment under construction.
 pub(super) struct UniformAssignmentBuilder {
-    topics: Vec<Topic>,
+    topics: Vec<SubscribedTopic>,
     /// How many partitions each member has.
     loads: Vec<usize>,
 }
@@ -129,18 +129,18 @@ impl UniformAssignmentBuilder {
                 subscribers.entry(topic).or_default().push(place);
             }
         }
-        let mut topics: Vec<Topic> = subscribers
+        let mut topics: Vec<SubscribedTopic> = subscribers
             .into_iter()
             .filter_map(|(id, subscribers)| {
                 let partitions = spec.topics.topic_by_id(id)?.partition_count();
-                Some(Topic {
+                Some(SubscribedTopic {
                     id,
                     subscribers,
                     owners: vec![None; partitions],
                 })
             })
             .collect();
-        topics.sort_unstable_by(Topic::order);
+        topics.sort_unstable_by(SubscribedTopic::order);
         Self {
             topics,
             loads: vec![0; members.len()],
@@ -205,7 +205,7 @@ impl UniformAssignmentBuilder {
     /// Swaps partitions among topics with the same subscribers to improve locality.
     pub(super) fn improve_locality(&mut self, members: &[MemberSpec<'_>], view: &TopicsView) {
         let topics = self.topics.iter().filter_map(|topic| view.topic_by_id(topic.id));
-        let Some(racks) = Racks::of(members, topics) else {
+        let Some(racks) = RackTable::of(members, topics) else {
             return;
         };
         let former = former_owners(members);
@@ -231,7 +231,7 @@ impl UniformAssignmentBuilder {
 
     pub(super) fn into_assignments(self, members: &[MemberSpec<'_>]) -> BTreeMap<MemberId, Assignment> {
         let mut assignments = vec![Assignment::new(); members.len()];
-        for ((topic, partition), owner) in self.topics.iter().flat_map(Topic::owned) {
+        for ((topic, partition), owner) in self.topics.iter().flat_map(SubscribedTopic::owned) {
             assignments[owner].entry(topic).or_default().insert(partition);
         }
         let ids = members.iter().map(|member| member.member.clone());
@@ -242,14 +242,17 @@ impl UniformAssignmentBuilder {
 /// Moves partitions of one topic from the most loaded to the least loaded subscriber. Returns whether any moved.
 ///
 /// The loop terminates because each move reduces the sum of the squared loads.
-fn balance_topic(topic: &mut Topic, loads: &mut [usize]) -> bool {
+fn balance_topic(topic: &mut SubscribedTopic, loads: &mut [usize]) -> bool {
     let by_load: Vec<(usize, MemberIndex)> = topic
         .subscribers
         .iter()
         .map(|&place| (loads[place], place))
         .collect();
-    let (least, most) = (by_load.iter().min(), by_load.iter().max());
-    if least.zip(most).is_none_or(|(least, most)| most.0 - least.0 <= 1) {
+    let (least, limit) = (by_load.iter().min(), by_load.iter().max());
+    if least
+        .zip(limit)
+        .is_none_or(|(least, limit)| limit.0 - least.0 <= 1)
+    {
         return false;
     }
     let mut owned: BTreeMap<MemberIndex, Vec<usize>> = BTreeMap::new();
@@ -262,8 +265,8 @@ fn balance_topic(topic: &mut Topic, loads: &mut [usize]) -> bool {
     let mut givers: BTreeSet<(usize, MemberIndex)> =
         owned.keys().map(|&place| (loads[place], place)).collect();
     let mut moved = false;
-    while let (Some(&(least, to)), Some(&(most, from))) = (least_loaded.first(), givers.last())
-        && most > least + 1
+    while let (Some(&(least, to)), Some(&(limit, from))) = (least_loaded.first(), givers.last())
+        && limit > least + 1
     {
         let given = owned.get_mut(&from).expect("a giver has partitions of the topic");
         let index = given.pop().expect("a giver has partitions of the topic");
@@ -271,14 +274,14 @@ fn balance_topic(topic: &mut Topic, loads: &mut [usize]) -> bool {
         topic.owners[index] = Some(to);
         owned.entry(to).or_default().push(index);
 
-        for (place, before, now) in [(from, most, most - 1), (to, least, least + 1)] {
+        for (place, before, now) in [(from, limit, limit - 1), (to, least, least + 1)] {
             loads[place] = now;
             least_loaded.remove(&(before, place));
             least_loaded.insert((now, place));
             givers.remove(&(before, place));
         }
         if has_more {
-            givers.insert((most - 1, from));
+            givers.insert((limit - 1, from));
         }
         givers.insert((least + 1, to));
         moved = true;

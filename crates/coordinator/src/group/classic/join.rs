@@ -8,14 +8,14 @@ use protocol::ErrorCode;
 use uuid::Uuid;
 
 use super::{
-    ClassicGroup, State,
-    member::{Member, ParkedRequest, supported},
+    ClassicGroup, ClassicGroupState,
+    member::{ClassicMember, ParkedRequest, supported},
 };
 use crate::group::{
-    effects::Effects,
+    effects::GroupEventContext,
     ids::{InstanceId, MAX_STRING_BYTES, MemberId, clip},
     replies,
-    request::{Caller, GroupReply, ReplyToken},
+    request::{GroupClient, GroupReply, ReplyToken},
     timers::TimerKey,
 };
 
@@ -27,14 +27,14 @@ const SKIP_ASSIGNMENT: i16 = 9;
 /// A JoinGroup request that is being handled.
 #[derive(Debug)]
 pub(in super::super) struct JoinContext<'a> {
-    pub(in super::super) caller: &'a Caller,
+    pub(in super::super) caller: &'a GroupClient,
     pub(in super::super) token: ReplyToken,
     pub(in super::super) body: &'a JoinGroupRequest,
     pub(in super::super) fresh_member_id: Uuid,
 }
 
 impl JoinContext<'_> {
-    fn reject(&self, member_id: &str, error: ErrorCode, fx: &mut Effects<'_>) {
+    fn reject(&self, member_id: &str, error: ErrorCode, fx: &mut GroupEventContext<'_>) {
         let version = self.caller.api_version;
         let reply = replies::join_error(version, super::wire(member_id), error);
         fx.respond_now(self.token, reply);
@@ -61,13 +61,13 @@ impl JoinContext<'_> {
 }
 
 /// Whether the request has exactly the member's current protocols and metadata, in the same order.
-fn has_same_protocols(member: &Member, protocols: &[JoinGroupRequestProtocol]) -> bool {
+fn has_same_protocols(member: &ClassicMember, protocols: &[JoinGroupRequestProtocol]) -> bool {
     member.protocols == supported(protocols)
 }
 
 impl ClassicGroup {
     /// Responds to a JoinGroup request, or parks it until the next generation is formed.
-    pub(in super::super) fn join(&mut self, join: &JoinContext<'_>, fx: &mut Effects<'_>) {
+    pub(in super::super) fn join(&mut self, join: &JoinContext<'_>, fx: &mut GroupEventContext<'_>) {
         let member_id = join.body.member_id.as_str();
         if !self.has_room_for(member_id, fx.config.group_max_size) {
             self.remove_rejected(member_id, fx);
@@ -82,7 +82,7 @@ impl ClassicGroup {
     }
 
     /// Removes a member that was rejected because the group is full, so that the rebalance does not wait for it.
-    fn remove_rejected(&mut self, member_id: &str, fx: &mut Effects<'_>) {
+    fn remove_rejected(&mut self, member_id: &str, fx: &mut GroupEventContext<'_>) {
         let known = self.members.contains_key(member_id) || self.pending.contains(member_id);
         if known {
             self.remove(&MemberId::from(member_id), fx);
@@ -91,7 +91,7 @@ impl ClassicGroup {
     }
 
     /// Handles a JoinGroup request without a member id.
-    fn join_new_member(&mut self, join: &JoinContext<'_>, fx: &mut Effects<'_>) {
+    fn join_new_member(&mut self, join: &JoinContext<'_>, fx: &mut GroupEventContext<'_>) {
         let instance_id = join.body.group_instance_id.as_deref();
         let fresh = join.fresh_member_id();
         let place = instance_id.and_then(|id| self.static_members.get_key_value(id));
@@ -109,7 +109,7 @@ impl ClassicGroup {
     }
 
     /// Handles a JoinGroup request with a member id.
-    fn join_existing_member(&mut self, join: &JoinContext<'_>, fx: &mut Effects<'_>) {
+    fn join_existing_member(&mut self, join: &JoinContext<'_>, fx: &mut GroupEventContext<'_>) {
         let member_id = MemberId::from(join.body.member_id.as_str());
         let instance_id = join.body.group_instance_id.as_deref();
         // Only dynamic members receive an id in advance, so a static member cannot be the pending one.
@@ -127,25 +127,27 @@ impl ClassicGroup {
             .is_some_and(|member| has_same_protocols(member, &join.body.protocols));
         match self.state {
             // The response to the first attempt may have been lost, so send it again.
-            State::CompletingRebalance if same => self.respond_joined(join.token, &member_id, fx),
+            ClassicGroupState::CompletingRebalance if same => self.respond_joined(join.token, &member_id, fx),
             // A leader that rejoins triggers a rebalance even with unchanged metadata, because topics may have gained
             // partitions. Followers just receive the current generation.
-            State::Stable if same && !self.is_leader(member_id.as_str()) => {
+            ClassicGroupState::Stable if same && !self.is_leader(member_id.as_str()) => {
                 self.respond_joined(join.token, &member_id, fx);
             }
-            State::PreparingRebalance { .. } | State::CompletingRebalance | State::Stable => {
+            ClassicGroupState::PreparingRebalance { .. }
+            | ClassicGroupState::CompletingRebalance
+            | ClassicGroupState::Stable => {
                 self.update(&member_id, join.body, join.parked(), fx);
                 self.rebalance(fx);
             }
-            State::Empty => join.reject(member_id.as_str(), ErrorCode::UnknownMemberId, fx),
+            ClassicGroupState::Empty => join.reject(member_id.as_str(), ErrorCode::UnknownMemberId, fx),
         }
     }
 
-    fn add_joining(&mut self, join: &JoinContext<'_>, member_id: MemberId, fx: &mut Effects<'_>) {
-        if self.state == State::Empty {
+    fn add_joining(&mut self, join: &JoinContext<'_>, member_id: MemberId, fx: &mut GroupEventContext<'_>) {
+        if self.state == ClassicGroupState::Empty {
             self.protocol_type = Some(Arc::from(join.body.protocol_type.as_str()));
         }
-        if let State::PreparingRebalance {
+        if let ClassicGroupState::PreparingRebalance {
             initial: Some(initial),
         } = &mut self.state
         {
@@ -154,7 +156,7 @@ impl ClassicGroup {
         // A new member cannot heartbeat while it waits, so a dead client looks like a waiting one. It is removed unless
         // it rejoins within this timeout.
         fx.start_session(&self.id, &member_id, fx.config.new_member_join_timeout_ms);
-        self.add(Member {
+        self.add(ClassicMember {
             id: member_id,
             instance_id: join.body.group_instance_id.as_deref().map(InstanceId::from),
             client_id: Arc::from(join.caller.client_id.as_str()),
@@ -177,7 +179,7 @@ impl ClassicGroup {
         instance_id: &InstanceId,
         old_id: &MemberId,
         new_id: &MemberId,
-        fx: &mut Effects<'_>,
+        fx: &mut GroupEventContext<'_>,
     ) {
         let leader_before = self.leader.clone();
         self.replace_static(instance_id, old_id, new_id, fx);
@@ -185,7 +187,7 @@ impl ClassicGroup {
         self.renew_session(new_id.as_str(), fx);
         match self.state {
             // The member keeps its assignment, unless its new protocols change the group's selected protocol.
-            State::Stable if self.vote() == self.protocol => {
+            ClassicGroupState::Stable if self.vote() == self.protocol => {
                 if self.write_generation(self.state_since_ms, fx) {
                     self.respond_to_static_member(join, new_id, leader_before, fx);
                 } else {
@@ -193,10 +195,12 @@ impl ClassicGroup {
                     self.rebalance(fx);
                 }
             }
-            State::Stable => self.rebalance(fx),
+            ClassicGroupState::Stable => self.rebalance(fx),
             // The leader received the old member id and would assign partitions to that id.
-            State::CompletingRebalance => self.prepare_rebalance(fx),
-            State::PreparingRebalance { .. } | State::Empty => self.complete_join_if_ready(fx),
+            ClassicGroupState::CompletingRebalance => self.prepare_rebalance(fx),
+            ClassicGroupState::PreparingRebalance { .. } | ClassicGroupState::Empty => {
+                self.complete_join_if_ready(fx)
+            }
         }
     }
 
@@ -206,7 +210,7 @@ impl ClassicGroup {
         join: &JoinContext<'_>,
         member_id: &MemberId,
         leader_before: Option<MemberId>,
-        fx: &mut Effects<'_>,
+        fx: &mut GroupEventContext<'_>,
     ) {
         let Some(member) = self.members.get_mut(member_id) else {
             return;
@@ -225,14 +229,14 @@ impl ClassicGroup {
         fx.respond_after_commit(join.token, GroupReply::Join(reply));
     }
 
-    fn reject_parked_join(&mut self, member_id: &MemberId, error: ErrorCode, fx: &mut Effects<'_>) {
+    fn reject_parked_join(&mut self, member_id: &MemberId, error: ErrorCode, fx: &mut GroupEventContext<'_>) {
         if let Some(member) = self.members.get_mut(member_id) {
             super::membership::reject_parked(member, member_id.as_str(), error, fx);
         }
     }
 
     /// Handles the session timeout of a member or a pending member.
-    pub(in super::super) fn session_expired(&mut self, member_id: &MemberId, fx: &mut Effects<'_>) {
+    pub(in super::super) fn session_expired(&mut self, member_id: &MemberId, fx: &mut GroupEventContext<'_>) {
         let silent = self
             .members
             .get(member_id)
@@ -247,8 +251,8 @@ impl ClassicGroup {
     }
 
     /// Handles the expiry of the join timer.
-    pub(in super::super) fn on_join_timeout(&mut self, fx: &mut Effects<'_>) {
-        let State::PreparingRebalance { initial } = &mut self.state else {
+    pub(in super::super) fn on_join_timeout(&mut self, fx: &mut GroupEventContext<'_>) {
+        let ClassicGroupState::PreparingRebalance { initial } = &mut self.state else {
             return;
         };
         match initial {

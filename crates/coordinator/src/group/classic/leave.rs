@@ -6,9 +6,9 @@ use kafka_protocol::messages::{
 };
 use protocol::ErrorCode;
 
-use super::{ClassicGroup, State, membership::reject_parked};
+use super::{ClassicGroup, ClassicGroupState, membership::reject_parked};
 use crate::group::{
-    effects::Effects,
+    effects::GroupEventContext,
     ids::MemberId,
     request::{GroupReply, ReplyToken},
 };
@@ -52,7 +52,7 @@ impl ClassicGroup {
         api_version: i16,
         token: ReplyToken,
         body: &LeaveGroupRequest,
-        fx: &mut Effects<'_>,
+        fx: &mut GroupEventContext<'_>,
     ) {
         let mut anyone = false;
         let members = leaving(api_version, body).into_iter().map(|member| {
@@ -63,15 +63,21 @@ impl ClassicGroup {
         let reply = leave_response(api_version, members.collect());
         if anyone {
             match self.state {
-                State::Stable | State::CompletingRebalance => self.prepare_rebalance(fx),
-                State::PreparingRebalance { .. } => self.complete_join_if_ready(fx),
-                State::Empty => {}
+                ClassicGroupState::Stable | ClassicGroupState::CompletingRebalance => {
+                    self.prepare_rebalance(fx)
+                }
+                ClassicGroupState::PreparingRebalance { .. } => self.complete_join_if_ready(fx),
+                ClassicGroupState::Empty => {}
             }
         }
         fx.respond_after_commit(token, reply);
     }
 
-    fn leave_one(&mut self, leaving: &MemberIdentity, fx: &mut Effects<'_>) -> Result<(), ErrorCode> {
+    fn leave_one(
+        &mut self,
+        leaving: &MemberIdentity,
+        fx: &mut GroupEventContext<'_>,
+    ) -> Result<(), ErrorCode> {
         let instance_id = leaving.group_instance_id.as_deref();
         let member_id = if leaving.member_id.is_empty() {
             // An operator removes a static member by its instance id.
@@ -90,7 +96,7 @@ impl ClassicGroup {
     }
 
     /// Rejects all parked JoinGroup and SyncGroup requests.
-    pub(in super::super) fn reject_all_parked(&mut self, error: ErrorCode, fx: &mut Effects<'_>) {
+    pub(in super::super) fn reject_all_parked(&mut self, error: ErrorCode, fx: &mut GroupEventContext<'_>) {
         for member in self.members.values_mut() {
             let named = member.id.clone();
             reject_parked(member, named.as_str(), error, fx);

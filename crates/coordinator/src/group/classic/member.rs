@@ -37,7 +37,7 @@ pub(super) struct ParkedRequest {
 
 /// A member, from its first JoinGroup request until it leaves or is removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Member {
+pub(super) struct ClassicMember {
     pub(super) id: MemberId,
     pub(super) instance_id: Option<InstanceId>,
     pub(super) client_id: Arc<str>,
@@ -59,7 +59,7 @@ pub(super) fn timeout(timeout_ms: i32) -> u64 {
     u64::try_from(timeout_ms).unwrap_or(0)
 }
 
-impl Member {
+impl ClassicMember {
     /// Creates a member from its record. It has no parked requests and is expected to heartbeat.
     pub(super) fn replayed(record: &MemberMetadata, protocol: &Arc<str>) -> Self {
         Self {

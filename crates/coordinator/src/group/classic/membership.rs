@@ -11,11 +11,11 @@ use kafka_protocol::messages::{
 use protocol::ErrorCode;
 
 use super::{
-    ClassicGroup, State,
-    member::{Member, ParkedRequest, supported, timeout},
+    ClassicGroup, ClassicGroupState,
+    member::{ClassicMember, ParkedRequest, supported, timeout},
 };
 use crate::group::{
-    effects::Effects,
+    effects::GroupEventContext,
     ids::{InstanceId, MemberId, wire},
     replies,
     request::{GroupReply, ReplyToken},
@@ -46,7 +46,7 @@ impl ClassicGroup {
 
     /// Whether a joining member's protocols are compatible with those of the existing members.
     pub(super) fn supports(&self, request: &JoinGroupRequest) -> bool {
-        if self.state == State::Empty {
+        if self.state == ClassicGroupState::Empty {
             return !request.protocol_type.is_empty() && !request.protocols.is_empty();
         }
         self.protocol_type.as_deref() == Some(&*request.protocol_type)
@@ -71,12 +71,12 @@ impl ClassicGroup {
         }
         let mut votes: BTreeMap<&Arc<str>, usize> = BTreeMap::new();
         for member in self.members.values() {
-            let favourite = member
+            let preferred = member
                 .protocols
                 .iter()
                 .find(|protocol| candidates.contains(&protocol.name));
-            if let Some(favourite) = favourite {
-                *votes.entry(&favourite.name).or_default() += 1;
+            if let Some(preferred) = preferred {
+                *votes.entry(&preferred.name).or_default() += 1;
             }
         }
         votes
@@ -89,22 +89,22 @@ impl ClassicGroup {
     /// Whether the group has room for a joining member (`group.max.size`).
     pub(super) fn has_room_for(&self, member_id: &str, max_size: usize) -> bool {
         match self.state {
-            State::Empty => true,
+            ClassicGroupState::Empty => true,
             // Count only the members that have rejoined. If the limit was lowered, the last members to rejoin are
             // rejected.
-            State::PreparingRebalance { .. } => {
-                let waits = |member: &Member| member.awaiting_join.is_some();
+            ClassicGroupState::PreparingRebalance { .. } => {
+                let waits = |member: &ClassicMember| member.awaiting_join.is_some();
                 self.members.get(member_id).is_some_and(waits)
                     || self.members.values().filter(|member| waits(member)).count() < max_size
             }
-            State::CompletingRebalance | State::Stable => {
+            ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable => {
                 self.members.contains_key(member_id) || self.members.len() < max_size
             }
         }
     }
 
     /// Adds a member that waits for its first generation.
-    pub(super) fn add(&mut self, member: Member) {
+    pub(super) fn add(&mut self, member: ClassicMember) {
         self.pending.remove(&member.id);
         if let Some(instance_id) = &member.instance_id {
             self.static_members.insert(instance_id.clone(), member.id.clone());
@@ -121,7 +121,7 @@ impl ClassicGroup {
         member_id: &MemberId,
         request: &JoinGroupRequest,
         parked: ParkedRequest,
-        fx: &mut Effects<'_>,
+        fx: &mut GroupEventContext<'_>,
     ) {
         let Some(member) = self.members.get_mut(member_id) else {
             return;
@@ -136,7 +136,12 @@ impl ClassicGroup {
     }
 
     /// Parks a SyncGroup request.
-    pub(super) fn park_sync(&mut self, member_id: &str, parked: ParkedRequest, fx: &mut Effects<'_>) {
+    pub(super) fn park_sync(
+        &mut self,
+        member_id: &str,
+        parked: ParkedRequest,
+        fx: &mut GroupEventContext<'_>,
+    ) {
         if let Some(member) = self.members.get_mut(member_id)
             && let Some(overtaken) = member.awaiting_sync.replace(parked)
         {
@@ -145,7 +150,7 @@ impl ClassicGroup {
     }
 
     /// Removes a member or a pending member. Its parked requests are rejected, so that a live client can join again.
-    pub(super) fn remove(&mut self, member_id: &MemberId, fx: &mut Effects<'_>) {
+    pub(super) fn remove(&mut self, member_id: &MemberId, fx: &mut GroupEventContext<'_>) {
         self.pending.remove(member_id);
         self.pending_sync.remove(member_id);
         fx.end_session(&self.id, member_id);
@@ -167,7 +172,7 @@ impl ClassicGroup {
         instance_id: &InstanceId,
         old_id: &MemberId,
         new_id: &MemberId,
-        fx: &mut Effects<'_>,
+        fx: &mut GroupEventContext<'_>,
     ) {
         let Some(mut member) = self.members.remove(old_id) else {
             return;
@@ -224,10 +229,10 @@ impl ClassicGroup {
             .unwrap_or(0)
     }
 
-    /// Builds the JoinGroup response for the current generation. `tell_members` adds the member list for the leader.
-    pub(super) fn joined(&self, member_id: &MemberId, tell_members: bool) -> JoinGroupResponse {
+    /// Builds the JoinGroup response for the current generation. `notify_members` adds the member list for the leader.
+    pub(super) fn joined(&self, member_id: &MemberId, notify_members: bool) -> JoinGroupResponse {
         let protocol = self.protocol.as_deref().unwrap_or_default();
-        let members = self.members.values().filter(|_| tell_members).map(|member| {
+        let members = self.members.values().filter(|_| notify_members).map(|member| {
             JoinGroupResponseMember::default()
                 .with_member_id(member.id.to_wire())
                 .with_group_instance_id(member.instance_id.as_ref().map(InstanceId::to_wire))
@@ -243,13 +248,18 @@ impl ClassicGroup {
     }
 
     /// Responds to a JoinGroup request with the current generation.
-    pub(super) fn respond_joined(&self, token: ReplyToken, member_id: &MemberId, fx: &mut Effects<'_>) {
+    pub(super) fn respond_joined(
+        &self,
+        token: ReplyToken,
+        member_id: &MemberId,
+        fx: &mut GroupEventContext<'_>,
+    ) {
         let reply = self.joined(member_id, self.is_leader(member_id.as_str()));
         fx.respond_after_commit(token, GroupReply::Join(reply));
     }
 
     /// Restarts a member's session timer.
-    pub(super) fn renew_session(&self, member_id: &str, fx: &mut Effects<'_>) {
+    pub(super) fn renew_session(&self, member_id: &str, fx: &mut GroupEventContext<'_>) {
         if let Some(member) = self.members.get(member_id) {
             fx.start_session(&self.id, &member.id, member.session_timeout());
         }
@@ -257,7 +267,12 @@ impl ClassicGroup {
 }
 
 /// Rejects a member's parked JoinGroup and SyncGroup requests.
-pub(super) fn reject_parked(member: &mut Member, named: &str, error: ErrorCode, fx: &mut Effects<'_>) {
+pub(super) fn reject_parked(
+    member: &mut ClassicMember,
+    named: &str,
+    error: ErrorCode,
+    fx: &mut GroupEventContext<'_>,
+) {
     if let Some(join) = member.awaiting_join.take() {
         let reply = replies::join_error(join.api_version, wire(named), error);
         fx.respond_now(join.token, reply);
@@ -266,7 +281,11 @@ pub(super) fn reject_parked(member: &mut Member, named: &str, error: ErrorCode, 
 }
 
 /// Rejects a member's parked SyncGroup request. Returns false if there is none.
-pub(super) fn reject_parked_sync(member: &mut Member, error: ErrorCode, fx: &mut Effects<'_>) -> bool {
+pub(super) fn reject_parked_sync(
+    member: &mut ClassicMember,
+    error: ErrorCode,
+    fx: &mut GroupEventContext<'_>,
+) -> bool {
     let sync = member.awaiting_sync.take();
     if let Some(sync) = sync {
         fx.respond_now(sync.token, replies::sync_error(error));

@@ -5,11 +5,11 @@ use std::{collections::HashSet, sync::Arc};
 use bytes::Bytes;
 use protocol::{ErrorCode, PartitionIndex, TopicId};
 
-use super::{ClassicGroup, State, member::Member};
+use super::{ClassicGroup, ClassicGroupState, member::ClassicMember};
 use crate::group::{
     assignor::Assignment,
     consumer::FormerClassicMember,
-    effects::Effects,
+    effects::GroupEventContext,
     embedded::{self, CONSUMER, Subscription},
     ids::{GenerationId, GroupId, MemberId},
     records::{ClassicProtocols, MemberSubscription, SupportedProtocol},
@@ -39,8 +39,8 @@ pub(in super::super) struct FormerConsumerMember {
 
 impl FormerConsumerMember {
     /// Converts it to a classic member with these protocols.
-    fn member(&self, protocols: Vec<SupportedProtocol>) -> Member {
-        Member {
+    fn member(&self, protocols: Vec<SupportedProtocol>) -> ClassicMember {
+        ClassicMember {
             id: self.id.clone(),
             instance_id: self.member_info.instance_id.clone(),
             client_id: self.member_info.client_id.clone(),
@@ -101,7 +101,7 @@ impl ClassicGroup {
     /// Converts one member with its assigned partitions. Also returns the partitions that it reported as owned.
     fn former_member(
         &self,
-        member: &Member,
+        member: &ClassicMember,
         view: &TopicsView,
     ) -> Result<(FormerClassicMember, Assignment), UpgradeError> {
         let agreed = self.protocol.as_deref();
@@ -140,7 +140,7 @@ impl ClassicGroup {
     }
 
     /// Stops any rebalance in progress: tells parked members to rejoin, and cancels all timers.
-    pub(in super::super) fn dissolve(&mut self, fx: &mut Effects<'_>) {
+    pub(in super::super) fn dissolve(&mut self, fx: &mut GroupEventContext<'_>) {
         self.reject_all_parked(ErrorCode::RebalanceInProgress, fx);
         for member_id in self.members.keys().chain(&self.pending) {
             fx.end_session(&self.id, member_id);
@@ -176,12 +176,12 @@ impl ClassicGroup {
             let protocols = protocol.collect();
             group.add(former.member(protocols));
         }
-        group.state = State::Stable;
+        group.state = ClassicGroupState::Stable;
         group
     }
 
     /// Starts a downgraded group: writes the inherited generation, removes the `going` members and starts a rebalance.
-    pub(in super::super) fn begin(&mut self, going: &[FormerConsumerMember], fx: &mut Effects<'_>) {
+    pub(in super::super) fn begin(&mut self, going: &[FormerConsumerMember], fx: &mut GroupEventContext<'_>) {
         let fits = self.write_generation(Some(fx.now.wall_ms), fx);
         debug_assert!(fits, "the record size was checked before the downgrade");
         for former in going {

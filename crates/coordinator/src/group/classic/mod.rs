@@ -36,7 +36,7 @@ use kafka_protocol::{
 };
 use protocol::ErrorCode;
 
-use self::member::Member;
+use self::member::ClassicMember;
 pub(super) use self::{
     join::JoinContext,
     leave::{leave_response, leaving},
@@ -44,7 +44,7 @@ pub(super) use self::{
     migrate::{FormerConsumerMember, UpgradeError},
 };
 use super::{
-    effects::Effects,
+    effects::GroupEventContext,
     embedded,
     ids::{GenerationId, GroupId, InstanceId, MemberId, wire},
     records::{GroupMetadata, OffsetValue},
@@ -55,13 +55,13 @@ use super::{
 
 /// The state of a classic group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum State {
+pub(super) enum ClassicGroupState {
     /// The group has no members. It may have pending members and offsets.
     Empty,
     /// The group is waiting for existing and new members to join.
     PreparingRebalance {
         /// The initial rebalance delay, while it is running.
-        initial: Option<InitialDelay>,
+        initial: Option<InitialRebalanceDelay>,
     },
     /// A new generation is formed, and its members are waiting for the leader's assignment.
     CompletingRebalance,
@@ -71,7 +71,7 @@ pub(super) enum State {
 
 /// The remaining time for which a group's first rebalance may wait for more members (KIP-134).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct InitialDelay {
+pub(super) struct InitialRebalanceDelay {
     /// The length of the current wait.
     pub(super) delay_ms: u64,
     /// The time that remains after the current wait.
@@ -80,7 +80,7 @@ pub(super) struct InitialDelay {
     pub(super) joined_since: bool,
 }
 
-impl State {
+impl ClassicGroupState {
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -95,7 +95,7 @@ impl State {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ClassicGroup {
     id: GroupId,
-    state: State,
+    state: ClassicGroupState,
     /// When the group entered this state, in milliseconds since 1970. `None` if an old record has no timestamp.
     state_since_ms: Option<i64>,
     generation: GenerationId,
@@ -105,7 +105,7 @@ pub(super) struct ClassicGroup {
     /// The protocol selected for this generation.
     protocol: Option<Arc<str>>,
     leader: Option<MemberId>,
-    members: BTreeMap<MemberId, Member>,
+    members: BTreeMap<MemberId, ClassicMember>,
     static_members: BTreeMap<InstanceId, MemberId>,
     /// Member ids that were returned with MEMBER_ID_REQUIRED and have not been used to join yet.
     pending: BTreeSet<MemberId>,
@@ -122,7 +122,7 @@ impl ClassicGroup {
     pub(super) fn new(id: GroupId) -> Self {
         Self {
             id,
-            state: State::Empty,
+            state: ClassicGroupState::Empty,
             state_since_ms: None,
             generation: GenerationId(0),
             protocol_type: None,
@@ -144,15 +144,15 @@ impl ClassicGroup {
 
     /// Whether the group has no state worth keeping, apart from any offsets.
     pub(super) fn is_vacant(&self) -> bool {
-        self.state == State::Empty && self.pending.is_empty() && self.recorded.is_none()
+        self.state == ClassicGroupState::Empty && self.pending.is_empty() && self.recorded.is_none()
     }
 
     /// Whether the group is in the `Empty` state and may be deleted.
     pub(super) fn is_empty(&self) -> bool {
-        self.state == State::Empty
+        self.state == ClassicGroupState::Empty
     }
 
-    pub(super) fn state(&self) -> State {
+    pub(super) fn state(&self) -> ClassicGroupState {
         self.state
     }
 
@@ -167,7 +167,8 @@ impl ClassicGroup {
     /// Returns a copy without the in-memory state, if the group has not changed since its last record.
     #[cfg(test)]
     pub(super) fn at_rest(&self) -> Option<Self> {
-        let is_at_rest = matches!(self.state, State::Empty | State::Stable) && self.recorded.is_some();
+        let is_at_rest = matches!(self.state, ClassicGroupState::Empty | ClassicGroupState::Stable)
+            && self.recorded.is_some();
         let mut group = self.clone();
         group.pending.clear();
         group.pending_sync.clear();
@@ -209,7 +210,7 @@ impl ClassicGroup {
                         member.apply_record(recorded, protocol);
                         member
                     }
-                    None => Member::replayed(recorded, protocol),
+                    None => ClassicMember::replayed(recorded, protocol),
                 };
                 self.members.insert(member.id.clone(), member);
             }
@@ -220,9 +221,9 @@ impl ClassicGroup {
             .filter_map(|member| Some((member.instance_id.clone()?, member.id.clone())))
             .collect();
         self.state = if self.members.is_empty() {
-            State::Empty
+            ClassicGroupState::Empty
         } else {
-            State::Stable
+            ClassicGroupState::Stable
         };
         self.state_since_ms = record.state_timestamp_ms;
         self.generation = record.generation;
@@ -266,7 +267,10 @@ impl ClassicGroup {
 
     /// The group as DescribeGroups shows it.
     pub(super) fn describe(&self, group: &messages::GroupId) -> GroupReply {
-        let protocol = self.protocol.as_deref().filter(|_| self.state == State::Stable);
+        let protocol = self
+            .protocol
+            .as_deref()
+            .filter(|_| self.state == ClassicGroupState::Stable);
         let members = self.members.values().map(|member| member.describe(protocol));
         GroupReply::Describe(
             DescribedGroup::default()
@@ -288,7 +292,7 @@ impl ClassicGroup {
     }
 
     /// Finishes loading by starting the members' session timers.
-    pub(super) fn loaded(&mut self, fx: &mut Effects<'_>) {
+    pub(super) fn loaded(&mut self, fx: &mut GroupEventContext<'_>) {
         for member in self.members.values() {
             fx.start_session(&self.id, &member.id, member.session_timeout());
         }
@@ -302,12 +306,12 @@ impl ClassicGroup {
     pub(super) fn check_commit(
         &self,
         body: &OffsetCommitRequest,
-        fx: &mut Effects<'_>,
+        fx: &mut GroupEventContext<'_>,
     ) -> Result<(), ErrorCode> {
         let generation = body.generation_id_or_member_epoch;
         let instance_id = body.group_instance_id.as_deref();
         // Consumers with manual assignment and admin clients may commit only while the group is empty.
-        if generation < 0 && self.state == State::Empty {
+        if generation < 0 && self.state == ClassicGroupState::Empty {
             return Ok(());
         }
         if generation < 0 && body.member_id.is_empty() && instance_id.is_none() {
@@ -319,20 +323,20 @@ impl ClassicGroup {
         }
         match self.state {
             // The member knows its generation but not yet its assignment.
-            State::CompletingRebalance => Err(ErrorCode::RebalanceInProgress),
+            ClassicGroupState::CompletingRebalance => Err(ErrorCode::RebalanceInProgress),
             // A member still owns its previous partitions until it rejoins.
-            State::PreparingRebalance { .. } | State::Stable => {
+            ClassicGroupState::PreparingRebalance { .. } | ClassicGroupState::Stable => {
                 self.renew_session(&body.member_id, fx);
                 Ok(())
             }
-            State::Empty => Err(ErrorCode::UnknownMemberId),
+            ClassicGroupState::Empty => Err(ErrorCode::UnknownMemberId),
         }
     }
 
     /// Validates the member id and generation of a TxnOffsetCommit request (KIP-447). The commit is allowed during a
     /// rebalance, because the member still owns the partitions that it read.
     pub(super) fn check_transactional_commit(&self, body: &TxnOffsetCommitRequest) -> Result<(), ErrorCode> {
-        if has_no_member_info(body) || body.generation_id < 0 && self.state == State::Empty {
+        if has_no_member_info(body) || body.generation_id < 0 && self.state == ClassicGroupState::Empty {
             return Ok(());
         }
         self.check_member(&body.member_id, body.group_instance_id.as_deref())?;
@@ -359,8 +363,8 @@ impl ClassicGroup {
         }
         let since_ms = match (&self.protocol_type, self.state) {
             (None, _) => offset.commit_timestamp_ms,
-            (Some(_), State::Empty) => self.state_since_ms.unwrap_or(offset.commit_timestamp_ms),
-            (Some(_), State::Stable) if self.subscribed.is_some() => offset.commit_timestamp_ms,
+            (Some(_), ClassicGroupState::Empty) => self.state_since_ms.unwrap_or(offset.commit_timestamp_ms),
+            (Some(_), ClassicGroupState::Stable) if self.subscribed.is_some() => offset.commit_timestamp_ms,
             _ => return false,
         };
         match offset.expire_timestamp_ms {

@@ -6,11 +6,13 @@ use bytes::Bytes;
 use kafka_protocol::messages::SyncGroupResponse;
 use protocol::ErrorCode;
 
-use super::{ClassicGroup, InitialDelay, State, member::timeout, membership::reject_parked_sync};
+use super::{
+    ClassicGroup, ClassicGroupState, InitialRebalanceDelay, member::timeout, membership::reject_parked_sync,
+};
 use crate::group::{
-    effects::Effects,
+    effects::GroupEventContext,
     ids::MemberId,
-    records::{Change, GroupMetadata},
+    records::{GroupMetadata, GroupStateChange},
     request::GroupReply,
     timers::TimerKey,
 };
@@ -21,44 +23,48 @@ const SHORTEST_WAIT_MS: u64 = 100;
 
 impl ClassicGroup {
     /// Starts a rebalance after a membership change, or advances the one in progress.
-    pub(super) fn rebalance(&mut self, fx: &mut Effects<'_>) {
+    pub(super) fn rebalance(&mut self, fx: &mut GroupEventContext<'_>) {
         match self.state {
-            State::PreparingRebalance { .. } => self.complete_join_if_ready(fx),
-            State::Empty | State::CompletingRebalance | State::Stable => self.prepare_rebalance(fx),
+            ClassicGroupState::PreparingRebalance { .. } => self.complete_join_if_ready(fx),
+            ClassicGroupState::Empty | ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable => {
+                self.prepare_rebalance(fx)
+            }
         }
     }
 
     /// Starts or advances a rebalance after a member was removed.
-    pub(super) fn after_removal(&mut self, fx: &mut Effects<'_>) {
+    pub(super) fn after_removal(&mut self, fx: &mut GroupEventContext<'_>) {
         match self.state {
-            State::CompletingRebalance | State::Stable => self.prepare_rebalance(fx),
-            State::PreparingRebalance { .. } | State::Empty => self.after_pending_removal(fx),
+            ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable => self.prepare_rebalance(fx),
+            ClassicGroupState::PreparingRebalance { .. } | ClassicGroupState::Empty => {
+                self.after_pending_removal(fx)
+            }
         }
     }
 
     /// Completes the join phase if it was only waiting for a member that has now been removed.
-    pub(super) fn after_pending_removal(&mut self, fx: &mut Effects<'_>) {
-        if matches!(self.state, State::PreparingRebalance { .. }) && self.all_joined() {
+    pub(super) fn after_pending_removal(&mut self, fx: &mut GroupEventContext<'_>) {
+        if matches!(self.state, ClassicGroupState::PreparingRebalance { .. }) && self.all_joined() {
             self.complete_join(fx);
         }
     }
 
     /// Starts a rebalance. All members must rejoin within the longest rebalance timeout.
-    pub(super) fn prepare_rebalance(&mut self, fx: &mut Effects<'_>) {
-        if self.state == State::CompletingRebalance {
+    pub(super) fn prepare_rebalance(&mut self, fx: &mut GroupEventContext<'_>) {
+        if self.state == ClassicGroupState::CompletingRebalance {
             self.reset_assignments(ErrorCode::RebalanceInProgress, fx);
         }
         self.cancel_pending_syncs(fx);
         let rebalance_timeout = self.rebalance_timeout();
-        let initial = (self.state == State::Empty).then(|| {
+        let initial = (self.state == ClassicGroupState::Empty).then(|| {
             let delay_ms = timeout(fx.config.group_initial_rebalance_delay_ms);
-            InitialDelay {
+            InitialRebalanceDelay {
                 delay_ms,
                 remaining_ms: rebalance_timeout.saturating_sub(delay_ms),
                 joined_since: false,
             }
         });
-        self.state = State::PreparingRebalance { initial };
+        self.state = ClassicGroupState::PreparingRebalance { initial };
         self.state_since_ms = Some(fx.now.wall_ms);
         match initial {
             Some(initial) => fx.schedule(TimerKey::Join(self.id.clone()), initial.delay_ms),
@@ -69,14 +75,14 @@ impl ClassicGroup {
 
     /// Completes the join phase if all members have joined. A group's first rebalance always waits for the initial
     /// delay, because more members may still arrive.
-    pub(super) fn complete_join_if_ready(&mut self, fx: &mut Effects<'_>) {
-        if (self.state == State::PreparingRebalance { initial: None }) && self.all_joined() {
+    pub(super) fn complete_join_if_ready(&mut self, fx: &mut GroupEventContext<'_>) {
+        if (self.state == ClassicGroupState::PreparingRebalance { initial: None }) && self.all_joined() {
             self.complete_join(fx);
         }
     }
 
     /// Forms the next generation from the members that joined.
-    pub(super) fn complete_join(&mut self, fx: &mut Effects<'_>) {
+    pub(super) fn complete_join(&mut self, fx: &mut GroupEventContext<'_>) {
         fx.cancel(&TimerKey::Join(self.id.clone()));
         // Static members stay in the group until their sessions expire.
         let missing: Vec<MemberId> = self
@@ -90,7 +96,7 @@ impl ClassicGroup {
         }
         if !self.elect_joined_leader() && !self.members.is_empty() {
             // Only static members are left, and none has rejoined. Wait until one does or their sessions expire.
-            self.state = State::PreparingRebalance { initial: None };
+            self.state = ClassicGroupState::PreparingRebalance { initial: None };
             let again = self.rebalance_timeout().max(SHORTEST_WAIT_MS);
             fx.schedule(TimerKey::Join(self.id.clone()), again);
             return;
@@ -100,13 +106,13 @@ impl ClassicGroup {
         self.state_since_ms = Some(fx.now.wall_ms);
         self.cancel_pending_syncs(fx);
         if self.members.is_empty() {
-            self.state = State::Empty;
+            self.state = ClassicGroupState::Empty;
             self.leader = None;
             // The record of an empty group always fits in a batch.
             self.write_generation(self.state_since_ms, fx);
             return;
         }
-        self.state = State::CompletingRebalance;
+        self.state = ClassicGroupState::CompletingRebalance;
         self.subscribed = self.topics_of_members();
         let ids: Vec<MemberId> = self.members.keys().cloned().collect();
         for member_id in ids {
@@ -124,9 +130,14 @@ impl ClassicGroup {
     }
 
     /// Handles the expiry of the sync timer: removes the members that did not sync, and starts a rebalance.
-    pub(in super::super) fn on_sync_timeout(&mut self, fx: &mut Effects<'_>) {
+    pub(in super::super) fn on_sync_timeout(&mut self, fx: &mut GroupEventContext<'_>) {
         let late = std::mem::take(&mut self.pending_sync);
-        if late.is_empty() || !matches!(self.state, State::CompletingRebalance | State::Stable) {
+        if late.is_empty()
+            || !matches!(
+                self.state,
+                ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable
+            )
+        {
             return;
         }
         for member_id in &late {
@@ -136,13 +147,13 @@ impl ClassicGroup {
     }
 
     /// Stops waiting for SyncGroup requests.
-    pub(super) fn cancel_pending_syncs(&mut self, fx: &mut Effects<'_>) {
+    pub(super) fn cancel_pending_syncs(&mut self, fx: &mut GroupEventContext<'_>) {
         self.pending_sync.clear();
         fx.cancel(&TimerKey::Sync(self.id.clone()));
     }
 
     /// Clears all assignments and rejects the parked SyncGroup requests.
-    pub(super) fn reset_assignments(&mut self, error: ErrorCode, fx: &mut Effects<'_>) {
+    pub(super) fn reset_assignments(&mut self, error: ErrorCode, fx: &mut GroupEventContext<'_>) {
         for member in self.members.values_mut() {
             member.assignment = Bytes::new();
             if reject_parked_sync(member, error, fx) {
@@ -152,7 +163,7 @@ impl ClassicGroup {
     }
 
     /// Responds to each parked SyncGroup request with the member's assignment.
-    pub(super) fn send_assignments(&mut self, fx: &mut Effects<'_>) {
+    pub(super) fn send_assignments(&mut self, fx: &mut GroupEventContext<'_>) {
         let ids: Vec<MemberId> = self.members.keys().cloned().collect();
         for member_id in ids {
             let Some(member) = self.members.get_mut(&member_id) else {
@@ -180,9 +191,9 @@ impl ClassicGroup {
 
     /// Writes the current generation to the log and applies the record. Returns false, and changes nothing, if the
     /// record would not fit in a batch.
-    pub(super) fn write_generation(&mut self, since_ms: Option<i64>, fx: &mut Effects<'_>) -> bool {
+    pub(super) fn write_generation(&mut self, since_ms: Option<i64>, fx: &mut GroupEventContext<'_>) -> bool {
         let record = Arc::new(self.to_record(since_ms));
-        let encoded = Change::Classic(self.id.clone(), Some(record.clone())).encode();
+        let encoded = GroupStateChange::Classic(self.id.clone(), Some(record.clone())).encode();
         if encoded.size() > fx.config.max_records_bytes && !record.members.is_empty() {
             return false;
         }
@@ -192,12 +203,12 @@ impl ClassicGroup {
     }
 
     /// Whether the current generation's record fits in a batch that already contains `beside` bytes.
-    pub(in super::super) fn can_be_written(&self, beside: usize, fx: &Effects<'_>) -> bool {
+    pub(in super::super) fn can_be_written(&self, beside: usize, fx: &GroupEventContext<'_>) -> bool {
         if self.protocol.is_none() && !self.members.is_empty() {
             return false;
         }
         let record = Arc::new(self.to_record(Some(fx.now.wall_ms)));
-        let encoded = Change::Classic(self.id.clone(), Some(record)).encode();
+        let encoded = GroupStateChange::Classic(self.id.clone(), Some(record)).encode();
         beside + encoded.framed_size() <= fx.config.max_records_bytes
     }
 

@@ -6,22 +6,22 @@ use bytes::Bytes;
 use kafka_protocol::messages::{HeartbeatRequest, SyncGroupRequest};
 use protocol::ErrorCode;
 
-use super::{ClassicGroup, State, member::ParkedRequest};
+use super::{ClassicGroup, ClassicGroupState, member::ParkedRequest};
 use crate::group::{
-    effects::Effects,
+    effects::GroupEventContext,
     ids::MemberId,
     replies,
-    request::{Caller, GroupReply, ReplyToken},
+    request::{GroupClient, GroupReply, ReplyToken},
 };
 
 impl ClassicGroup {
     /// Responds to a SyncGroup request, or parks it until the leader's request arrives.
     pub(in super::super) fn sync(
         &mut self,
-        caller: &Caller,
+        caller: &GroupClient,
         token: ReplyToken,
         body: &SyncGroupRequest,
-        fx: &mut Effects<'_>,
+        fx: &mut GroupEventContext<'_>,
     ) {
         if let Err(error) = self.check_sync(body) {
             fx.respond_now(token, replies::sync_error(error));
@@ -33,19 +33,19 @@ impl ClassicGroup {
             self.cancel_pending_syncs(fx);
         }
         match self.state {
-            State::CompletingRebalance => {
+            ClassicGroupState::CompletingRebalance => {
                 let api_version = caller.api_version;
                 self.park_sync(member_id, ParkedRequest { token, api_version }, fx);
                 if self.is_leader(member_id) {
                     self.complete_sync(body, fx);
                 }
             }
-            State::Stable => {
+            ClassicGroupState::Stable => {
                 let reply = self.synced(&MemberId::from(member_id));
                 fx.respond_after_commit(token, GroupReply::Sync(reply));
             }
             // `check_sync` has already rejected these states.
-            State::Empty | State::PreparingRebalance { .. } => {
+            ClassicGroupState::Empty | ClassicGroupState::PreparingRebalance { .. } => {
                 fx.respond_now(token, replies::sync_error(ErrorCode::RebalanceInProgress));
             }
         }
@@ -65,15 +65,15 @@ impl ClassicGroup {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
         match self.state {
-            State::PreparingRebalance { .. } => Err(ErrorCode::RebalanceInProgress),
-            State::Empty => Err(ErrorCode::UnknownMemberId),
-            State::CompletingRebalance | State::Stable => Ok(()),
+            ClassicGroupState::PreparingRebalance { .. } => Err(ErrorCode::RebalanceInProgress),
+            ClassicGroupState::Empty => Err(ErrorCode::UnknownMemberId),
+            ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable => Ok(()),
         }
     }
 
     /// Stores the leader's assignment and sends it to the members. A member that the leader omitted gets an empty
     /// assignment. If the leader lists a member twice, the last entry wins.
-    fn complete_sync(&mut self, body: &SyncGroupRequest, fx: &mut Effects<'_>) {
+    fn complete_sync(&mut self, body: &SyncGroupRequest, fx: &mut GroupEventContext<'_>) {
         let assigned: HashMap<&str, &Bytes> = body
             .assignments
             .iter()
@@ -93,7 +93,11 @@ impl ClassicGroup {
     }
 
     /// Handles a Heartbeat request and restarts the member's session timer.
-    pub(in super::super) fn heartbeat(&mut self, body: &HeartbeatRequest, fx: &mut Effects<'_>) -> ErrorCode {
+    pub(in super::super) fn heartbeat(
+        &mut self,
+        body: &HeartbeatRequest,
+        fx: &mut GroupEventContext<'_>,
+    ) -> ErrorCode {
         let instance_id = body.group_instance_id.as_deref();
         if let Err(error) = self.check_member(&body.member_id, instance_id) {
             return error;
@@ -103,9 +107,9 @@ impl ClassicGroup {
         }
         self.renew_session(&body.member_id, fx);
         match self.state {
-            State::Empty => ErrorCode::UnknownMemberId,
-            State::PreparingRebalance { .. } => ErrorCode::RebalanceInProgress,
-            State::CompletingRebalance | State::Stable => ErrorCode::None,
+            ClassicGroupState::Empty => ErrorCode::UnknownMemberId,
+            ClassicGroupState::PreparingRebalance { .. } => ErrorCode::RebalanceInProgress,
+            ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable => ErrorCode::None,
         }
     }
 }

@@ -25,7 +25,7 @@ use super::{
 };
 use crate::group::{
     classic::{self, JoinContext},
-    effects::Effects,
+    effects::GroupEventContext,
     embedded::{self, CONSUMER, Subscription},
     ids::{InstanceId, MAX_STRING_BYTES, MemberId, clip},
     records::{ClassicProtocols, MemberState, MemberSubscription, SupportedProtocol},
@@ -56,7 +56,7 @@ pub(super) fn version_of(member_info: &MemberSubscription) -> i16 {
 
 impl ConsumerGroup {
     /// Handles a JoinGroup request.
-    pub(in super::super) fn join_classic(&mut self, join: &JoinContext<'_>, fx: &mut Effects<'_>) {
+    pub(in super::super) fn join_classic(&mut self, join: &JoinContext<'_>, fx: &mut GroupEventContext<'_>) {
         match self.try_join_classic(join, fx) {
             Ok(reply) => fx.respond_after_commit(join.token, GroupReply::Join(reply)),
             Err((member_id, error)) => {
@@ -69,7 +69,7 @@ impl ConsumerGroup {
     fn try_join_classic(
         &mut self,
         join: &JoinContext<'_>,
-        fx: &mut Effects<'_>,
+        fx: &mut GroupEventContext<'_>,
     ) -> Result<JoinGroupResponse, (StrBytes, ErrorCode)> {
         let body = join.body;
         let refused = |error: ErrorCode| (body.member_id.clone(), error);
@@ -193,7 +193,7 @@ impl ConsumerGroup {
         &self,
         token: ReplyToken,
         body: &SyncGroupRequest,
-        fx: &mut Effects<'_>,
+        fx: &mut GroupEventContext<'_>,
     ) {
         match self.try_sync_classic(body, fx) {
             Ok(assignment) => {
@@ -207,7 +207,11 @@ impl ConsumerGroup {
         }
     }
 
-    fn try_sync_classic(&self, body: &SyncGroupRequest, fx: &mut Effects<'_>) -> Result<Bytes, ErrorCode> {
+    fn try_sync_classic(
+        &self,
+        body: &SyncGroupRequest,
+        fx: &mut GroupEventContext<'_>,
+    ) -> Result<Bytes, ErrorCode> {
         let named = ClassicMemberIdentity {
             member: &body.member_id,
             instance: body.group_instance_id.as_deref(),
@@ -246,7 +250,7 @@ impl ConsumerGroup {
     pub(in super::super) fn heartbeat_classic(
         &self,
         body: &HeartbeatRequest,
-        fx: &mut Effects<'_>,
+        fx: &mut GroupEventContext<'_>,
     ) -> ErrorCode {
         let named = ClassicMemberIdentity {
             member: &body.member_id,
@@ -292,7 +296,7 @@ impl ConsumerGroup {
     }
 
     /// Starts a member's join timer, unless it is already running.
-    fn expect_join(&self, id: &MemberId, member_info: &MemberSubscription, fx: &mut Effects<'_>) {
+    fn expect_join(&self, id: &MemberId, member_info: &MemberSubscription, fx: &mut GroupEventContext<'_>) {
         let key = TimerKey::MemberJoin(self.id.clone(), id.clone());
         fx.schedule_unless_set(key, milliseconds(member_info.rebalance_timeout_ms));
     }
@@ -302,7 +306,7 @@ impl ConsumerGroup {
         &self,
         named: &ClassicMemberIdentity<'_>,
     ) -> Result<(MemberId, Arc<MemberSubscription>), ErrorCode> {
-        let id = self.named(named).map_err(|refusal| refusal.error)?;
+        let id = self.named(named).map_err(|rejection| rejection.error)?;
         let member_info = self.store.subscription(id.as_str());
         let member_info = member_info
             .filter(|member_info| member_info.classic.is_some())
@@ -334,7 +338,7 @@ impl ConsumerGroup {
                     left.leaving.push(id);
                     ErrorCode::None
                 }
-                Err(refusal) => refusal.error,
+                Err(rejection) => rejection.error,
             };
             identity.member_id = member;
             left.results.push((identity, error));

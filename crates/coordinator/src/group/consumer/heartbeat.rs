@@ -13,17 +13,17 @@ use super::{ConsumerGroup, error::ConsumerGroupError, patterns::NewPattern, slot
 use crate::group::{
     assignor::Assignment,
     config::GroupConfig,
-    effects::Effects,
+    effects::GroupEventContext,
     ids::{GroupEpoch, InstanceId, MAX_STRING_BYTES, MemberId, clip},
-    records::{ConsumerChange, CurrentAssignment, MemberSubscription},
-    request::Caller,
+    records::{ConsumerGroupChange, CurrentAssignment, MemberSubscription},
+    request::GroupClient,
     timers::TimerKey,
 };
 
 /// A ConsumerGroupHeartbeat request that is being handled.
 #[derive(Debug)]
 pub(in super::super) struct HeartbeatContext<'a> {
-    pub(in super::super) caller: &'a Caller,
+    pub(in super::super) caller: &'a GroupClient,
     pub(in super::super) body: &'a ConsumerGroupHeartbeatRequest,
     pub(in super::super) fresh_member_id: Uuid,
 }
@@ -124,7 +124,7 @@ impl ConsumerGroup {
         &mut self,
         beat: &HeartbeatContext<'_>,
         fresh: Option<NewPattern>,
-        fx: &mut Effects<'_>,
+        fx: &mut GroupEventContext<'_>,
     ) -> Result<ConsumerGroupHeartbeatResponse, ConsumerGroupError> {
         let (id, owned) = (beat.member_id(), beat.owned());
         let slot = self.find_slot(beat, &id, owned.as_ref(), fx.config)?;
@@ -158,7 +158,7 @@ impl ConsumerGroup {
         }) = fresh
         {
             self.compiled.insert(pattern.clone(), Ok(compiled));
-            self.write(ConsumerChange::Pattern(pattern, Some(resolved)), fx);
+            self.write(ConsumerGroupChange::Pattern(pattern, Some(resolved)), fx);
             changed = true;
         }
         self.advance(&id, changed, owned.as_ref(), fx)?;
@@ -192,7 +192,7 @@ impl ConsumerGroup {
         id: &MemberId,
         slot: MemberSlot,
         member_info: MemberSubscription,
-        fx: &mut Effects<'_>,
+        fx: &mut GroupEventContext<'_>,
     ) -> Result<bool, ConsumerGroupError> {
         let before = match &slot {
             MemberSlot::New => None,
@@ -208,7 +208,7 @@ impl ConsumerGroup {
                 || before.pattern != member_info.pattern
                 || before.rack_id != member_info.rack_id
         });
-        let member = ConsumerChange::Member(id.clone(), Some(Arc::new(member_info)));
+        let member = ConsumerGroupChange::Member(id.clone(), Some(Arc::new(member_info)));
         if !self.fits(&member, fx) {
             return Err(ConsumerGroupError::too_large(
                 "The member's metadata and subscription",
@@ -226,9 +226,12 @@ impl ConsumerGroup {
                 self.forget(&holder, fx);
                 self.write(member, fx);
                 if target.is_some() {
-                    self.write(ConsumerChange::Target(id.clone(), target), fx);
+                    self.write(ConsumerGroupChange::Target(id.clone(), target), fx);
                 }
-                self.write(ConsumerChange::Current(id.clone(), Some(Arc::new(current))), fx);
+                self.write(
+                    ConsumerGroupChange::Current(id.clone(), Some(Arc::new(current))),
+                    fx,
+                );
             }
         }
         Ok(changed)
@@ -240,7 +243,7 @@ impl ConsumerGroup {
         id: &MemberId,
         changed: bool,
         owned: Option<&Assignment>,
-        fx: &mut Effects<'_>,
+        fx: &mut GroupEventContext<'_>,
     ) -> Result<(), ConsumerGroupError> {
         let patterns_changed = self.refresh_patterns(fx);
         // The first member bumps the group from epoch 0, even if it subscribes to nothing.
@@ -268,7 +271,7 @@ mod tests {
 
     use super::*;
 
-    fn beat<'a>(caller: &'a Caller, body: &'a ConsumerGroupHeartbeatRequest) -> HeartbeatContext<'a> {
+    fn beat<'a>(caller: &'a GroupClient, body: &'a ConsumerGroupHeartbeatRequest) -> HeartbeatContext<'a> {
         HeartbeatContext {
             caller,
             body,
@@ -278,7 +281,7 @@ mod tests {
 
     #[test]
     fn a_heartbeat_that_leaves_everything_out_says_nothing_new() {
-        let caller = |client_id| Caller {
+        let caller = |client_id| GroupClient {
             client_id: StrBytes::from_static_str(client_id),
             client_host: StrBytes::from_static_str("/127.0.0.1"),
             api_version: 1,

@@ -7,9 +7,9 @@ use protocol::ErrorCode;
 use super::{ConsumerGroup, HeartbeatContext, error::ConsumerGroupError};
 use crate::group::{
     assignor::Assignment,
-    effects::Effects,
+    effects::GroupEventContext,
     ids::{GroupEpoch, MemberId},
-    records::{ConsumerChange, CurrentAssignment, MemberState},
+    records::{ConsumerGroupChange, CurrentAssignment, MemberState},
     timers::TimerKey,
 };
 
@@ -50,18 +50,18 @@ impl ConsumerGroup {
 
     /// Marks a static member as temporarily gone and keeps its assignment. Leaving completes any pending revocation, so
     /// only its session timer keeps running.
-    pub(in super::super) fn leave_temporarily(&mut self, id: &MemberId, fx: &mut Effects<'_>) {
+    pub(in super::super) fn leave_temporarily(&mut self, id: &MemberId, fx: &mut GroupEventContext<'_>) {
         let away = CurrentAssignment {
             epoch: GroupEpoch::STATIC_LEAVING,
             revoking: Assignment::new(),
             ..(*self.store.current(id.as_str())).clone()
         };
-        self.write(ConsumerChange::Current(id.clone(), Some(Arc::new(away))), fx);
+        self.write(ConsumerGroupChange::Current(id.clone(), Some(Arc::new(away))), fx);
         fx.cancel(&TimerKey::Revocation(self.id.clone(), id.clone()));
     }
 
     /// Removes members permanently. The next heartbeat of a remaining member recomputes the target assignment.
-    pub(super) fn remove(&mut self, ids: &[MemberId], fx: &mut Effects<'_>) {
+    pub(super) fn remove(&mut self, ids: &[MemberId], fx: &mut GroupEventContext<'_>) {
         for id in ids {
             self.cancel_timers(id, fx);
             self.forget(id, fx);
@@ -71,10 +71,10 @@ impl ConsumerGroup {
     }
 
     /// Writes tombstones for all of a member's records.
-    pub(super) fn forget(&mut self, id: &MemberId, fx: &mut Effects<'_>) {
-        self.write(ConsumerChange::Current(id.clone(), None), fx);
-        self.write(ConsumerChange::Target(id.clone(), None), fx);
-        self.write(ConsumerChange::Member(id.clone(), None), fx);
+    pub(super) fn forget(&mut self, id: &MemberId, fx: &mut GroupEventContext<'_>) {
+        self.write(ConsumerGroupChange::Current(id.clone(), None), fx);
+        self.write(ConsumerGroupChange::Target(id.clone(), None), fx);
+        self.write(ConsumerGroupChange::Member(id.clone(), None), fx);
     }
 
     /// Whether a member still has partitions to revoke.

@@ -18,11 +18,12 @@ use crate::group::{
     assignor::Assignment,
     classic::{ClassicGroup, FormerConsumerMember, JoinContext, UpgradeError},
     config::GroupConfig,
-    effects::Effects,
+    effects::GroupEventContext,
     embedded,
     ids::{GenerationId, GroupEpoch, GroupId, MemberId},
     records::{
-        Change, ConsumerChange, ConsumerGroupMetadata, CurrentAssignment, MemberState, MemberSubscription,
+        ConsumerGroupChange, ConsumerGroupMetadata, CurrentAssignment, GroupStateChange, MemberState,
+        MemberSubscription,
     },
     shard::{Group, GroupEntry},
 };
@@ -37,7 +38,7 @@ pub(in super::super) struct FormerClassicMember {
 
 /// Returns the size of these changes in a batch, in bytes. The records of a migration come first in their event and
 /// must fit in one batch. Otherwise a coordinator could load only part of them, and lose some or all members.
-fn batch_bytes(changes: &[Change]) -> usize {
+fn batch_bytes(changes: &[GroupStateChange]) -> usize {
     changes.iter().map(|change| change.encode().framed_size()).sum()
 }
 
@@ -46,7 +47,7 @@ fn inherited(
     id: &GroupId,
     generation: GenerationId,
     former_members: Vec<FormerClassicMember>,
-) -> Vec<Change> {
+) -> Vec<GroupStateChange> {
     // Only a record from another writer can have a negative generation. A negative epoch would fail to decode.
     let epoch = GroupEpoch(generation.0.max(0));
     let mut members = Vec::new();
@@ -65,12 +66,15 @@ fn inherited(
             assigned: assigned.clone(),
             revoking: Assignment::new(),
         };
-        members.push(ConsumerChange::Member(
+        members.push(ConsumerGroupChange::Member(
             member.clone(),
             Some(Arc::new(member_info)),
         ));
-        targets.push(ConsumerChange::Target(member.clone(), Some(Arc::new(assigned))));
-        currents.push(ConsumerChange::Current(member, Some(Arc::new(current))));
+        targets.push(ConsumerGroupChange::Target(
+            member.clone(),
+            Some(Arc::new(assigned)),
+        ));
+        currents.push(ConsumerGroupChange::Current(member, Some(Arc::new(current))));
     }
     // The member that triggers the upgrade then bumps the epoch and sets the hash.
     let group = ConsumerGroupMetadata {
@@ -79,12 +83,12 @@ fn inherited(
     };
     let changes = members
         .into_iter()
-        .chain([ConsumerChange::Group(Some(group))])
+        .chain([ConsumerGroupChange::Group(Some(group))])
         .chain(targets)
-        .chain([ConsumerChange::TargetEpoch(Some(epoch))])
+        .chain([ConsumerGroupChange::TargetEpoch(Some(epoch))])
         .chain(currents);
     changes
-        .map(|change| Change::Consumer(id.clone(), change))
+        .map(|change| GroupStateChange::Consumer(id.clone(), change))
         .collect()
 }
 
@@ -93,12 +97,12 @@ impl GroupEntry {
     pub(in super::super) fn upgrade(
         &mut self,
         id: &GroupId,
-        fx: &mut Effects<'_>,
+        fx: &mut GroupEventContext<'_>,
     ) -> Result<&mut ConsumerGroup, ConsumerGroupError> {
         if let Group::Classic(group) = &mut self.group {
             let mut changes = Vec::new();
             if group.recorded().is_some() {
-                changes.push(Change::Classic(id.clone(), None));
+                changes.push(GroupStateChange::Classic(id.clone(), None));
             }
             if !group.is_empty() {
                 let former_members = former_members(group, id, fx)?;
@@ -127,7 +131,7 @@ impl GroupEntry {
     }
 
     /// Removes members of a consumer group permanently. Downgrades the group if only classic members remain.
-    pub(in super::super) fn remove_members(&mut self, ids: &[MemberId], fx: &mut Effects<'_>) {
+    pub(in super::super) fn remove_members(&mut self, ids: &[MemberId], fx: &mut GroupEventContext<'_>) {
         let Group::Consumer(group) = &mut self.group else {
             return;
         };
@@ -152,7 +156,11 @@ impl GroupEntry {
 
     /// Converts a consumer group to a classic group if a classic member's JoinGroup request requires it. That is the
     /// case if the group is empty, or if the member replaces the last KIP-848 member.
-    pub(in super::super) fn downgrade_for_join(&mut self, join: &JoinContext<'_>, fx: &mut Effects<'_>) {
+    pub(in super::super) fn downgrade_for_join(
+        &mut self,
+        join: &JoinContext<'_>,
+        fx: &mut GroupEventContext<'_>,
+    ) {
         let Group::Consumer(group) = &self.group else {
             return;
         };
@@ -172,7 +180,7 @@ impl GroupEntry {
 fn former_members(
     group: &ClassicGroup,
     id: &GroupId,
-    fx: &Effects<'_>,
+    fx: &GroupEventContext<'_>,
 ) -> Result<Vec<FormerClassicMember>, ConsumerGroupError> {
     let fits = group.members() <= fx.config.consumer_group_max_size;
     if !(fx.config.consumer_migration_policy.allows_upgrade() && group.is_of_consumers() && fits) {
@@ -222,7 +230,7 @@ impl ConsumerGroup {
     fn former_members(
         &self,
         going: &[MemberId],
-        fx: &Effects<'_>,
+        fx: &GroupEventContext<'_>,
     ) -> (Vec<FormerConsumerMember>, Vec<FormerConsumerMember>) {
         self.store
             .members()

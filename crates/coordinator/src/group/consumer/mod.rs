@@ -41,7 +41,7 @@ mod validate;
 #[cfg(test)]
 use std::fmt::Debug;
 
-pub use self::store::{ConsumerRecords, MemberRecords};
+pub use self::store::{ConsumerGroupRecords, MemberRecords};
 pub(super) use self::{
     classic_members::ClassicLeave,
     error::ConsumerGroupError,
@@ -54,15 +54,15 @@ pub(super) use self::{
 
 use self::{patterns::CompiledPatterns, store::RecordStore};
 use super::{
-    effects::Effects,
+    effects::GroupEventContext,
     ids::{GroupId, MemberId},
-    records::{Change, ConsumerChange, MemberState},
+    records::{ConsumerGroupChange, GroupStateChange, MemberState},
     timers::TimerKey,
 };
 
 /// The state of a consumer group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum State {
+pub(super) enum ConsumerGroupState {
     /// The group has no members. Its offsets are retained.
     Empty,
     /// The group epoch is ahead of the target assignment's epoch.
@@ -73,7 +73,7 @@ pub(super) enum State {
     Stable,
 }
 
-impl State {
+impl ConsumerGroupState {
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -113,7 +113,7 @@ impl ConsumerGroup {
     }
 
     /// Returns the group's persistent state.
-    pub(super) fn records(&self) -> &ConsumerRecords {
+    pub(super) fn records(&self) -> &ConsumerGroupRecords {
         self.store.records()
     }
 
@@ -142,15 +142,15 @@ impl ConsumerGroup {
         self.store.subscription(id).is_some()
     }
 
-    pub(super) fn state(&self) -> State {
+    pub(super) fn state(&self) -> ConsumerGroupState {
         if self.is_empty() {
-            State::Empty
+            ConsumerGroupState::Empty
         } else if self.store.epoch() != self.store.target_epoch() {
-            State::Assigning
+            ConsumerGroupState::Assigning
         } else if self.store.members().any(|(id, _)| !self.is_at_target(id)) {
-            State::Reconciling
+            ConsumerGroupState::Reconciling
         } else {
-            State::Stable
+            ConsumerGroupState::Stable
         }
     }
 
@@ -161,63 +161,63 @@ impl ConsumerGroup {
     }
 
     /// Applies a record.
-    pub(super) fn apply(&mut self, change: ConsumerChange) {
+    pub(super) fn apply(&mut self, change: ConsumerGroupChange) {
         self.store.apply(change);
     }
 
     /// Applies a change and queues its record for appending.
-    fn write(&mut self, change: ConsumerChange, fx: &mut Effects<'_>) {
+    fn write(&mut self, change: ConsumerGroupChange, fx: &mut GroupEventContext<'_>) {
         let change = self.change(change);
         fx.record(&change);
-        if let Change::Consumer(_, change) = change {
+        if let GroupStateChange::Consumer(_, change) = change {
             self.apply(change);
         }
     }
 
     /// Wraps a change with this group's id.
-    fn change(&self, change: ConsumerChange) -> Change {
-        Change::Consumer(self.id.clone(), change)
+    fn change(&self, change: ConsumerGroupChange) -> GroupStateChange {
+        GroupStateChange::Consumer(self.id.clone(), change)
     }
 
     /// Whether a change's record is within the size limit.
-    fn fits(&self, change: &ConsumerChange, fx: &Effects<'_>) -> bool {
+    fn fits(&self, change: &ConsumerGroupChange, fx: &GroupEventContext<'_>) -> bool {
         self.change(change.clone()).encode().size() <= fx.config.max_records_bytes
     }
 
     /// Returns the tombstones that delete this group.
-    pub(super) fn deletion(&self) -> Vec<Change> {
+    pub(super) fn deletion(&self) -> Vec<GroupStateChange> {
         let records = self.records();
         let mut changes = Vec::new();
         for (id, member) in &records.members {
             if member.current.is_some() {
-                changes.push(ConsumerChange::Current(id.clone(), None));
+                changes.push(ConsumerGroupChange::Current(id.clone(), None));
             }
             if member.target.is_some() {
-                changes.push(ConsumerChange::Target(id.clone(), None));
+                changes.push(ConsumerGroupChange::Target(id.clone(), None));
             }
         }
         if records.target_epoch.is_some() {
-            changes.push(ConsumerChange::TargetEpoch(None));
+            changes.push(ConsumerGroupChange::TargetEpoch(None));
         }
         for (id, member) in &records.members {
             if member.subscription.is_some() {
-                changes.push(ConsumerChange::Member(id.clone(), None));
+                changes.push(ConsumerGroupChange::Member(id.clone(), None));
             }
         }
         for pattern in records.patterns.keys() {
-            changes.push(ConsumerChange::Pattern(pattern.clone(), None));
+            changes.push(ConsumerGroupChange::Pattern(pattern.clone(), None));
         }
         if records.partition_metadata.is_some() {
-            changes.push(ConsumerChange::PartitionMetadata(None));
+            changes.push(ConsumerGroupChange::PartitionMetadata(None));
         }
         if records.group.is_some() {
-            changes.push(ConsumerChange::Group(None));
+            changes.push(ConsumerGroupChange::Group(None));
         }
         changes.into_iter().map(|change| self.change(change)).collect()
     }
 
     /// Finishes loading by starting the members' session and revocation timers.
-    pub(super) fn loaded(&self, fx: &mut Effects<'_>) {
+    pub(super) fn loaded(&self, fx: &mut GroupEventContext<'_>) {
         for (id, subscription) in self.store.members() {
             self.start_session(id, fx);
             if self.is_revoking(id) && subscription.classic.is_none() {
@@ -227,7 +227,7 @@ impl ConsumerGroup {
     }
 
     /// Starts or restarts a member's session timer.
-    fn start_session(&self, id: &MemberId, fx: &mut Effects<'_>) {
+    fn start_session(&self, id: &MemberId, fx: &mut GroupEventContext<'_>) {
         let classic = self
             .store
             .subscription(id.as_str())
@@ -240,13 +240,13 @@ impl ConsumerGroup {
     }
 
     /// Starts a member's revocation timer.
-    fn expect_revocation(&self, id: &MemberId, timeout_ms: i32, fx: &mut Effects<'_>) {
+    fn expect_revocation(&self, id: &MemberId, timeout_ms: i32, fx: &mut GroupEventContext<'_>) {
         let key = TimerKey::Revocation(self.id.clone(), id.clone());
         fx.schedule(key, milliseconds(timeout_ms));
     }
 
     /// Cancels all of a member's timers.
-    fn cancel_timers(&self, id: &MemberId, fx: &mut Effects<'_>) {
+    fn cancel_timers(&self, id: &MemberId, fx: &mut GroupEventContext<'_>) {
         fx.end_session(&self.id, id);
         fx.cancel(&TimerKey::Revocation(self.id.clone(), id.clone()));
         fx.cancel(&TimerKey::MemberJoin(self.id.clone(), id.clone()));

@@ -12,9 +12,9 @@ use protocol::{ErrorCode, TopicName};
 
 use super::{ConsumerGroup, HeartbeatContext, error::ConsumerGroupError};
 use crate::group::{
-    effects::Effects,
+    effects::GroupEventContext,
     ids::GroupId,
-    records::{Change, ConsumerChange, ResolvedPattern},
+    records::{ConsumerGroupChange, GroupStateChange, ResolvedPattern},
     subscription::{PatternError, TopicPattern},
 };
 
@@ -33,7 +33,7 @@ pub(in super::super) struct NewPattern {
 pub(super) type CompiledPatterns = BTreeMap<Arc<str>, Result<TopicPattern, PatternError>>;
 
 /// Resolves a regular expression against the current topics.
-fn resolve(pattern: &TopicPattern, fx: &Effects<'_>) -> ResolvedPattern {
+fn resolve(pattern: &TopicPattern, fx: &GroupEventContext<'_>) -> ResolvedPattern {
     let topics = pattern.resolve(&fx.topics.view);
     ResolvedPattern {
         // A member is not assigned topics that it is not authorized to see.
@@ -55,7 +55,7 @@ pub(in super::super) fn fresh(
     id: &GroupId,
     group: Option<&ConsumerGroup>,
     beat: &HeartbeatContext<'_>,
-    fx: &Effects<'_>,
+    fx: &GroupEventContext<'_>,
 ) -> Result<Option<NewPattern>, ConsumerGroupError> {
     let known = |pattern: &str| {
         group
@@ -72,8 +72,8 @@ pub(in super::super) fn fresh(
     let compiled = TopicPattern::compile(pattern).map_err(|error| refused(error.to_string()))?;
     let resolved = Arc::new(resolve(&compiled, fx));
     let pattern: Arc<str> = pattern.into();
-    let change = ConsumerChange::Pattern(pattern.clone(), Some(resolved.clone()));
-    if Change::Consumer(id.clone(), change).encode().size() > fx.config.max_records_bytes {
+    let change = ConsumerGroupChange::Pattern(pattern.clone(), Some(resolved.clone()));
+    if GroupStateChange::Consumer(id.clone(), change).encode().size() > fx.config.max_records_bytes {
         let why = format!(
             "SubscribedTopicRegex `{pattern}` matches too many topics to fit in a record. Use a narrower expression."
         );
@@ -89,7 +89,7 @@ pub(in super::super) fn fresh(
 impl ConsumerGroup {
     /// Removes unused regular expressions, and resolves those that are new or due for a refresh. Returns true if any
     /// expression now matches different topics.
-    pub(super) fn refresh_patterns(&mut self, fx: &mut Effects<'_>) -> bool {
+    pub(super) fn refresh_patterns(&mut self, fx: &mut GroupEventContext<'_>) -> bool {
         self.remove_unused_patterns(fx);
         let (version, now) = (fx.topics.version, fx.now.instant_ms);
         let due = self
@@ -120,7 +120,7 @@ impl ConsumerGroup {
             if before.is_some_and(|before| before.topics == resolved.topics) {
                 continue;
             }
-            let change = ConsumerChange::Pattern(pattern, Some(Arc::new(resolved)));
+            let change = ConsumerGroupChange::Pattern(pattern, Some(Arc::new(resolved)));
             // If the record has grown too large, keep the previous resolution.
             if self.fits(&change, fx) {
                 self.write(change, fx);
@@ -130,7 +130,7 @@ impl ConsumerGroup {
         changed
     }
 
-    pub(super) fn remove_unused_patterns(&mut self, fx: &mut Effects<'_>) {
+    pub(super) fn remove_unused_patterns(&mut self, fx: &mut GroupEventContext<'_>) {
         let store = &self.store;
         self.compiled.retain(|pattern, _| store.uses_pattern(pattern));
         let resolved = self.records().patterns.keys();
@@ -139,7 +139,7 @@ impl ConsumerGroup {
             .cloned()
             .collect();
         for pattern in unused {
-            self.write(ConsumerChange::Pattern(pattern, None), fx);
+            self.write(ConsumerGroupChange::Pattern(pattern, None), fx);
         }
     }
 }

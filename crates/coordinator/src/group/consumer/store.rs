@@ -11,14 +11,14 @@ use crate::group::{
     assignor::Assignment,
     ids::{GroupEpoch, InstanceId, MemberId},
     records::{
-        ConsumerChange, ConsumerGroupMetadata, CurrentAssignment, MemberSubscription, PartitionMetadata,
+        ConsumerGroupChange, ConsumerGroupMetadata, CurrentAssignment, MemberSubscription, PartitionMetadata,
         ResolvedPattern,
     },
 };
 
 /// A consumer group's persistent state, which replaying its records reproduces.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ConsumerRecords {
+pub struct ConsumerGroupRecords {
     /// The group epoch and the metadata hash of the subscribed topics.
     pub group: Option<ConsumerGroupMetadata>,
     /// The topic metadata that Kafka wrote up to 4.0.
@@ -52,7 +52,7 @@ impl MemberRecords {
 /// A consumer group's records, with indexes for frequent lookups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct RecordStore {
-    records: ConsumerRecords,
+    records: ConsumerGroupRecords,
     /// How many members there are.
     members: usize,
     /// The number of members that use the classic protocol.
@@ -83,36 +83,36 @@ fn count<K: Ord + Clone>(counts: &mut BTreeMap<K, usize>, key: &K, more: bool) {
 }
 
 impl RecordStore {
-    pub(super) fn records(&self) -> &ConsumerRecords {
+    pub(super) fn records(&self) -> &ConsumerGroupRecords {
         &self.records
     }
 
     /// Whether the group has no records left.
     pub(super) fn is_blank(&self) -> bool {
-        self.records == ConsumerRecords::default()
+        self.records == ConsumerGroupRecords::default()
     }
 
     /// Applies a record. This is the only way to change a group, both when handling requests and when replaying the
     /// log.
-    pub(super) fn apply(&mut self, change: ConsumerChange) {
+    pub(super) fn apply(&mut self, change: ConsumerGroupChange) {
         match change {
-            ConsumerChange::Group(value) => self.records.group = value,
-            ConsumerChange::PartitionMetadata(value) => self.records.partition_metadata = value,
-            ConsumerChange::TargetEpoch(value) => self.records.target_epoch = value,
-            ConsumerChange::Target(member, value) => {
+            ConsumerGroupChange::Group(value) => self.records.group = value,
+            ConsumerGroupChange::PartitionMetadata(value) => self.records.partition_metadata = value,
+            ConsumerGroupChange::TargetEpoch(value) => self.records.target_epoch = value,
+            ConsumerGroupChange::Target(member, value) => {
                 self.change_member(member, |records| records.target = value);
             }
-            ConsumerChange::Member(member, value) => {
+            ConsumerGroupChange::Member(member, value) => {
                 self.retract(&member);
                 self.change_member(member.clone(), |records| records.subscription = value);
                 self.count(&member);
             }
-            ConsumerChange::Current(member, value) => {
+            ConsumerGroupChange::Current(member, value) => {
                 self.retract(&member);
                 self.change_member(member.clone(), |records| records.current = value);
                 self.count(&member);
             }
-            ConsumerChange::Pattern(pattern, value) => {
+            ConsumerGroupChange::Pattern(pattern, value) => {
                 let before = match value {
                     Some(value) => {
                         for topic in &value.topics {

@@ -17,9 +17,9 @@ use super::{
 use crate::group::{
     assignor::{Assignment, AssignorKind, GroupSpec, MemberSpec},
     config::GroupConfig,
-    effects::Effects,
+    effects::GroupEventContext,
     ids::{GroupEpoch, MemberId},
-    records::{ConsumerChange, ConsumerGroupMetadata, MemberState, MemberSubscription},
+    records::{ConsumerGroupChange, ConsumerGroupMetadata, MemberState, MemberSubscription},
     timers::TimerKey,
     topics::{TopicView, TopicsView},
 };
@@ -47,20 +47,20 @@ fn pause_after(size: usize) -> u64 {
 
 impl ConsumerGroup {
     /// Bumps the group epoch if `changed` is set, or if the subscribed topics have changed since the last bump.
-    pub(super) fn follow_topics(&mut self, changed: bool, fx: &mut Effects<'_>) {
+    pub(super) fn follow_topics(&mut self, changed: bool, fx: &mut GroupEventContext<'_>) {
         let metadata_hash = self.hash_of(&fx.topics.view);
         self.topics_seen = Some(fx.topics.version);
         if !changed && metadata_hash == self.store.metadata_hash() {
             return;
         }
         if self.records().partition_metadata.is_some() {
-            self.write(ConsumerChange::PartitionMetadata(None), fx);
+            self.write(ConsumerGroupChange::PartitionMetadata(None), fx);
         }
         let group = ConsumerGroupMetadata {
             epoch: self.store.epoch().next(),
             metadata_hash,
         };
-        self.write(ConsumerChange::Group(Some(group)), fx);
+        self.write(ConsumerGroupChange::Group(Some(group)), fx);
     }
 
     /// Hashes the existing subscribed topics, including their replicas' racks if any member has a rack. The hash is the
@@ -86,14 +86,14 @@ impl ConsumerGroup {
     pub(super) fn assignor(&self, config: &GroupConfig) -> AssignorKind {
         let mut votes: BTreeMap<AssignorKind, usize> = BTreeMap::new();
         for (_, member) in self.store.members() {
-            let asked = member.server_assignor.as_deref().and_then(AssignorKind::by_name);
-            if let Some(kind) = asked.filter(|kind| config.consumer_assignors.contains(kind)) {
+            let requested = member.server_assignor.as_deref().and_then(AssignorKind::by_name);
+            if let Some(kind) = requested.filter(|kind| config.consumer_assignors.contains(kind)) {
                 *votes.entry(kind).or_default() += 1;
             }
         }
-        let most = votes.values().max().copied();
+        let limit = votes.values().max().copied();
         let first = config.consumer_assignors.iter().copied();
-        let mut first = first.filter(|kind| votes.get(kind).copied() == most);
+        let mut first = first.filter(|kind| votes.get(kind).copied() == limit);
         first.next().unwrap_or(AssignorKind::Uniform)
     }
 
@@ -114,7 +114,7 @@ impl ConsumerGroup {
     /// assignment per join would starve the shard's other groups. A large assignment is therefore followed by a pause,
     /// and members that join during it are included in the next assignment. Until then they have no partitions, but
     /// they would have to wait for other members' heartbeats to release partitions anyway.
-    pub(super) fn assign_if_due(&mut self, fx: &mut Effects<'_>) -> Result<(), ConsumerGroupError> {
+    pub(super) fn assign_if_due(&mut self, fx: &mut GroupEventContext<'_>) -> Result<(), ConsumerGroupError> {
         let is_first = self.store.target_epoch() == GroupEpoch::JOINING;
         let is_due = is_first || fx.now.instant_ms >= self.assigns_not_before_ms;
         if self.store.epoch() == self.store.target_epoch() || !is_due {
@@ -130,7 +130,7 @@ impl ConsumerGroup {
     }
 
     /// Computes the target assignment for the group epoch, and writes the entries that changed.
-    fn assign(&mut self, fx: &mut Effects<'_>) -> Result<(), ConsumerGroupError> {
+    fn assign(&mut self, fx: &mut GroupEventContext<'_>) -> Result<(), ConsumerGroupError> {
         let mut targets = self.targets(fx);
         let mut changes = Vec::new();
         for (id, _) in self.store.members() {
@@ -141,7 +141,7 @@ impl ConsumerGroup {
                 .target(id.as_str())
                 .is_none_or(|before| **before != target)
             {
-                changes.push(ConsumerChange::Target(id.clone(), Some(Arc::new(target))));
+                changes.push(ConsumerGroupChange::Target(id.clone(), Some(Arc::new(target))));
             }
         }
         if changes.iter().any(|change| !self.fits(change, fx)) {
@@ -149,13 +149,13 @@ impl ConsumerGroup {
         }
         for (id, records) in self.store.leftovers() {
             if records.current.is_some() {
-                changes.push(ConsumerChange::Current(id.clone(), None));
+                changes.push(ConsumerGroupChange::Current(id.clone(), None));
             }
             if records.target.is_some() {
-                changes.push(ConsumerChange::Target(id.clone(), None));
+                changes.push(ConsumerGroupChange::Target(id.clone(), None));
             }
         }
-        changes.push(ConsumerChange::TargetEpoch(Some(self.store.epoch())));
+        changes.push(ConsumerGroupChange::TargetEpoch(Some(self.store.epoch())));
         for change in changes {
             self.write(change, fx);
         }
@@ -170,7 +170,7 @@ impl ConsumerGroup {
         slot: &MemberSlot,
         member_info: &MemberSubscription,
         fresh: Option<&NewPattern>,
-        fx: &Effects<'_>,
+        fx: &GroupEventContext<'_>,
     ) -> Result<(), ConsumerGroupError> {
         let mut wanted = self.subscribed_topic_ids(member_info, &fx.topics.view);
         let matched = fresh.into_iter().flat_map(|fresh| &fresh.resolved.topics);
@@ -187,27 +187,30 @@ impl ConsumerGroup {
         let mut tried = self.clone();
         if let MemberSlot::Replaces(holder) = slot {
             let target = self.store.target(holder.as_str()).cloned();
-            tried.apply(ConsumerChange::Member(holder.clone(), None));
-            tried.apply(ConsumerChange::Target(holder.clone(), None));
-            tried.apply(ConsumerChange::Target(id.clone(), target));
+            tried.apply(ConsumerGroupChange::Member(holder.clone(), None));
+            tried.apply(ConsumerGroupChange::Target(holder.clone(), None));
+            tried.apply(ConsumerGroupChange::Target(id.clone(), target));
         }
-        tried.apply(ConsumerChange::Member(
+        tried.apply(ConsumerGroupChange::Member(
             id.clone(),
             Some(Arc::new(member_info.clone())),
         ));
         if let Some(fresh) = fresh {
             let resolved = Some(fresh.resolved.clone());
-            tried.apply(ConsumerChange::Pattern(fresh.pattern.clone(), resolved));
+            tried.apply(ConsumerGroupChange::Pattern(fresh.pattern.clone(), resolved));
         }
         let share = tried.targets(fx).remove(id).unwrap_or_default();
-        if self.fits(&ConsumerChange::Target(id.clone(), Some(Arc::new(share))), fx) {
+        if self.fits(
+            &ConsumerGroupChange::Target(id.clone(), Some(Arc::new(share))),
+            fx,
+        ) {
             Ok(())
         } else {
             Err(ConsumerGroupError::too_large("The member's assignment"))
         }
     }
 
-    fn targets(&self, fx: &Effects<'_>) -> BTreeMap<MemberId, Assignment> {
+    fn targets(&self, fx: &GroupEventContext<'_>) -> BTreeMap<MemberId, Assignment> {
         static NOTHING: Assignment = Assignment::new();
         let view = &*fx.topics.view;
         // Most groups have one or a few distinct subscriptions, so look up the topics once for each.
@@ -250,7 +253,7 @@ impl ConsumerGroup {
         &mut self,
         id: &MemberId,
         owned: Option<&Assignment>,
-        fx: &mut Effects<'_>,
+        fx: &mut GroupEventContext<'_>,
     ) -> Result<(), ConsumerGroupError> {
         let current = self.store.current(id.as_str());
         let target = self.store.target(id.as_str()).cloned().unwrap_or_default();
@@ -280,7 +283,7 @@ impl ConsumerGroup {
             return Ok(());
         };
         let is_revoking = next.state == MemberState::UnrevokedPartitions;
-        let change = ConsumerChange::Current(id.clone(), Some(Arc::new(next)));
+        let change = ConsumerGroupChange::Current(id.clone(), Some(Arc::new(next)));
         if !self.fits(&change, fx) {
             return Err(ConsumerGroupError::too_large("The member's assignment"));
         }

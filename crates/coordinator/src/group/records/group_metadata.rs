@@ -8,7 +8,7 @@ use super::{
     super::ids::{GenerationId, InstanceId, MemberId},
     RecordError,
 };
-use crate::wire::{Reader, Writer};
+use crate::wire::{WireReader, WireWriter};
 
 /// The persistent state of a classic group: its last completed generation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,9 +50,9 @@ pub struct MemberMetadata {
 
 /// A value version, with methods that tell which fields it has.
 #[derive(Clone, Copy)]
-struct Version(i16);
+struct GroupMetadataVersion(i16);
 
-impl Version {
+impl GroupMetadataVersion {
     /// The version that is written. As in Kafka, it is the last non-flexible version (KIP-915).
     const WRITTEN: i16 = 3;
 
@@ -75,12 +75,12 @@ impl Version {
 
 impl GroupMetadata {
     pub(super) fn decode(value: &[u8]) -> Result<Self, RecordError> {
-        let mut reader = Reader::new(value);
+        let mut reader = WireReader::new(value);
         let version = reader.i16()?;
         if !(0..=4).contains(&version) {
             return Err(RecordError::UnsupportedValue { key: 2, version });
         }
-        let version = Version(version);
+        let version = GroupMetadataVersion(version);
         reader.flexible = version.flexible();
         let protocol_type = reader.string()?.into();
         let generation = GenerationId(reader.i32()?);
@@ -125,8 +125,8 @@ impl GroupMetadata {
     }
 
     pub(super) fn encode(&self) -> Bytes {
-        let mut writer = Writer::default();
-        writer.i16(Version::WRITTEN);
+        let mut writer = WireWriter::default();
+        writer.i16(GroupMetadataVersion::WRITTEN);
         writer.string(&self.protocol_type);
         writer.i32(self.generation.0);
         writer.nullable_string(self.protocol.as_deref());
@@ -141,7 +141,7 @@ impl GroupMetadata {
 }
 
 impl MemberMetadata {
-    fn read(reader: &mut Reader<'_>, version: Version) -> Result<Self, RecordError> {
+    fn read(reader: &mut WireReader<'_>, version: GroupMetadataVersion) -> Result<Self, RecordError> {
         let member_id = reader.string()?.into();
         let instance_id = if version.instance_id() {
             reader.nullable_string()?.map(InstanceId::from)
@@ -172,7 +172,7 @@ impl MemberMetadata {
         })
     }
 
-    fn write(&self, writer: &mut Writer) {
+    fn write(&self, writer: &mut WireWriter) {
         writer.string(self.member_id.as_str());
         writer.nullable_string(self.instance_id.as_ref().map(InstanceId::as_str));
         writer.string(&self.client_id);

@@ -16,7 +16,7 @@ mod tests;
 use std::sync::Arc;
 
 pub use consumer::{
-    ClassicProtocols, ConsumerChange, ConsumerGroupMetadata, CurrentAssignment, MemberState,
+    ClassicProtocols, ConsumerGroupChange, ConsumerGroupMetadata, CurrentAssignment, MemberState,
     MemberSubscription, PartitionMetadata, ResolvedPattern, SupportedProtocol, TopicMetadata,
 };
 pub use group_metadata::{GroupMetadata, MemberMetadata};
@@ -24,7 +24,7 @@ pub use offset_commit::{OffsetKey, OffsetValue};
 
 use super::ids::GroupId;
 pub use crate::runtime::CoordinatorRecord;
-use crate::wire::{Reader, WireError, Writer};
+use crate::wire::{WireError, WireReader, WireWriter};
 
 /// Why a record cannot be decoded. Its key keeps the state from the preceding records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -65,16 +65,16 @@ pub fn new_targets(records: &[CoordinatorRecord]) -> u64 {
 
 /// A decoded record: a change to the state of one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Change {
+pub enum GroupStateChange {
     /// An offset was committed or, with `None`, deleted.
     Offset(OffsetKey, Option<OffsetValue>),
     /// A classic group was stored or, with `None`, deleted.
     Classic(GroupId, Option<Arc<GroupMetadata>>),
     /// A record of a KIP-848 group was changed.
-    Consumer(GroupId, ConsumerChange),
+    Consumer(GroupId, ConsumerGroupChange),
 }
 
-impl Change {
+impl GroupStateChange {
     /// Returns the id of the affected group.
     pub fn group(&self) -> &GroupId {
         match self {
@@ -85,7 +85,7 @@ impl Change {
 
     /// Reads a record of any version that Kafka 4 reads.
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Self, RecordError> {
-        let mut reader = Reader::new(key);
+        let mut reader = WireReader::new(key);
         let version = reader.i16()?;
         match version {
             0 | 1 => {
@@ -100,9 +100,9 @@ impl Change {
                 let value = value.map(GroupMetadata::decode).transpose()?.map(Arc::new);
                 Ok(Self::Classic(group, value))
             }
-            _ if ConsumerChange::has_key(version) => {
+            _ if ConsumerGroupChange::has_key(version) => {
                 let group = GroupId::from(reader.string()?);
-                let change = ConsumerChange::decode(version, reader, value)?;
+                let change = ConsumerGroupChange::decode(version, reader, value)?;
                 Ok(Self::Consumer(group, change))
             }
             _ => Err(RecordError::UnsupportedKey(version)),
@@ -111,7 +111,7 @@ impl Change {
 
     /// The record for this change, in the versions that Kafka 4 writes.
     pub fn encode(&self) -> CoordinatorRecord {
-        let mut key = Writer::default();
+        let mut key = WireWriter::default();
         let value = match self {
             Self::Offset(offset_key, value) => {
                 key.i16(1);

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use protocol::{LeaderEpoch, Offset, PartitionIndex};
 
 use super::{super::ids::GroupId, RecordError};
-use crate::wire::{Reader, Writer};
+use crate::wire::{WireReader, WireWriter};
 
 /// The key of a committed offset: the group, topic and partition.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -20,7 +20,7 @@ pub struct OffsetKey {
 }
 
 impl OffsetKey {
-    pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, RecordError> {
+    pub(super) fn read(reader: &mut WireReader<'_>) -> Result<Self, RecordError> {
         Ok(Self {
             group: reader.string()?.into(),
             topic: reader.string()?.into(),
@@ -28,7 +28,7 @@ impl OffsetKey {
         })
     }
 
-    pub(super) fn write(&self, writer: &mut Writer) {
+    pub(super) fn write(&self, writer: &mut WireWriter) {
         writer.string(self.group.as_str());
         writer.string(&self.topic);
         writer.i32(self.partition.0);
@@ -52,7 +52,7 @@ pub struct OffsetValue {
 
 impl OffsetValue {
     pub(super) fn decode(value: &[u8]) -> Result<Self, RecordError> {
-        let mut reader = Reader::new(value);
+        let mut reader = WireReader::new(value);
         let version = reader.i16()?;
         if !(0..=4).contains(&version) {
             return Err(RecordError::UnsupportedValue { key: 1, version });
@@ -85,7 +85,7 @@ impl OffsetValue {
     /// Encodes version 3, or version 1 if there is an expiry time. Only version 1 has that field, and it has no leader
     /// epoch.
     pub(super) fn encode(&self) -> Bytes {
-        let mut writer = Writer::default();
+        let mut writer = WireWriter::default();
         writer.i16(if self.expire_timestamp_ms.is_some() { 1 } else { 3 });
         writer.i64(self.offset.0);
         if self.expire_timestamp_ms.is_none() {

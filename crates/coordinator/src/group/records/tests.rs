@@ -37,7 +37,7 @@ const OFFSET_KEY_1: &[u8] = b"\0\x01\0\x01g\0\x06orders\0\0\0\x05";
 
 #[test]
 fn a_committed_offset_is_written_as_kafka_writes_it() {
-    let record = Change::Offset(offset_key(), Some(offset_value())).encode();
+    let record = GroupStateChange::Offset(offset_key(), Some(offset_value())).encode();
     assert_eq!(record.key, OFFSET_KEY_1);
     let value = bytes![
         b"\0\x03",                   // version
@@ -55,7 +55,7 @@ fn an_offset_with_an_expiry_is_written_in_version_1() {
         expire_timestamp_ms: Some(9),
         ..offset_value()
     };
-    let record = Change::Offset(offset_key(), Some(value)).encode();
+    let record = GroupStateChange::Offset(offset_key(), Some(value)).encode();
     let bytes = bytes![
         b"\0\x01",
         b"\0\0\0\0\0\0\x11\x22",
@@ -93,8 +93,8 @@ fn every_version_of_a_committed_offset_is_read() {
             let mut key = OFFSET_KEY_1.to_vec();
             key[1] = key_version;
             assert_eq!(
-                Change::decode(&key, Some(&bytes)),
-                Ok(Change::Offset(offset_key(), Some(value.clone()))),
+                GroupStateChange::decode(&key, Some(&bytes)),
+                Ok(GroupStateChange::Offset(offset_key(), Some(value.clone()))),
                 "{bytes:?}"
             );
         }
@@ -123,7 +123,7 @@ fn group() -> GroupMetadata {
 
 #[test]
 fn a_group_is_written_as_kafka_writes_it() {
-    let record = Change::Classic("g".into(), Some(Arc::new(group()))).encode();
+    let record = GroupStateChange::Classic("g".into(), Some(Arc::new(group()))).encode();
     assert_eq!(&record.key[..], b"\0\x02\0\x01g");
     let value = bytes![
         b"\0\x03",               // version
@@ -153,11 +153,11 @@ fn an_empty_group_and_tombstones_are_written_as_kafka_writes_them() {
         members: Vec::new(),
         ..group()
     };
-    let record = Change::Classic("g".into(), Some(Arc::new(empty))).encode();
+    let record = GroupStateChange::Classic("g".into(), Some(Arc::new(empty))).encode();
     let value: &[u8] = b"\0\x03\0\x08consumer\0\0\0\x03\xff\xff\xff\xff\0\0\0\0\0\0\x0a\x0b\0\0\0\0";
     assert_eq!(record.value.as_deref(), Some(value));
-    assert_eq!(Change::Classic("g".into(), None).encode().value, None);
-    let tombstone = Change::Offset(offset_key(), None).encode();
+    assert_eq!(GroupStateChange::Classic("g".into(), None).encode().value, None);
+    let tombstone = GroupStateChange::Offset(offset_key(), None).encode();
     assert_eq!((&tombstone.key[..], tombstone.value), (OFFSET_KEY_1, None));
 }
 
@@ -209,20 +209,20 @@ fn every_version_of_a_group_is_read() {
     ];
     for (bytes, value) in cases {
         assert_eq!(
-            Change::decode(b"\0\x02\0\x01g", Some(&bytes)),
-            Ok(Change::Classic("g".into(), Some(Arc::new(value)))),
+            GroupStateChange::decode(b"\0\x02\0\x01g", Some(&bytes)),
+            Ok(GroupStateChange::Classic("g".into(), Some(Arc::new(value)))),
             "{bytes:?}"
         );
     }
 }
 
 #[test]
-fn what_cannot_be_read_is_refused_by_name() {
-    let value = Change::Offset(offset_key(), Some(offset_value()))
+fn what_cannot_be_read_is_rejected_by_name() {
+    let value = GroupStateChange::Offset(offset_key(), Some(offset_value()))
         .encode()
         .value
         .expect("no tombstone");
-    let decode = |key: &[u8], value: &[u8]| Change::decode(key, Some(value)).unwrap_err();
+    let decode = |key: &[u8], value: &[u8]| GroupStateChange::decode(key, Some(value)).unwrap_err();
     for version in (9..=15).chain(17..=20) {
         assert_eq!(
             decode(&[0, version, 0, 1, b'g'], b"\0\0"),
@@ -267,9 +267,9 @@ fn what_cannot_be_read_is_refused_by_name() {
         ..group()
     };
     for contradiction in [twice, without_protocol] {
-        let record = Change::Classic("g".into(), Some(Arc::new(contradiction))).encode();
+        let record = GroupStateChange::Classic("g".into(), Some(Arc::new(contradiction))).encode();
         assert_eq!(
-            Change::decode(&record.key, record.value.as_deref()),
+            GroupStateChange::decode(&record.key, record.value.as_deref()),
             Err(RecordError::Inconsistent)
         );
     }
@@ -282,9 +282,9 @@ proptest! {
                                  key_version in 0u8..18, value_version in 0u8..6) {
         let key = bytes![[0, key_version], key];
         let value = bytes![[0, value_version], value];
-        let _ = Change::decode(&key, Some(&value));
-        let _ = Change::decode(OFFSET_KEY_1, Some(&value));
-        let _ = Change::decode(b"\0\x02\0\x01g", Some(&value));
+        let _ = GroupStateChange::decode(&key, Some(&value));
+        let _ = GroupStateChange::decode(OFFSET_KEY_1, Some(&value));
+        let _ = GroupStateChange::decode(b"\0\x02\0\x01g", Some(&value));
     }
 
     #[test]
@@ -299,8 +299,8 @@ proptest! {
             commit_timestamp_ms: at,
             expire_timestamp_ms: expire,
         };
-        let change = Change::Offset(offset_key(), Some(value));
+        let change = GroupStateChange::Offset(offset_key(), Some(value));
         let record = change.encode();
-        prop_assert_eq!(Change::decode(&record.key, record.value.as_deref()), Ok(change));
+        prop_assert_eq!(GroupStateChange::decode(&record.key, record.value.as_deref()), Ok(change));
     }
 }

@@ -66,8 +66,9 @@ impl TopicPattern {
         }
         let unquoted = without_quotes(pattern);
         // Compile it alone first, because the enclosing group would hide the error in `a)|(b`.
-        build(&unquoted).map_err(|error| refusal(pattern, &error))?;
-        let whole_name = build(&format!(r"\A(?:{unquoted})\z")).map_err(|error| refusal(pattern, &error))?;
+        build(&unquoted).map_err(|error| rejection(pattern, &error))?;
+        let whole_name =
+            build(&format!(r"\A(?:{unquoted})\z")).map_err(|error| rejection(pattern, &error))?;
         Ok(Self {
             pattern: pattern.to_owned(),
             whole_name,
@@ -125,7 +126,7 @@ fn build(pattern: &str) -> Result<Regex, ::regex::Error> {
     }
 }
 
-fn refusal(pattern: &str, error: &::regex::Error) -> PatternError {
+fn rejection(pattern: &str, error: &::regex::Error) -> PatternError {
     let pattern = pattern.to_owned();
     match error {
         ::regex::Error::CompiledTooBig(_) => PatternError::TooLarge { pattern },
@@ -164,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_expression_of_re2_is_refused_with_a_reason() {
+    fn what_is_no_expression_of_re2_is_rejected_with_a_reason() {
         for bad in [
             "(", "a)|(b", "[a", "*", r"(a)\1", "(?=a)b", "(?<!a)b", r"a{2,1}", r"\",
         ] {
@@ -180,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn large_expressions_are_refused_before_they_take_memory() {
+    fn large_expressions_are_rejected_before_they_take_memory() {
         for large in [
             "(a{1000}){1000}",
             r"(\w{200}){200}",

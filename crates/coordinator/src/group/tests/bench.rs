@@ -24,9 +24,9 @@ use protocol::{ErrorCode, TopicId, TopicName};
 use uuid::Uuid;
 
 use crate::group::{
-    Barrier, Caller, CoordinatorRecord, GroupConfig, GroupReply, GroupRequest, GroupShard, Now, Outcome,
-    ReplyToken, Response, TopicView, TopicsView, VisibleTopics, embedded::Subscription, records::new_targets,
-    shard::Group,
+    AddressedGroupReply, CoordinatorRecord, EventTime, GroupClient, GroupConfig, GroupOutcome, GroupReply,
+    GroupRequest, GroupShard, ReleaseCondition, ReplyToken, TopicView, TopicsView, VisibleTopics,
+    embedded::Subscription, records::new_targets, shard::Group,
 };
 
 pub(super) const SESSION_MS: i32 = 10_000;
@@ -169,7 +169,7 @@ pub(super) fn fetch_of(group: &str, topic: Option<&str>, require_stable: bool) -
 #[derive(Debug)]
 pub(super) struct Bench {
     pub(super) shard: GroupShard,
-    pub(super) now: Now,
+    pub(super) now: EventTime,
     /// All records that were returned, in order.
     pub(super) log: Vec<CoordinatorRecord>,
     /// The log length after each outcome. The records of one outcome form one batch.
@@ -178,7 +178,7 @@ pub(super) struct Bench {
     pub(super) events: Vec<usize>,
     view: Arc<TopicsView>,
     /// The responses, each with the log length that it waits for.
-    pub(super) answers: BTreeMap<ReplyToken, (Response, usize)>,
+    pub(super) answers: BTreeMap<ReplyToken, (AddressedGroupReply, usize)>,
     versions: BTreeMap<ReplyToken, i16>,
     /// The number of target assignments computed.
     pub(super) targets: u64,
@@ -195,7 +195,7 @@ impl Bench {
     }
 
     pub(super) fn with(config: GroupConfig) -> Self {
-        let now = Now {
+        let now = EventTime {
             instant_ms: 5_000,
             wall_ms: 1_700_000_000_000,
             deletion_ms: Some(1_700_000_000_000),
@@ -219,7 +219,7 @@ impl Bench {
         }
     }
 
-    fn absorb(&mut self, outcome: Outcome) {
+    fn absorb(&mut self, outcome: GroupOutcome) {
         let before = self.log.len();
         self.events
             .extend(outcome.events.iter().map(|begin| before + begin));
@@ -227,8 +227,8 @@ impl Bench {
         self.log.extend(outcome.records);
         self.events.push(self.log.len());
         self.batches.push(self.log.len());
-        for answer in outcome.replies {
-            self.take(answer);
+        for response in outcome.replies {
+            self.take(response);
         }
         if self.replays_every_outcome {
             follow(&mut self.follower, &self.log[self.followed..]);
@@ -250,11 +250,11 @@ impl Bench {
     }
 
     /// Records a response. It must be the only one for its request, and must encode in the request's version.
-    fn take(&mut self, answer: Response) {
-        encode(&answer.reply, self.versions[&answer.token]);
-        check_barrier(&answer);
-        let token = answer.token;
-        let earlier = self.answers.insert(token, (answer, self.log.len()));
+    fn take(&mut self, response: AddressedGroupReply) {
+        encode(&response.reply, self.versions[&response.token]);
+        check_barrier(&response);
+        let token = response.token;
+        let earlier = self.answers.insert(token, (response, self.log.len()));
         assert_eq!(earlier, None, "answered once");
     }
 
@@ -262,7 +262,7 @@ impl Bench {
     pub(super) fn send(&mut self, version: i16, request: GroupRequest) -> ReplyToken {
         let token = ReplyToken(self.versions.len() as u64);
         self.versions.insert(token, version);
-        let caller = Caller {
+        let caller = GroupClient {
             client_id: text("app"),
             client_host: text("/127.0.0.1"),
             api_version: version,
@@ -287,22 +287,24 @@ impl Bench {
     /// Sends a request that gets an immediate response.
     pub(super) fn ask(&mut self, version: i16, request: GroupRequest) -> GroupReply {
         let token = self.send(version, request);
-        self.answer(token).expect("answered at once")
+        self.response(token).expect("answered at once")
     }
 
-    pub(super) fn answer(&self, token: ReplyToken) -> Option<GroupReply> {
-        self.answers.get(&token).map(|(answer, _)| answer.reply.clone())
+    pub(super) fn response(&self, token: ReplyToken) -> Option<GroupReply> {
+        self.answers
+            .get(&token)
+            .map(|(response, _)| response.reply.clone())
     }
 
     pub(super) fn joined(&self, token: ReplyToken) -> JoinGroupResponse {
-        match self.answer(token) {
+        match self.response(token) {
             Some(GroupReply::Join(reply)) => reply,
             other => panic!("no JoinGroup: {other:?}"),
         }
     }
 
     pub(super) fn synced(&self, token: ReplyToken) -> SyncGroupResponse {
-        match self.answer(token) {
+        match self.response(token) {
             Some(GroupReply::Sync(reply)) => reply,
             other => panic!("no SyncGroup: {other:?}"),
         }
@@ -310,7 +312,7 @@ impl Bench {
 
     /// Returns the response's error code, or `None` if there is no response yet.
     pub(super) fn error(&self, token: ReplyToken) -> Option<ErrorCode> {
-        self.answer(token).as_ref().map(error_of)
+        self.response(token).as_ref().map(error_of)
     }
 
     /// Advances the clock and fires the timers that become due.
@@ -347,8 +349,8 @@ impl Bench {
         }
         next.topics_changed(self.view.clone());
         let old = std::mem::replace(&mut self.shard, next);
-        for answer in old.unload() {
-            self.take(answer);
+        for response in old.unload() {
+            self.take(response);
         }
         self.shard.loaded(self.now);
     }
@@ -384,7 +386,7 @@ impl Bench {
     /// Sends a ConsumerGroupHeartbeat request and returns its immediate response.
     pub(super) fn beat(&mut self, body: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {
         let token = self.send_beat(1, body);
-        match self.answer(token) {
+        match self.response(token) {
             Some(GroupReply::ConsumerHeartbeat(reply)) => reply,
             other => panic!("no ConsumerGroupHeartbeat: {other:?}"),
         }
@@ -502,13 +504,13 @@ fn compare_at_rest(wrote: &GroupShard, replayed: &GroupShard) {
 }
 
 /// Checks that a response that depends on records waits for their commit.
-fn check_barrier(answer: &Response) {
-    let shows_records = match &answer.reply {
+fn check_barrier(response: &AddressedGroupReply) {
+    let shows_records = match &response.reply {
         GroupReply::Join(_)
         | GroupReply::Sync(_)
         | GroupReply::ConsumerHeartbeat(_)
         | GroupReply::CommitOffsets(_)
-        | GroupReply::CommitInTransaction(_) => error_of(&answer.reply) == ErrorCode::None,
+        | GroupReply::CommitInTransaction(_) => error_of(&response.reply) == ErrorCode::None,
         GroupReply::Heartbeat(_) => false,
         GroupReply::Leave(_)
         | GroupReply::FetchOffsets(_)
@@ -516,10 +518,10 @@ fn check_barrier(answer: &Response) {
         | GroupReply::Describe(_)
         | GroupReply::DescribeConsumer(_)
         | GroupReply::List(_)
-        | GroupReply::Delete(_) => error_of(&answer.reply) == ErrorCode::None,
+        | GroupReply::Delete(_) => error_of(&response.reply) == ErrorCode::None,
     };
     if shows_records {
-        assert_eq!(answer.after, Barrier::Committed, "{answer:?}");
+        assert_eq!(response.after, ReleaseCondition::Committed, "{response:?}");
     }
 }
 

@@ -10,7 +10,9 @@ use super::{
     bench::{Bench, commit, error_of, heartbeat, join, leave, sync, text},
     replica::Replica,
 };
-use crate::group::{Barrier, GroupConfig, GroupId, GroupReply, GroupRequest, ReplyToken, records::Change};
+use crate::group::{
+    GroupConfig, GroupId, GroupReply, GroupRequest, ReleaseCondition, ReplyToken, records::GroupStateChange,
+};
 
 /// The partitions that the leader assigns, one per letter.
 const PARTITIONS: &str = "abcdefg";
@@ -89,7 +91,7 @@ struct PendingRequest {
 struct World {
     bench: Bench,
     clients: Vec<Client>,
-    asked: HashMap<ReplyToken, PendingRequest>,
+    requested: HashMap<ReplyToken, PendingRequest>,
     /// How much of the log is committed.
     committed: usize,
     delivered: BTreeSet<ReplyToken>,
@@ -126,7 +128,7 @@ impl World {
         Self {
             bench: Bench::with(config),
             clients: vec![Client::default(); CLIENTS],
-            asked: HashMap::new(),
+            requested: HashMap::new(),
             committed: 0,
             delivered: BTreeSet::new(),
             replica: Replica::new(),
@@ -140,12 +142,12 @@ impl World {
 
     fn ask(&mut self, client: usize, token: ReplyToken, commits: Option<i64>) {
         let generation = self.clients[client].generation;
-        let asked = PendingRequest {
+        let requested = PendingRequest {
             client,
             generation,
             commits,
         };
-        self.asked.insert(token, asked);
+        self.requested.insert(token, requested);
         if commits.is_none() {
             self.clients[client].waits_for = Some(token);
         }
@@ -189,8 +191,8 @@ impl World {
             self.unled.insert((group_of(client), generation));
         }
         self.ask(client, token, None);
-        if let Some(asked) = self.asked.get_mut(&token) {
-            asked.generation = generation;
+        if let Some(requested) = self.requested.get_mut(&token) {
+            requested.generation = generation;
         }
     }
 
@@ -271,9 +273,9 @@ impl World {
             .bench
             .answers
             .iter()
-            .filter(|(token, (answer, upto))| {
+            .filter(|(token, (response, upto))| {
                 !self.delivered.contains(token)
-                    && answer.after == Barrier::Committed
+                    && response.after == ReleaseCondition::Committed
                     && *upto > self.committed
             })
             .map(|(token, _)| *token)
@@ -284,8 +286,8 @@ impl World {
         assert_eq!(self.bench.open(), 0, "every request is answered");
         for token in lost {
             self.delivered.insert(token);
-            if let Some(asked) = self.asked.get(&token) {
-                let me = &mut self.clients[asked.client];
+            if let Some(requested) = self.requested.get(&token) {
+                let me = &mut self.clients[requested.client];
                 if me.waits_for == Some(token) {
                     me.waits_for = None;
                     me.phase = Phase::Out;
@@ -302,24 +304,25 @@ impl World {
             .bench
             .answers
             .iter()
-            .filter(|(token, (answer, upto))| {
-                !self.delivered.contains(token) && (answer.after == Barrier::Now || *upto <= self.committed)
+            .filter(|(token, (response, upto))| {
+                !self.delivered.contains(token)
+                    && (response.after == ReleaseCondition::Now || *upto <= self.committed)
             })
-            .map(|(token, (answer, upto))| (*token, answer.reply.clone(), *upto))
+            .map(|(token, (response, upto))| (*token, response.reply.clone(), *upto))
             .collect();
         for (token, reply, upto) in ready {
             self.delivered.insert(token);
-            if let Some(asked) = self.asked.get(&token).copied() {
-                self.take(token, asked, &reply, upto);
+            if let Some(requested) = self.requested.get(&token).copied() {
+                self.take(token, requested, &reply, upto);
             }
         }
     }
 
     /// Handles a response that waited for the log to be committed up to `upto`.
-    fn take(&mut self, token: ReplyToken, asked: PendingRequest, reply: &GroupReply, upto: usize) {
-        let client = asked.client;
+    fn take(&mut self, token: ReplyToken, requested: PendingRequest, reply: &GroupReply, upto: usize) {
+        let client = requested.client;
         let error = error_of(reply);
-        if let Some(offset) = asked.commits {
+        if let Some(offset) = requested.commits {
             if error == ErrorCode::None {
                 let last = self.acknowledged.entry(group_of(client)).or_default();
                 *last = (offset, upto).max(*last);
@@ -332,7 +335,7 @@ impl World {
         {
             let share = std::str::from_utf8(&reply.assignment).expect("letters");
             let life = self.replica.life(group_of(client), upto);
-            self.own(client, life, asked.generation, share);
+            self.own(client, life, requested.generation, share);
         }
         if !current {
             return;
@@ -409,8 +412,8 @@ impl World {
         for (&group, &(offset, upto)) in &self.acknowledged {
             let later = self.bench.log[upto..].iter();
             let is_forgotten = later.filter(|record| record.value.is_none()).any(|record| {
-                let change = Change::decode(&record.key, record.value.as_deref());
-                matches!(change, Ok(Change::Offset(key, None)) if key.group == GroupId::from(group))
+                let change = GroupStateChange::decode(&record.key, record.value.as_deref());
+                matches!(change, Ok(GroupStateChange::Offset(key, None)) if key.group == GroupId::from(group))
             });
             let there = snapshot
                 .0

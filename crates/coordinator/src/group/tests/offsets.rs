@@ -4,7 +4,7 @@ use kafka_protocol::messages::OffsetCommitRequest;
 use protocol::ErrorCode;
 
 use super::bench::{Bench, SESSION_MS, commit, error_of, fetch, heartbeat, leave, text};
-use crate::group::{GroupConfig, GroupReply, GroupRequest, records::Change};
+use crate::group::{GroupConfig, GroupReply, GroupRequest, records::GroupStateChange};
 
 const HOUR: u64 = 3_600_000;
 
@@ -202,8 +202,8 @@ fn offsets_of_a_group_with_members_stay_while_it_consumes_the_topic() {
     assert_eq!((bench.committed("t"), bench.state()), (-1, "Dead"));
     // The group is deleted with its last offset.
     let last = bench.log.last().expect("a tombstone");
-    let change = Change::decode(&last.key, last.value.as_deref());
-    assert_eq!(change, Ok(Change::Classic("g".into(), None)));
+    let change = GroupStateChange::decode(&last.key, last.value.as_deref());
+    assert_eq!(change, Ok(GroupStateChange::Classic("g".into(), None)));
 }
 
 #[test]

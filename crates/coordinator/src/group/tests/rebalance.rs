@@ -53,8 +53,8 @@ fn an_id_that_is_not_used_is_forgotten_and_so_is_the_group() {
 fn a_pending_member_is_waited_for_until_it_leaves() {
     let mut bench = Bench::new();
     let ids = bench.stable(1);
-    let asked = bench.send_join(4, join("", &["range"]));
-    let pending = bench.joined(asked).member_id;
+    let requested = bench.send_join(4, join("", &["range"]));
+    let pending = bench.joined(requested).member_id;
     let again = bench.send_join(9, join(&ids[0], &["range"]));
     // All members have joined, except the one that just received its id.
     assert_eq!((bench.error(again), bench.state()), (None, "PreparingRebalance"));
@@ -88,7 +88,7 @@ fn the_first_rebalance_waits_for_more_members_but_not_for_ever() {
 }
 
 #[test]
-fn members_beyond_the_limit_are_refused() {
+fn members_beyond_the_limit_are_rejected() {
     let mut bench = Bench::with(GroupConfig {
         group_max_size: 2,
         ..GroupConfig::default()
@@ -329,7 +329,7 @@ fn the_protocol_is_what_most_prefer_of_what_all_support() {
 }
 
 #[test]
-fn an_assignment_that_no_batch_holds_is_refused() {
+fn an_assignment_that_no_batch_holds_is_rejected() {
     let mut bench = Bench::with(GroupConfig {
         max_records_bytes: 1_000,
         ..GroupConfig::default()

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::group::{
-    CoordinatorRecord, GroupConfig, GroupId, GroupKind, GroupShard, GroupSnapshot, records::Change,
+    CoordinatorRecord, GroupConfig, GroupId, GroupKind, GroupShard, GroupSnapshot, records::GroupStateChange,
 };
 
 /// A summary of a group's records between two events.
@@ -77,8 +77,8 @@ impl Replica {
     fn take_event(&mut self, event: &[CoordinatorRecord]) {
         let before = self.looks();
         for record in event {
-            let change = Change::decode(&record.key, record.value.as_deref());
-            if let Ok(Change::Offset(key, None)) = change {
+            let change = GroupStateChange::decode(&record.key, record.value.as_deref());
+            if let Ok(GroupStateChange::Offset(key, None)) = change {
                 let group = before.get(&key.group);
                 let is_empty = group.is_none_or(|group| group.members == 0);
                 assert!(

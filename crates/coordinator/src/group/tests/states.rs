@@ -429,7 +429,7 @@ fn groups_are_described_and_listed_in_their_state() {
 }
 
 #[test]
-fn group_ids_that_no_record_holds_are_refused() {
+fn group_ids_that_no_record_holds_are_rejected() {
     let long = "g".repeat(40_000);
     for (group_id, of_members, others) in [("", InvalidGroupId, OK), (&*long, InvalidGroupId, InvalidGroupId)]
     {
@@ -458,7 +458,7 @@ fn group_ids_that_no_record_holds_are_refused() {
 }
 
 #[test]
-fn names_that_no_record_holds_are_refused() {
+fn names_that_no_record_holds_are_rejected() {
     let long = "n".repeat(40_000);
     let mut bench = Bench::new();
     let bodies = [
@@ -495,7 +495,7 @@ fn a_member_supports_a_bounded_number_of_protocols() {
 
 /// A rejected request gets an error code that clients handle for that API.
 #[test]
-fn what_cannot_be_answered_now_is_refused_in_the_clients_terms() {
+fn what_cannot_be_responded_now_is_rejected_in_the_clients_terms() {
     let refused = |request: GroupRequest, error| error_of(&request.refused(5, error));
     let loading = ErrorCode::CoordinatorLoadInProgress;
     let later = ErrorCode::CoordinatorNotAvailable;

@@ -61,7 +61,7 @@ fn a_restarted_member_goes_on_without_a_rebalance() {
 }
 
 #[test]
-fn a_restarted_leader_is_told_not_to_assign_anew() {
+fn a_restarted_leader_is_told_not_to_assign_again() {
     let mut bench = Bench::new();
     let ids = stable(&mut bench);
     let token = bench.send_join(9, static_join("", "a", &["range"]));

@@ -12,8 +12,8 @@ use support::{Broker, Cluster, ONE, TWO, eventually, replicate};
 
 use super::super::journal;
 use super::*;
-use crate::group::records::{Change, OffsetKey, OffsetValue};
-use crate::group::{GroupShard, Outcome};
+use crate::group::records::{GroupStateChange, OffsetKey, OffsetValue};
+use crate::group::{GroupOutcome, GroupShard};
 use crate::group_runtime::GroupContext;
 use crate::runtime::CoordinatorRecord;
 use crate::runtime::clock::tests::UnknownWallClock;
@@ -34,7 +34,7 @@ fn commit(group: usize) -> CoordinatorRecord {
         commit_timestamp_ms: 1,
         expire_timestamp_ms: None,
     };
-    Change::Offset(key, Some(value)).encode()
+    GroupStateChange::Offset(key, Some(value)).encode()
 }
 
 fn name(group: usize) -> String {
@@ -46,9 +46,9 @@ async fn append(partition: &Partition, record: CoordinatorRecord) {
 }
 
 async fn append_all(partition: &Partition, records: Vec<CoordinatorRecord>) {
-    let outcome = Outcome {
+    let outcome = GroupOutcome {
         records,
-        ..Outcome::default()
+        ..GroupOutcome::default()
     };
     journal::append(partition, EPOCH, 1, &outcome)
         .await
@@ -95,7 +95,7 @@ async fn load_now(partition: &Arc<Partition>) -> Result<LoadedShard<GroupShard>,
         EPOCH,
         &moved,
         &GroupContext::default(),
-        &Clock::start(Arc::new(UnknownWallClock)),
+        &PausableClock::start(Arc::new(UnknownWallClock)),
     )
     .await
 }
@@ -119,7 +119,7 @@ fn file_of(broker: &Broker, partition: &Partition) -> (PathBuf, Vec<usize>) {
     let path = log.dir().join("00000000000000000000.log");
     let bytes = Bytes::from(fs::read(&path).expect("read"));
     let mut at = 0;
-    let positions = Batches::new(bytes).map(|batch| {
+    let positions = BatchIterator::new(bytes).map(|batch| {
         let begin = at;
         at += batch.expect("whole").0.size;
         begin
@@ -190,7 +190,7 @@ fn a_batch_that_is_found_and_never_read_is_left_behind() {
     let batch = 10..1000;
     let (mut from, mut tries, mut turns) = (Offset(batch.start), ReadAttempts::default(), 0);
     while from < Offset(batch.end) {
-        let next = tries.asked(from);
+        let next = tries.requested(from);
         tries.found(from, next);
         assert!(next >= from);
         from = next;
@@ -199,7 +199,7 @@ fn a_batch_that_is_found_and_never_read_is_left_behind() {
     assert_eq!(turns, i64::from(MAX_READ_ATTEMPTS) + batch.end - batch.start);
     // After that batch, the retry count is reset.
     tries.found(from, Offset(batch.end + 10));
-    assert_eq!(tries.asked(from), from);
+    assert_eq!(tries.requested(from), from);
 }
 
 #[tokio::test]

@@ -8,18 +8,18 @@ use protocol::CONSUMER_OFFSETS;
 
 use super::super::clock::tests::UnknownWallClock;
 use super::super::loader::tests::support::{Broker, Cluster, ONE, TWO, eventually, replicate};
-use super::super::shard::{LogRecord, Now};
+use super::super::shard::{EventTime, LogRecord};
 use super::*;
 
 /// A shard that produces one record, one immediate command and one command that waits for the commit, per request.
 #[derive(Debug)]
 struct CommandTestShard;
 
-impl Shard for CommandTestShard {
+impl CoordinatorShard for CommandTestShard {
     const TOPIC: &'static str = CONSUMER_OFFSETS;
     type Request = ();
     type Reply = ();
-    type Command = Barrier;
+    type Command = ReleaseCondition;
     type Context = ();
     type RecordError = Infallible;
 
@@ -33,31 +33,31 @@ impl Shard for CommandTestShard {
 
     fn follow(&mut self, (): &()) {}
 
-    fn loaded(&mut self, _: Now) {}
+    fn loaded(&mut self, _: EventTime) {}
 
     fn may_write((): &()) -> bool {
         true
     }
 
-    fn handle(&mut self, _: Now, token: ReplyToken, (): ()) -> Outcome<(), Barrier> {
+    fn handle(&mut self, _: EventTime, token: ReplyToken, (): ()) -> CoordinatorResult<(), ReleaseCondition> {
         let record = CoordinatorRecord {
             key: Bytes::from_static(b"key"),
             value: None,
         };
-        let commands = [Barrier::Committed, Barrier::Now].map(|after| Command {
+        let commands = [ReleaseCondition::Committed, ReleaseCondition::Now].map(|after| DeferredCommand {
             command: after,
             after,
         });
-        let answer = Response {
+        let response = DeferredResponse {
             token,
             reply: (),
-            after: Barrier::Now,
+            after: ReleaseCondition::Now,
         };
-        Outcome {
+        CoordinatorResult {
             records: vec![record],
-            replies: vec![answer],
+            replies: vec![response],
             commands: commands.to_vec(),
-            ..Outcome::default()
+            ..CoordinatorResult::default()
         }
     }
 
@@ -65,12 +65,12 @@ impl Shard for CommandTestShard {
         None
     }
 
-    fn tick(&mut self, _: Now) -> Outcome<(), Barrier> {
-        Outcome::default()
+    fn tick(&mut self, _: EventTime) -> CoordinatorResult<(), ReleaseCondition> {
+        CoordinatorResult::default()
     }
 
-    fn topics_deleted(&mut self, _: Now, _: &[String]) -> Outcome<(), Barrier> {
-        Outcome::default()
+    fn topics_deleted(&mut self, _: EventTime, _: &[String]) -> CoordinatorResult<(), ReleaseCondition> {
+        CoordinatorResult::default()
     }
 
     fn report_load(_: f64) {}
@@ -89,7 +89,8 @@ async fn an_order_leaves_once_its_records_are_committed() {
         broker.catch_up().await;
     }
     let sent = Arc::new([AtomicUsize::new(0), AtomicUsize::new(0)]);
-    let count = |after: Barrier| sent[usize::from(after == Barrier::Now)].load(Ordering::Acquire);
+    let count =
+        |after: ReleaseCondition| sent[usize::from(after == ReleaseCondition::Now)].load(Ordering::Acquire);
     let (queue, receiver) = mpsc::channel(1);
     let (_context, context) = watch::channel(());
     let counted = Arc::clone(&sent);
@@ -104,27 +105,33 @@ async fn an_order_leaves_once_its_records_are_committed() {
         context,
         wall_clock: Arc::new(UnknownWallClock),
         commands: Arc::new(move |_, after| {
-            counted[usize::from(after == Barrier::Now)].fetch_add(1, Ordering::AcqRel);
+            counted[usize::from(after == ReleaseCondition::Now)].fetch_add(1, Ordering::AcqRel);
         }),
         commit_timeout: Duration::from_secs(30),
         stop: stop.clone(),
     };
     let running = tokio::spawn(task.run());
-    let (reply, answered) = oneshot::channel();
-    let job = Job::Request {
+    let (reply, responded) = oneshot::channel();
+    let job = ShardJob::Request {
         request: Box::new(()),
         reply,
     };
     assert!(queue.send(job).await.is_ok());
-    assert_eq!(answered.await, Ok(Ok(())));
-    eventually("the order that waits for nothing", || count(Barrier::Now) == 1).await;
+    assert_eq!(responded.await, Ok(Ok(())));
+    eventually("the order that waits for nothing", || {
+        count(ReleaseCondition::Now) == 1
+    })
+    .await;
     assert_eq!(
-        count(Barrier::Committed),
+        count(ReleaseCondition::Committed),
         0,
         "the follower has not got the record"
     );
     replicate(&one, &two, tp).await;
-    eventually("the order that waited", || count(Barrier::Committed) == 1).await;
+    eventually("the order that waited", || {
+        count(ReleaseCondition::Committed) == 1
+    })
+    .await;
     stop.cancel();
     running.await.expect("ends");
     for broker in [one, two] {

@@ -10,11 +10,11 @@ use protocol::{Offset, ProducerId};
 use replication::{AppendTicket, EndTransaction, PartitionAppendError};
 use tokio::sync::oneshot;
 
-use super::{Job, ROUND_BYTES, ServingShard, journal, pop_if, reject};
-use crate::runtime::shard::{LogRecord, Shard};
-use crate::runtime::{CoordinatorRecord, ReplyToken, Response, TransactionWriter};
+use super::{ROUND_BYTES, ServingShard, ShardJob, journal, pop_if, reject};
+use crate::runtime::shard::{CoordinatorShard, LogRecord};
+use crate::runtime::{CoordinatorRecord, DeferredResponse, ReplyToken, TransactionWriter};
 
-impl<S: Shard> Job<S> {
+impl<S: CoordinatorShard> ShardJob<S> {
     /// Whether it writes in a producer's transaction, or ends one.
     pub(super) fn is_transactional(&self) -> bool {
         match self {
@@ -26,17 +26,17 @@ impl<S: Shard> Job<S> {
 }
 
 /// An append that has been queued but has not completed.
-struct PendingAppend<S: Shard> {
+struct PendingAppend<S: CoordinatorShard> {
     ticket: AppendTicket,
     what: AppendKind<S>,
 }
 
-enum AppendKind<S: Shard> {
+enum AppendKind<S: CoordinatorShard> {
     Records {
         producer: ProducerId,
         token: ReplyToken,
         records: Vec<CoordinatorRecord>,
-        answers: Vec<Response<S::Reply>>,
+        answers: Vec<DeferredResponse<S::Reply>>,
     },
     Marker {
         end: EndTransaction,
@@ -44,18 +44,18 @@ enum AppendKind<S: Shard> {
     },
 }
 
-impl<S: Shard> ServingShard<'_, S> {
+impl<S: CoordinatorShard> ServingShard<'_, S> {
     /// Writes the transactional jobs at the front of the queue, up to the first other job.
-    pub(super) async fn write_in_transactions(&mut self, jobs: &mut VecDeque<Job<S>>) {
+    pub(super) async fn write_in_transactions(&mut self, jobs: &mut VecDeque<ShardJob<S>>) {
         // Queue all appends before waiting for the first.
         let mut appending = Vec::new();
         let mut bytes = 0;
         while bytes < ROUND_BYTES
-            && let Some(job) = pop_if(jobs, Job::is_transactional)
+            && let Some(job) = pop_if(jobs, ShardJob::is_transactional)
         {
             let queued = match job {
-                Job::EndTransaction { end, marked } => Some(self.queue_marker(end, marked)),
-                Job::Request { request, reply } => match (S::writer(&request), self.writable()) {
+                ShardJob::EndTransaction { end, marked } => Some(self.queue_marker(end, marked)),
+                ShardJob::Request { request, reply } => match (S::writer(&request), self.writable()) {
                     (Some(writer), Ok(())) => {
                         let token = self.token_for(reply);
                         self.queue_records(writer, token, *request, &mut bytes)
@@ -66,7 +66,7 @@ impl<S: Shard> ServingShard<'_, S> {
                     }
                     (None, Ok(())) => unreachable!("only transactional jobs are taken here"),
                 },
-                Job::TopicsDeleted(_) | Job::Inspect(_) => {
+                ShardJob::TopicsDeleted(_) | ShardJob::Inspect(_) => {
                     unreachable!("only transactional jobs are taken here")
                 }
             };
@@ -91,7 +91,7 @@ impl<S: Shard> ServingShard<'_, S> {
                 } => match appended {
                     Ok(appended) => {
                         self.apply_appended(producer, appended.base_offset, &records);
-                        self.answer(answers);
+                        self.response(answers);
                     }
                     Err(refused) => self.send(token, Err(journal::code_of(refused))),
                 },
@@ -122,7 +122,7 @@ impl<S: Shard> ServingShard<'_, S> {
         let outcome = self.shard.handle(now, token, request);
         debug_assert!(outcome.commands.is_empty() && outcome.events.is_empty());
         if outcome.records.is_empty() {
-            self.answer(outcome.replies);
+            self.response(outcome.replies);
             return None;
         }
         *bytes += outcome.records.iter().map(CoordinatorRecord::size).sum::<usize>();

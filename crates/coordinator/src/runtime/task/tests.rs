@@ -11,7 +11,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::super::clock::tests::UnknownWallClock;
 use super::super::loader::tests::sole_leader;
 use super::*;
-use crate::group::{Caller, GroupReply, GroupRequest, GroupShard, VisibleTopics};
+use crate::group::{GroupClient, GroupReply, GroupRequest, GroupShard, VisibleTopics};
 use crate::group_runtime::{GroupCall, GroupContext};
 
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -19,8 +19,8 @@ const DEADLINE: Duration = Duration::from_secs(30);
 /// Creates a task with jobs already queued, so that it dequeues them all at once.
 pub(super) fn with_jobs(
     partition: &Arc<Partition>,
-    jobs: Vec<Job<GroupShard>>,
-) -> (ShardTask<GroupShard>, mpsc::Sender<Job<GroupShard>>) {
+    jobs: Vec<ShardJob<GroupShard>>,
+) -> (ShardTask<GroupShard>, mpsc::Sender<ShardJob<GroupShard>>) {
     let (queue, receiver) = mpsc::channel(QUEUE);
     for job in jobs {
         assert!(queue.try_send(job).is_ok());
@@ -42,8 +42,8 @@ pub(super) fn with_jobs(
     (task, queue)
 }
 
-fn look(look: impl FnOnce() + Send + 'static) -> Job<GroupShard> {
-    Job::Inspect(Box::new(move |_| look()))
+fn look(look: impl FnOnce() + Send + 'static) -> ShardJob<GroupShard> {
+    ShardJob::Inspect(Box::new(move |_| look()))
 }
 
 /// Blocks the worker thread until the current round exceeds its time limit.
@@ -54,7 +54,10 @@ fn use_up_the_round() {
     }
 }
 
-fn commit() -> (Job<GroupShard>, oneshot::Receiver<Result<GroupReply, ErrorCode>>) {
+fn commit() -> (
+    ShardJob<GroupShard>,
+    oneshot::Receiver<Result<GroupReply, ErrorCode>>,
+) {
     let partition = OffsetCommitRequestPartition::default().with_committed_offset(7);
     let topic = OffsetCommitRequestTopic::default()
         .with_name(StrBytes::from_static_str("orders").into())
@@ -63,8 +66,8 @@ fn commit() -> (Job<GroupShard>, oneshot::Receiver<Result<GroupReply, ErrorCode>
         .with_group_id(StrBytes::from_static_str("g").into())
         .with_generation_id_or_member_epoch(-1)
         .with_topics(vec![topic]);
-    let (reply, answer) = oneshot::channel();
-    let caller = Caller {
+    let (reply, response) = oneshot::channel();
+    let caller = GroupClient {
         client_id: StrBytes::new(),
         client_host: StrBytes::new(),
         api_version: 8,
@@ -74,8 +77,8 @@ fn commit() -> (Job<GroupShard>, oneshot::Receiver<Result<GroupReply, ErrorCode>
         caller,
         request: GroupRequest::CommitOffsets(body),
     });
-    let job = Job::Request { request, reply };
-    (job, answer)
+    let job = ShardJob::Request { request, reply };
+    (job, response)
 }
 
 /// Runs a task until its last job reports the outcome.
@@ -89,10 +92,10 @@ async fn outcome_of<T>(task: ShardTask<GroupShard>, outcome: oneshot::Receiver<T
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_committed_is_answered_between_two_rounds_of_the_same_jobs() {
+async fn what_is_committed_is_responded_between_two_rounds_of_the_same_jobs() {
     let (broker, partition) = sole_leader(0).await;
-    let (commit, mut answer) = commit();
-    let (tell, told) = oneshot::channel();
+    let (commit, mut response) = commit();
+    let (notify, told) = oneshot::channel();
     let log = Arc::clone(&partition);
     let jobs = vec![
         commit,
@@ -108,14 +111,14 @@ async fn what_is_committed_is_answered_between_two_rounds_of_the_same_jobs() {
             use_up_the_round();
         }),
         look(move || {
-            let _ = tell.send(answer.try_recv());
+            let _ = notify.send(response.try_recv());
         }),
     ];
     let (task, _queue) = with_jobs(&partition, jobs);
-    let answer = outcome_of(task, told).await;
+    let response = outcome_of(task, told).await;
     assert!(
-        matches!(answer, Ok(Ok(GroupReply::CommitOffsets(_)))),
-        "{answer:?}"
+        matches!(response, Ok(Ok(GroupReply::CommitOffsets(_)))),
+        "{response:?}"
     );
     broker.stop().await;
 }
@@ -124,9 +127,9 @@ async fn what_is_committed_is_answered_between_two_rounds_of_the_same_jobs() {
 async fn rounds_that_write_nothing_let_others_run() {
     const ROUNDS: usize = 5;
     let (broker, partition) = sole_leader(0).await;
-    let (tell, told) = oneshot::channel();
+    let (notify, told) = oneshot::channel();
     let ran = Arc::new(AtomicUsize::new(0));
-    let mut jobs: Vec<Job<GroupShard>> = (0..ROUNDS)
+    let mut jobs: Vec<ShardJob<GroupShard>> = (0..ROUNDS)
         .map(|_| {
             let ran = Arc::clone(&ran);
             look(move || {
@@ -136,7 +139,7 @@ async fn rounds_that_write_nothing_let_others_run() {
         })
         .collect();
     jobs.push(look(move || {
-        let _ = tell.send(ran.load(Ordering::Relaxed));
+        let _ = notify.send(ran.load(Ordering::Relaxed));
     }));
     let (task, _queue) = with_jobs(&partition, jobs);
     assert_eq!(outcome_of(task, told).await, ROUNDS);

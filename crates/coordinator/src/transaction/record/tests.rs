@@ -9,17 +9,17 @@ fn topic(name: &str) -> TopicName {
 }
 
 /// A transaction with every field set.
-fn full() -> Transaction {
+fn full() -> TransactionMetadata {
     let partitions = [("a", 3), ("a", 7), ("bc", 0)];
-    Transaction {
-        producer: Producer {
+    TransactionMetadata {
+        producer: ProducerIdAndEpoch {
             id: ProducerId(0x0102),
             epoch: ProducerEpoch(i16::MAX),
         },
         previous_producer_id: Some(ProducerId(0x0102)),
         next_producer_id: Some(ProducerId(0x0304)),
         timeout_ms: 60_000,
-        status: Status::PrepareCommit,
+        status: TransactionStatus::PrepareCommit,
         partitions: partitions
             .into_iter()
             .map(|(name, partition)| (topic(name), PartitionIndex(partition)))
@@ -48,9 +48,12 @@ fn full_bytes() -> Vec<u8> {
 #[test]
 fn a_status_is_read_alone_as_with_all_else() {
     let id = TransactionalId::from("id");
-    for level in [FeatureLevel::Plain, FeatureLevel::EpochPerTransaction] {
-        for status in Status::ALL {
-            let transaction = Transaction { status, ..full() };
+    for level in [
+        TransactionFeatureLevel::Plain,
+        TransactionFeatureLevel::EpochPerTransaction,
+    ] {
+        for status in TransactionStatus::ALL {
+            let transaction = TransactionMetadata { status, ..full() };
             assert_eq!(
                 super::status(&encode(&id, Some(&transaction), level)),
                 Some(status)
@@ -63,7 +66,7 @@ fn a_status_is_read_alone_as_with_all_else() {
 #[test]
 fn records_are_kafkas_byte_for_byte() {
     let id = TransactionalId::from("id");
-    let plain = Transaction {
+    let plain = TransactionMetadata {
         previous_producer_id: None,
         next_producer_id: None,
         version: TransactionVersion::V1,
@@ -76,7 +79,7 @@ fn records_are_kafkas_byte_for_byte() {
         TIMES,
     ]
     .concat();
-    let empty = Transaction::new(Producer::first(ProducerId(5)), 1, 2);
+    let empty = TransactionMetadata::new(ProducerIdAndEpoch::first(ProducerId(5)), 1, 2);
     let empty_bytes = |version: &[u8], null: &[u8], end: &[u8]| {
         let head = b"\0\0\0\0\0\0\0\x05\0\0\0\0\0\x01\0";
         let times = b"\0\0\0\0\0\0\0\x02\xff\xff\xff\xff\xff\xff\xff\xff";
@@ -84,14 +87,18 @@ fn records_are_kafkas_byte_for_byte() {
     };
     let no_list = b"\xff\xff\xff\xff";
     for (transaction, level, bytes) in [
-        (&full(), FeatureLevel::Tagged, full_bytes()),
+        (&full(), TransactionFeatureLevel::Tagged, full_bytes()),
         // Only version 1 can store these fields.
-        (&full(), FeatureLevel::Plain, full_bytes()),
-        (&plain, FeatureLevel::Plain, plain_bytes),
-        (&empty, FeatureLevel::Plain, empty_bytes(b"\0\0", no_list, b"")),
+        (&full(), TransactionFeatureLevel::Plain, full_bytes()),
+        (&plain, TransactionFeatureLevel::Plain, plain_bytes),
         (
             &empty,
-            FeatureLevel::EpochPerTransaction,
+            TransactionFeatureLevel::Plain,
+            empty_bytes(b"\0\0", no_list, b""),
+        ),
+        (
+            &empty,
+            TransactionFeatureLevel::EpochPerTransaction,
             empty_bytes(b"\0\x01", b"\0", b"\0"),
         ),
     ] {
@@ -110,7 +117,7 @@ fn records_are_kafkas_byte_for_byte() {
             );
         }
     }
-    assert_eq!(encode(&id, None, FeatureLevel::Plain).value, None);
+    assert_eq!(encode(&id, None, TransactionFeatureLevel::Plain).value, None);
     assert_eq!(decode(KEY, None), Ok((id, None)));
 }
 
@@ -160,7 +167,7 @@ proptest! {
     fn no_bytes_take_more_than_they_have(version in 0..2_u8, bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         let value = [&[0, version], &bytes[..]].concat();
         if let Ok((id, Some(read))) = decode(KEY, Some(&value)) {
-            let again = encode(&id, Some(&read), FeatureLevel::Tagged);
+            let again = encode(&id, Some(&read), TransactionFeatureLevel::Tagged);
             prop_assert_eq!(decode(&again.key, again.value.as_deref()), Ok((id, Some(read))));
         }
     }

@@ -3,11 +3,12 @@
 use protocol::batch::{TransactionEnd, TransactionVersion};
 use protocol::{CoordinatorEpoch, ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicName};
 
-use crate::runtime::{Barrier, CoordinatorRecord, Now, ReplyToken};
+use crate::runtime::{CoordinatorRecord, EventTime, ReleaseCondition, ReplyToken};
 use crate::transaction::{
-    AddPartitions, EndTransaction, FeatureLevel, InitializeProducer, MarkerCommand, MarkerReport,
-    MarkerResult, Partitions, Producer, Reply, Status, Transaction, TransactionConfig, TransactionReply,
-    TransactionRequest, TransactionShard, TransactionView, TransactionalId, record,
+    AddPartitions, EndTransaction, InitializeProducer, MarkerCommand, MarkerReport, MarkerResult,
+    ProducerIdAndEpoch, TransactionConfig, TransactionFeatureLevel, TransactionMetadata,
+    TransactionPartitions, TransactionReply, TransactionRequest, TransactionResult, TransactionShard,
+    TransactionStatus, TransactionView, TransactionalId, record,
 };
 
 pub(super) const TIMEOUT_MS: i32 = 60_000;
@@ -19,21 +20,21 @@ pub(super) fn id() -> TransactionalId {
     "id".into()
 }
 
-pub(super) fn producer(id: i64, epoch: i16) -> Producer {
-    Producer {
+pub(super) fn producer(id: i64, epoch: i16) -> ProducerIdAndEpoch {
+    ProducerIdAndEpoch {
         id: ProducerId(id),
         epoch: ProducerEpoch(epoch),
     }
 }
 
 /// Partitions of one topic.
-pub(super) fn partitions(indexes: &[i32]) -> Partitions {
+pub(super) fn partitions(indexes: &[i32]) -> TransactionPartitions {
     let topic = TopicName::new("t").expect("a topic's name");
     let one = |&index: &i32| (topic.clone(), PartitionIndex(index));
     indexes.iter().map(one).collect()
 }
 
-pub(super) fn initialize(current: Option<Producer>) -> TransactionRequest {
+pub(super) fn initialize(current: Option<ProducerIdAndEpoch>) -> TransactionRequest {
     TransactionRequest::Initialize(InitializeProducer {
         transactional_id: id(),
         timeout_ms: TIMEOUT_MS,
@@ -42,7 +43,7 @@ pub(super) fn initialize(current: Option<Producer>) -> TransactionRequest {
     })
 }
 
-pub(super) fn add(producer: Producer, indexes: &[i32]) -> TransactionRequest {
+pub(super) fn add(producer: ProducerIdAndEpoch, indexes: &[i32]) -> TransactionRequest {
     TransactionRequest::Add(AddPartitions {
         transactional_id: id(),
         producer,
@@ -52,7 +53,7 @@ pub(super) fn add(producer: Producer, indexes: &[i32]) -> TransactionRequest {
 }
 
 pub(super) fn end(
-    producer: Producer,
+    producer: ProducerIdAndEpoch,
     end: TransactionEnd,
     version: TransactionVersion,
 ) -> TransactionRequest {
@@ -68,12 +69,12 @@ pub(super) fn end(
 /// A shard and its simulated environment.
 pub(super) struct Bench {
     pub(super) shard: TransactionShard,
-    pub(super) now: Now,
+    pub(super) now: EventTime,
     pub(super) log: Vec<CoordinatorRecord>,
     /// Marker commands that have not been reported yet.
     pub(super) commands: Vec<MarkerCommand>,
     /// The barrier of the last response.
-    pub(super) barrier: Barrier,
+    pub(super) barrier: ReleaseCondition,
     epoch: i32,
 }
 
@@ -81,13 +82,13 @@ impl Bench {
     /// Creates a fixture with an empty log and protocol V2.
     pub(super) fn new() -> Self {
         Self::with(TransactionConfig {
-            level: FeatureLevel::EpochPerTransaction,
+            level: TransactionFeatureLevel::EpochPerTransaction,
             ..TransactionConfig::default()
         })
     }
 
     pub(super) fn with(config: TransactionConfig) -> Self {
-        let now = Now {
+        let now = EventTime {
             instant_ms: 5_000,
             wall_ms: 1_700_000_000_000,
             deletion_ms: Some(1_700_000_000_000),
@@ -99,17 +100,19 @@ impl Bench {
             now,
             log: Vec::new(),
             commands: Vec::new(),
-            barrier: Barrier::Now,
+            barrier: ReleaseCondition::Now,
             epoch: 0,
         }
     }
 
     /// Creates a fixture whose log has this state for the id.
-    pub(super) fn holding(transaction: &Transaction) -> Self {
+    pub(super) fn holding(transaction: &TransactionMetadata) -> Self {
         let mut bench = Self::new();
-        bench
-            .log
-            .push(record::encode(&id(), Some(transaction), FeatureLevel::Tagged));
+        bench.log.push(record::encode(
+            &id(),
+            Some(transaction),
+            TransactionFeatureLevel::Tagged,
+        ));
         bench.fail_over();
         bench
     }
@@ -146,22 +149,26 @@ impl Bench {
         }
     }
 
-    pub(super) fn ask(&mut self, request: TransactionRequest) -> Reply {
+    pub(super) fn ask(&mut self, request: TransactionRequest) -> TransactionResult {
         let token = ReplyToken(self.log.len() as u64);
         let mut outcome = self.shard.handle(self.now, token, request);
         self.log.extend(outcome.records);
         for command in outcome.commands {
-            assert_eq!(command.after, Barrier::Committed, "markers rest on a decision");
+            assert_eq!(
+                command.after,
+                ReleaseCondition::Committed,
+                "markers rest on a decision"
+            );
             self.commands.push(command.command);
         }
-        let answer = outcome.replies.pop().expect("each request is answered");
-        assert!(answer.token == token && outcome.replies.is_empty());
-        self.barrier = answer.after;
-        answer.reply
+        let response = outcome.replies.pop().expect("each request is answered");
+        assert!(response.token == token && outcome.replies.is_empty());
+        self.barrier = response.after;
+        response.reply
     }
 
     /// Sends a request whose response is a producer.
-    pub(super) fn producer(&mut self, request: TransactionRequest) -> Result<Producer, ErrorCode> {
+    pub(super) fn producer(&mut self, request: TransactionRequest) -> Result<ProducerIdAndEpoch, ErrorCode> {
         self.ask(request).map(|reply| match reply {
             TransactionReply::Producer(producer) => producer,
             other => panic!("no producer: {other:?}"),
@@ -192,7 +199,7 @@ impl Bench {
         }
     }
 
-    pub(super) fn status(&mut self) -> Status {
+    pub(super) fn status(&mut self) -> TransactionStatus {
         self.describe().status
     }
 }

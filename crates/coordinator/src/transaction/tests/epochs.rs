@@ -5,11 +5,11 @@ use protocol::batch::TransactionEnd::{Abort, Commit};
 use protocol::batch::TransactionVersion::V2;
 
 use super::bench::{Bench, FRESH, add, end, initialize, partitions, producer};
-use crate::transaction::{Producer, Status, Transaction, TransactionRequest};
+use crate::transaction::{ProducerIdAndEpoch, TransactionMetadata, TransactionRequest, TransactionStatus};
 
 /// Creates a fixture with producer 1 in this epoch and no transaction.
 fn in_epoch(epoch: i16) -> Bench {
-    Bench::holding(&Transaction::new(producer(1, epoch), 60_000, 1_000))
+    Bench::holding(&TransactionMetadata::new(producer(1, epoch), 60_000, 1_000))
 }
 
 #[test]
@@ -17,19 +17,32 @@ fn a_commit_in_the_last_epoch_gives_a_fresh_producer() {
     let mut bench = in_epoch(32_766);
     let last = producer(1, 32_766);
     bench.ask(add(last, &[0])).expect("joins");
-    assert_eq!(bench.producer(end(last, Commit, V2)), Ok(Producer::first(FRESH)));
+    assert_eq!(
+        bench.producer(end(last, Commit, V2)),
+        Ok(ProducerIdAndEpoch::first(FRESH))
+    );
     // The marker fences the last epoch.
     assert_eq!(bench.commands[0].producer, producer(1, 32_767));
     assert_eq!(bench.describe().producer, producer(1, 32_767));
     for life in 0..2 {
         bench.settle();
-        assert_eq!(bench.describe().producer, Producer::first(FRESH), "life {life}");
-        assert_eq!(bench.status(), Status::CompleteCommit);
+        assert_eq!(
+            bench.describe().producer,
+            ProducerIdAndEpoch::first(FRESH),
+            "life {life}"
+        );
+        assert_eq!(bench.status(), TransactionStatus::CompleteCommit);
         // The response was lost.
-        assert_eq!(bench.producer(end(last, Commit, V2)), Ok(Producer::first(FRESH)));
-        assert_eq!(bench.producer(initialize(Some(last))), Ok(Producer::first(FRESH)));
-        let anew = Transaction {
-            status: Status::CompleteCommit,
+        assert_eq!(
+            bench.producer(end(last, Commit, V2)),
+            Ok(ProducerIdAndEpoch::first(FRESH))
+        );
+        assert_eq!(
+            bench.producer(initialize(Some(last))),
+            Ok(ProducerIdAndEpoch::first(FRESH))
+        );
+        let anew = TransactionMetadata {
+            status: TransactionStatus::CompleteCommit,
             ..bench.shard.transactions[&super::bench::id()].clone()
         };
         bench = Bench::holding(&anew);
@@ -44,7 +57,7 @@ fn a_next_producer_outlives_the_coordinator_that_had_it() {
     bench.ask(end(last, Commit, V2)).expect("ends");
     bench.fail_over();
     bench.settle();
-    assert_eq!(bench.describe().producer, Producer::first(FRESH));
+    assert_eq!(bench.describe().producer, ProducerIdAndEpoch::first(FRESH));
 }
 
 #[test]
@@ -59,7 +72,10 @@ fn without_a_fresh_producer_id_the_client_asks_again() {
     let log = bench.log.len();
     let refused = bench.ask(TransactionRequest::End(request));
     assert_eq!(refused, Err(ErrorCode::CoordinatorNotAvailable));
-    assert_eq!((bench.status(), bench.log.len()), (Status::Ongoing, log));
+    assert_eq!(
+        (bench.status(), bench.log.len()),
+        (TransactionStatus::Ongoing, log)
+    );
 }
 
 #[test]
@@ -82,14 +98,18 @@ fn what_is_aborted_in_the_last_epoch_goes_on_with_a_fresh_producer() {
             if matches!(&ask, TransactionRequest::Initialize(request) if request.current.is_none()) {
                 assert_eq!(bench.producer(ask.clone()).map(|given| given.id), Ok(FRESH));
             } else {
-                assert_eq!(bench.producer(ask.clone()), Ok(Producer::first(FRESH)), "{ask:?}");
+                assert_eq!(
+                    bench.producer(ask.clone()),
+                    Ok(ProducerIdAndEpoch::first(FRESH)),
+                    "{ask:?}"
+                );
             }
         }
     }
 }
 
 #[test]
-fn who_asks_again_is_answered_the_same_by_the_next_coordinator() {
+fn who_asks_again_is_responded_the_same_by_the_next_coordinator() {
     let mut bench = in_epoch(5);
     let mine = producer(1, 5);
     assert_eq!(bench.producer(initialize(Some(mine))), Ok(producer(1, 6)));
@@ -123,12 +143,15 @@ fn another_instance_raises_the_epoch_once_for_what_is_open_and_once_for_itself()
 
 #[test]
 fn a_log_in_which_a_client_has_the_very_last_epoch_is_led_out_of_it() {
-    let mut known = Transaction::new(producer(1, i16::MAX), 60_000, 1_000);
-    known.status = Status::Ongoing;
+    let mut known = TransactionMetadata::new(producer(1, i16::MAX), 60_000, 1_000);
+    known.status = TransactionStatus::Ongoing;
     known.partitions = partitions(&[0]);
     let mut bench = Bench::holding(&known);
     bench.pass(70_001);
-    assert_eq!(bench.status(), Status::PrepareAbort);
+    assert_eq!(bench.status(), TransactionStatus::PrepareAbort);
     bench.settle();
-    assert_eq!(bench.producer(initialize(None)), Ok(Producer::first(FRESH)));
+    assert_eq!(
+        bench.producer(initialize(None)),
+        Ok(ProducerIdAndEpoch::first(FRESH))
+    );
 }

@@ -5,7 +5,9 @@ use protocol::batch::TransactionEnd::Commit;
 use protocol::batch::TransactionVersion::{V1, V2};
 
 use super::bench::{Bench, add, end, initialize, partitions};
-use crate::transaction::{MarkerResult, Status, TransactionReply, TransactionRequest, VerifyPartitions};
+use crate::transaction::{
+    MarkerResult, TransactionReply, TransactionRequest, TransactionStatus, VerifyPartitions,
+};
 
 #[test]
 fn every_marker_is_ordered_again_by_the_next_coordinator() {
@@ -27,9 +29,9 @@ fn every_marker_is_ordered_again_by_the_next_coordinator() {
     assert_eq!(again.marker.coordinator_epoch, CoordinatorEpoch(1));
     // A report for the previous coordinator's command says nothing about the markers now in flight.
     bench.report(&first, MarkerResult::Settled(partitions(&[0, 1])));
-    assert_eq!(bench.status(), Status::PrepareCommit);
+    assert_eq!(bench.status(), TransactionStatus::PrepareCommit);
     bench.report(&again, MarkerResult::Settled(partitions(&[0, 1])));
-    assert_eq!(bench.status(), Status::CompleteCommit);
+    assert_eq!(bench.status(), TransactionStatus::CompleteCommit);
 }
 
 #[test]
@@ -47,13 +49,13 @@ fn a_late_report_does_not_complete_the_next_transaction() {
     }
     assert_eq!(commands[0].producer, commands[1].producer);
     bench.report(&commands[0], MarkerResult::Settled(partitions(&[0])));
-    assert_eq!(bench.status(), Status::PrepareCommit);
+    assert_eq!(bench.status(), TransactionStatus::PrepareCommit);
     bench.settle();
-    assert_eq!(bench.status(), Status::CompleteCommit);
+    assert_eq!(bench.status(), TransactionStatus::CompleteCommit);
 }
 
 #[test]
-fn refused_markers_are_ordered_again_after_a_while() {
+fn rejected_markers_are_ordered_again_after_a_while() {
     let mut bench = Bench::new();
     let mine = bench.producer(initialize(None)).expect("begins");
     bench.ask(add(mine, &[0, 1])).expect("joins");
@@ -66,7 +68,7 @@ fn refused_markers_are_ordered_again_after_a_while() {
     bench.pass(1);
     assert_eq!(bench.commands[0].partitions, partitions(&[0]));
     bench.settle();
-    assert_eq!(bench.status(), Status::CompleteCommit);
+    assert_eq!(bench.status(), TransactionStatus::CompleteCommit);
 }
 
 #[test]

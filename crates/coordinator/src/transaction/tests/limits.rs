@@ -7,7 +7,7 @@ use protocol::batch::TransactionVersion::{V1, V2};
 use super::bench::{Bench, FRESH, add, end, initialize, producer};
 use crate::group::TopicPattern;
 use crate::transaction::{
-    InitializeProducer, ListFilter, Status, TransactionReply, TransactionRequest, TransactionalId,
+    InitializeProducer, ListFilter, TransactionReply, TransactionRequest, TransactionStatus, TransactionalId,
 };
 
 fn begin(name: &str, timeout_ms: i32) -> TransactionRequest {
@@ -23,7 +23,7 @@ fn begin(name: &str, timeout_ms: i32) -> TransactionRequest {
 fn names_and_times_are_checked() {
     let mut bench = Bench::new();
     let longest = "x".repeat(TransactionalId::LONGEST);
-    for (name, timeout_ms, answer) in [
+    for (name, timeout_ms, response) in [
         ("", 1, Err(ErrorCode::InvalidRequest)),
         (&*format!("{longest}x"), 1, Err(ErrorCode::InvalidRequest)),
         ("a", 0, Err(ErrorCode::InvalidTransactionTimeout)),
@@ -35,7 +35,7 @@ fn names_and_times_are_checked() {
         let given = bench.producer(begin(name, timeout_ms));
         assert_eq!(
             given.map(|producer| producer.id),
-            answer,
+            response,
             "{} {timeout_ms}",
             name.len()
         );
@@ -58,7 +58,7 @@ fn a_transaction_stays_as_small_as_its_record_may_be() {
 }
 
 #[test]
-fn epochs_that_nobody_was_given_are_refused() {
+fn epochs_that_nobody_was_given_are_rejected() {
     for epoch in [-1, i16::MIN, i16::MAX] {
         let mut bench = Bench::new();
         let mine = bench.producer(initialize(None)).expect("begins");
@@ -96,7 +96,7 @@ fn lists_show_what_passes_every_filter() {
     };
     assert_eq!(listed(ListFilter::default()), ["a-1", "a-2", "b", "id"]);
     let ongoing = ListFilter {
-        statuses: Some([Status::Ongoing].into()),
+        statuses: Some([TransactionStatus::Ongoing].into()),
         producer_ids: [FRESH].into(),
         longer_than_ms: Some(500),
         pattern: None,

@@ -3,14 +3,16 @@
 use ErrorCode::{
     ConcurrentTransactions, InvalidProducerIdMapping, InvalidTxnState, None as NoError, ProducerFenced,
 };
-use Status::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit};
+use TransactionStatus::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit};
 use protocol::ErrorCode;
 use protocol::batch::TransactionEnd::{Abort, Commit};
 use protocol::batch::TransactionVersion::{self, V1, V2};
 
 use super::bench::{Bench, FRESH, add, end, id, initialize, partitions, producer};
-use crate::runtime::Barrier;
-use crate::transaction::{Producer, Status, Transaction, TransactionReply, TransactionRequest};
+use crate::runtime::ReleaseCondition;
+use crate::transaction::{
+    ProducerIdAndEpoch, TransactionMetadata, TransactionReply, TransactionRequest, TransactionStatus,
+};
 
 /// The senders, given that the current producer is id 1 in epoch 5.
 const CURRENT: (i64, i16) = (1, 5);
@@ -57,7 +59,13 @@ impl ClientRequest {
 
 /// The columns are the state, request, response, next state and number of records. An end without partitions writes
 /// both of its records at once.
-const TABLE: &[(Status, ClientRequest, ExpectedResponse, Status, usize)] = &[
+const TABLE: &[(
+    TransactionStatus,
+    ClientRequest,
+    ExpectedResponse,
+    TransactionStatus,
+    usize,
+)] = &[
     (Empty, ClientRequest::Anew, As(LATER), Empty, 1),
     (Empty, ClientRequest::Again(CURRENT), As(LATER), Empty, 1),
     (Empty, ClientRequest::Again(BEFORE), As(CURRENT), Empty, 0),
@@ -395,8 +403,8 @@ const TABLE: &[(Status, ClientRequest, ExpectedResponse, Status, usize)] = &[
 ];
 
 /// Producer 1 in epoch 5, whose previous epoch 4 belonged to the same client.
-fn known(status: Status) -> Transaction {
-    let mut known = Transaction::new(producer(1, 5), 60_000, 1_000);
+fn known(status: TransactionStatus) -> TransactionMetadata {
+    let mut known = TransactionMetadata::new(producer(1, 5), 60_000, 1_000);
     known.status = status;
     known.started_ms = Some(999);
     known.previous_producer_id = (status != Ongoing).then_some(producer(1, 5).id);
@@ -408,7 +416,7 @@ fn known(status: Status) -> Transaction {
 
 fn says(bench: &mut Bench, asks: ClientRequest) -> ExpectedResponse {
     match bench.ask(asks.request()) {
-        Ok(TransactionReply::Producer(Producer { id, epoch })) => As((id.0, epoch.0)),
+        Ok(TransactionReply::Producer(ProducerIdAndEpoch { id, epoch })) => As((id.0, epoch.0)),
         Ok(_) => Code(NoError),
         Err(code) => Code(code),
     }
@@ -416,13 +424,13 @@ fn says(bench: &mut Bench, asks: ClientRequest) -> ExpectedResponse {
 
 #[test]
 fn every_cell() {
-    for &(before, asks, answer, after, records) in TABLE {
+    for &(before, asks, response, after, records) in TABLE {
         let mut bench = Bench::holding(&known(before));
         let cell = format!("{before:?}, {asks:?}");
-        assert_eq!(says(&mut bench, asks), answer, "{cell}");
+        assert_eq!(says(&mut bench, asks), response, "{cell}");
         // A final response must not depend on state that a failover could undo.
-        let is_retried = answer == Code(ConcurrentTransactions) && records == 0;
-        assert_eq!(bench.barrier == Barrier::Now, is_retried, "{cell}");
+        let is_retried = response == Code(ConcurrentTransactions) && records == 0;
+        assert_eq!(bench.barrier == ReleaseCondition::Now, is_retried, "{cell}");
         assert_eq!(bench.log.len() - 1, records, "{cell}");
         assert_eq!(bench.status(), after, "{cell}");
     }
@@ -432,7 +440,10 @@ fn every_cell() {
 fn an_id_that_is_not_known_begins_with_a_fresh_producer() {
     for current in [None, Some(producer(1, 5))] {
         let mut bench = Bench::new();
-        assert_eq!(bench.producer(initialize(current)), Ok(Producer::first(FRESH)));
+        assert_eq!(
+            bench.producer(initialize(current)),
+            Ok(ProducerIdAndEpoch::first(FRESH))
+        );
         assert_eq!((bench.status(), bench.log.len()), (Empty, 1));
     }
     for asks in [

@@ -5,11 +5,13 @@ use protocol::batch::TransactionEnd::{Abort, Commit};
 use protocol::batch::TransactionVersion::{V1, V2};
 
 use super::bench::{Bench, FRESH, TIMEOUT_MS, add, end, initialize, producer};
-use crate::transaction::{FeatureLevel, Producer, Status, TransactionConfig, TransactionRequest};
+use crate::transaction::{
+    ProducerIdAndEpoch, TransactionConfig, TransactionFeatureLevel, TransactionRequest, TransactionStatus,
+};
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
-fn open(level: FeatureLevel) -> (Bench, Producer) {
+fn open(level: TransactionFeatureLevel) -> (Bench, ProducerIdAndEpoch) {
     let mut bench = Bench::with(TransactionConfig {
         level,
         ..TransactionConfig::default()
@@ -21,20 +23,23 @@ fn open(level: FeatureLevel) -> (Bench, Producer) {
 
 #[test]
 fn what_takes_too_long_is_aborted_by_the_finalized_protocol() {
-    for level in [FeatureLevel::Tagged, FeatureLevel::EpochPerTransaction] {
+    for level in [
+        TransactionFeatureLevel::Tagged,
+        TransactionFeatureLevel::EpochPerTransaction,
+    ] {
         let (mut bench, mine) = open(level);
         bench.pass(TIMEOUT_MS as u64);
-        assert_eq!(bench.status(), Status::Ongoing);
-        assert_eq!(bench.shard.census().oldest_open_ms, bench.describe().started_ms);
+        assert_eq!(bench.status(), TransactionStatus::Ongoing);
+        assert_eq!(bench.shard.counts().oldest_open_ms, bench.describe().started_ms);
         bench.pass(10_000);
-        assert_eq!(bench.status(), Status::PrepareAbort);
+        assert_eq!(bench.status(), TransactionStatus::PrepareAbort);
         let command = &bench.commands[0];
         assert_eq!((command.producer, command.marker.end), (producer(77, 1), Abort));
         assert_eq!(command.version, level.version());
         bench.settle();
         assert_eq!(
-            (bench.status(), bench.shard.census().oldest_open_ms),
-            (Status::CompleteAbort, None)
+            (bench.status(), bench.shard.counts().oldest_open_ms),
+            (TransactionStatus::CompleteAbort, None)
         );
         // The transaction was aborted. A client that aborts it too can continue.
         assert_eq!(
@@ -52,42 +57,46 @@ fn what_takes_too_long_is_aborted_by_the_finalized_protocol() {
 
 #[test]
 fn a_transaction_s_time_counts_from_its_beginning_over_failovers() {
-    let (mut bench, _) = open(FeatureLevel::Plain);
+    let (mut bench, _) = open(TransactionFeatureLevel::Plain);
     bench.pass(50_000);
     bench.fail_over();
     bench.pass(9_999);
-    assert_eq!(bench.status(), Status::Ongoing);
+    assert_eq!(bench.status(), TransactionStatus::Ongoing);
     bench.pass(10_001);
-    assert_eq!(bench.status(), Status::PrepareAbort);
+    assert_eq!(bench.status(), TransactionStatus::PrepareAbort);
 }
 
 #[test]
 fn without_a_date_a_transaction_gets_all_its_time_again() {
-    let (mut bench, _) = open(FeatureLevel::Plain);
+    let (mut bench, _) = open(TransactionFeatureLevel::Plain);
     bench.pass(50_000);
     bench.now.deletion_ms = None;
     bench.now.wall_ms += DAY_MS as i64;
     bench.fail_over();
     bench.pass(TIMEOUT_MS as u64);
-    assert_eq!(bench.status(), Status::Ongoing);
+    assert_eq!(bench.status(), TransactionStatus::Ongoing);
     bench.pass(10_000);
-    assert_eq!(bench.status(), Status::PrepareAbort);
+    assert_eq!(bench.status(), TransactionStatus::PrepareAbort);
 }
 
 #[test]
 fn an_id_that_nobody_uses_is_forgotten_and_an_open_one_is_not() {
-    let (mut bench, mine) = open(FeatureLevel::Plain);
+    let (mut bench, mine) = open(TransactionFeatureLevel::Plain);
     bench.now.deletion_ms = None;
     bench.ask(end(mine, Commit, V1)).expect("ends");
     bench.pass(8 * DAY_MS);
     assert_eq!(
         bench.status(),
-        Status::PrepareCommit,
+        TransactionStatus::PrepareCommit,
         "not while markers are missing"
     );
     bench.settle();
     bench.pass(8 * DAY_MS);
-    assert_eq!(bench.status(), Status::CompleteCommit, "not without a date");
+    assert_eq!(
+        bench.status(),
+        TransactionStatus::CompleteCommit,
+        "not without a date"
+    );
     bench.now.deletion_ms = Some(bench.now.wall_ms);
     bench.pass(3_600_000);
     let gone = Err(ErrorCode::TransactionalIdNotFound);
@@ -95,5 +104,8 @@ fn an_id_that_nobody_uses_is_forgotten_and_an_open_one_is_not() {
     assert_eq!(bench.log.last().map(|record| record.value.is_some()), Some(false));
     bench.fail_over();
     assert_eq!(bench.shard.transactions.len(), 0);
-    assert_eq!(bench.producer(initialize(Some(mine))), Ok(Producer::first(FRESH)));
+    assert_eq!(
+        bench.producer(initialize(Some(mine))),
+        Ok(ProducerIdAndEpoch::first(FRESH))
+    );
 }

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use controller::quorum_recovery::selection::Source;
-use controller::quorum_recovery::{RecoveryPlan, Survey};
+use controller::quorum_recovery::selection::MetadataSourceNode;
+use controller::quorum_recovery::{MetadataSurvey, RecoveryPlan};
 use metadata::{ClusterImage, MetadataPosition};
 use protocol::BrokerId;
 
 /// One line for each node: how much metadata it has, or that it did not answer.
-pub(super) fn nodes(survey: &Survey, plan: Option<&RecoveryPlan>) -> String {
+pub(super) fn nodes(survey: &MetadataSurvey, plan: Option<&RecoveryPlan>) -> String {
     let describe = |image: Option<&ClusterImage>, source| {
         let Some((image, at)) = image.and_then(|image| Some((image, MetadataPosition::of(image)?))) else {
             return "no metadata".to_owned();
@@ -29,7 +29,7 @@ pub(super) fn nodes(survey: &Survey, plan: Option<&RecoveryPlan>) -> String {
     let mut lines = Vec::new();
     let logs = survey.controller_metadata();
     for log in &logs {
-        let has = describe(Some(&log.image), Source::Controller(log.id));
+        let has = describe(Some(&log.image), MetadataSourceNode::Controller(log.id));
         lines.push(format!("controller {}: {has}", log.id));
     }
     let others: BTreeSet<BrokerId> = survey.controllers.iter().map(|(id, _)| *id).collect();
@@ -52,7 +52,7 @@ pub(super) fn nodes(survey: &Survey, plan: Option<&RecoveryPlan>) -> String {
                 };
                 format!(
                     "broker {id}{from}: {}",
-                    describe(applied.image.as_deref(), Source::Broker(id))
+                    describe(applied.image.as_deref(), MetadataSourceNode::Broker(id))
                 )
             }
             Err(why) => format!(
@@ -69,7 +69,7 @@ pub(super) fn nodes(survey: &Survey, plan: Option<&RecoveryPlan>) -> String {
 }
 
 /// What the recovery does, and what may be lost.
-pub(super) fn consequences(own: BrokerId, survey: &Survey, plan: &RecoveryPlan) -> String {
+pub(super) fn consequences(own: BrokerId, survey: &MetadataSurvey, plan: &RecoveryPlan) -> String {
     let mut lines = vec![format!(
         "Controller {own} becomes the only voter. Changes that none of the nodes above has are lost. The other controllers \
          lose their votes. Brokers keep their data."
@@ -85,7 +85,7 @@ pub(super) fn consequences(own: BrokerId, survey: &Survey, plan: &RecoveryPlan) 
     lines.join("\n")
 }
 
-fn silent_brokers(survey: &Survey) -> Option<String> {
+fn silent_brokers(survey: &MetadataSurvey) -> Option<String> {
     let silent = survey
         .brokers
         .iter()
@@ -123,7 +123,7 @@ mod tests {
             address: "host:1".to_owned(),
             metadata,
         };
-        let survey = Survey {
+        let survey = MetadataSurvey {
             brokers: [
                 (BrokerId(1), report(Ok(BrokerMetadata::default()))),
                 (BrokerId(2), report(Err("refused".to_owned()))),
@@ -131,7 +131,7 @@ mod tests {
             ]
             .into(),
             controllers: [(BrokerId(101), "host:2".to_owned())].into(),
-            ..Survey::default()
+            ..MetadataSurvey::default()
         };
         let listed = nodes(&survey, None);
         for part in [

@@ -2,10 +2,10 @@
 
 use kafka_protocol::messages::ApiKey;
 
-use crate::guard::schema::{Api, I8, Kind, NULL_STR, STR, all, array};
+use crate::guard::schema::{FieldType, I8, NULL_STR, RequestSchema, STR, all, array};
 
-pub(super) const APIS: &[Api] = &[
-    Api::new(
+pub(super) const APIS: &[RequestSchema] = &[
+    RequestSchema::new(
         ApiKey::DescribeAcls,
         1..=3,
         2,
@@ -19,11 +19,11 @@ pub(super) const APIS: &[Api] = &[
             all(I8),       // permission
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::CreateAcls,
         1..=3,
         2,
-        &[all(array(&Kind::Struct(&[
+        &[all(array(&FieldType::Struct(&[
             all(I8),  // resource type
             all(STR), // resource name
             all(I8),  // pattern type
@@ -33,11 +33,11 @@ pub(super) const APIS: &[Api] = &[
             all(I8),  // permission
         ])))],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::DeleteAcls,
         1..=3,
         2,
-        &[all(array(&Kind::Struct(&[
+        &[all(array(&FieldType::Struct(&[
             all(I8),       // resource type
             all(NULL_STR), // resource name
             all(I8),       // pattern type

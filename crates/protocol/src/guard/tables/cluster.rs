@@ -4,11 +4,12 @@
 use kafka_protocol::messages::ApiKey;
 
 use crate::guard::schema::{
-    Api, BOOL, I8, I16, I32, Kind, NULL_STR, STR, STRS, UUID, all, array, between, null_array, since, until,
+    BOOL, FieldType, I8, I16, I32, NULL_STR, RequestSchema, STR, STRS, UUID, all, array, between, null_array,
+    since, until,
 };
 
-pub(super) const APIS: &[Api] = &[
-    Api::new(
+pub(super) const APIS: &[RequestSchema] = &[
+    RequestSchema::new(
         ApiKey::ApiVersions,
         0..=4,
         3,
@@ -17,12 +18,12 @@ pub(super) const APIS: &[Api] = &[
             since(3, STR), // client software version
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::Metadata,
         0..=13,
         9,
         &[
-            all(null_array(&Kind::Struct(&[
+            all(null_array(&FieldType::Struct(&[
                 since(10, UUID),
                 all(NULL_STR), // name
             ]))),
@@ -31,7 +32,7 @@ pub(super) const APIS: &[Api] = &[
             since(8, BOOL),       // include topic authorized operations
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::DescribeCluster,
         0..=2,
         0,
@@ -41,13 +42,13 @@ pub(super) const APIS: &[Api] = &[
             since(2, BOOL), // include fenced brokers
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::UpdateFeatures,
         0..=2,
         0,
         &[
             all(I32), // timeout
-            all(array(&Kind::Struct(&[
+            all(array(&FieldType::Struct(&[
                 all(STR),       // feature
                 all(I16),       // max version level
                 until(0, BOOL), // allow downgrade
@@ -56,7 +57,7 @@ pub(super) const APIS: &[Api] = &[
             since(1, BOOL), // validate only
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::FindCoordinator,
         0..=6,
         3,
@@ -66,14 +67,14 @@ pub(super) const APIS: &[Api] = &[
             since(4, STRS), // coordinator keys
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::DescribeTopicPartitions,
         0..=0,
         0,
         &[
-            all(array(&Kind::Struct(&[all(STR)]))),
+            all(array(&FieldType::Struct(&[all(STR)]))),
             all(I32), // response partition limit
-            all(Kind::OptionalStruct(&[
+            all(FieldType::OptionalStruct(&[
                 all(STR), // cursor: topic name
                 all(I32), // cursor: partition index
             ])),

@@ -2,15 +2,17 @@
 
 use kafka_protocol::messages::ApiKey;
 
-use crate::guard::schema::{Api, BOOL, I8, Kind, NULL_STR, STR, all, array, null_array, since};
+use crate::guard::schema::{
+    BOOL, FieldType, I8, NULL_STR, RequestSchema, STR, all, array, null_array, since,
+};
 
-pub(super) const APIS: &[Api] = &[
-    Api::new(
+pub(super) const APIS: &[RequestSchema] = &[
+    RequestSchema::new(
         ApiKey::DescribeConfigs,
         1..=4,
         4,
         &[
-            all(array(&Kind::Struct(&[
+            all(array(&FieldType::Struct(&[
                 all(I8),               // resource type
                 all(STR),              // resource name
                 all(null_array(&STR)), // keys
@@ -19,15 +21,15 @@ pub(super) const APIS: &[Api] = &[
             since(3, BOOL), // include documentation
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::AlterConfigs,
         0..=2,
         2,
         &[
-            all(array(&Kind::Struct(&[
+            all(array(&FieldType::Struct(&[
                 all(I8),  // resource type
                 all(STR), // resource name
-                all(array(&Kind::Struct(&[
+                all(array(&FieldType::Struct(&[
                     all(STR),      // name
                     all(NULL_STR), // value
                 ]))),
@@ -35,15 +37,15 @@ pub(super) const APIS: &[Api] = &[
             all(BOOL), // validate only
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::IncrementalAlterConfigs,
         0..=1,
         1,
         &[
-            all(array(&Kind::Struct(&[
+            all(array(&FieldType::Struct(&[
                 all(I8),  // resource type
                 all(STR), // resource name
-                all(array(&Kind::Struct(&[
+                all(array(&FieldType::Struct(&[
                     all(STR),      // name
                     all(I8),       // operation
                     all(NULL_STR), // value

@@ -3,10 +3,12 @@
 
 use kafka_protocol::messages::ApiKey;
 
-use crate::guard::schema::{Api, BOOL, I32, I32S, Kind, NULL_STR, STR, STRS, UUID, all, null_array, since};
+use crate::guard::schema::{
+    BOOL, FieldType, I32, I32S, NULL_STR, RequestSchema, STR, STRS, UUID, all, null_array, since,
+};
 
-pub(super) const APIS: &[Api] = &[
-    Api::new(
+pub(super) const APIS: &[RequestSchema] = &[
+    RequestSchema::new(
         ApiKey::ConsumerGroupHeartbeat,
         0..=1,
         0,
@@ -20,13 +22,13 @@ pub(super) const APIS: &[Api] = &[
             all(null_array(&STR)), // subscribed topics
             since(1, NULL_STR),    // subscribed regular expression
             all(NULL_STR),         // server assignor
-            all(null_array(&Kind::Struct(&[
+            all(null_array(&FieldType::Struct(&[
                 all(UUID), // topic id
                 all(I32S), // partitions
             ]))),
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::ConsumerGroupDescribe,
         0..=1,
         0,
@@ -35,7 +37,7 @@ pub(super) const APIS: &[Api] = &[
             all(BOOL), // include authorized operations
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::DescribeGroups,
         0..=6,
         5,
@@ -44,7 +46,7 @@ pub(super) const APIS: &[Api] = &[
             since(3, BOOL), // include authorized operations
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::ListGroups,
         0..=5,
         3,
@@ -53,5 +55,5 @@ pub(super) const APIS: &[Api] = &[
             since(5, STRS), // types
         ],
     ),
-    Api::new(ApiKey::DeleteGroups, 0..=2, 2, &[all(STRS)]),
+    RequestSchema::new(ApiKey::DeleteGroups, 0..=2, 2, &[all(STRS)]),
 ];

@@ -4,11 +4,12 @@
 use kafka_protocol::messages::ApiKey;
 
 use crate::guard::schema::{
-    Api, BOOL, BYTES, I32, I32S, I64, Kind, NEVER, NULL_STR, STR, all, array, null_array, since, until,
+    BOOL, BYTES, FieldType, I32, I32S, I64, NEVER, NULL_STR, RequestSchema, STR, all, array, null_array,
+    since, until,
 };
 
-pub(super) const APIS: &[Api] = &[
-    Api::new(
+pub(super) const APIS: &[RequestSchema] = &[
+    RequestSchema::new(
         ApiKey::JoinGroup,
         0..=9,
         6,
@@ -19,14 +20,14 @@ pub(super) const APIS: &[Api] = &[
             all(STR),           // member id
             since(5, NULL_STR), // group instance id
             all(STR),           // protocol type
-            all(array(&Kind::Struct(&[
+            all(array(&FieldType::Struct(&[
                 all(STR),   // protocol name
                 all(BYTES), // metadata
             ]))),
             since(8, NULL_STR), // reason
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::SyncGroup,
         0..=5,
         4,
@@ -37,13 +38,13 @@ pub(super) const APIS: &[Api] = &[
             since(3, NULL_STR), // group instance id
             since(5, NULL_STR), // protocol type
             since(5, NULL_STR), // protocol name
-            all(array(&Kind::Struct(&[
+            all(array(&FieldType::Struct(&[
                 all(STR),   // member id
                 all(BYTES), // assignment
             ]))),
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::Heartbeat,
         0..=4,
         4,
@@ -54,7 +55,7 @@ pub(super) const APIS: &[Api] = &[
             since(3, NULL_STR), // group instance id
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::LeaveGroup,
         0..=5,
         4,
@@ -63,7 +64,7 @@ pub(super) const APIS: &[Api] = &[
             until(2, STR), // member id
             since(
                 3,
-                array(&Kind::Struct(&[
+                array(&FieldType::Struct(&[
                     all(STR),           // member id
                     all(NULL_STR),      // group instance id
                     since(5, NULL_STR), // reason
@@ -71,7 +72,7 @@ pub(super) const APIS: &[Api] = &[
             ),
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::OffsetCommit,
         2..=9,
         8,
@@ -81,9 +82,9 @@ pub(super) const APIS: &[Api] = &[
             all(STR),           // member id
             since(7, NULL_STR), // group instance id
             until(4, I64),      // retention time
-            all(array(&Kind::Struct(&[
+            all(array(&FieldType::Struct(&[
                 all(STR), // topic name
-                all(array(&Kind::Struct(&[
+                all(array(&FieldType::Struct(&[
                     all(I32),      // partition
                     all(I64),      // offset
                     since(6, I32), // leader epoch
@@ -92,7 +93,7 @@ pub(super) const APIS: &[Api] = &[
             ]))),
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::OffsetFetch,
         1..=9,
         6,
@@ -100,18 +101,18 @@ pub(super) const APIS: &[Api] = &[
             until(7, STR), // group
             until(
                 7,
-                null_array(&Kind::Struct(&[
+                null_array(&FieldType::Struct(&[
                     all(STR),  // topic name
                     all(I32S), // partitions
                 ])),
             ),
             since(
                 8,
-                array(&Kind::Struct(&[
+                array(&FieldType::Struct(&[
                     all(STR),           // group
                     since(9, NULL_STR), // member id
                     since(9, I32),      // member epoch
-                    all(null_array(&Kind::Struct(&[
+                    all(null_array(&FieldType::Struct(&[
                         all(STR),  // topic name
                         all(I32S), // partitions
                     ]))),
@@ -120,15 +121,15 @@ pub(super) const APIS: &[Api] = &[
             since(7, BOOL), // require stable
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::OffsetDelete,
         0..=0,
         NEVER,
         &[
             all(STR), // group
-            all(array(&Kind::Struct(&[
+            all(array(&FieldType::Struct(&[
                 all(STR), // topic name
-                all(array(&Kind::Struct(&[all(I32)]))),
+                all(array(&FieldType::Struct(&[all(I32)]))),
             ]))),
         ],
     ),

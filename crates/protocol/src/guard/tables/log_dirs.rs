@@ -2,26 +2,26 @@
 
 use kafka_protocol::messages::ApiKey;
 
-use crate::guard::schema::{Api, I32S, Kind, STR, all, array, null_array};
+use crate::guard::schema::{FieldType, I32S, RequestSchema, STR, all, array, null_array};
 
-pub(super) const APIS: &[Api] = &[
-    Api::new(
+pub(super) const APIS: &[RequestSchema] = &[
+    RequestSchema::new(
         ApiKey::AlterReplicaLogDirs,
         1..=2,
         2,
-        &[all(array(&Kind::Struct(&[
+        &[all(array(&FieldType::Struct(&[
             all(STR), // path
-            all(array(&Kind::Struct(&[
+            all(array(&FieldType::Struct(&[
                 all(STR),  // topic
                 all(I32S), // partitions
             ]))),
         ])))],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::DescribeLogDirs,
         1..=4,
         2,
-        &[all(null_array(&Kind::Struct(&[
+        &[all(null_array(&FieldType::Struct(&[
             all(STR),  // topic
             all(I32S), // partitions
         ])))],

@@ -3,38 +3,38 @@
 use kafka_protocol::messages::ApiKey;
 
 use crate::guard::schema::{
-    Api, BOOL, BYTES, I8, I32, I64, Kind, NEVER, NULL_STR, STR, all, array, null_array,
+    BOOL, BYTES, FieldType, I8, I32, I64, NEVER, NULL_STR, RequestSchema, STR, all, array, null_array,
 };
 
-pub(super) const APIS: &[Api] = &[
-    Api::new(
+pub(super) const APIS: &[RequestSchema] = &[
+    RequestSchema::new(
         ApiKey::SaslHandshake,
         0..=1,
         NEVER,
         &[all(STR)], // mechanism
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::SaslAuthenticate,
         0..=2,
         2,
         &[all(BYTES)], // the mechanism's own message
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::DescribeUserScramCredentials,
         0..=0,
         0,
-        &[all(null_array(&Kind::Struct(&[all(STR)])))], // users
+        &[all(null_array(&FieldType::Struct(&[all(STR)])))], // users
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::AlterUserScramCredentials,
         0..=0,
         0,
         &[
-            all(array(&Kind::Struct(&[
+            all(array(&FieldType::Struct(&[
                 all(STR), // user
                 all(I8),  // mechanism
             ]))),
-            all(array(&Kind::Struct(&[
+            all(array(&FieldType::Struct(&[
                 all(STR),   // user
                 all(I8),    // mechanism
                 all(I32),   // iterations
@@ -43,12 +43,12 @@ pub(super) const APIS: &[Api] = &[
             ]))),
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::DescribeClientQuotas,
         0..=1,
         1,
         &[
-            all(array(&Kind::Struct(&[
+            all(array(&FieldType::Struct(&[
                 all(STR),      // entity type
                 all(I8),       // match type
                 all(NULL_STR), // entity name
@@ -56,17 +56,17 @@ pub(super) const APIS: &[Api] = &[
             all(BOOL), // strict
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::AlterClientQuotas,
         0..=1,
         1,
         &[
-            all(array(&Kind::Struct(&[
-                all(array(&Kind::Struct(&[
+            all(array(&FieldType::Struct(&[
+                all(array(&FieldType::Struct(&[
                     all(STR),      // entity type
                     all(NULL_STR), // entity name
                 ]))),
-                all(array(&Kind::Struct(&[
+                all(array(&FieldType::Struct(&[
                     all(STR),  // key
                     all(I64),  // value
                     all(BOOL), // remove

@@ -14,10 +14,10 @@ mod transactions;
 
 use kafka_protocol::messages::ApiKey;
 
-use super::schema::Api;
+use super::schema::RequestSchema;
 
 /// All schemas.
-const TABLES: [&[Api]; 11] = [
+const TABLES: [&[RequestSchema]; 11] = [
     cluster::APIS,
     records::APIS,
     topics::APIS,
@@ -32,11 +32,11 @@ const TABLES: [&[Api]; 11] = [
 ];
 
 /// Iterates over all schemas, in no particular order.
-pub(super) fn iter() -> impl Iterator<Item = &'static Api> {
+pub(super) fn iter() -> impl Iterator<Item = &'static RequestSchema> {
     TABLES.into_iter().flatten()
 }
 
 /// The schema of one API.
-pub(super) fn find(key: ApiKey) -> Option<&'static Api> {
+pub(super) fn find(key: ApiKey) -> Option<&'static RequestSchema> {
     iter().find(|api| api.key == key)
 }

@@ -3,49 +3,49 @@
 use kafka_protocol::messages::ApiKey;
 
 use crate::guard::schema::{
-    Api, BOOL, I8, I32, Kind, NULL_STR, STR, U16, UUID, all, array, null_array, since,
+    BOOL, FieldType, I8, I32, NULL_STR, RequestSchema, STR, U16, UUID, all, array, null_array, since,
 };
 
-pub(super) const APIS: &[Api] = &[
-    Api::new(
+pub(super) const APIS: &[RequestSchema] = &[
+    RequestSchema::new(
         ApiKey::AlterPartitionReassignments,
         0..=1,
         0,
         &[
             all(I32),       // timeout
             since(1, BOOL), // allow replication factor change
-            all(array(&Kind::Struct(&[
+            all(array(&FieldType::Struct(&[
                 all(STR), // topic
-                all(array(&Kind::Struct(&[
+                all(array(&FieldType::Struct(&[
                     all(I32),              // partition
                     all(null_array(&I32)), // replicas
                 ]))),
             ]))),
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::ListPartitionReassignments,
         0..=0,
         0,
         &[
             all(I32), // timeout
-            all(null_array(&Kind::Struct(&[
+            all(null_array(&FieldType::Struct(&[
                 all(STR),         // topic
                 all(array(&I32)), // partitions
             ]))),
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::DescribeQuorum,
         0..=2,
         0,
-        &[all(array(&Kind::Struct(&[
-            all(STR),                               // topic
-            all(array(&Kind::Struct(&[all(I32)]))), // partitions
+        &[all(array(&FieldType::Struct(&[
+            all(STR),                                    // topic
+            all(array(&FieldType::Struct(&[all(I32)]))), // partitions
         ])))],
     ),
-    Api::new(ApiKey::UnregisterBroker, 0..=0, 0, &[all(I32)]),
-    Api::new(
+    RequestSchema::new(ApiKey::UnregisterBroker, 0..=0, 0, &[all(I32)]),
+    RequestSchema::new(
         ApiKey::AddRaftVoter,
         0..=0,
         0,
@@ -54,14 +54,14 @@ pub(super) const APIS: &[Api] = &[
             all(I32),      // timeout
             all(I32),      // voter
             all(UUID),     // its directory
-            all(array(&Kind::Struct(&[
+            all(array(&FieldType::Struct(&[
                 all(STR), // listener
                 all(STR), // host
                 all(U16), // port
             ]))),
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::RemoveRaftVoter,
         0..=0,
         0,
@@ -71,7 +71,7 @@ pub(super) const APIS: &[Api] = &[
             all(UUID),     // its directory
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::ListConfigResources,
         0..=1,
         0,

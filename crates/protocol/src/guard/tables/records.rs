@@ -4,11 +4,12 @@
 use kafka_protocol::messages::ApiKey;
 
 use crate::guard::schema::{
-    Api, I8, I16, I32, I32S, I64, Kind, NULL_BYTES, NULL_STR, STR, UUID, all, array, since, tagged, until,
+    FieldType, I8, I16, I32, I32S, I64, NULL_BYTES, NULL_STR, RequestSchema, STR, UUID, all, array, since,
+    tagged, until,
 };
 
-pub(super) const APIS: &[Api] = &[
-    Api::new(
+pub(super) const APIS: &[RequestSchema] = &[
+    RequestSchema::new(
         ApiKey::Produce,
         3..=13,
         9,
@@ -16,17 +17,17 @@ pub(super) const APIS: &[Api] = &[
             all(NULL_STR), // transactional id
             all(I16),      // acks
             all(I32),      // timeout
-            all(array(&Kind::Struct(&[
+            all(array(&FieldType::Struct(&[
                 until(12, STR),  // topic name
                 since(13, UUID), // topic id
-                all(array(&Kind::Struct(&[
+                all(array(&FieldType::Struct(&[
                     all(I32),        // partition
                     all(NULL_BYTES), // records
                 ]))),
             ]))),
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::Fetch,
         4..=18,
         12,
@@ -38,10 +39,10 @@ pub(super) const APIS: &[Api] = &[
             all(I8),        // isolation level
             since(7, I32),  // session id
             since(7, I32),  // session epoch
-            all(array(&Kind::Struct(&[
+            all(array(&FieldType::Struct(&[
                 until(12, STR),  // topic name
                 since(13, UUID), // topic id
-                all(array(&Kind::Struct(&[
+                all(array(&FieldType::Struct(&[
                     all(I32),            // partition
                     since(9, I32),       // current leader epoch
                     all(I64),            // fetch offset
@@ -54,7 +55,7 @@ pub(super) const APIS: &[Api] = &[
             ]))),
             since(
                 7,
-                array(&Kind::Struct(&[
+                array(&FieldType::Struct(&[
                     until(12, STR),  // forgotten topic name
                     since(13, UUID), // forgotten topic id
                     all(I32S),       // partitions
@@ -65,23 +66,23 @@ pub(super) const APIS: &[Api] = &[
             tagged(
                 1,
                 15,
-                Kind::Struct(&[
+                FieldType::Struct(&[
                     all(I32), // replica id
                     all(I64), // replica epoch
                 ]),
             ),
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::ListOffsets,
         1..=10,
         6,
         &[
             all(I32),     // replica id
             since(2, I8), // isolation level
-            all(array(&Kind::Struct(&[
+            all(array(&FieldType::Struct(&[
                 all(STR), // topic name
-                all(array(&Kind::Struct(&[
+                all(array(&FieldType::Struct(&[
                     all(I32),      // partition
                     since(4, I32), // current leader epoch
                     all(I64),      // timestamp
@@ -90,15 +91,15 @@ pub(super) const APIS: &[Api] = &[
             since(10, I32), // timeout
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::OffsetForLeaderEpoch,
         2..=4,
         4,
         &[
             since(3, I32), // replica id
-            all(array(&Kind::Struct(&[
+            all(array(&FieldType::Struct(&[
                 all(STR), // topic name
-                all(array(&Kind::Struct(&[
+                all(array(&FieldType::Struct(&[
                     all(I32), // partition
                     all(I32), // current leader epoch
                     all(I32), // leader epoch
@@ -106,7 +107,7 @@ pub(super) const APIS: &[Api] = &[
             ]))),
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::InitProducerId,
         0..=5,
         2,
@@ -117,14 +118,14 @@ pub(super) const APIS: &[Api] = &[
             since(3, I16), // producer epoch
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::DeleteRecords,
         0..=2,
         2,
         &[
-            all(array(&Kind::Struct(&[
+            all(array(&FieldType::Struct(&[
                 all(STR), // topic name
-                all(array(&Kind::Struct(&[
+                all(array(&FieldType::Struct(&[
                     all(I32), // partition
                     all(I64), // offset
                 ]))),

@@ -3,24 +3,25 @@
 use kafka_protocol::messages::ApiKey;
 
 use crate::guard::schema::{
-    Api, BOOL, I8, I16, I32, I32S, Kind, NULL_STR, STR, STRS, UUID, all, array, null_array, since, until,
+    BOOL, FieldType, I8, I16, I32, I32S, NULL_STR, RequestSchema, STR, STRS, UUID, all, array, null_array,
+    since, until,
 };
 
-pub(super) const APIS: &[Api] = &[
-    Api::new(
+pub(super) const APIS: &[RequestSchema] = &[
+    RequestSchema::new(
         ApiKey::CreateTopics,
         2..=7,
         5,
         &[
-            all(array(&Kind::Struct(&[
+            all(array(&FieldType::Struct(&[
                 all(STR), // name
                 all(I32), // partitions
                 all(I16), // replication factor
-                all(array(&Kind::Struct(&[
+                all(array(&FieldType::Struct(&[
                     all(I32),  // partition
                     all(I32S), // brokers
                 ]))),
-                all(array(&Kind::Struct(&[
+                all(array(&FieldType::Struct(&[
                     all(STR),      // config name
                     all(NULL_STR), // config value
                 ]))),
@@ -29,14 +30,14 @@ pub(super) const APIS: &[Api] = &[
             all(BOOL), // validate only
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::DeleteTopics,
         1..=6,
         4,
         &[
             since(
                 6,
-                array(&Kind::Struct(&[
+                array(&FieldType::Struct(&[
                     all(NULL_STR), // name
                     all(UUID),     // id
                 ])),
@@ -45,15 +46,15 @@ pub(super) const APIS: &[Api] = &[
             all(I32),       // timeout
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::CreatePartitions,
         0..=3,
         2,
         &[
-            all(array(&Kind::Struct(&[
+            all(array(&FieldType::Struct(&[
                 all(STR), // name
                 all(I32), // count
-                all(null_array(&Kind::Struct(&[
+                all(null_array(&FieldType::Struct(&[
                     all(I32S), // brokers
                 ]))),
             ]))),
@@ -61,13 +62,13 @@ pub(super) const APIS: &[Api] = &[
             all(BOOL), // validate only
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::ElectLeaders,
         0..=2,
         2,
         &[
             since(1, I8), // election type
-            all(null_array(&Kind::Struct(&[
+            all(null_array(&FieldType::Struct(&[
                 all(STR),  // topic
                 all(I32S), // partitions
             ]))),

@@ -3,24 +3,24 @@
 use kafka_protocol::messages::ApiKey;
 
 use crate::guard::schema::{
-    Api, BOOL, I16, I32, I32S, I64, Kind, NULL_STR, STR, STRS, all, array, since, until,
+    BOOL, FieldType, I16, I32, I32S, I64, NULL_STR, RequestSchema, STR, STRS, all, array, since, until,
 };
 
 /// A topic with some of its partitions.
-const TOPIC: Kind = Kind::Struct(&[
+const TOPIC: FieldType = FieldType::Struct(&[
     all(STR),  // name
     all(I32S), // partitions
 ]);
 
-pub(super) const APIS: &[Api] = &[
-    Api::new(
+pub(super) const APIS: &[RequestSchema] = &[
+    RequestSchema::new(
         ApiKey::AddPartitionsToTxn,
         0..=5,
         3,
         &[
             since(
                 4,
-                array(&Kind::Struct(&[
+                array(&FieldType::Struct(&[
                     all(STR),           // transactional id
                     all(I64),           // producer id
                     all(I16),           // producer epoch
@@ -34,7 +34,7 @@ pub(super) const APIS: &[Api] = &[
             until(3, array(&TOPIC)), // topics
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::AddOffsetsToTxn,
         0..=4,
         3,
@@ -45,7 +45,7 @@ pub(super) const APIS: &[Api] = &[
             all(STR), // group
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::EndTxn,
         0..=5,
         3,
@@ -56,11 +56,11 @@ pub(super) const APIS: &[Api] = &[
             all(BOOL), // committed
         ],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::WriteTxnMarkers,
         1..=1,
         1,
-        &[all(array(&Kind::Struct(&[
+        &[all(array(&FieldType::Struct(&[
             all(I64),           // producer id
             all(I16),           // producer epoch
             all(BOOL),          // committed
@@ -68,7 +68,7 @@ pub(super) const APIS: &[Api] = &[
             all(I32),           // coordinator epoch
         ])))],
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::TxnOffsetCommit,
         0..=5,
         3,
@@ -80,9 +80,9 @@ pub(super) const APIS: &[Api] = &[
             since(3, I32),      // generation
             since(3, STR),      // member id
             since(3, NULL_STR), // group instance id
-            all(array(&Kind::Struct(&[
+            all(array(&FieldType::Struct(&[
                 all(STR), // topic name
-                all(array(&Kind::Struct(&[
+                all(array(&FieldType::Struct(&[
                     all(I32),      // partition
                     all(I64),      // offset
                     since(2, I32), // leader epoch
@@ -91,14 +91,14 @@ pub(super) const APIS: &[Api] = &[
             ]))),
         ],
     ),
-    Api::new(ApiKey::DescribeProducers, 0..=0, 0, &[all(array(&TOPIC))]),
-    Api::new(
+    RequestSchema::new(ApiKey::DescribeProducers, 0..=0, 0, &[all(array(&TOPIC))]),
+    RequestSchema::new(
         ApiKey::DescribeTransactions,
         0..=0,
         0,
         &[all(STRS)], // transactional ids
     ),
-    Api::new(
+    RequestSchema::new(
         ApiKey::ListTransactions,
         0..=2,
         0,

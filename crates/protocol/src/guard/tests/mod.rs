@@ -16,7 +16,8 @@ use kafka_protocol::{
 use proptest::prelude::*;
 
 use super::{
-    GuardError, MAX_ELEMENTS, RequestHeader, check_body, parse_header, schema::Api, tables, versions, walk,
+    MAX_ELEMENTS, RequestHeader, RequestValidationError, check_body, parse_header, schema::RequestSchema,
+    tables, versions, walk,
 };
 use writer::written;
 
@@ -127,7 +128,7 @@ requests! {
 }
 
 /// Every (API, version) that has a schema.
-fn every_version() -> impl Iterator<Item = (&'static Api, i16)> {
+fn every_version() -> impl Iterator<Item = (&'static RequestSchema, i16)> {
     tables::iter().flat_map(|api| (api.min..=api.max).map(move |version| (api, version)))
 }
 
@@ -144,11 +145,11 @@ fn schemas_and_decoders_have_the_same_versions() {
 }
 
 #[test]
-fn what_has_no_schema_is_refused_by_name() {
+fn what_has_no_schema_is_rejected_by_name() {
     let refused = |api: ApiKey, version| {
         assert_eq!(
             check_body(api, version, &[]),
-            Err(GuardError::UnsupportedVersion {
+            Err(RequestValidationError::UnsupportedVersion {
                 api_key: api as i16,
                 version
             })
@@ -205,12 +206,12 @@ fn filled_requests_of_every_version_pass_whole_and_only_whole() {
 }
 
 #[test]
-fn a_count_beyond_the_bytes_is_refused_before_it_is_believed() {
+fn a_count_beyond_the_bytes_is_rejected_before_it_is_believed() {
     // Eight bytes for which the decoder alone reserves gigabytes.
     let body = [0x7f, 0xff, 0xff, 0xff, 0, 0, 0, 0];
     assert_eq!(
         check_body(ApiKey::Metadata, 0, &body),
-        Err(GuardError::Truncated {
+        Err(RequestValidationError::Truncated {
             at: 4,
             needed: 0x7fff_ffff,
             left: 4
@@ -219,7 +220,7 @@ fn a_count_beyond_the_bytes_is_refused_before_it_is_believed() {
     let compact = [0xff, 0xff, 0xff, 0xff, 0x0f, 0, 0, 0];
     assert!(matches!(
         check_body(ApiKey::Metadata, 9, &compact),
-        Err(GuardError::Truncated { at: 5, .. })
+        Err(RequestValidationError::Truncated { at: 5, .. })
     ));
     let fixed = [0x7f, 0xff, 0xff, 0xff, 0x7f, 0xff, 0xff, 0xff];
     assert!(check_body(ApiKey::ElectLeaders, 0, &fixed).is_err());
@@ -235,7 +236,7 @@ fn elements_are_bounded_in_all() {
     assert_eq!(names(MAX_ELEMENTS), Ok(()));
     assert_eq!(
         names(MAX_ELEMENTS + 1),
-        Err(GuardError::TooManyElements { at: 4 })
+        Err(RequestValidationError::TooManyElements { at: 4 })
     );
 
     // A tagged section: empty software name and version, then that many empty tagged fields.
@@ -243,7 +244,7 @@ fn elements_are_bounded_in_all() {
     body.resize(5 + 2 * (1 << 20), 0);
     assert!(matches!(
         check_body(ApiKey::ApiVersions, 3, &body),
-        Err(GuardError::TooManyElements { .. })
+        Err(RequestValidationError::TooManyElements { .. })
     ));
 }
 
@@ -255,7 +256,7 @@ fn tagged_fields_take_what_they_say() {
     assert_eq!(check(&[1, 9, 2, b'a', b'b']), Ok(()));
     assert_eq!(
         check(&[1, 9, 3, b'a', b'b']),
-        Err(GuardError::Truncated {
+        Err(RequestValidationError::Truncated {
             at: 4,
             needed: 3,
             left: 2
@@ -263,11 +264,11 @@ fn tagged_fields_take_what_they_say() {
     );
     assert_eq!(
         check(&[0xff, 0xff, 0xff, 0xff, 0x1f]),
-        Err(GuardError::Varint { at: 1 })
+        Err(RequestValidationError::Varint { at: 1 })
     );
     assert_eq!(
         check(&[0x80, 0x80, 0x80, 0x80, 0x80, 0]),
-        Err(GuardError::Varint { at: 1 })
+        Err(RequestValidationError::Varint { at: 1 })
     );
 
     // Fetch 12 ends in its tagged section; tag 0 is the cluster id, tag 1 comes with version 15.
@@ -280,7 +281,7 @@ fn tagged_fields_take_what_they_say() {
     assert_eq!(fetch(12, &[1, 0, 2, 2, b'c']), Ok(()));
     assert!(matches!(
         fetch(12, &[1, 0, 3, 2, b'c', 0]),
-        Err(GuardError::TagSize {
+        Err(RequestValidationError::TagSize {
             tag: 0,
             size: 3,
             taken: 2,
@@ -289,21 +290,21 @@ fn tagged_fields_take_what_they_say() {
     ));
     assert!(matches!(
         fetch(12, &[1, 1, 0]),
-        Err(GuardError::Tag { tag: 1, .. })
+        Err(RequestValidationError::Tag { tag: 1, .. })
     ));
 }
 
 #[test]
 fn nulls_negatives_and_other_bytes_are_named() {
     let create = |body: &[u8]| check_body(ApiKey::CreateTopics, 2, body);
-    assert_eq!(create(&[0xff; 4]), Err(GuardError::Null { at: 0 }));
+    assert_eq!(create(&[0xff; 4]), Err(RequestValidationError::Null { at: 0 }));
     assert_eq!(
         create(&[0xff, 0xff, 0xff, 0xfe]),
-        Err(GuardError::Length { at: 0, length: -2 })
+        Err(RequestValidationError::Length { at: 0, length: -2 })
     );
     assert_eq!(
         check_body(ApiKey::FindCoordinator, 0, &[0, 1, 0xc3]),
-        Err(GuardError::Utf8 { at: 2 })
+        Err(RequestValidationError::Utf8 { at: 2 })
     );
 }
 
@@ -337,7 +338,7 @@ fn headers_are_read_in_both_versions() {
     );
     assert_eq!(
         parse_header(&[0x7f, 0xff, 0, 0, 0, 0, 0, 0]),
-        Err(GuardError::UnknownApi(0x7fff))
+        Err(RequestValidationError::UnknownApi(0x7fff))
     );
     for cut in 0..16 {
         assert!(parse_header(&tagged[..cut]).is_err(), "cut at {cut}");
@@ -383,7 +384,7 @@ fn seeds_of_the_fuzzer_are_current() {
     }
 }
 
-fn any_version() -> impl Strategy<Value = (&'static Api, i16)> {
+fn any_version() -> impl Strategy<Value = (&'static RequestSchema, i16)> {
     proptest::sample::select(every_version().collect::<Vec<_>>())
 }
 
@@ -403,7 +404,7 @@ proptest! {
     /// If the guard accepts a corrupted request, the decoder consumes the same bytes. So it reserves memory only for
     /// elements that are present.
     #[test]
-    fn damaged_requests_are_refused_or_decode(
+    fn damaged_requests_are_rejected_or_decode(
         (api, version) in any_version(),
         tape in proptest::collection::vec(any::<u8>(), 1..60),
         damage in proptest::collection::vec((any::<proptest::sample::Index>(), any::<u8>()), 1..4),
@@ -425,7 +426,7 @@ proptest! {
     }
 
     #[test]
-    fn garbage_is_refused_or_decodes((api, version) in any_version(),
+    fn garbage_is_rejected_or_decodes((api, version) in any_version(),
                                      mut body in proptest::collection::vec(any::<u8>(), 0..200)) {
         if let Ok(walked) = walk::check(api, version, &body) {
             body.truncate(walked);

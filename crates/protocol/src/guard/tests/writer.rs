@@ -1,6 +1,6 @@
 //! Writes requests from their schemas.
 
-use crate::guard::schema::{Api, Field, Kind, Nullable};
+use crate::guard::schema::{FieldType, Nullable, RequestSchema, SchemaField};
 
 /// Writes requests by schema, each choice taken from a tape.
 struct Writer<'a> {
@@ -11,7 +11,7 @@ struct Writer<'a> {
 }
 
 /// Generates a request of `api` in `version` from `tape`, in the canonical encoding.
-pub(super) fn written(api: &Api, version: i16, tape: &[u8]) -> Vec<u8> {
+pub(super) fn written(api: &RequestSchema, version: i16, tape: &[u8]) -> Vec<u8> {
     let mut writer = Writer {
         tape: tape.iter().cycle(),
         out: Vec::new(),
@@ -49,7 +49,7 @@ impl Writer<'_> {
         nullable == Nullable::Yes && self.draw(4) == 0
     }
 
-    fn fields(&mut self, fields: &[Field], depth: usize) {
+    fn fields(&mut self, fields: &[SchemaField], depth: usize) {
         for field in fields.iter().filter(|f| f.tag.is_none()) {
             if (field.from..=field.to).contains(&self.version) {
                 self.kind(&field.kind, depth);
@@ -60,7 +60,7 @@ impl Writer<'_> {
         }
     }
 
-    fn tags(&mut self, fields: &[Field], depth: usize) {
+    fn tags(&mut self, fields: &[SchemaField], depth: usize) {
         let mut tags: Vec<(u32, Vec<u8>)> = Vec::new();
         for field in fields {
             let Some(tag) = field.tag else { continue };
@@ -68,7 +68,7 @@ impl Writer<'_> {
                 let outer = std::mem::take(&mut self.out);
                 match field.kind {
                     // Null is the default, which an encoder leaves out.
-                    Kind::Str(_) => self.kind(&Kind::Str(Nullable::No), depth),
+                    FieldType::Str(_) => self.kind(&FieldType::Str(Nullable::No), depth),
                     ref kind => self.kind(kind, depth),
                 }
                 tags.push((tag, std::mem::replace(&mut self.out, outer)));
@@ -86,21 +86,21 @@ impl Writer<'_> {
         }
     }
 
-    fn kind(&mut self, kind: &Kind, depth: usize) {
+    fn kind(&mut self, kind: &FieldType, depth: usize) {
         match *kind {
-            Kind::Fixed(1) => {
+            FieldType::Fixed(1) => {
                 let byte = self.draw(2);
                 self.out.push(byte);
             }
             // Odd bytes below 0x7f: never a field's default.
-            Kind::Fixed(size) => {
+            FieldType::Fixed(size) => {
                 for _ in 0..size {
                     let byte = self.draw(0x7e) | 1;
                     self.out.push(byte);
                 }
             }
-            Kind::Str(nullable) | Kind::Bytes(nullable) => {
-                let wide = if matches!(kind, Kind::Str(_)) { 2 } else { 4 };
+            FieldType::Str(nullable) | FieldType::Bytes(nullable) => {
+                let wide = if matches!(kind, FieldType::Str(_)) { 2 } else { 4 };
                 if self.is_null(nullable) {
                     self.length(None, wide);
                 } else {
@@ -110,7 +110,7 @@ impl Writer<'_> {
                     self.out.resize(self.out.len() + length, b'x');
                 }
             }
-            Kind::Array(nullable, element) => {
+            FieldType::Array(nullable, element) => {
                 if self.is_null(nullable) {
                     self.length(None, 4);
                 } else {
@@ -121,8 +121,8 @@ impl Writer<'_> {
                     }
                 }
             }
-            Kind::Struct(fields) => self.fields(fields, depth),
-            Kind::OptionalStruct(fields) => {
+            FieldType::Struct(fields) => self.fields(fields, depth),
+            FieldType::OptionalStruct(fields) => {
                 if self.draw(2) == 0 {
                     self.out.push(0xff);
                 } else {

@@ -12,9 +12,9 @@ use protocol::{DirectoryId, ErrorCode};
 use storage::Log;
 use tokio::time::Instant;
 
-use super::{MoveSignals, ReplicaManager};
+use super::{LogDirMoveSignals, ReplicaManager};
 use crate::moving::{CopyProgress, MoveError, settle, take_step};
-use crate::{AssignError, Partition, disk::DiskBusy};
+use crate::{AssignError, Partition, disk::DiskQueueFull};
 
 /// The delay before a retry when disk space, file descriptors or disk threads are exhausted.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -28,7 +28,7 @@ const THROTTLE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The reason why a move's task ends.
 #[derive(Debug)]
-enum MoveEnd {
+enum LogDirMoveOutcome {
     /// The replica is in the new directory.
     Moved,
     /// The move was cancelled, or the broker is stopping. The code that cancelled it is responsible for the future log.
@@ -42,7 +42,7 @@ enum MoveEnd {
 
 /// Whether the metadata names the directory that the controller was asked to assign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum AssignOutcome {
+enum DirectoryAssignmentOutcome {
     Yes,
     /// The only attempt was rejected.
     Rejected(ErrorCode),
@@ -53,24 +53,24 @@ enum AssignOutcome {
 }
 
 /// The state of the task that moves one replica.
-pub(super) struct MoveTask {
+pub(super) struct LogDirMoveTask {
     pub(super) manager: Arc<ReplicaManager>,
     pub(super) replica: Arc<Partition>,
     pub(super) future: Arc<Log>,
     pub(super) to: DirectoryId,
-    pub(super) signals: MoveSignals,
+    pub(super) signals: LogDirMoveSignals,
 }
 
-impl MoveTask {
+impl LogDirMoveTask {
     pub(super) async fn run(self) {
         let tp = self.replica.tp();
         match self.fill_and_swap().await {
-            MoveEnd::Moved | MoveEnd::Cancelled => {}
-            MoveEnd::Refused(code) => {
+            LogDirMoveOutcome::Moved | LogDirMoveOutcome::Cancelled => {}
+            LogDirMoveOutcome::Refused(code) => {
                 tracing::warn!(%tp, %code, "the controller rejected the log directory move; the replica stays in its current directory");
                 self.drop_future().await;
             }
-            MoveEnd::Failed(error) => {
+            LogDirMoveOutcome::Failed(error) => {
                 tracing::error!(%tp, %error, "the log directory move failed; the replica stays in its current directory");
                 let has_failed = self.replica.is_failed() || self.replica.log().has_failed();
                 if !has_failed && !self.signals.cancel.is_cancelled() {
@@ -88,20 +88,20 @@ impl MoveTask {
         }
     }
 
-    async fn fill_and_swap(&self) -> MoveEnd {
+    async fn fill_and_swap(&self) -> LogDirMoveOutcome {
         let mut unsynced: u32 = 0;
         loop {
             let turn = tokio::select! {
                 biased;
-                () = self.signals.cancel.cancelled() => return MoveEnd::Cancelled,
+                () = self.signals.cancel.cancelled() => return LogDirMoveOutcome::Cancelled,
                 turn = self.manager.moves.turns.acquire() => turn,
             };
             let Ok(turn) = turn else {
-                return MoveEnd::Cancelled;
+                return LogDirMoveOutcome::Cancelled;
             };
             // Other moves can use the permit during the pause.
             let pause = match self.fill(&mut unsynced).await {
-                Ok(Ok(())) if self.signals.cancel.is_cancelled() => return MoveEnd::Cancelled,
+                Ok(Ok(())) if self.signals.cancel.is_cancelled() => return LogDirMoveOutcome::Cancelled,
                 Ok(Ok(())) => match self.swap().await {
                     Some(end) => return end,
                     None => ASSIGN_RETRY_DELAY,
@@ -110,7 +110,7 @@ impl MoveTask {
                     tracing::warn!(tp = %self.replica.tp(), %error, "the log directory move is paused; retrying");
                     PAUSE
                 }
-                Ok(Err(error)) => return MoveEnd::Failed(error),
+                Ok(Err(error)) => return LogDirMoveOutcome::Failed(error),
                 Err(_busy) => PAUSE,
             };
             drop(turn);
@@ -119,7 +119,7 @@ impl MoveTask {
     }
 
     /// Copies until only a small remainder is missing or not durable, or until the move is cancelled.
-    async fn fill(&self, unsynced: &mut u32) -> Result<Result<(), MoveError>, DiskBusy> {
+    async fn fill(&self, unsynced: &mut u32) -> Result<Result<(), MoveError>, DiskQueueFull> {
         loop {
             if let Some(full) = self.future.full_disk() {
                 return Ok(Err(MoveError::Full(full)));
@@ -180,7 +180,7 @@ impl MoveTask {
     }
 
     /// Pauses the replica and completes the move. Returns `None` if that must be retried later.
-    async fn swap(&self) -> Option<MoveEnd> {
+    async fn swap(&self) -> Option<LogDirMoveOutcome> {
         let tp = self.replica.tp();
         // Keep the reconciler from reporting the old directory while this task reports the new one.
         if !self.manager.reporting_directory.lock().insert(tp) {
@@ -191,10 +191,10 @@ impl MoveTask {
         end
     }
 
-    async fn swap_while_paused(&self) -> Option<MoveEnd> {
+    async fn swap_while_paused(&self) -> Option<LogDirMoveOutcome> {
         let tp = self.replica.tp();
         let Ok(hold) = self.replica.hold().await else {
-            return Some(MoveEnd::Cancelled);
+            return Some(LogDirMoveOutcome::Cancelled);
         };
         if self.replica.is_failed() || self.replica.is_unassigned() {
             return None;
@@ -206,27 +206,29 @@ impl MoveTask {
         match shared.reads.run(move || settle(&current, &future)).await {
             Ok(Ok(copied)) => self.manager.moves.copied(copied),
             Ok(Err(error)) if error.is_retriable() => return None,
-            Ok(Err(error)) => return Some(MoveEnd::Failed(error)),
+            Ok(Err(error)) => return Some(LogDirMoveOutcome::Failed(error)),
             Err(_busy) => return None,
         }
         if self.signals.cancel.is_cancelled() {
-            return Some(MoveEnd::Cancelled);
+            return Some(LogDirMoveOutcome::Cancelled);
         }
         let from = shared.logs.directory_of(tp)?;
         match self.assign(self.to).await {
-            AssignOutcome::Yes => {}
-            AssignOutcome::Rejected(code) => return Some(MoveEnd::Refused(code)),
+            DirectoryAssignmentOutcome::Yes => {}
+            DirectoryAssignmentOutcome::Rejected(code) => return Some(LogDirMoveOutcome::Refused(code)),
             // An earlier attempt may have been committed. The future log may go once the metadata names the old directory.
-            AssignOutcome::RejectedAfterUnknown(code) if self.assign(from).await == AssignOutcome::Yes => {
-                return Some(MoveEnd::Refused(code));
+            DirectoryAssignmentOutcome::RejectedAfterUnknown(code)
+                if self.assign(from).await == DirectoryAssignmentOutcome::Yes =>
+            {
+                return Some(LogDirMoveOutcome::Refused(code));
             }
-            AssignOutcome::RejectedAfterUnknown(_) | AssignOutcome::Unknown => {
+            DirectoryAssignmentOutcome::RejectedAfterUnknown(_) | DirectoryAssignmentOutcome::Unknown => {
                 // It is unknown which directory the metadata names. Neither log may be appended to until the next start
                 // has resolved that.
                 if !self.signals.abandon.is_cancelled() {
                     self.replica.storage_failed();
                 }
-                return Some(MoveEnd::Cancelled);
+                return Some(LogDirMoveOutcome::Cancelled);
             }
         }
         let logs = Arc::clone(&shared.logs);
@@ -238,47 +240,47 @@ impl MoveTask {
             Ok(Ok(())) => {
                 self.replica.take_log(Arc::clone(&self.future));
                 drop(hold);
-                Some(MoveEnd::Moved)
+                Some(LogDirMoveOutcome::Moved)
             }
             Ok(Err(error)) => {
                 // If the old directory has failed, it is unknown whether its log was renamed. The future log has all
                 // records and the metadata still names its directory, so the next start uses whichever log it finds.
-                if before.has_failed() || self.assign(from).await != AssignOutcome::Yes {
+                if before.has_failed() || self.assign(from).await != DirectoryAssignmentOutcome::Yes {
                     self.replica.storage_failed();
                 }
-                Some(MoveEnd::Failed(error.into()))
+                Some(LogDirMoveOutcome::Failed(error.into()))
             }
             Err(_stopping) => {
                 self.replica.storage_failed();
-                Some(MoveEnd::Cancelled)
+                Some(LogDirMoveOutcome::Cancelled)
             }
         }
     }
 
     /// Asks the controller to record the replica's directory, and retries until it responds.
-    async fn assign(&self, directory: DirectoryId) -> AssignOutcome {
+    async fn assign(&self, directory: DirectoryId) -> DirectoryAssignmentOutcome {
         let Some(channel) = self.manager.shared.directory_channel() else {
-            return AssignOutcome::Yes;
+            return DirectoryAssignmentOutcome::Yes;
         };
         let mut is_retry = false;
         let (stop, abandon) = (&self.manager.stop, &self.signals.abandon);
         loop {
             let noted = tokio::select! {
-                () = stop.cancelled() => return AssignOutcome::Unknown,
-                () = abandon.cancelled() => return AssignOutcome::Unknown,
+                () = stop.cancelled() => return DirectoryAssignmentOutcome::Unknown,
+                () = abandon.cancelled() => return DirectoryAssignmentOutcome::Unknown,
                 noted = channel.assign(self.replica.tp(), directory) => noted,
             };
             match noted {
-                Ok(()) => return AssignOutcome::Yes,
+                Ok(()) => return DirectoryAssignmentOutcome::Yes,
                 Err(AssignError::Refused(code)) if is_retry => {
-                    return AssignOutcome::RejectedAfterUnknown(code);
+                    return DirectoryAssignmentOutcome::RejectedAfterUnknown(code);
                 }
-                Err(AssignError::Refused(code)) => return AssignOutcome::Rejected(code),
+                Err(AssignError::Refused(code)) => return DirectoryAssignmentOutcome::Rejected(code),
                 Err(AssignError::Unknown) => is_retry = true,
             }
             tokio::select! {
-                () = stop.cancelled() => return AssignOutcome::Unknown,
-                () = abandon.cancelled() => return AssignOutcome::Unknown,
+                () = stop.cancelled() => return DirectoryAssignmentOutcome::Unknown,
+                () = abandon.cancelled() => return DirectoryAssignmentOutcome::Unknown,
                 () = tokio::time::sleep(ASSIGN_RETRY_DELAY) => {}
             }
         }

@@ -3,8 +3,8 @@
 use protocol::{BrokerEpoch, DirectoryId, LeaderEpoch, Offset};
 
 use super::{Cluster, LAG_MAX, ME, Replica, THREE, TWO, epoch_of, log, record};
-use crate::state::{Assignment, EventContext, PartitionState};
-use crate::{Now, PartitionReadError, RoleError};
+use crate::state::{EventContext, PartitionAssignment, PartitionState};
+use crate::{MonotonicTime, PartitionReadError, RoleError};
 
 #[test]
 fn a_sole_replica_commits_what_is_durable() {
@@ -14,7 +14,7 @@ fn a_sole_replica_commits_what_is_durable() {
     let mut alone = record(Some(ME), 0, 0, &[1]);
     alone.replicas = vec![ME];
     alone.directories = vec![DirectoryId::ZERO];
-    let assignment = Assignment {
+    let assignment = PartitionAssignment {
         registration: &alone,
         my_epoch: epoch_of(ME),
         may_lead: true,
@@ -23,7 +23,7 @@ fn a_sole_replica_commits_what_is_durable() {
     let facts = |log| EventContext {
         log,
         brokers: &cluster,
-        now: Now(0),
+        now: MonotonicTime(0),
     };
     let (_, effects) = state.apply_registration(&assignment, &facts(view));
     assert_eq!(effects.high_watermark, Some(Offset(3)));
@@ -117,11 +117,11 @@ fn a_follower_takes_the_leaders_high_watermark_as_far_as_it_has_the_records() {
     let facts = |log| EventContext {
         log,
         brokers: &cluster,
-        now: Now(0),
+        now: MonotonicTime(0),
     };
     let mut state = PartitionState::new(ME, LAG_MAX, view, None);
     let following = record(Some(TWO), 5, 7, &[1, 2]);
-    let assignment = Assignment {
+    let assignment = PartitionAssignment {
         registration: &following,
         my_epoch: epoch_of(ME),
         may_lead: true,

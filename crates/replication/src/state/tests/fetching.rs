@@ -3,11 +3,11 @@
 use protocol::{BrokerEpoch, BrokerId, LeaderEpoch, Offset};
 
 use super::{Replica, TWO, epoch_of};
-use crate::state::Effects;
-use crate::{FetchVerdict, FollowerFetchError, RoleError};
+use crate::state::PartitionEffects;
+use crate::{FollowerFetchDecision, FollowerFetchError, RoleError};
 
 #[test]
-fn fetches_of_another_epoch_are_refused() {
+fn fetches_of_another_epoch_are_rejected() {
     let mut replica = Replica::leading(10, &[1, 2]);
     assert!(matches!(
         replica.fetch_in(TWO, epoch_of(TWO), 4, Some(4), 10, 10),
@@ -29,16 +29,16 @@ fn a_diverged_log_is_told_where_and_acknowledges_nothing() {
     let (verdict, effects) = replica.fetch_in(TWO, epoch_of(TWO), 5, Some(4), 14, 14).unwrap();
     assert_eq!(
         verdict,
-        FetchVerdict::Diverged {
+        FollowerFetchDecision::Diverged {
             epoch: Some(LeaderEpoch(4)),
             end_offset: Offset(10)
         }
     );
-    assert_eq!(effects, Effects::default());
+    assert_eq!(effects, PartitionEffects::default());
     let (verdict, _) = replica.fetch_in(TWO, epoch_of(TWO), 5, Some(3), 8, 8).unwrap();
     assert_eq!(
         verdict,
-        FetchVerdict::Diverged {
+        FollowerFetchDecision::Diverged {
             epoch: None,
             end_offset: Offset(0)
         }
@@ -50,7 +50,7 @@ fn a_diverged_log_is_told_where_and_acknowledges_nothing() {
 }
 
 #[test]
-fn a_log_that_ends_before_the_leaders_start_begins_anew() {
+fn a_log_that_ends_before_the_leaders_start_begins_again() {
     let mut replica = Replica::leading(10, &[1, 2]);
     replica.log.start = Offset(6);
     replica.state.on_log_start(Offset(6));

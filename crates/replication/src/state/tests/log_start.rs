@@ -3,7 +3,7 @@
 use protocol::{LeaderEpoch, Offset};
 
 use super::{Epochs, ME, RESET, Replica, THREE, TWO, record};
-use crate::{Effects, EventContext, FetchVerdict, FollowerFetchError, FollowerStatus};
+use crate::{EventContext, FollowerFetchDecision, FollowerFetchError, FollowerStatus, PartitionEffects};
 
 #[test]
 fn a_follower_that_lacks_the_start_of_the_log_is_reset_and_does_not_join() {
@@ -12,7 +12,7 @@ fn a_follower_that_lacks_the_start_of_the_log_is_reset_and_does_not_join() {
         let mut replica = Replica::leading(10, &[1, 2]);
         assert_eq!(
             replica.fetch_holding(THREE, start, end),
-            (RESET, Effects::default()),
+            (RESET, PartitionEffects::default()),
             "{start}..{end}"
         );
         assert!(replica.fetch_holding(THREE, 0, 10).1.propose_isr.is_some());
@@ -23,7 +23,7 @@ fn a_follower_that_lacks_the_start_of_the_log_is_reset_and_does_not_join() {
 fn an_isr_member_keeps_its_log_unless_it_is_of_another_history() {
     let mut replica = Replica::leading(10, &[1, 2, 3]);
     let (verdict, _) = replica.fetch_holding(TWO, 10, 10);
-    assert_eq!(verdict, FetchVerdict::Continue { next: Offset(10) });
+    assert_eq!(verdict, FollowerFetchDecision::Continue { next: Offset(10) });
     replica.appended(30, 30);
     assert_eq!(replica.fetch_holding(THREE, 20, 20).0, RESET);
 }
@@ -66,7 +66,10 @@ fn an_eligible_replica_that_lacks_the_start_is_reset_only_after_it_has_left_the_
 #[test]
 fn an_older_broker_joins_without_the_start_only_if_it_is_electable_already() {
     let mut replica = with_eligible_follower(false);
-    assert_eq!(replica.fetch_holding(THREE, 6, 10), (RESET, Effects::default()));
+    assert_eq!(
+        replica.fetch_holding(THREE, 6, 10),
+        (RESET, PartitionEffects::default())
+    );
     assert!(replica.fetch_holding(TWO, 6, 10).1.propose_isr.is_some());
 }
 
@@ -90,13 +93,13 @@ fn a_follower_whose_records_the_leader_can_no_longer_compare_is_reset() {
     };
     // A leader that has forgotten epochs 3 and 4 says that both end at its log start.
     let (verdict, effects) = fetch(vec![(3, 10), (4, 10), (5, 10)]);
-    let reset = FetchVerdict::Diverged {
+    let reset = FollowerFetchDecision::Diverged {
         epoch: None,
         end_offset: Offset(10),
     };
     assert_eq!((verdict, effects.propose_isr), (reset, None));
     // One that retention has emptied still knows that offset 9 is of epoch 4.
     let (verdict, effects) = fetch(vec![(3, 9), (4, 10), (5, 10)]);
-    assert_eq!(verdict, FetchVerdict::Continue { next: Offset(10) });
+    assert_eq!(verdict, FollowerFetchDecision::Continue { next: Offset(10) });
     assert!(effects.propose_isr.is_some());
 }

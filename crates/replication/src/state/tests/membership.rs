@@ -50,7 +50,7 @@ fn fenced_and_stale_brokers_do_not_join() {
     assert_eq!(
         replica.fetch_in(THREE, epoch_of(THREE), 5, Some(4), 10, 10),
         Err(FollowerFetchError::StaleBrokerEpoch {
-            asked: epoch_of(THREE),
+            requested: epoch_of(THREE),
             current: BrokerEpoch(99)
         })
     );
@@ -213,7 +213,7 @@ fn an_unknown_outcome_keeps_the_maximal_set_and_asks_the_same_again() {
 }
 
 #[test]
-fn a_refused_change_is_given_up_where_nothing_else_is_under_way() {
+fn a_rejected_change_is_given_up_where_nothing_else_is_under_way() {
     let mut replica = Replica::leading(10, &[1, 2]);
     replica.ack(TWO, 10);
     let change = replica.ack(THREE, 10).propose_isr.unwrap();

@@ -3,10 +3,10 @@
 use protocol::{BrokerId, LeaderEpoch, Offset};
 
 use super::{ME, RESET, Replica, THREE, TWO, log, record};
-use crate::{CompactionProgress, Effects, EventContext, FetchVerdict, RemovalBounds};
+use crate::{CompactionProgress, EventContext, FollowerFetchDecision, PartitionEffects, RemovalBounds};
 
 impl Replica {
-    fn compacted(&mut self, by: BrokerId, to: i64) -> Effects {
+    fn compacted(&mut self, by: BrokerId, to: i64) -> PartitionEffects {
         let progress = CompactionProgress {
             compacted_to: Offset(to),
             wanted: Offset(to),
@@ -63,7 +63,7 @@ fn a_report_about_a_diverged_log_does_not_count() {
     replica.ack(TWO, 10);
     assert!(matches!(
         replica.fetch_holding(THREE, 0, 14).0,
-        FetchVerdict::Diverged { .. }
+        FollowerFetchDecision::Diverged { .. }
     ));
     assert_eq!(replica.removable_below(), 0);
 }
@@ -107,13 +107,13 @@ fn a_partial_copy_from_elsewhere_is_reset_if_it_may_need_a_removed_marker() {
     replica.state.restore_removed_below(Offset(8));
     assert_eq!(
         replica.fetch_holding(TWO, 0, 8).0,
-        FetchVerdict::Continue { next: Offset(8) }
+        FollowerFetchDecision::Continue { next: Offset(8) }
     );
     assert_eq!(replica.fetch_holding(THREE, 0, 5).0, RESET);
     for end in [0, 5] {
         assert_eq!(
             replica.fetch_holding(THREE, 0, end).0,
-            FetchVerdict::Continue { next: Offset(end) }
+            FollowerFetchDecision::Continue { next: Offset(end) }
         );
     }
 }

@@ -3,14 +3,14 @@
 use protocol::{LeaderEpoch, Offset};
 
 use super::{Cluster, LAG_MAX, ME, Replica, TWO, epoch_of, log, record};
-use crate::state::{Assignment, EventContext, PartitionState, Role, Transition};
-use crate::{Now, RoleError};
+use crate::state::{EventContext, PartitionAssignment, PartitionState, Role, RoleTransition};
+use crate::{MonotonicTime, RoleError};
 
 #[test]
 fn older_records_are_stale() {
     let mut replica = Replica::leading(10, &[1, 2]);
     let older = record(Some(TWO), 4, 6, &[1, 2]);
-    assert_eq!(replica.apply(&older).0, Transition::Stale);
+    assert_eq!(replica.apply(&older).0, RoleTransition::Stale);
     assert!(replica.state.leader().is_ok());
 }
 
@@ -21,11 +21,11 @@ fn no_process_resumes_an_epoch_it_did_not_start() {
     let facts = EventContext {
         log: view,
         brokers: &cluster,
-        now: Now(0),
+        now: MonotonicTime(0),
     };
     let mut state = PartitionState::new(ME, LAG_MAX, view, None);
     let leading = record(Some(ME), 5, 7, &[1, 2]);
-    let before = Assignment {
+    let before = PartitionAssignment {
         registration: &leading,
         my_epoch: epoch_of(ME),
         may_lead: false,
@@ -34,7 +34,7 @@ fn no_process_resumes_an_epoch_it_did_not_start() {
     let (transition, _) = state.apply_registration(&before, &facts);
     assert_eq!(
         transition,
-        Transition::BecameFollower {
+        RoleTransition::BecameFollower {
             leader: None,
             epoch: LeaderEpoch(5)
         }
@@ -42,19 +42,19 @@ fn no_process_resumes_an_epoch_it_did_not_start() {
 }
 
 #[test]
-fn a_resigned_leader_refuses_until_the_metadata_says_it_leads() {
+fn a_resigned_leader_rejects_until_the_metadata_says_it_leads() {
     let mut replica = Replica::leading(10, &[1, 2]);
     replica.ack(TWO, 10);
     assert!(replica.state.resign());
     assert_eq!(replica.state.check_append(None), Err(RoleError::NotLeader));
     let (transition, _) = replica.apply(&record(Some(ME), 5, 7, &[1, 2]));
-    assert!(matches!(transition, Transition::BecameLeader { .. }));
+    assert!(matches!(transition, RoleTransition::BecameLeader { .. }));
     assert_eq!(replica.state.high_watermark(), Offset(10));
     replica.state.resign();
     let (transition, _) = replica.apply(&record(Some(TWO), 6, 8, &[2]));
     assert!(matches!(
         transition,
-        Transition::BecameFollower {
+        RoleTransition::BecameFollower {
             leader: Some(TWO),
             ..
         }
@@ -69,11 +69,11 @@ fn an_image_from_before_the_resignation_makes_no_leader() {
     replica.ack(TWO, 10);
     replica.state.resign();
     let (transition, _) = replica.apply_with(&record(Some(ME), 5, 8, &[1, 2]), 2, false);
-    assert_eq!(transition, Transition::Stale);
+    assert_eq!(transition, RoleTransition::Stale);
     // Nor does one that gives it another leadership.
     replica.apply_with(&record(Some(ME), 6, 9, &[1, 2]), 2, false);
     assert_eq!(replica.state.check_append(None), Err(RoleError::NotLeader));
     // The next one does.
     let (transition, _) = replica.apply(&record(Some(ME), 6, 9, &[1, 2]));
-    assert!(matches!(transition, Transition::BecameLeader { .. }));
+    assert!(matches!(transition, RoleTransition::BecameLeader { .. }));
 }

@@ -9,7 +9,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 pub(super) const SHARED_BYTES: usize = 32 << 10;
 
 #[derive(Debug, Default)]
-pub(super) struct Chunks {
+pub(super) struct EncodedChunks {
     /// The completed chunks, none of which is empty.
     closed: VecDeque<Bytes>,
     closed_bytes: usize,
@@ -17,7 +17,7 @@ pub(super) struct Chunks {
     open: BytesMut,
 }
 
-impl Chunks {
+impl EncodedChunks {
     /// Appends a buffer.
     pub(super) fn push(&mut self, piece: Bytes) {
         if piece.len() < SHARED_BYTES {
@@ -43,7 +43,7 @@ impl Chunks {
     }
 }
 
-impl Buf for Chunks {
+impl Buf for EncodedChunks {
     fn remaining(&self) -> usize {
         self.closed_bytes + self.open.len()
     }

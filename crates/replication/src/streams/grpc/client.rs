@@ -14,13 +14,13 @@ use tonic_prost::ProstEncoder;
 use tower::ServiceExt;
 
 use super::PATH;
-use super::framing::Decoder;
+use super::framing::GrpcMessageDecoder;
 
 /// The stream of messages from a leader.
 #[derive(Debug)]
 pub(crate) struct LeaderMessages {
     body: Body,
-    decoder: Decoder,
+    decoder: GrpcMessageDecoder,
 }
 
 /// Opens a replication stream and sends `messages` on it.
@@ -45,7 +45,7 @@ pub(crate) async fn replicate(
     }
     Ok(LeaderMessages {
         body: response.into_body(),
-        decoder: Decoder::default(),
+        decoder: GrpcMessageDecoder::default(),
     })
 }
 

@@ -7,7 +7,7 @@ use prost::encoding::{WireType, encode_key, encode_varint};
 use protocol::grpc::v1::LeaderMessage;
 use tonic::Status;
 
-use super::chunks::Chunks;
+use super::chunks::EncodedChunks;
 
 /// The maximum size of a leader's message. Messages are packed up to 1 MiB, but a batch is never split. The leader's
 /// batch size limits may have changed, so only a batch's 32-bit length bounds it.
@@ -20,7 +20,7 @@ const BATCHES_FIELD: u32 = 9;
 
 /// Encodes a message. prost writes every field except the batches, which are appended last in their partition's entry.
 /// Protobuf allows any field order.
-pub(super) fn encode(mut message: LeaderMessage, out: &mut Chunks) {
+pub(super) fn encode(mut message: LeaderMessage, out: &mut EncodedChunks) {
     out.end().put_u8(UNCOMPRESSED);
     out.end().put_u32(message.encoded_len() as u32);
     for mut data in std::mem::take(&mut message.data) {
@@ -35,7 +35,7 @@ pub(super) fn encode(mut message: LeaderMessage, out: &mut Chunks) {
     message.encode(out.end()).expect("the buffer grows");
 }
 
-fn begin_field(number: u32, len: usize, out: &mut Chunks) {
+fn begin_field(number: u32, len: usize, out: &mut EncodedChunks) {
     encode_key(number, WireType::LengthDelimited, out.end());
     encode_varint(len as u64, out.end());
 }
@@ -43,13 +43,13 @@ fn begin_field(number: u32, len: usize, out: &mut Chunks) {
 /// Reassembles messages from HTTP/2 frames of any size. Memory grows with the received bytes, not with a declared
 /// length.
 #[derive(Debug, Default)]
-pub(super) struct Decoder {
-    received: Chunks,
+pub(super) struct GrpcMessageDecoder {
+    received: EncodedChunks,
     /// The length of the message whose prefix has been consumed.
     awaited: Option<usize>,
 }
 
-impl Decoder {
+impl GrpcMessageDecoder {
     pub(super) fn push(&mut self, frame: Bytes) {
         self.received.push(frame);
     }

@@ -18,7 +18,7 @@ use tonic::server::NamedService;
 use tonic::{Status, Streaming};
 use tonic_prost::ProstDecoder;
 
-use super::chunks::Chunks;
+use super::chunks::EncodedChunks;
 use super::{PATH, framing};
 
 /// The maximum size of a follower's message, which carries no records.
@@ -49,33 +49,33 @@ impl<S: Replication + Clone> tower::Service<Request<Body>> for ReplicationServer
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let service = self.0.clone();
-        Box::pin(async move { Ok(answer(service, request).await.unwrap_or_else(Status::into_http)) })
+        Box::pin(async move { Ok(response(service, request).await.unwrap_or_else(Status::into_http)) })
     }
 }
 
-async fn answer(service: impl Replication, request: Request<Body>) -> Result<Response<Body>, Status> {
+async fn response(service: impl Replication, request: Request<Body>) -> Result<Response<Body>, Status> {
     if request.uri().path() != PATH {
         return Err(Status::unimplemented("no such method"));
     }
     let limit = Some(FOLLOWER_MESSAGE_BYTES);
     let request = request.map(|body| Streaming::new_request(ProstDecoder::default(), body, None, limit));
     let messages = service.replicate(tonic::Request::from_http(request)).await?;
-    let mut response = Response::new(Body::new(Frames {
+    let mut response = Response::new(Body::new(ReplicationResponseBody {
         messages: Some(messages.into_inner().boxed()),
-        encoded: Chunks::default(),
+        encoded: EncodedChunks::default(),
     }));
     response.headers_mut().insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);
     Ok(response)
 }
 
 /// The response's body: one message at a time, and then the trailers.
-struct Frames {
+struct ReplicationResponseBody {
     /// `None` once the trailers have been sent.
     messages: Option<BoxStream<'static, Result<LeaderMessage, Status>>>,
-    encoded: Chunks,
+    encoded: EncodedChunks,
 }
 
-impl hyper::body::Body for Frames {
+impl hyper::body::Body for ReplicationResponseBody {
     type Data = Bytes;
     type Error = Status;
 

@@ -11,8 +11,8 @@ use tonic::service::Routes;
 use tonic::transport::{Channel, Endpoint, Server, server::TcpIncoming};
 use tonic::{Code, Request, Response, Status, Streaming};
 
-use super::chunks::{Chunks, SHARED_BYTES};
-use super::framing::{Decoder, encode};
+use super::chunks::{EncodedChunks, SHARED_BYTES};
+use super::framing::{GrpcMessageDecoder, encode};
 use super::{replicate, replication_server};
 
 /// Returns a message with batches of these sizes, and with fields before and after the batches.
@@ -41,7 +41,7 @@ proptest! {
         cuts in prop::collection::vec(size(), 1..5),
     ) {
         let messages: Vec<_> = sizes.iter().map(|sizes| message(sizes)).collect();
-        let mut encoded = Chunks::default();
+        let mut encoded = EncodedChunks::default();
         for message in &messages {
             encode(message.clone(), &mut encoded);
         }
@@ -49,7 +49,7 @@ proptest! {
         let first = wire.slice(5..5 + messages[0].encoded_len());
         prop_assert_eq!(&LeaderMessage::decode(first)?, &messages[0]);
 
-        let (mut decoder, mut decoded) = (Decoder::default(), Vec::new());
+        let (mut decoder, mut decoded) = (GrpcMessageDecoder::default(), Vec::new());
         for cut in cuts.iter().cycle() {
             decoder.push(wire.split_to(wire.len().min(cut + 1)));
             while let Some(message) = decoder.next()? {
@@ -64,8 +64,8 @@ proptest! {
     }
 
     #[test]
-    fn foreign_bytes_are_judged_as_prost_does(bytes in prop::collection::vec(0..80_u8, 0..24)) {
-        let mut decoder = Decoder::default();
+    fn foreign_bytes_are_validated_as_prost_does(bytes in prop::collection::vec(0..80_u8, 0..24)) {
+        let mut decoder = GrpcMessageDecoder::default();
         decoder.push([&[0, 0, 0, 0, bytes.len() as u8], &bytes[..], &[0; 100]].concat().into());
         prop_assert_eq!(decoder.next().ok().flatten(), LeaderMessage::decode(&bytes[..]).ok());
     }
@@ -74,7 +74,7 @@ proptest! {
 #[test]
 fn large_batches_are_never_copied() {
     let sent = message(&[SHARED_BYTES, 10, 1 << 20]);
-    let (mut encoded, mut decoder) = (Chunks::default(), Decoder::default());
+    let (mut encoded, mut decoder) = (EncodedChunks::default(), GrpcMessageDecoder::default());
     encode(sent.clone(), &mut encoded);
     while let Some(chunk) = encoded.pop() {
         decoder.push(chunk);
@@ -86,12 +86,12 @@ fn large_batches_are_never_copied() {
 }
 
 #[test]
-fn a_prefix_that_cannot_be_is_refused_at_once() {
+fn a_prefix_that_cannot_be_is_rejected_at_once() {
     for (prefix, code) in [
         ([0, 0xff, 0, 0, 0], Code::OutOfRange),
         ([1, 0, 0, 0, 9], Code::Internal),
     ] {
-        let mut decoder = Decoder::default();
+        let mut decoder = GrpcMessageDecoder::default();
         decoder.push(Bytes::copy_from_slice(&prefix));
         assert_eq!(decoder.next().unwrap_err().code(), code);
     }
@@ -110,11 +110,11 @@ impl Replication for Echo {
         &self,
         request: Request<Streaming<FollowerMessage>>,
     ) -> Result<Response<Self::ReplicateStream>, Status> {
-        let asked: Vec<_> = request.into_inner().collect().await;
-        if asked.is_empty() {
+        let requested: Vec<_> = request.into_inner().collect().await;
+        if requested.is_empty() {
             return Err(Status::invalid_argument("no hello"));
         }
-        let answers = stream::iter(asked).map(|asked| match asked?.credit {
+        let answers = stream::iter(requested).map(|requested| match requested?.credit {
             0 => Err(Status::aborted("no credit")),
             credit => Ok(message(&[credit as usize])),
         });
@@ -130,21 +130,23 @@ fn serve(routes: Routes) -> Channel {
 }
 
 /// Returns the messages that our client and the generated client have received.
-async fn hear(leader: &Channel, credits: &[u64]) -> [Result<Vec<LeaderMessage>, Code>; 2] {
+async fn on_message(leader: &Channel, credits: &[u64]) -> [Result<Vec<LeaderMessage>, Code>; 2] {
     let ask = |&credit| FollowerMessage {
         credit,
         ..FollowerMessage::default()
     };
-    let asked = || stream::iter(credits.iter().map(ask).collect::<Vec<_>>());
+    let requested = || stream::iter(credits.iter().map(ask).collect::<Vec<_>>());
     let ours = async {
-        let (mut inbound, mut heard) = (replicate(leader.clone(), asked()).await?, Vec::new());
+        let (mut inbound, mut received) = (replicate(leader.clone(), requested()).await?, Vec::new());
         while let Some(message) = inbound.message().await? {
-            heard.push(message);
+            received.push(message);
         }
-        Ok(heard)
+        Ok(received)
     };
     let generated = async {
-        let inbound = ReplicationClient::new(leader.clone()).replicate(asked()).await?;
+        let inbound = ReplicationClient::new(leader.clone())
+            .replicate(requested())
+            .await?;
         inbound
             .into_inner()
             .collect::<Vec<_>>()
@@ -152,7 +154,7 @@ async fn hear(leader: &Channel, credits: &[u64]) -> [Result<Vec<LeaderMessage>, 
             .into_iter()
             .collect()
     };
-    [ours.await, generated.await].map(|heard| heard.map_err(|status: Status| status.code()))
+    [ours.await, generated.await].map(|received| received.map_err(|status: Status| status.code()))
 }
 
 #[tokio::test]
@@ -168,11 +170,11 @@ async fn either_end_may_be_the_generated_one() {
             (&[100_000, 0], Err(Code::Aborted)),
             (&[], Err(Code::InvalidArgument)),
         ] {
-            for heard in hear(&leader, credits).await {
+            for received in on_message(&leader, credits).await {
                 assert!(
-                    heard == expected,
+                    received == expected,
                     "{credits:?}: {:?}",
-                    heard.map(|heard| heard.len())
+                    received.map(|received| received.len())
                 );
             }
         }
@@ -181,7 +183,7 @@ async fn either_end_may_be_the_generated_one() {
 
 #[test]
 fn the_largest_possible_batch_is_waited_for() {
-    let mut decoder = Decoder::default();
+    let mut decoder = GrpcMessageDecoder::default();
     decoder.push(Bytes::from_static(&[0, 0x80, 0, 0, 0x40]));
     assert!(matches!(decoder.next(), Ok(None)));
 }

@@ -8,9 +8,9 @@ use protocol::{ErrorCode, LeaderEpoch, Offset, StreamGeneration};
 use storage::{CompactionProgress, RemovalBounds};
 
 use super::work::LogRepair;
-use crate::Now;
+use crate::MonotonicTime;
 use crate::exchange::LogPosition;
-use crate::streams::wire::{PartitionUpdate, UpdateBody};
+use crate::streams::wire::{PartitionUpdate, PartitionUpdateBody};
 
 /// The backoff after a rejected fetch. It doubles from the minimum up to the maximum.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
@@ -24,16 +24,16 @@ pub(super) enum SessionPhase {
     Open,
     /// The session has ended. Appends in flight must finish first, because they move the position at which the next one
     /// starts.
-    Draining(NextAction),
+    Draining(ActionAfterDrain),
     /// The log is being truncated or restarted.
     Repairing,
     /// The session failed. The partition backs off until this time.
-    BackingOff(Now),
+    BackingOff(MonotonicTime),
 }
 
 /// The action to take when a closed session's appends have finished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum NextAction {
+pub(super) enum ActionAfterDrain {
     Start,
     Backoff,
     Repair(LogRepair),
@@ -54,7 +54,7 @@ pub(super) struct FollowedPartition {
     /// Whether the leader was asked to pause sending records.
     pub(super) paused: bool,
     /// The time at which to check whether the pause is over.
-    pub(super) recheck_at: Option<Now>,
+    pub(super) recheck_at: Option<MonotonicTime>,
     /// The last report of compaction to the leader.
     pub(super) compaction: CompactionProgress,
     /// The leader's latest bounds.
@@ -76,7 +76,7 @@ impl FollowedPartition {
     /// Creates the state of a partition whose session starts once no work is in flight for it.
     pub(super) fn new(leader_epoch: LeaderEpoch, generation: StreamGeneration) -> Self {
         Self {
-            phase: SessionPhase::Draining(NextAction::Start),
+            phase: SessionPhase::Draining(ActionAfterDrain::Start),
             generation,
             leader_epoch,
             expected: Offset::ZERO,
@@ -122,45 +122,50 @@ impl FollowedPartition {
     /// older releases do not reset such a follower: they reject it until their log has passed it, and then accept it.
     fn is_empty_above_leader_start(&self, update: &PartitionUpdate) -> bool {
         let is_out_of_sync = match update.content {
-            UpdateBody::Closed(code) => code == ErrorCode::OffsetOutOfRange,
-            UpdateBody::Batches { .. } | UpdateBody::Positions => update.high_watermark > self.expected,
-            UpdateBody::Diverged { .. } => false,
+            PartitionUpdateBody::Closed(code) => code == ErrorCode::OffsetOutOfRange,
+            PartitionUpdateBody::Batches { .. } | PartitionUpdateBody::Positions => {
+                update.high_watermark > self.expected
+            }
+            PartitionUpdateBody::Diverged { .. } => false,
         };
         is_out_of_sync && self.reported.log_start == self.expected && update.log_start < self.expected
     }
 
     /// Validates an update of this session. If it cannot be applied, the error is the action to take after closing the
     /// session.
-    pub(super) fn validate(&mut self, update: &PartitionUpdate) -> Result<(), NextAction> {
+    pub(super) fn validate(&mut self, update: &PartitionUpdate) -> Result<(), ActionAfterDrain> {
         if update.leader_epoch != self.leader_epoch {
-            return Err(NextAction::Backoff);
+            return Err(ActionAfterDrain::Backoff);
         }
         if self.is_empty_above_leader_start(update) {
-            return Err(NextAction::Repair(LogRepair::Truncate {
+            return Err(ActionAfterDrain::Repair(LogRepair::Truncate {
                 epoch: None,
                 end_offset: update.log_start,
             }));
         }
         match &update.content {
-            UpdateBody::Closed(ErrorCode::OffsetOutOfRange) if update.log_start > self.expected => {
-                return Err(NextAction::Repair(LogRepair::Restart {
+            PartitionUpdateBody::Closed(ErrorCode::OffsetOutOfRange) if update.log_start > self.expected => {
+                return Err(ActionAfterDrain::Repair(LogRepair::Restart {
                     log_start: update.log_start,
                 }));
             }
-            UpdateBody::Closed(ErrorCode::IneligibleReplica)
+            PartitionUpdateBody::Closed(ErrorCode::IneligibleReplica)
                 if update.log_start < self.reported.log_start =>
             {
-                return Err(NextAction::Repair(LogRepair::LeaveElr));
+                return Err(ActionAfterDrain::Repair(LogRepair::LeaveElr));
             }
-            UpdateBody::Closed(_) => return Err(NextAction::Backoff),
-            &UpdateBody::Diverged { epoch, end_offset } => {
+            PartitionUpdateBody::Closed(_) => return Err(ActionAfterDrain::Backoff),
+            &PartitionUpdateBody::Diverged { epoch, end_offset } => {
                 // A truncation that changed nothing would get the same response forever.
                 if self.diverged_at.replace(self.expected) == Some(self.expected) {
-                    return Err(NextAction::Backoff);
+                    return Err(ActionAfterDrain::Backoff);
                 }
-                return Err(NextAction::Repair(LogRepair::Truncate { epoch, end_offset }));
+                return Err(ActionAfterDrain::Repair(LogRepair::Truncate {
+                    epoch,
+                    end_offset,
+                }));
             }
-            UpdateBody::Batches {
+            PartitionUpdateBody::Batches {
                 previous,
                 base,
                 batches,
@@ -175,10 +180,10 @@ impl FollowedPartition {
                     {
                         self.expected = end;
                     }
-                    _ => return Err(NextAction::Backoff),
+                    _ => return Err(ActionAfterDrain::Backoff),
                 }
             }
-            UpdateBody::Positions => {}
+            PartitionUpdateBody::Positions => {}
         }
         self.removal = update.removal;
         self.behind = update.high_watermark > self.expected;
@@ -208,7 +213,10 @@ mod tests {
     use super::*;
 
     /// Returns how a follower whose log is empty at offset 100 handles an update from a leader whose log starts at 0.
-    fn empty_follower_receives(content: UpdateBody, high_watermark: i64) -> Result<(), NextAction> {
+    fn empty_follower_receives(
+        content: PartitionUpdateBody,
+        high_watermark: i64,
+    ) -> Result<(), ActionAfterDrain> {
         let mut followed = FollowedPartition::new(LeaderEpoch(1), StreamGeneration(1));
         (followed.expected, followed.reported.log_start) = (Offset(100), Offset(100));
         followed.validate(&PartitionUpdate {
@@ -224,23 +232,26 @@ mod tests {
 
     #[test]
     fn an_empty_follower_resets_itself_if_an_older_leader_does_not() {
-        let reset = Err(NextAction::Repair(LogRepair::Truncate {
+        let reset = Err(ActionAfterDrain::Repair(LogRepair::Truncate {
             epoch: None,
             end_offset: Offset::ZERO,
         }));
         assert_eq!(
-            empty_follower_receives(UpdateBody::Closed(ErrorCode::OffsetOutOfRange), 10),
+            empty_follower_receives(PartitionUpdateBody::Closed(ErrorCode::OffsetOutOfRange), 10),
             reset
         );
-        assert_eq!(empty_follower_receives(UpdateBody::Positions, 150), reset);
         assert_eq!(
-            empty_follower_receives(UpdateBody::Positions, 100),
+            empty_follower_receives(PartitionUpdateBody::Positions, 150),
+            reset
+        );
+        assert_eq!(
+            empty_follower_receives(PartitionUpdateBody::Positions, 100),
             Ok(()),
             "it may be in the ISR"
         );
         assert_eq!(
-            empty_follower_receives(UpdateBody::Closed(ErrorCode::NotLeaderOrFollower), 0),
-            Err(NextAction::Backoff)
+            empty_follower_receives(PartitionUpdateBody::Closed(ErrorCode::NotLeaderOrFollower), 0),
+            Err(ActionAfterDrain::Backoff)
         );
     }
 }

@@ -7,11 +7,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use protocol::{BrokerId, LeaderEpoch, StreamGeneration, TopicPartition};
 
-use super::followed::{FollowedPartition, NextAction, SessionPhase};
-use super::work::{AppendWork, FollowerView, Lane, LogOperation, RepairWork, StreamMessage};
-use crate::Now;
+use super::followed::{ActionAfterDrain, FollowedPartition, SessionPhase};
+use super::work::{
+    FollowerAppendJob, FollowerView, LogOperation, LogRepairJob, ReplicationLane, StreamMessage,
+};
+use crate::MonotonicTime;
 use crate::exchange::FollowerFetch;
-use crate::streams::wire::{Fetch, PartitionUpdate, UpdateBody};
+use crate::streams::wire::{PartitionUpdate, PartitionUpdateBody, SessionFetch};
 use crate::streams::{HEARTBEAT, IDLE_TIMEOUT};
 
 /// The maximum number of fetches in one message, about 30 KiB. The leader counts only complete messages as a sign of
@@ -27,7 +29,7 @@ const FETCHES_MAX: usize = 512;
 #[derive(Debug)]
 pub struct FollowerStream {
     leader: BrokerId,
-    lane: Lane,
+    lane: ReplicationLane,
     window: u64,
     partitions: BTreeMap<TopicPartition, FollowedPartition>,
     /// The number of log operations in flight for each partition. They outlive sessions and assignments.
@@ -36,9 +38,9 @@ pub struct FollowerStream {
     appending_bytes: u64,
     to_report: VecDeque<TopicPartition>,
     stop: Vec<TopicPartition>,
-    backing_off: BTreeSet<(Now, TopicPartition)>,
+    backing_off: BTreeSet<(MonotonicTime, TopicPartition)>,
     /// The partitions that are paused, ordered by when the pause is checked again.
-    paused: BTreeSet<(Now, TopicPartition)>,
+    paused: BTreeSet<(MonotonicTime, TopicPartition)>,
     work: VecDeque<LogOperation>,
     /// Partitions that go to the other lane after their next batch, or once the leader has nothing to send.
     moving: BTreeSet<TopicPartition>,
@@ -47,14 +49,14 @@ pub struct FollowerStream {
     returned: u64,
     generation: u64,
     connected: bool,
-    last_heartbeat: Now,
-    last_heard: Now,
+    last_heartbeat: MonotonicTime,
+    last_received: MonotonicTime,
 }
 
 impl FollowerStream {
     /// Creates the state of a stream to `leader` that holds at most `window` bytes of batches, plus one batch. Nothing
     /// is sent before [`FollowerStream::connected`].
-    pub fn new(leader: BrokerId, lane: Lane, window: u64, now: Now) -> Self {
+    pub fn new(leader: BrokerId, lane: ReplicationLane, window: u64, now: MonotonicTime) -> Self {
         Self {
             leader,
             lane,
@@ -73,7 +75,7 @@ impl FollowerStream {
             generation: 0,
             connected: false,
             last_heartbeat: now,
-            last_heard: now,
+            last_received: now,
         }
     }
 
@@ -92,7 +94,7 @@ impl FollowerStream {
         self.forget(partition);
         let followed = FollowedPartition::new(leader_epoch, StreamGeneration(self.generation));
         self.partitions.insert(partition, followed);
-        self.settle(partition, self.last_heard);
+        self.settle(partition, self.last_received);
     }
 
     /// Stops following the partition on this stream.
@@ -106,9 +108,9 @@ impl FollowerStream {
     ///
     /// Moving discards the batches in transit. A batch that takes longer than `replica.lag.time.max.ms` makes the
     /// replica leave and rejoin the ISR, and would never arrive if each of those changes moved it at once.
-    pub fn set_moving(&mut self, partition: TopicPartition, is_moving: bool, now: Now) {
+    pub fn set_moving(&mut self, partition: TopicPartition, is_moving: bool, now: MonotonicTime) {
         match self.partitions.get(&partition).map(|followed| followed.phase) {
-            Some(SessionPhase::Starting) if is_moving => self.close(partition, NextAction::Move, now),
+            Some(SessionPhase::Starting) if is_moving => self.close(partition, ActionAfterDrain::Move, now),
             Some(_) if is_moving => {
                 self.moving.insert(partition);
             }
@@ -119,14 +121,14 @@ impl FollowerStream {
     }
 
     /// The leader has sent a heartbeat: no batch is in transit.
-    pub fn on_leader_idle(&mut self, now: Now) {
+    pub fn on_leader_idle(&mut self, now: MonotonicTime) {
         let is_open = |partition: &TopicPartition| {
             self.partitions
                 .get(partition)
                 .is_some_and(|followed| followed.phase == SessionPhase::Open)
         };
         for partition in self.moving.iter().copied().filter(is_open).collect::<Vec<_>>() {
-            self.close(partition, NextAction::Move, now);
+            self.close(partition, ActionAfterDrain::Move, now);
         }
     }
 
@@ -145,11 +147,11 @@ impl FollowerStream {
     }
 
     /// Handles a new connection. The whole window can be granted again, and every session restarts.
-    pub fn connected(&mut self, now: Now) {
+    pub fn connected(&mut self, now: MonotonicTime) {
         self.returned = self.window.saturating_sub(self.appending_bytes);
         self.stop.clear();
         self.connected = true;
-        self.last_heard = now;
+        self.last_received = now;
         self.last_heartbeat = now;
         let open: Vec<_> = self.partitions.keys().copied().collect();
         for partition in open {
@@ -157,7 +159,7 @@ impl FollowerStream {
                 continue;
             };
             if followed.phase == SessionPhase::Open {
-                followed.phase = SessionPhase::Draining(NextAction::Start);
+                followed.phase = SessionPhase::Draining(ActionAfterDrain::Start);
                 self.settle(partition, now);
             }
         }
@@ -169,18 +171,18 @@ impl FollowerStream {
     }
 
     /// Records that data has arrived from the leader.
-    pub fn on_leader_activity(&mut self, now: Now) {
-        self.last_heard = self.last_heard.max(now);
+    pub fn on_leader_activity(&mut self, now: MonotonicTime) {
+        self.last_received = self.last_received.max(now);
     }
 
     /// Whether the leader has been silent for too long.
-    pub fn is_silent(&self, now: Now) -> bool {
-        now.since(self.last_heard) >= IDLE_TIMEOUT
+    pub fn is_silent(&self, now: MonotonicTime) -> bool {
+        now.since(self.last_received) >= IDLE_TIMEOUT
     }
 
     /// Handles an update from the leader. The resulting log operations are available from
     /// [`FollowerStream::take_work`].
-    pub fn on_update(&mut self, update: PartitionUpdate, now: Now) {
+    pub fn on_update(&mut self, update: PartitionUpdate, now: MonotonicTime) {
         let bytes = update.batch_bytes() as u64;
         let partition = update.partition;
         let current = self.partitions.get_mut(&partition).filter(|followed| {
@@ -208,7 +210,7 @@ impl FollowerStream {
             return;
         };
         let (previous, batches) = match update.content {
-            UpdateBody::Batches {
+            PartitionUpdateBody::Batches {
                 previous, batches, ..
             } => (previous, batches),
             // An update without batches waits for the earlier appends. Only the latest one is kept.
@@ -219,7 +221,7 @@ impl FollowerStream {
             _ => (followed.expected, Bytes::new()),
         };
         followed.held = None;
-        let append = AppendWork {
+        let append = FollowerAppendJob {
             partition,
             generation: update.generation,
             leader_epoch: followed.leader_epoch,
@@ -232,7 +234,7 @@ impl FollowerStream {
         self.begin(append);
     }
 
-    fn begin(&mut self, append: AppendWork) {
+    fn begin(&mut self, append: FollowerAppendJob) {
         *self.in_flight.entry(append.partition).or_insert(0) += 1;
         self.appending_bytes += append.batches.len() as u64;
         self.work.push_back(LogOperation::Append(append));
@@ -246,7 +248,7 @@ impl FollowerStream {
         generation: StreamGeneration,
         bytes: usize,
         appended: bool,
-        now: Now,
+        now: MonotonicTime,
     ) {
         self.returned += bytes as u64;
         self.appending_bytes = self.appending_bytes.saturating_sub(bytes as u64);
@@ -258,21 +260,23 @@ impl FollowerStream {
             SessionPhase::Draining(_) if last => self.settle(partition, now),
             SessionPhase::Open if followed.generation == generation => {
                 if !appended {
-                    self.close(partition, NextAction::Backoff, now);
+                    self.close(partition, ActionAfterDrain::Backoff, now);
                     return;
                 }
                 followed.reset_backoff();
                 // A replica without disk space cannot join the ISR, and its records must not delay those of in-sync
                 // replicas.
-                let has_caught_up =
-                    last && self.lane == Lane::CatchingUp && !followed.behind && !followed.lacks_room;
+                let has_caught_up = last
+                    && self.lane == ReplicationLane::CatchingUp
+                    && !followed.behind
+                    && !followed.lacks_room;
                 if has_caught_up || bytes > 0 && self.moving.contains(&partition) {
-                    self.close(partition, NextAction::Move, now);
+                    self.close(partition, ActionAfterDrain::Move, now);
                     return;
                 }
                 let held = if last { followed.held.take() } else { None };
                 if let Some((high_watermark, log_start)) = held {
-                    let append = AppendWork {
+                    let append = FollowerAppendJob {
                         partition,
                         generation,
                         leader_epoch: followed.leader_epoch,
@@ -302,14 +306,14 @@ impl FollowerStream {
     }
 
     /// Handles a finished truncation or restart.
-    pub fn on_repaired(&mut self, partition: TopicPartition, repaired: bool, now: Now) {
+    pub fn on_repaired(&mut self, partition: TopicPartition, repaired: bool, now: MonotonicTime) {
         self.ended(partition);
         if let Some(followed) = self.partitions.get_mut(&partition) {
             if followed.phase == SessionPhase::Repairing {
                 followed.phase = SessionPhase::Draining(if repaired {
-                    NextAction::Start
+                    ActionAfterDrain::Start
                 } else {
-                    NextAction::Backoff
+                    ActionAfterDrain::Backoff
                 });
             }
             if !repaired {
@@ -333,7 +337,7 @@ impl FollowerStream {
     }
 
     /// Ends the pauses and backoffs that have expired.
-    pub fn on_tick(&mut self, now: Now) {
+    pub fn on_tick(&mut self, now: MonotonicTime) {
         while let Some(&(at, partition)) = self.paused.first().filter(|(at, _)| *at <= now) {
             self.paused.pop_first();
             if let Some(followed) = self.partitions.get_mut(&partition)
@@ -351,16 +355,16 @@ impl FollowerStream {
             if let Some(followed) = self.partitions.get_mut(&partition)
                 && followed.phase == SessionPhase::BackingOff(until)
             {
-                followed.phase = SessionPhase::Draining(NextAction::Start);
+                followed.phase = SessionPhase::Draining(ActionAfterDrain::Start);
                 self.settle(partition, now);
             }
         }
     }
 
     /// Returns the time of the next timer event. The heartbeat is left out if no message can be sent.
-    pub fn next_deadline(&self, can_send: bool) -> Option<Now> {
+    pub fn next_deadline(&self, can_send: bool) -> Option<MonotonicTime> {
         let heartbeat = can_send.then(|| self.last_heartbeat.after(HEARTBEAT));
-        let silence = self.connected.then(|| self.last_heard.after(IDLE_TIMEOUT));
+        let silence = self.connected.then(|| self.last_received.after(IDLE_TIMEOUT));
         let rest = self.backing_off.first().map(|&(until, _)| until);
         let paused = self.paused.first().map(|&(until, _)| until);
         [heartbeat, silence, rest, paused].into_iter().flatten().min()
@@ -377,7 +381,7 @@ impl FollowerStream {
     }
 
     /// Returns the next message for the leader, if one is due.
-    pub fn message(&mut self, now: Now, view: &dyn FollowerView) -> Option<StreamMessage> {
+    pub fn message(&mut self, now: MonotonicTime, view: &dyn FollowerView) -> Option<StreamMessage> {
         let mut message = StreamMessage {
             heartbeat: now.since(self.last_heartbeat) >= HEARTBEAT,
             stop: std::mem::take(&mut self.stop),
@@ -403,7 +407,12 @@ impl FollowerStream {
         Some(message)
     }
 
-    fn fetch(&mut self, partition: TopicPartition, now: Now, view: &dyn FollowerView) -> Option<Fetch> {
+    fn fetch(
+        &mut self,
+        partition: TopicPartition,
+        now: MonotonicTime,
+        view: &dyn FollowerView,
+    ) -> Option<SessionFetch> {
         let followed = self.partitions.get_mut(&partition)?;
         if !std::mem::take(&mut followed.queued) {
             return None;
@@ -415,18 +424,18 @@ impl FollowerStream {
         let compaction = following.map(|at| at.compaction).unwrap_or_default();
         let is_talking = matches!(followed.phase, SessionPhase::Starting | SessionPhase::Open);
         let pause = match self.lane {
-            Lane::CatchingUp => view.paused_for(partition),
+            ReplicationLane::CatchingUp => view.paused_for(partition),
             // The disk is full and the replica is outside the ISR, so it moves to the other lane and pauses there.
-            Lane::InSync
+            ReplicationLane::InSync
                 if is_talking
                     && lacks_room
                     && following.is_some_and(|at| !at.in_sync)
                     && !view.paused_for(partition).is_zero() =>
             {
-                self.close(partition, NextAction::Move, now);
+                self.close(partition, ActionAfterDrain::Move, now);
                 return None;
             }
-            Lane::InSync => Duration::ZERO,
+            ReplicationLane::InSync => Duration::ZERO,
         };
         let paused = !pause.is_zero();
         if paused && followed.recheck_at.is_none() {
@@ -438,7 +447,7 @@ impl FollowerStream {
             SessionPhase::Starting => {
                 let Some(following) = following else {
                     // The role is changing. Wait for the next assignment or the next retry.
-                    self.close(partition, NextAction::Backoff, now);
+                    self.close(partition, ActionAfterDrain::Backoff, now);
                     return None;
                 };
                 self.generation += 1;
@@ -467,7 +476,7 @@ impl FollowerStream {
         followed.lacks_room = lacks_room;
         followed.paused = paused;
         followed.compaction = compaction;
-        Some(Fetch {
+        Some(SessionFetch {
             partition,
             generation: followed.generation,
             fetch: FollowerFetch {
@@ -481,14 +490,14 @@ impl FollowerStream {
     }
 
     /// Closes the session. The action `after` is taken once no append is in flight.
-    fn close(&mut self, partition: TopicPartition, after: NextAction, now: Now) {
+    fn close(&mut self, partition: TopicPartition, after: ActionAfterDrain, now: MonotonicTime) {
         if let Some(followed) = self.partitions.get_mut(&partition) {
             followed.phase = SessionPhase::Draining(after);
             self.settle(partition, now);
         }
     }
 
-    fn settle(&mut self, partition: TopicPartition, now: Now) {
+    fn settle(&mut self, partition: TopicPartition, now: MonotonicTime) {
         if self.in_flight.contains_key(&partition) {
             return;
         }
@@ -500,28 +509,28 @@ impl FollowerStream {
         };
         let (leader_epoch, validated) = (followed.leader_epoch, followed.reported);
         match after {
-            NextAction::Start => {
+            ActionAfterDrain::Start => {
                 followed.phase = SessionPhase::Starting;
                 if !std::mem::replace(&mut followed.queued, true) {
                     self.to_report.push_back(partition);
                 }
             }
-            NextAction::Backoff => {
+            ActionAfterDrain::Backoff => {
                 let until = now.after(followed.next_backoff());
                 followed.phase = SessionPhase::BackingOff(until);
                 self.backing_off.insert((until, partition));
             }
-            NextAction::Repair(mend) => {
+            ActionAfterDrain::Repair(repair) => {
                 followed.phase = SessionPhase::Repairing;
                 self.in_flight.insert(partition, 1);
-                self.work.push_back(LogOperation::Repair(RepairWork {
+                self.work.push_back(LogOperation::Repair(LogRepairJob {
                     partition,
                     leader_epoch,
                     validated,
-                    mend,
+                    repair,
                 }));
             }
-            NextAction::Move => {
+            ActionAfterDrain::Move => {
                 self.unassign(partition);
                 self.moves.push(partition);
             }

@@ -8,8 +8,8 @@ use std::time::Duration;
 use protocol::{ErrorCode, LeaderEpoch, Offset, StreamGeneration, TopicPartition};
 use storage::{CompactionProgress, RemovalBounds};
 
-use crate::exchange::{FetchVerdict, FollowerFetch, LeaderOffsets, ReplicaRead};
-use crate::streams::wire::{Fetch, PartitionUpdate, UpdateBody};
+use crate::exchange::{FollowerFetch, FollowerFetchDecision, LeaderOffsets, ReplicaRead};
+use crate::streams::wire::{PartitionUpdate, PartitionUpdateBody, SessionFetch};
 
 /// The maximum size of one read, unless its first batch is larger. After one read, it is the next partition's turn.
 pub(crate) const READ_BYTES: usize = 1 << 20;
@@ -21,7 +21,11 @@ const CREDIT_MAX: i64 = 64 << 20;
 pub trait LeaderView {
     /// Handles a follower's fetch as an acknowledgement, and returns how replication continues. An error ends the
     /// partition's session.
-    fn fetch(&self, partition: TopicPartition, fetch: &FollowerFetch) -> Result<FetchVerdict, ErrorCode>;
+    fn fetch(
+        &self,
+        partition: TopicPartition,
+        fetch: &FollowerFetch,
+    ) -> Result<FollowerFetchDecision, ErrorCode>;
 
     /// Handles the disk status in a follower's fetch, before the fetch itself.
     fn on_disk_status(&self, partition: TopicPartition, leader_epoch: LeaderEpoch, lacks_room: bool);
@@ -180,7 +184,7 @@ impl LeaderStream {
     }
 
     /// Handles a fetch. The first fetch of a generation opens a session, and later ones acknowledge.
-    pub fn on_fetch(&mut self, fetch: &Fetch, view: &dyn LeaderView) -> Option<PartitionUpdate> {
+    pub fn on_fetch(&mut self, fetch: &SessionFetch, view: &dyn LeaderView) -> Option<PartitionUpdate> {
         let partition = fetch.partition;
         let mut opens = true;
         if let Some(known) = self.sessions.get(&partition) {
@@ -214,7 +218,7 @@ impl LeaderStream {
         }) {
             view.on_disk_status(partition, fetch.fetch.leader_epoch, fetch.lacks_room);
         }
-        let answer = self.validate_fetch(partition, fetch.generation, fetch.fetch, opens, view);
+        let response = self.validate_fetch(partition, fetch.generation, fetch.fetch, opens, view);
         if let Some(session) = self.sessions.get_mut(&partition) {
             session.lacks_room = fetch.lacks_room;
             session.compaction = fetch.compaction;
@@ -222,7 +226,7 @@ impl LeaderStream {
                 self.on_progress(partition);
             }
         }
-        answer
+        response
     }
 
     /// Returns the delay until [`LeaderStream::resume`] is due, if throttled partitions were skipped since the last
@@ -271,10 +275,10 @@ impl LeaderStream {
     ) -> Option<PartitionUpdate> {
         let (next, verdict) = match view.fetch(partition, &fetch) {
             Err(code) => return Some(self.end(partition, generation, &fetch, code, view)),
-            Ok(FetchVerdict::Continue { next }) => (next, None),
-            Ok(FetchVerdict::Diverged { epoch, end_offset }) => (
+            Ok(FollowerFetchDecision::Continue { next }) => (next, None),
+            Ok(FollowerFetchDecision::Diverged { epoch, end_offset }) => (
                 fetch.position.log_end,
-                Some(UpdateBody::Diverged { epoch, end_offset }),
+                Some(PartitionUpdateBody::Diverged { epoch, end_offset }),
             ),
         };
         let diverged = verdict.is_some();
@@ -315,7 +319,13 @@ impl LeaderStream {
         view: &dyn LeaderView,
     ) -> PartitionUpdate {
         self.sessions.remove(&partition);
-        build_update(partition, generation, fetch, UpdateBody::Closed(code), view)
+        build_update(
+            partition,
+            generation,
+            fetch,
+            PartitionUpdateBody::Closed(code),
+            view,
+        )
     }
 
     /// Returns the next action, or `None` until another event occurs. Reads may run concurrently.
@@ -393,7 +403,7 @@ impl LeaderStream {
                     high_watermark: positions.high_watermark,
                     log_start: positions.log_start,
                     removal: positions.removal,
-                    content: UpdateBody::Positions,
+                    content: PartitionUpdateBody::Positions,
                 }));
             }
         }
@@ -444,13 +454,13 @@ impl LeaderStream {
             log_start: read.log_start,
             removal,
             content: if sent > 0 {
-                UpdateBody::Batches {
+                PartitionUpdateBody::Batches {
                     previous: order.from,
                     base: read.base,
                     batches: read.batches,
                 }
             } else {
-                UpdateBody::Positions
+                PartitionUpdateBody::Positions
             },
         })
     }
@@ -461,7 +471,7 @@ fn build_update(
     partition: TopicPartition,
     generation: StreamGeneration,
     fetch: &FollowerFetch,
-    content: UpdateBody,
+    content: PartitionUpdateBody,
     view: &dyn LeaderView,
 ) -> PartitionUpdate {
     let positions = view.positions(partition).ok();

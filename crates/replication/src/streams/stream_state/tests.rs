@@ -9,21 +9,21 @@ use proptest::prelude::*;
 use protocol::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 
 use self::world::{ACTS, Act, Done, Models, Step, WINDOW, World, partition};
-use super::{Lane, LeaderView, LogOperation};
-use crate::streams::model::Model;
-use crate::streams::wire::UpdateBody;
-use crate::{FetchVerdict, FollowerFetch, LeaderOffsets, Now};
+use super::{LeaderView, LogOperation, ReplicationLane};
+use crate::streams::model::PartitionModel;
+use crate::streams::wire::PartitionUpdateBody;
+use crate::{FollowerFetch, FollowerFetchDecision, LeaderOffsets, MonotonicTime};
 
 fn act() -> impl Strategy<Value = Act> {
     prop_oneof![
         64 => prop::sample::select(ACTS.to_vec()),
-        1 => Just(Act::Refuse),
+        1 => Just(Act::Reject),
         1 => Just(Act::Reconnect),
     ]
 }
 
-fn lane() -> impl Strategy<Value = Lane> {
-    prop::sample::select(vec![Lane::InSync, Lane::CatchingUp])
+fn lane() -> impl Strategy<Value = ReplicationLane> {
+    prop::sample::select(vec![ReplicationLane::InSync, ReplicationLane::CatchingUp])
 }
 
 fn step(partitions: usize) -> impl Strategy<Value = Step> {
@@ -55,7 +55,7 @@ proptest! {
     }
 }
 
-fn run(lane: Lane, steps: &[Step]) {
+fn run(lane: ReplicationLane, steps: &[Step]) {
     let mut world = World::new(3, lane);
     for step in steps {
         world.step(step);
@@ -73,7 +73,7 @@ fn run(lane: Lane, steps: &[Step]) {
 /// The leader is deposed during a read for the follower. When the read completes, its log has been truncated and has
 /// the new leader's records. The follower does not know of the new leader.
 fn deposed_while_reading(is_careless: bool) {
-    let lane = Lane::InSync;
+    let lane = ReplicationLane::InSync;
     let mut world = World::new(1, lane);
     world.with(0, |model| model.is_careless = is_careless);
     let receive = [Act::Read, Act::ToFollower, Act::LogOperation, Act::Done];
@@ -102,24 +102,24 @@ fn deposed_while_reading(is_careless: bool) {
 }
 
 #[test]
-fn a_read_is_of_the_history_that_it_was_judged_by() {
+fn a_read_is_of_the_history_that_it_was_validated_by() {
     deposed_while_reading(false);
     let careless = std::panic::catch_unwind(|| deposed_while_reading(true));
     assert!(careless.is_err(), "the model does not notice");
 }
 
 #[test]
-fn without_faults_no_append_is_refused_and_no_time_is_lost() {
-    let mut world = World::new(1, Lane::InSync);
+fn without_faults_no_append_is_rejected_and_no_time_is_lost() {
+    let mut world = World::new(1, ReplicationLane::InSync);
     world.step(&Step::Produce(0, 50));
     for _ in 0..200 {
-        world.on(Lane::InSync, &ACTS);
+        world.on(ReplicationLane::InSync, &ACTS);
         world.step(&Step::Flush(0));
     }
     world.with(0, |model| {
         assert_eq!(model.follower.len(), 50);
         assert_eq!(model.follower_high_watermark, 50);
-        assert_eq!(model.appends_refused, 0);
+        assert_eq!(model.appends_rejected, 0);
     });
 }
 
@@ -127,11 +127,11 @@ fn without_faults_no_append_is_refused_and_no_time_is_lost() {
 /// useless.
 #[test]
 fn a_log_that_could_not_be_cut_once_is_cut_later() {
-    let mut world = World::new(1, Lane::InSync);
+    let mut world = World::new(1, ReplicationLane::InSync);
     world.step(&Step::Produce(0, 10));
     let received = |world: &World| world.with(0, |model| model.follower.len()) == 10;
     while !received(&world) {
-        world.on(Lane::InSync, &ACTS);
+        world.on(ReplicationLane::InSync, &ACTS);
     }
     world.step(&Step::Elect {
         partition: 0,
@@ -140,38 +140,38 @@ fn a_log_that_could_not_be_cut_once_is_cut_later() {
     let without_work = ACTS.into_iter().filter(|act| *act != Act::LogOperation);
     let without_work: Vec<_> = without_work.collect();
     while !matches!(
-        world.stream(Lane::InSync).work.front(),
+        world.stream(ReplicationLane::InSync).work.front(),
         Some(LogOperation::Repair(_))
     ) {
-        assert!(world.now < Now(60_000), "the logs differ");
-        world.on(Lane::InSync, &without_work);
+        assert!(world.now < MonotonicTime(60_000), "the logs differ");
+        world.on(ReplicationLane::InSync, &without_work);
         world.step(&Step::Pass(50));
     }
-    world.on(Lane::InSync, &[Act::Refuse]);
+    world.on(ReplicationLane::InSync, &[Act::Reject]);
     world.settle();
     world.with(0, |model| assert_eq!(model.follower, model.leader));
 }
 
 #[test]
 fn an_idle_stream_is_kept_alive_and_a_silent_one_is_noticed() {
-    let mut world = World::new(1, Lane::InSync);
-    world.on(Lane::InSync, &[Act::Speak]);
-    let (stream, models) = world.stream_and_models(Lane::InSync);
+    let mut world = World::new(1, ReplicationLane::InSync);
+    world.on(ReplicationLane::InSync, &[Act::Speak]);
+    let (stream, models) = world.stream_and_models(ReplicationLane::InSync);
     let first = stream.to_leader.pop_front().expect("the first message opens");
     assert_eq!(first.credit, WINDOW);
     assert_eq!(first.fetches.len(), 1);
     let follower = &mut stream.follower;
-    assert!(follower.message(Now(499), models).is_none());
-    assert_eq!(follower.next_deadline(true), Some(Now(500)));
-    let beat = follower.message(Now(500), models).expect("a heartbeat");
+    assert!(follower.message(MonotonicTime(499), models).is_none());
+    assert_eq!(follower.next_deadline(true), Some(MonotonicTime(500)));
+    let beat = follower.message(MonotonicTime(500), models).expect("a heartbeat");
     assert!(beat.heartbeat && beat.fetches.is_empty() && beat.credit == 0);
-    assert!(!follower.is_silent(Now(2_999)));
-    assert!(follower.is_silent(Now(3_000)));
+    assert!(!follower.is_silent(MonotonicTime(2_999)));
+    assert!(follower.is_silent(MonotonicTime(3_000)));
 }
 
 #[test]
 fn the_high_watermark_is_told_without_credit() {
-    let lane = Lane::InSync;
+    let lane = ReplicationLane::InSync;
     let mut world = World::new(1, lane);
     world.on(lane, &[Act::Speak]);
     let first = world.stream(lane).to_leader.front_mut();
@@ -198,7 +198,7 @@ fn the_high_watermark_is_told_without_credit() {
 /// resumes after its delay without any other event.
 #[test]
 fn a_throttled_copy_holds_nothing_else_up() {
-    let lane = Lane::CatchingUp;
+    let lane = ReplicationLane::CatchingUp;
     for (leader, follower) in [(true, false), (false, true)] {
         let mut world = World::new(2, lane);
         world.step(&Step::Throttle(0, leader, follower));
@@ -215,7 +215,7 @@ fn a_throttled_copy_holds_nothing_else_up() {
         assert_eq!(copied(&world), [0, 3], "leader {leader}, follower {follower}");
         world.step(&Step::Throttle(0, false, false));
         while copied(&world) != [3, 3] {
-            assert!(world.now < Now(60_000), "it does not go on");
+            assert!(world.now < MonotonicTime(60_000), "it does not go on");
             world.on(lane, &ACTS);
             world.step(&Step::Pass(50));
         }
@@ -223,13 +223,13 @@ fn a_throttled_copy_holds_nothing_else_up() {
             world.step(&Step::Flush(index));
         }
         world.settle();
-        assert!(world.models.borrow().values().all(Model::is_settled));
+        assert!(world.models.borrow().values().all(PartitionModel::is_settled));
     }
 }
 
 #[test]
 fn leaving_the_isr_does_not_discard_the_batch_in_transit() {
-    let lane = Lane::InSync;
+    let lane = ReplicationLane::InSync;
     let mut world = World::new(2, lane);
     world.step(&Step::Produce(0, 1));
     world.on(lane, &[Act::Speak, Act::ToLeader, Act::LeaderAction, Act::Read]);
@@ -252,17 +252,20 @@ fn leaving_the_isr_does_not_discard_the_batch_in_transit() {
 
 #[test]
 fn what_was_never_sent_cannot_be_acknowledged() {
-    let mut world = World::new(1, Lane::InSync);
+    let mut world = World::new(1, ReplicationLane::InSync);
     world.step(&Step::Produce(0, 5));
-    world.on(Lane::InSync, &[Act::Speak]);
-    let mut fetch = world.stream(Lane::InSync).to_leader[0].fetches[0];
-    world.on(Lane::InSync, &[Act::ToLeader]);
+    world.on(ReplicationLane::InSync, &[Act::Speak]);
+    let mut fetch = world.stream(ReplicationLane::InSync).to_leader[0].fetches[0];
+    world.on(ReplicationLane::InSync, &[Act::ToLeader]);
     fetch.fetch.position.log_end = Offset(5);
     fetch.fetch.position.durable = Offset(5);
     fetch.fetch.position.last_epoch = Some(LeaderEpoch::ZERO);
-    let (stream, models) = world.stream_and_models(Lane::InSync);
-    let answer = stream.leader.on_fetch(&fetch, models);
-    assert!(answer.is_some_and(|update| update.content == UpdateBody::Closed(ErrorCode::InvalidRequest)));
+    let (stream, models) = world.stream_and_models(ReplicationLane::InSync);
+    let response = stream.leader.on_fetch(&fetch, models);
+    assert!(
+        response
+            .is_some_and(|update| update.content == PartitionUpdateBody::Closed(ErrorCode::InvalidRequest))
+    );
     world.with(0, |model| assert_eq!(model.high_watermark, 0));
 }
 
@@ -271,7 +274,7 @@ fn what_was_never_sent_cannot_be_acknowledged() {
 /// that lane. If it returned, the three could invalidate each other's updates forever.
 #[test]
 fn a_replica_at_the_high_watermark_changes_its_lane_once() {
-    let lane = Lane::CatchingUp;
+    let lane = ReplicationLane::CatchingUp;
     let mut world = World::new(3, lane);
     world.step(&Step::Produce(0, 6));
     world.on(
@@ -323,33 +326,39 @@ fn a_replica_at_the_high_watermark_changes_its_lane_once() {
     });
     world.on(lane, &[Act::Command, Act::ToFollower]);
     world.settle();
-    assert!(world.models.borrow().values().all(Model::is_settled));
-    assert!(world.stream(Lane::CatchingUp).follower.is_empty());
-    assert_eq!(world.stream(Lane::InSync).follower.len(), 3);
+    assert!(world.models.borrow().values().all(PartitionModel::is_settled));
+    assert!(world.stream(ReplicationLane::CatchingUp).follower.is_empty());
+    assert_eq!(world.stream(ReplicationLane::InSync).follower.len(), 3);
 }
 
 /// The replica leaves the ISR, and its old lane learns that late: the other lane has already repaired the log and
 /// replicated records that are now committed. The leader's earlier divergence response must not truncate them.
 #[test]
-fn a_log_is_not_cut_by_an_answer_from_before_it_was_mended() {
-    let mut world = World::new(1, Lane::InSync);
+fn a_log_is_not_cut_by_an_answer_from_before_it_was_repaired() {
+    let mut world = World::new(1, ReplicationLane::InSync);
     world.step(&Step::Produce(0, 10));
     while world.with(0, |model| model.follower.len()) < 10 {
-        world.on(Lane::InSync, &ACTS);
+        world.on(ReplicationLane::InSync, &ACTS);
     }
     world.step(&Step::Elect {
         partition: 0,
         lost: 5,
     });
-    world.on(Lane::InSync, &[Act::Command, Act::Speak, Act::ToLeader]);
-    let answer = world.stream(Lane::InSync).to_follower.back();
-    assert!(answer.is_some_and(|update| matches!(update.content, UpdateBody::Diverged { .. })));
+    world.on(
+        ReplicationLane::InSync,
+        &[Act::Command, Act::Speak, Act::ToLeader],
+    );
+    let response = world.stream(ReplicationLane::InSync).to_follower.back();
+    assert!(response.is_some_and(|update| matches!(update.content, PartitionUpdateBody::Diverged { .. })));
 
-    let lane = Lane::CatchingUp;
+    let lane = ReplicationLane::CatchingUp;
     world.step(&Step::Reassign(0, lane));
     world.on(lane, &[Act::Command]);
     while world.with(0, |model| model.follower != model.leader) {
-        assert!(world.now < Now(60_000), "nothing keeps the log from being mended");
+        assert!(
+            world.now < MonotonicTime(60_000),
+            "nothing keeps the log from being mended"
+        );
         // The lane must acknowledge an append before it handles its completion, or it would release the replica too
         // early.
         let done: &[Act] = match world.stream(lane).done.front() {
@@ -365,10 +374,10 @@ fn a_log_is_not_cut_by_an_answer_from_before_it_was_mended() {
     world.on(lane, &[Act::Speak, Act::ToLeader]);
     world.with(0, |model| assert_eq!(model.high_watermark, 6));
 
-    while !world.stream(Lane::InSync).to_follower.is_empty() {
-        world.on(Lane::InSync, &[Act::ToFollower]);
+    while !world.stream(ReplicationLane::InSync).to_follower.is_empty() {
+        world.on(ReplicationLane::InSync, &[Act::ToFollower]);
     }
-    world.on(Lane::InSync, &[Act::LogOperation, Act::Done]);
+    world.on(ReplicationLane::InSync, &[Act::LogOperation, Act::Done]);
     world.assert_invariants();
     world.settle();
     world.with(0, |model| assert!(model.is_settled()));
@@ -378,7 +387,11 @@ fn a_log_is_not_cut_by_an_answer_from_before_it_was_mended() {
 struct RecordingView<'a>(&'a Models, RefCell<Vec<TopicPartition>>);
 
 impl LeaderView for RecordingView<'_> {
-    fn fetch(&self, partition: TopicPartition, fetch: &FollowerFetch) -> Result<FetchVerdict, ErrorCode> {
+    fn fetch(
+        &self,
+        partition: TopicPartition,
+        fetch: &FollowerFetch,
+    ) -> Result<FollowerFetchDecision, ErrorCode> {
         self.1.borrow_mut().push(partition);
         self.0.fetch(partition, fetch)
     }
@@ -398,9 +411,9 @@ impl LeaderView for RecordingView<'_> {
 
 #[test]
 fn heartbeats_count_for_every_conversation_in_turn() {
-    let mut world = World::new(5, Lane::InSync);
+    let mut world = World::new(5, ReplicationLane::InSync);
     world.settle();
-    let mut leader = std::mem::take(&mut world.stream(Lane::InSync).leader);
+    let mut leader = std::mem::take(&mut world.stream(ReplicationLane::InSync).leader);
     let view = RecordingView(&world.models, RefCell::default());
     for heartbeats in [3, 2] {
         for _ in 0..heartbeats {

@@ -7,19 +7,19 @@ use protocol::{LeaderEpoch, Offset, StreamGeneration, TopicPartition};
 use storage::RemovalBounds;
 
 use crate::exchange::{FollowerSnapshot, LogPosition};
-use crate::streams::wire::Fetch;
+use crate::streams::wire::SessionFetch;
 
 /// One of the two streams from a follower to a leader. Replicas that are catching up have their own stream and credit,
 /// so that their backlog does not delay an acknowledgement that a producer waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Lane {
+pub enum ReplicationLane {
     /// Replicas in the ISR, or at the high watermark.
     InSync,
     /// Replicas that lag the high watermark.
     CatchingUp,
 }
 
-impl Lane {
+impl ReplicationLane {
     /// Returns the other lane.
     pub const fn other(self) -> Self {
         match self {
@@ -54,15 +54,15 @@ pub trait FollowerView {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogOperation {
     /// Append batches. Pass the result to [`FollowerStream::on_appended`](super::FollowerStream::on_appended).
-    Append(AppendWork),
+    Append(FollowerAppendJob),
     /// Make the log consistent with the leader's. Pass the result to
     /// [`FollowerStream::on_repaired`](super::FollowerStream::on_repaired).
-    Repair(RepairWork),
+    Repair(LogRepairJob),
 }
 
 /// A request to repair a follower's log that cannot simply be appended to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RepairWork {
+pub struct LogRepairJob {
     /// The partition.
     pub partition: TopicPartition,
     /// The epoch that must still be followed.
@@ -71,7 +71,7 @@ pub struct RepairWork {
     /// lane may have repaired it since and appended records that are now committed.
     pub validated: LogPosition,
     /// The repair to perform.
-    pub mend: LogRepair,
+    pub repair: LogRepair,
 }
 
 /// The way in which a follower's log is made consistent with the leader's.
@@ -95,7 +95,7 @@ pub enum LogRepair {
 
 /// A request to append batches to a follower's log. Without batches, it only applies the leader's offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AppendWork {
+pub struct FollowerAppendJob {
     /// The partition.
     pub partition: TopicPartition,
     /// The generation of the session that the batches belong to.
@@ -118,7 +118,7 @@ pub struct AppendWork {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StreamMessage {
     /// Fetches and acknowledgements.
-    pub fetches: Vec<Fetch>,
+    pub fetches: Vec<SessionFetch>,
     /// Additional credit for the leader, in bytes.
     pub credit: u64,
     /// Partitions not followed over this stream any more.

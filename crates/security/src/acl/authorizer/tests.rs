@@ -30,11 +30,11 @@ fn set(acls: &[&str]) -> AclSet {
 }
 
 fn may(acls: &AclSet, user: &str, operation: Operation, topic: &str) -> bool {
-    let client = Client {
+    let client = AclSubject {
         principal: &Principal::user(user),
         address: [127, 0, 0, 1].into(),
     };
-    let resource = Resource {
+    let resource = AclResource {
         resource_type: ResourceType::Topic,
         name: topic,
     };
@@ -71,25 +71,31 @@ fn a_star_is_special_as_a_literal_alone() {
 #[test]
 fn super_users_may_and_without_acls_the_setting_decides() {
     let (admin, acls) = (Principal::user("admin"), set(&["deny * all literal secret"]));
-    let resource = |name| Resource {
+    let resource = |name| AclResource {
         resource_type: ResourceType::Topic,
         name,
     };
     let authorizer = Authorizer {
         super_users: [admin.clone()].into(),
-        without_acl: WithoutAcl::Allow,
+        without_acl: NoAclPolicy::Allow,
     };
     let decide = |principal, name| {
-        let client = Client {
+        let client = AclSubject {
             principal,
             address: [127, 0, 0, 1].into(),
         };
         authorizer.decide(&acls, client, Operation::Read, resource(name))
     };
-    assert_eq!(decide(&admin, "secret"), Decision::SuperUser);
+    assert_eq!(decide(&admin, "secret"), AuthorizationDecision::SuperUser);
     let bob = Principal::user("bob");
-    assert!(matches!(decide(&bob, "secret"), Decision::Denied { .. }));
-    assert_eq!(decide(&bob, "open"), Decision::NoAcl(WithoutAcl::Allow));
+    assert!(matches!(
+        decide(&bob, "secret"),
+        AuthorizationDecision::Denied { .. }
+    ));
+    assert_eq!(
+        decide(&bob, "open"),
+        AuthorizationDecision::NoAcl(NoAclPolicy::Allow)
+    );
 }
 
 fn any_acl() -> impl Strategy<Value = AclBinding> {
@@ -169,7 +175,7 @@ proptest! {
             }
         }
         // Whatever is allowed somewhere is allowed on some topic.
-        let client = Client { principal: &Principal::user("alice"), address: [127, 0, 0, 1].into() };
+        let client = AclSubject { principal: &Principal::user("alice"), address: [127, 0, 0, 1].into() };
         let some = Authorizer::default().allows_some(&set, client, Operation::Write, ResourceType::Topic);
         for topic in ["a", "ab", "abc", "b", "ä", "a*", "z"] {
             prop_assert!(some || !may(&set, "alice", Operation::Write, topic), "{topic}");

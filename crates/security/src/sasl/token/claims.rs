@@ -9,7 +9,7 @@ use crate::sasl::OAuthBearerSettings;
 
 type Claims = Map<String, Value>;
 
-pub(super) fn judge(
+pub(super) fn validate(
     claims: &Claims,
     settings: &OAuthBearerSettings,
     now: Duration,

@@ -97,5 +97,5 @@ pub fn verify(
     let claims = decode(claims).map_err(|_| TokenError::Malformed("its claims are in Base64"))?;
     let claims =
         serde_json::from_slice(&claims).map_err(|_| TokenError::Malformed("its claims are an object"))?;
-    claims::judge(&claims, settings, now)
+    claims::validate(&claims, settings, now)
 }

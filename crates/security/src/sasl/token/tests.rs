@@ -66,7 +66,7 @@ fn claims(changes: &Value) -> Value {
     claims
 }
 
-fn judge(changes: &Value) -> Result<Token, TokenError> {
+fn validate(changes: &Value) -> Result<Token, TokenError> {
     let provider = Provider::new();
     let token = provider.sign(&json!({"alg": "ES256", "kid": "1"}), &claims(changes));
     verify(&token, &provider.keys("1"), &settings(), NOW)
@@ -80,14 +80,14 @@ fn a_token_tells_whose_it_is_and_for_how_long() {
             valid_for: Duration::from_secs(seconds),
         })
     };
-    assert_eq!(judge(&json!({})), alice(600));
+    assert_eq!(validate(&json!({})), alice(600));
     assert_eq!(
-        judge(&json!({"aud": "ottla", "nbf": NOW.as_secs() + 20})),
+        validate(&json!({"aud": "ottla", "nbf": NOW.as_secs() + 20})),
         alice(600)
     );
     // Clocks may differ by half a minute.
-    assert_eq!(judge(&json!({"exp": NOW.as_secs() - 10})), alice(20));
-    assert_eq!(judge(&json!({"exp": NOW.as_secs()})), alice(30));
+    assert_eq!(validate(&json!({"exp": NOW.as_secs() - 10})), alice(20));
+    assert_eq!(validate(&json!({"exp": NOW.as_secs()})), alice(30));
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn claims_are_there_and_of_their_type() {
     for name in ["sub", "iss", "aud", "iat", "exp"] {
         for value in [json!(null), json!({}), json!(true), json!([1])] {
             assert_eq!(
-                judge(&json!({name: value})),
+                validate(&json!({name: value})),
                 Err(TokenError::Claim(name.to_owned()))
             );
         }
@@ -108,26 +108,26 @@ fn claims_are_there_and_of_their_type() {
         ("nbf", json!("soon")),
     ] {
         assert_eq!(
-            judge(&json!({name: value})),
+            validate(&json!({name: value})),
             Err(TokenError::Claim(name.to_owned()))
         );
     }
 }
 
 #[test]
-fn times_issuer_and_audience_are_judged() {
+fn times_issuer_and_audience_are_validated() {
     let now = NOW.as_secs();
-    assert_eq!(judge(&json!({"exp": now - 30})), Err(TokenError::Expired(30)));
-    assert_eq!(judge(&json!({"nbf": now + 31})), Err(TokenError::Early(31)));
+    assert_eq!(validate(&json!({"exp": now - 30})), Err(TokenError::Expired(30)));
+    assert_eq!(validate(&json!({"nbf": now + 31})), Err(TokenError::Early(31)));
     assert_eq!(
-        judge(&json!({"iss": "https://x"})),
+        validate(&json!({"iss": "https://x"})),
         Err(TokenError::Issuer("https://x".to_owned()))
     );
     assert_eq!(
-        judge(&json!({"aud": "x"})),
+        validate(&json!({"aud": "x"})),
         Err(TokenError::Audience(vec!["x".to_owned()]))
     );
-    assert_eq!(judge(&json!({"aud": []})), Err(TokenError::Audience(vec![])));
+    assert_eq!(validate(&json!({"aud": []})), Err(TokenError::Audience(vec![])));
 }
 
 /// CVE-2026-33557, CVE-2026-110985 and their kind: a token that nobody trusted signed.
@@ -135,32 +135,35 @@ fn times_issuer_and_audience_are_judged() {
 fn only_the_providers_signature_counts() {
     let (provider, stranger) = (Provider::new(), Provider::new());
     let (keys, settings, claims) = (provider.keys("1"), settings(), claims(&json!({})));
-    let judge = |token: &str| verify(token, &keys, &settings, NOW).map(|token| token.subject);
+    let validate = |token: &str| verify(token, &keys, &settings, NOW).map(|token| token.subject);
     let header = json!({"alg": "ES256", "kid": "1"});
     let good = provider.sign(&header, &claims);
-    assert_eq!(judge(&good).as_deref(), Ok("alice"));
+    assert_eq!(validate(&good).as_deref(), Ok("alice"));
     assert_eq!(
-        judge(&provider.sign(&json!({"alg": "ES256"}), &claims)).as_deref(),
+        validate(&provider.sign(&json!({"alg": "ES256"}), &claims)).as_deref(),
         Ok("alice")
     );
 
     assert_eq!(
-        judge(&stranger.sign(&header, &claims)),
+        validate(&stranger.sign(&header, &claims)),
         Err(TokenError::Signature)
     );
     for algorithm in ["none", "None", "HS256", "", "es256", "ES512"] {
         let token = provider.sign(&json!({"alg": algorithm, "kid": "1"}), &claims);
-        assert_eq!(judge(&token), Err(TokenError::Algorithm(algorithm.to_owned())));
+        assert_eq!(validate(&token), Err(TokenError::Algorithm(algorithm.to_owned())));
     }
     let other = provider.sign(&json!({"alg": "ES256", "kid": "2"}), &claims);
-    assert_eq!(judge(&other), Err(TokenError::UnknownKey(Some("2".to_owned()))));
+    assert_eq!(
+        validate(&other),
+        Err(TokenError::UnknownKey(Some("2".to_owned())))
+    );
     let confused = provider.sign(&json!({"alg": "RS256", "kid": "1"}), &claims);
-    assert_eq!(judge(&confused), Err(TokenError::Signature));
+    assert_eq!(validate(&confused), Err(TokenError::Signature));
     let critical = provider.sign(&json!({"alg": "ES256", "kid": "1", "crit": ["b64"]}), &claims);
-    assert!(matches!(judge(&critical), Err(TokenError::Malformed(_))));
+    assert!(matches!(validate(&critical), Err(TokenError::Malformed(_))));
 
     let (signed, _) = good.rsplit_once('.').expect("three parts");
-    assert_eq!(judge(&format!("{signed}.")), Err(TokenError::Signature));
+    assert_eq!(validate(&format!("{signed}.")), Err(TokenError::Signature));
     for bad in [
         "",
         ".",
@@ -170,7 +173,10 @@ fn only_the_providers_signature_counts() {
         &format!("{good}.x"),
         &"x".repeat(LONGEST + 1),
     ] {
-        assert!(matches!(judge(bad), Err(TokenError::Malformed(_))), "{bad:.40}");
+        assert!(
+            matches!(validate(bad), Err(TokenError::Malformed(_))),
+            "{bad:.40}"
+        );
     }
 }
 

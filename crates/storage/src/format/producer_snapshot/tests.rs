@@ -64,7 +64,7 @@ fn the_last_five_batches_survive_oldest_first() {
 }
 
 #[test]
-fn a_newer_version_is_refused_by_name() {
+fn a_newer_version_is_rejected_by_name() {
     let mut bytes = state(1).snapshot_bytes();
     bytes[1] = 2;
     assert_eq!(decode(&bytes), Err(SnapshotError::Version(2)));

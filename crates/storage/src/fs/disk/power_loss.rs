@@ -1,14 +1,14 @@
 //! Simulates a power loss in one directory: synced data survives, and a random part of the rest does.
 //!
-//! A [`Journal`] inspects the directory between a thread's operations and tracks visible and durable state separately.
+//! A [`PowerLossRecorder`] inspects the directory between a thread's operations and tracks visible and durable state separately.
 //! A file's bytes are durable as of its last sync, and its name as of the directory's. So a name may refer to a file
 //! that is still empty, and a synced file may have no name.
 //!
 //! Bytes after a file's synced end survive completely, as a prefix or not at all, or are replaced by zeroes, as on a
 //! file system that persists the length before the data. Of the unsynced name changes, a prefix survives: either per
-//! file ([`Order::Files`]), or of the whole directory ([`Order::Directory`], as with metadata journaling).
+//! file ([`DirectoryWriteOrdering::Files`]), or of the whole directory ([`DirectoryWriteOrdering::Directory`], as with metadata journaling).
 //!
-//! A sync may fail ([`Journal::fail_sync`]). As on Linux, its data stays readable but later syncs treat it as clean, so
+//! A sync may fail ([`PowerLossRecorder::fail_sync`]). As on Linux, its data stays readable but later syncs treat it as clean, so
 //! it reaches the disk only if it is rewritten.
 
 use std::{
@@ -28,7 +28,7 @@ type FileId = usize;
 
 /// Which changes to a directory's names may survive without others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Order {
+pub(crate) enum DirectoryWriteOrdering {
     /// Those of different files are lost independently of each other.
     Files,
     /// None survives without all that came before it.
@@ -37,13 +37,13 @@ pub(crate) enum Order {
 
 /// A change to the directory's names that was not synced.
 #[derive(Clone, Debug)]
-enum Change {
+enum UnsyncedDirectoryChange {
     Named { file: FileId, name: String },
     Renamed { file: FileId, from: String, to: String },
     Removed { file: FileId, name: String },
 }
 
-impl Change {
+impl UnsyncedDirectoryChange {
     fn file(&self) -> FileId {
         match *self {
             Self::Named { file, .. } | Self::Renamed { file, .. } | Self::Removed { file, .. } => file,
@@ -53,7 +53,7 @@ impl Change {
 
 /// A file's bytes. Shared: a file changes seldom, and is looked at often.
 #[derive(Clone, Debug)]
-struct Bytes {
+struct FileContents {
     now: Rc<[u8]>,
     synced: Rc<[u8]>,
     /// The ranges of `now` that a failed sync did not persist and that have not been rewritten.
@@ -62,26 +62,26 @@ struct Bytes {
 
 /// A directory's visible and durable state.
 #[derive(Clone, Debug, Default)]
-struct Directory {
+struct SimulatedDirectory {
     names: BTreeMap<String, FileId>,
     synced_names: BTreeMap<String, FileId>,
-    changes: Vec<Change>,
-    files: BTreeMap<FileId, Bytes>,
+    changes: Vec<UnsyncedDirectoryChange>,
+    files: BTreeMap<FileId, FileContents>,
 }
 
 /// A moment between two operations, at which the power may fail.
 #[derive(Debug)]
-pub(crate) struct Moment {
-    directory: Directory,
+pub(crate) struct CrashPoint {
+    directory: SimulatedDirectory,
     /// The operation that did not come to be done.
     pub(crate) before: String,
 }
 
 /// A seeded random number generator.
 #[derive(Debug)]
-struct Chance(u64);
+struct SeededRng(u64);
 
-impl Chance {
+impl SeededRng {
     /// A number below `limit` (splitmix64).
     fn below(&mut self, limit: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -91,15 +91,15 @@ impl Chance {
         ((z ^ (z >> 31)) % limit as u64) as usize
     }
 
-    fn up_to(&mut self, most: usize) -> usize {
-        self.below(most + 1)
+    fn up_to(&mut self, limit: usize) -> usize {
+        self.below(limit + 1)
     }
 }
 
-impl Moment {
+impl CrashPoint {
     /// Makes `to` the directory that a power loss at this moment leaves.
-    pub(crate) fn leave(&self, order: Order, seed: u64, to: &Path) {
-        let mut chance = Chance(seed);
+    pub(crate) fn leave(&self, order: DirectoryWriteOrdering, seed: u64, to: &Path) {
+        let mut chance = SeededRng(seed);
         fs::create_dir_all(to).expect("create");
         for (name, file) in self.directory.names_left(order, &mut chance) {
             let left = self.directory.files[&file].left(&mut chance);
@@ -116,39 +116,39 @@ impl Moment {
     }
 }
 
-impl Directory {
-    fn names_left(&self, order: Order, chance: &mut Chance) -> BTreeMap<String, FileId> {
+impl SimulatedDirectory {
+    fn names_left(&self, order: DirectoryWriteOrdering, chance: &mut SeededRng) -> BTreeMap<String, FileId> {
         let mut left: BTreeMap<FileId, usize> = BTreeMap::new();
         let mut in_order = chance.up_to(self.changes.len());
-        if order == Order::Files {
+        if order == DirectoryWriteOrdering::Files {
             for change in &self.changes {
                 *left.entry(change.file()).or_default() += 1;
             }
-            for most in left.values_mut() {
-                *most = chance.up_to(*most);
+            for limit in left.values_mut() {
+                *limit = chance.up_to(*limit);
             }
         }
         let mut names = self.synced_names.clone();
         for change in &self.changes {
             let left = match order {
-                Order::Files => left.get_mut(&change.file()).expect("counted"),
-                Order::Directory => &mut in_order,
+                DirectoryWriteOrdering::Files => left.get_mut(&change.file()).expect("counted"),
+                DirectoryWriteOrdering::Directory => &mut in_order,
             };
             if *left == 0 {
                 continue;
             }
             *left -= 1;
             match change {
-                Change::Named { file, name } => {
+                UnsyncedDirectoryChange::Named { file, name } => {
                     names.insert(name.clone(), *file);
                 }
-                Change::Renamed { file, from, to } => {
+                UnsyncedDirectoryChange::Renamed { file, from, to } => {
                     if names.get(from) == Some(file) {
                         names.remove(from);
                     }
                     names.insert(to.clone(), *file);
                 }
-                Change::Removed { file, name } => {
+                UnsyncedDirectoryChange::Removed { file, name } => {
                     if names.get(name) == Some(file) {
                         names.remove(name);
                     }
@@ -168,7 +168,7 @@ impl Directory {
     }
 }
 
-impl Bytes {
+impl FileContents {
     /// Takes in what is in the file by now.
     fn change(&mut self, now: Rc<[u8]>) {
         for range in &mut self.forgotten {
@@ -212,7 +212,7 @@ impl Bytes {
         self.forgotten = rest.filter(|range| range.start < range.end).collect();
     }
 
-    fn left(&self, chance: &mut Chance) -> Vec<u8> {
+    fn left(&self, chance: &mut SeededRng) -> Vec<u8> {
         let (now, synced) = (&self.now[..], &self.synced[..]);
         let Some(behind) = now.strip_prefix(synced) else {
             // It was cut, or cut and written anew.
@@ -238,12 +238,12 @@ impl Bytes {
 
 /// Watches one directory while [`super::faults::with`] runs its hook. It must have no subdirectories.
 #[derive(Clone, Debug)]
-pub(crate) struct Journal(Rc<RefCell<Watch>>);
+pub(crate) struct PowerLossRecorder(Rc<RefCell<PowerLossRecorderState>>);
 
 #[derive(Debug)]
-struct Watch {
+struct PowerLossRecorderState {
     path: PathBuf,
-    directory: Directory,
+    directory: SimulatedDirectory,
     /// The files that have names, by inode. An inode that has none left may be another file's next time.
     inodes: BTreeMap<u64, FileId>,
     files_met: usize,
@@ -252,15 +252,15 @@ struct Watch {
     /// The next sync of a file of this ending fails.
     failing: Option<&'static str>,
     /// Kept while somebody asks for them.
-    moments: Option<Vec<Moment>>,
+    moments: Option<Vec<CrashPoint>>,
 }
 
-impl Journal {
+impl PowerLossRecorder {
     /// Of a directory, which may not be there yet. What is in it by now is synced.
     pub(crate) fn of(path: &Path) -> Self {
-        let mut watch = Watch {
+        let mut watch = PowerLossRecorderState {
             path: path.to_owned(),
-            directory: Directory::default(),
+            directory: SimulatedDirectory::default(),
             inodes: BTreeMap::new(),
             files_met: 0,
             begun: None,
@@ -269,7 +269,7 @@ impl Journal {
         };
         watch.look(None);
         watch.directory.sync_names();
-        watch.directory.files.values_mut().for_each(Bytes::sync);
+        watch.directory.files.values_mut().for_each(FileContents::sync);
         Self(Rc::new(RefCell::new(watch)))
     }
 
@@ -305,7 +305,7 @@ impl Journal {
     }
 
     /// Runs `body`; every moment of it, its end included, at which the power may fail.
-    pub(crate) fn moments(&self, body: impl FnOnce()) -> Vec<Moment> {
+    pub(crate) fn moments(&self, body: impl FnOnce()) -> Vec<CrashPoint> {
         {
             let mut watch = self.0.borrow_mut();
             watch.settle();
@@ -325,10 +325,10 @@ impl Journal {
     }
 }
 
-impl Watch {
+impl PowerLossRecorderState {
     fn keep(&mut self, before: String) {
         if let Some(moments) = &mut self.moments {
-            moments.push(Moment {
+            moments.push(CrashPoint {
                 directory: self.directory.clone(),
                 before,
             });
@@ -358,7 +358,7 @@ impl Watch {
             }
             ("sync that fails", Some(name)) => {
                 self.look(Some(name));
-                self.change(name, Bytes::forget);
+                self.change(name, FileContents::forget);
             }
             ("rewrite", Some(name)) => {
                 let range = faults::rewritten();
@@ -369,7 +369,7 @@ impl Watch {
         }
     }
 
-    fn change(&mut self, name: &str, change: impl FnOnce(&mut Bytes)) {
+    fn change(&mut self, name: &str, change: impl FnOnce(&mut FileContents)) {
         let file = self.directory.names.get(name);
         if let Some(bytes) = file.and_then(|file| self.directory.files.get_mut(file)) {
             change(bytes);
@@ -377,7 +377,7 @@ impl Watch {
     }
 
     fn sync(&mut self, name: &str) {
-        self.change(name, Bytes::sync);
+        self.change(name, FileContents::sync);
     }
 
     /// Takes in which names there are, and the bytes of files that are new, or named `changed`.
@@ -404,7 +404,7 @@ impl Watch {
             if file.is_none() || changed == Some(&name) {
                 let bytes: Rc<[u8]> = fs::read(self.path.join(&name)).expect("read").into();
                 let file = file.unwrap_or(self.files_met);
-                let known = self.directory.files.entry(file).or_insert_with(|| Bytes {
+                let known = self.directory.files.entry(file).or_insert_with(|| FileContents {
                     now: Rc::default(),
                     synced: Rc::default(),
                     forgotten: Vec::new(),
@@ -419,12 +419,12 @@ impl Watch {
             if before.get(&name) != Some(&file) {
                 let from = before.iter().find(|(_, named)| **named == file);
                 self.directory.changes.push(match from {
-                    Some((from, _)) => Change::Renamed {
+                    Some((from, _)) => UnsyncedDirectoryChange::Renamed {
                         file,
                         from: from.clone(),
                         to: name.clone(),
                     },
-                    None => Change::Named {
+                    None => UnsyncedDirectoryChange::Named {
                         file,
                         name: name.clone(),
                     },
@@ -434,7 +434,9 @@ impl Watch {
         }
         for (name, file) in before {
             if !names.contains_key(&name) && !names.values().any(|named| *named == file) {
-                self.directory.changes.push(Change::Removed { file, name });
+                self.directory
+                    .changes
+                    .push(UnsyncedDirectoryChange::Removed { file, name });
             }
         }
         self.directory.names = names;
@@ -449,10 +451,10 @@ mod tests {
 
     /// What `body` can leave of a directory in which there is a synced file `old` of one byte: its names, and
     /// the bytes of each.
-    fn left(order: Order, body: impl FnOnce(&Path)) -> Vec<BTreeMap<String, Vec<u8>>> {
+    fn left(order: DirectoryWriteOrdering, body: impl FnOnce(&Path)) -> Vec<BTreeMap<String, Vec<u8>>> {
         let dir = tempfile::tempdir().expect("temp dir");
         fs::write(dir.path().join("old"), b"o").expect("write");
-        let journal = Journal::of(dir.path());
+        let journal = PowerLossRecorder::of(dir.path());
         let mut moments = journal.moments(|| faults::with(journal.hook(), || body(dir.path())));
         let end = moments.pop().expect("the end at least");
         let outcomes = (0..400).map(|seed| {
@@ -490,7 +492,7 @@ mod tests {
             disk::write_at(&file, &path, &mut [io::IoSlice::new(b"ab")], 0).expect("write");
             (file, path)
         };
-        let nothing_synced = left(Order::Files, |dir| drop(write(dir)));
+        let nothing_synced = left(DirectoryWriteOrdering::Files, |dir| drop(write(dir)));
         assert_eq!(names(&nothing_synced), ["new old", "old"]);
         let mut bytes: Vec<_> = nothing_synced
             .iter()
@@ -499,22 +501,25 @@ mod tests {
         bytes.sort();
         assert_eq!(bytes, [&b""[..], b"\0\0", b"a", b"ab"]);
 
-        let file_synced = left(Order::Files, |dir| {
+        let file_synced = left(DirectoryWriteOrdering::Files, |dir| {
             let (file, path) = write(dir);
             disk::sync_data(&file, &path).expect("sync");
         });
         assert_eq!(names(&file_synced), ["new old", "old"]);
         assert_eq!(file_synced.len(), 2, "with all its bytes, where it has its name");
 
-        let all_synced = left(Order::Files, |dir| {
+        let all_synced = left(DirectoryWriteOrdering::Files, |dir| {
             let (file, path) = write(dir);
             disk::sync_data(&file, &path).expect("sync");
             disk::sync_dir(dir).expect("sync");
         });
         assert_eq!(all_synced.len(), 1);
         assert_eq!(
-            left(Order::Files, |dir| disk::replace_durably(&dir.join("old"), b"n")
-                .expect("write"))
+            left(DirectoryWriteOrdering::Files, |dir| disk::replace_durably(
+                &dir.join("old"),
+                b"n"
+            )
+            .expect("write"))
             .len(),
             1
         );
@@ -525,7 +530,7 @@ mod tests {
         let failed = |again: Option<Range<u64>>| {
             let dir = tempfile::tempdir().expect("temp dir");
             let path = dir.path().join("new");
-            let journal = Journal::of(dir.path());
+            let journal = PowerLossRecorder::of(dir.path());
             let mut moments = journal.moments(|| {
                 faults::with(journal.hook(), || {
                     let file = disk::create(&path).expect("create");
@@ -543,7 +548,7 @@ mod tests {
             assert_eq!(fs::read(&path).expect("read"), b"abcd");
             let after = tempfile::tempdir().expect("temp dir");
             let end = moments.pop().expect("the end at least");
-            end.leave(Order::Files, 0, after.path());
+            end.leave(DirectoryWriteOrdering::Files, 0, after.path());
             fs::read(after.path().join("new")).expect("read")
         };
         assert_eq!(failed(None), b"\0\0\0d");
@@ -559,18 +564,18 @@ mod tests {
             disk::remove(&dir.join("old")).expect("remove");
         };
         assert_eq!(
-            names(&left(Order::Directory, change)),
+            names(&left(DirectoryWriteOrdering::Directory, change)),
             ["a old", "b", "b old", "old"]
         );
         assert_eq!(
-            names(&left(Order::Files, change)),
+            names(&left(DirectoryWriteOrdering::Files, change)),
             ["", "a", "a old", "b", "b old", "old"]
         );
     }
 
     #[test]
     fn a_file_that_is_replaced_is_the_old_one_or_the_new_one_which_may_be_empty() {
-        let outcomes = left(Order::Files, |dir| {
+        let outcomes = left(DirectoryWriteOrdering::Files, |dir| {
             disk::replace(&dir.join("old"), b"new").expect("write");
         });
         assert_eq!(names(&outcomes), ["old"]);

@@ -13,64 +13,66 @@ use protocol::{
     batch::{BatchHeader, HEADER_LEN, emptied},
 };
 
-use super::{CompactError, Compacted, CompactionResources, output::Output, unread};
+use super::{CompactError, CompactionResources, CompactionStats, output::CleanedSegmentWriter, unread};
 use crate::{
     compaction::{
-        Dirtiness,
-        filter::{BatchContext, BatchDecision, Filter, FilterError, Filtered, marker_of, walk},
+        DirtyStats,
+        filter::{
+            BatchContext, BatchDecision, CompactionFilter, FilterError, FilteredBatch, marker_of, walk,
+        },
         offset_map::{OffsetMap, OffsetMapBuilder},
-        plan::{self, SegmentFacts},
+        plan::{self, SegmentInfo},
         removal::{PendingRemoval, RemovalBounds},
-        survivors::Survivors,
-        transactions::Transactions,
+        survivors::RetainedOffsetSet,
+        transactions::CleanedTransactionTracker,
     },
-    error::{Damage, StorageError},
-    format::{AbortedEntry, FileKind},
-    gradual_removal::LargeFile,
+    error::{CorruptionKind, StorageError},
+    format::{FileKind, TransactionIndexEntry},
+    gradual_removal::GraduallyRemovedFile,
     index::SegmentIndexes,
     log::Log,
-    scan::{ScannedBatch, Scanner},
+    scan::{BatchScanner, ScannedBatch},
     segment::Segment,
 };
 
 /// The longest that a throttled cleaner sleeps before it checks whether it must stop.
-const NAP: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a cleaner runs before it yields. Niceness limits its CPU share, but Linux lets it finish a time slice of
 /// milliseconds, which could delay a replicated record at every hand-off. A shorter slice would starve the cleaner.
 const SLICE: Duration = Duration::from_micros(400);
 /// By producer: the epoch, and the last offset of its data.
-type LastOf = HashMap<ProducerId, (ProducerEpoch, Option<Offset>)>;
+type LastOffsetByProducer = HashMap<ProducerId, (ProducerEpoch, Option<Offset>)>;
 
 /// The last batch of each producer, which must not be forgotten.
-struct LastBatches {
+struct LastProducerBatches {
     /// As of the log's end.
-    at_end: LastOf,
+    at_end: LastOffsetByProducer,
     /// The last batches as of the cleaning's upper limit, if they may differ. Later batches may be uncommitted, and a
     /// truncation would make these the last again.
-    below: LastOf,
+    below: LastOffsetByProducer,
 }
 
 /// A segment that is not written any more.
-struct Sealed {
+struct SealedSegment {
     segment: Arc<Segment>,
     /// Where the next one begins.
     end: Offset,
 }
 
 /// One cleaning under way.
-struct Cleaning<'a> {
+struct CompactionRun<'a> {
     log: &'a Log,
     resources: &'a CompactionResources<'a>,
     generation: u64,
-    last_batches: LastBatches,
+    last_batches: LastProducerBatches,
     removal: RemovalBounds,
-    done: Compacted,
+    done: CompactionStats,
     slice_began: Cell<Instant>,
 }
 
 /// The state carried from batch to batch while segments are rewritten.
 struct RewriteState {
-    transactions: Transactions,
+    transactions: CleanedTransactionTracker,
     /// Of the last batch.
     epoch: Option<LeaderEpoch>,
     pending: Option<PendingRemoval>,
@@ -80,10 +82,10 @@ struct RewriteState {
 /// for a later cleaning to remove.
 pub(super) fn run(
     log: &Log,
-    dirtiness: &Dirtiness,
+    dirtiness: &DirtyStats,
     now_ms: i64,
     resources: &CompactionResources<'_>,
-) -> Result<(Compacted, Option<PendingRemoval>), CompactError> {
+) -> Result<(CompactionStats, Option<PendingRemoval>), CompactError> {
     let all = log.segments.load_full();
     if log.generation() != dirtiness.generation {
         return Err(CompactError::Interrupted);
@@ -95,7 +97,7 @@ pub(super) fn run(
     }
     let mut segments: Vec<_> = all
         .windows(2)
-        .map(|pair| Sealed {
+        .map(|pair| SealedSegment {
             segment: Arc::clone(&pair[0]),
             end: pair[1].base(),
         })
@@ -103,13 +105,13 @@ pub(super) fn run(
         .collect();
     // From here on only the cleaning itself holds back what it replaces.
     drop(all);
-    let mut cleaning = Cleaning {
+    let mut cleaning = CompactionRun {
         log,
         resources,
         generation: dirtiness.generation,
-        last_batches: LastBatches::of(log, dirtiness.first_uncleanable)?,
+        last_batches: LastProducerBatches::of(log, dirtiness.first_uncleanable)?,
         removal: dirtiness.removal,
-        done: Compacted::default(),
+        done: CompactionStats::default(),
         slice_began: Cell::new(Instant::now()),
     };
     let (map, survivors) = cleaning.build_map(&segments, &aborted, dirtiness)?;
@@ -119,12 +121,12 @@ pub(super) fn run(
     Ok((cleaning.done, pending))
 }
 
-impl LastBatches {
+impl LastProducerBatches {
     /// Of a log that is cleaned up to `limit` at most.
     fn of(log: &Log, limit: Offset) -> Result<Self, StorageError> {
         let at_end = log.producers.lock().last_batches();
         let behind = |&(_, last): &(ProducerEpoch, Option<Offset>)| last.is_none_or(|last| last >= limit);
-        let mut below = LastOf::new();
+        let mut below = LastOffsetByProducer::new();
         if at_end.values().any(behind) {
             below = log.producers_as_of(limit)?.last_batches();
             // A producer that has expired at the log end stays expired.
@@ -135,7 +137,7 @@ impl LastBatches {
 
     /// Whether a producer's state is known from this batch.
     fn include(&self, header: &BatchHeader) -> bool {
-        let is_last = |last: &LastOf| {
+        let is_last = |last: &LastOffsetByProducer| {
             let of_producer = header.producer_id.and_then(|id| last.get(&id));
             of_producer.is_some_and(|&(epoch, last_data)| match last_data {
                 Some(last) => header.last_offset() == last,
@@ -146,7 +148,7 @@ impl LastBatches {
     }
 }
 
-impl Cleaning<'_> {
+impl CompactionRun<'_> {
     fn yield_if_due(&self) {
         if self.slice_began.get().elapsed() >= SLICE {
             std::thread::yield_now();
@@ -170,9 +172,9 @@ impl Cleaning<'_> {
             if pause.is_zero() {
                 return Ok(());
             }
-            let nap = pause.min(NAP);
-            std::thread::sleep(nap);
-            pause -= nap;
+            let poll_interval = pause.min(POLL_INTERVAL);
+            std::thread::sleep(poll_interval);
+            pause -= poll_interval;
         }
     }
 
@@ -180,13 +182,14 @@ impl Cleaning<'_> {
     /// `is_unwanted`, only the header is passed.
     fn batches(
         &self,
-        Sealed { segment, end }: &Sealed,
+        SealedSegment { segment, end }: &SealedSegment,
         position: u64,
         is_unwanted: impl Fn(&BatchHeader) -> bool,
         mut each: impl FnMut(&BatchHeader, &[u8]) -> Result<ControlFlow<()>, CompactError>,
     ) -> Result<(), CompactError> {
         let file = segment.file()?;
-        let mut scanner = Scanner::new(&file, position, segment.size()).reading(self.resources.io_buffer);
+        let mut scanner =
+            BatchScanner::new(&file, position, segment.size()).reading(self.resources.io_buffer);
         let mut next = segment.base();
         loop {
             let ScannedBatch {
@@ -200,7 +203,7 @@ impl Cleaning<'_> {
             };
             // The checksum does not cover the base offset, so validate it against the previous batch.
             if header.base_offset < next {
-                let damage = Damage::OffsetWentBack {
+                let damage = CorruptionKind::OffsetWentBack {
                     expected: next,
                     found: header.base_offset,
                 };
@@ -208,7 +211,7 @@ impl Cleaning<'_> {
             }
             next = header.next_offset();
             if next > *end {
-                let damage = Damage::BeyondEnd {
+                let damage = CorruptionKind::BeyondEnd {
                     log_end: *end,
                     offset: header.last_offset(),
                 };
@@ -224,10 +227,10 @@ impl Cleaning<'_> {
     /// The newest offset of each key from the first dirty offset on, as far as the map holds them.
     fn build_map(
         &mut self,
-        segments: &[Sealed],
-        aborted: &[AbortedEntry],
-        dirtiness: &Dirtiness,
-    ) -> Result<(OffsetMap, Survivors), CompactError> {
+        segments: &[SealedSegment],
+        aborted: &[TransactionIndexEntry],
+        dirtiness: &DirtyStats,
+    ) -> Result<(OffsetMap, RetainedOffsetSet), CompactError> {
         let (from, to) = (dirtiness.first_dirty, dirtiness.clean_to);
         let expected = to.distance_from(from).unwrap_or(0);
         let resources = self.resources;
@@ -238,7 +241,7 @@ impl Cleaning<'_> {
             .copied()
             .filter(|entry| entry.last_offset >= from)
             .collect();
-        let mut transactions = Transactions::new(&unsettled);
+        let mut transactions = CleanedTransactionTracker::new(&unsettled);
         let begin = segments
             .partition_point(|sealed| sealed.segment.base() <= from)
             .saturating_sub(1);
@@ -303,7 +306,7 @@ impl Cleaning<'_> {
         let map = map.finish();
         self.done.bytes_read += read;
         self.done.keys = map.len() as u64;
-        let survivors = Survivors::new(keyed_from..map.end(), map.offsets());
+        let survivors = RetainedOffsetSet::new(keyed_from..map.end(), map.offsets());
         Ok((map, survivors))
     }
 
@@ -311,26 +314,26 @@ impl Cleaning<'_> {
     /// it deletes.
     fn clean(
         &mut self,
-        mut segments: Vec<Sealed>,
-        aborted: &[AbortedEntry],
+        mut segments: Vec<SealedSegment>,
+        aborted: &[TransactionIndexEntry],
         map: &OffsetMap,
-        survivors: &Survivors,
+        survivors: &RetainedOffsetSet,
         now_ms: i64,
     ) -> Result<Option<PendingRemoval>, CompactError> {
         let config = self.log.config();
         let mut passed = RewriteState {
-            transactions: Transactions::new(aborted),
+            transactions: CleanedTransactionTracker::new(aborted),
             epoch: None,
             pending: None,
         };
         let mut facts = Vec::with_capacity(segments.len());
-        for Sealed { segment, .. } in &segments {
-            facts.push(SegmentFacts {
+        for SealedSegment { segment, .. } in &segments {
+            facts.push(SegmentInfo {
                 index_size: segment.with_indexes(SegmentIndexes::file_size)?,
                 ..unread(segment)
             });
         }
-        let filter = Filter {
+        let filter = CompactionFilter {
             map,
             survivors,
             now_ms,
@@ -348,7 +351,7 @@ impl Cleaning<'_> {
             self.done.segments_left += 1;
             let base = old[0].segment.base();
             let swapped = self
-                .write_anew(&old, &filter, &mut passed)
+                .write_again(&old, &filter, &mut passed)
                 .and_then(|size| size.map(|size| self.replace(old, size)).transpose());
             if !matches!(swapped, Ok(Some(()))) && !self.log.has_failed() {
                 self.log.remove_cleaned(base);
@@ -359,9 +362,9 @@ impl Cleaning<'_> {
     }
 
     /// Replaces `old` with the new segment of `size` bytes, and frees the old segments that have no readers.
-    fn replace(&self, old: Vec<Sealed>, size: u64) -> Result<(), CompactError> {
+    fn replace(&self, old: Vec<SealedSegment>, size: u64) -> Result<(), CompactError> {
         let old: Vec<_> = old.into_iter().map(|sealed| sealed.segment).collect();
-        let open = |segment: &Arc<Segment>| LargeFile::open(&segment.path(FileKind::Log));
+        let open = |segment: &Arc<Segment>| GraduallyRemovedFile::open(&segment.path(FileKind::Log));
         let files: Vec<_> = old.iter().map(open).collect();
         if !self.log.swap_in(&old, size, self.generation)? {
             return Err(CompactError::Interrupted);
@@ -376,13 +379,14 @@ impl Cleaning<'_> {
 
     /// Writes what is left of a group to `.cleaned` files, and syncs them; the size of the new segment,
     /// or `None` where it would be the old one.
-    fn write_anew(
+    fn write_again(
         &mut self,
-        old: &[Sealed],
-        filter: &Filter<'_>,
+        old: &[SealedSegment],
+        filter: &CompactionFilter<'_>,
         passed: &mut RewriteState,
     ) -> Result<Option<u64>, CompactError> {
-        let mut output = Output::create(self.log, old[0].segment.base(), self.resources.io_buffer)?;
+        let mut output =
+            CleanedSegmentWriter::create(self.log, old[0].segment.base(), self.resources.io_buffer)?;
         let mut changed = old.len() > 1;
         // The batch read last, emptied, where it was dropped.
         let mut dropped_last: Option<[u8; HEADER_LEN]> = None;
@@ -392,21 +396,21 @@ impl Cleaning<'_> {
             let is_superseded = |header: &BatchHeader| filter.is_superseded(header);
             self.batches(sealed, 0, is_superseded, |header, batch| {
                 let failed = |source| unreadable(segment, header, source);
-                let standing = self.standing(header, batch, filter, passed).map_err(failed)?;
+                let status = self.status(header, batch, filter, passed).map_err(failed)?;
                 let begin = output.buffer.len();
                 let filtered = filter
-                    .apply(batch, header, standing, &mut output.buffer)
+                    .apply(batch, header, status, &mut output.buffer)
                     .map_err(failed)?;
                 done.bytes_read += header.size as u64;
                 done.records_read += filtered.records_read;
                 done.records_kept += filtered.records_kept;
                 done.records_without_key += filtered.without_key;
-                changed |= filtered.fate != BatchDecision::Untouched;
+                changed |= filtered.disposition != BatchDecision::Untouched;
                 if let Some(due_ms) = self.next_cleaning_ms(header, &filtered, filter) {
                     let end = header.next_offset();
                     passed.pending = Some(PendingRemoval { due_ms, end }.merge(passed.pending));
                 }
-                if filtered.fate == BatchDecision::Dropped {
+                if filtered.disposition == BatchDecision::Dropped {
                     dropped_last = Some(emptied(batch));
                     return Ok(ControlFlow::Continue(()));
                 }
@@ -447,8 +451,8 @@ impl Cleaning<'_> {
     fn next_cleaning_ms(
         &self,
         header: &BatchHeader,
-        filtered: &Filtered,
-        filter: &Filter<'_>,
+        filtered: &FilteredBatch,
+        filter: &CompactionFilter<'_>,
     ) -> Option<i64> {
         if header.next_offset() > filter.map.end() {
             // It stays dirty, and waits for an ordinary cleaning.
@@ -458,19 +462,20 @@ impl Cleaning<'_> {
             return filtered.horizon_ms.filter(|_| !self.last_batches.include(header));
         }
         // Its marker may be alone now, which only the next cleaning sees.
-        let frees_marker =
-            header.is_transactional() && header.record_count > 0 && filtered.fate == BatchDecision::Dropped;
+        let frees_marker = header.is_transactional()
+            && header.record_count > 0
+            && filtered.disposition == BatchDecision::Dropped;
         filtered
             .horizon_ms
             .or_else(|| frees_marker.then_some(filter.horizon_ms))
     }
 
     /// Computes the facts that apply to a whole batch.
-    fn standing(
+    fn status(
         &self,
         header: &BatchHeader,
         batch: &[u8],
-        filter: &Filter<'_>,
+        filter: &CompactionFilter<'_>,
         passed: &mut RewriteState,
     ) -> Result<BatchContext, FilterError> {
         // Keep the first batch of each leader epoch. An empty follower and a recovery scan learn the epoch's start from

@@ -7,14 +7,14 @@ use protocol::{Offset, batch::BatchHeader};
 use super::swap::{INDEXES, suffixed};
 use crate::compaction::FilterError;
 use crate::error::StorageError;
-use crate::format::{AbortedEntry, CLEANED_SUFFIX, FileKind, MAX_RELATIVE};
+use crate::format::{CLEANED_SUFFIX, FileKind, MAX_RELATIVE, TransactionIndexEntry};
 use crate::fs::disk;
 use crate::fs::paced_file::SYNC_STEP;
 use crate::index::SegmentIndexes;
 use crate::log::Log;
 
 /// The new segment while it is written.
-pub(super) struct Output<'a> {
+pub(super) struct CleanedSegmentWriter<'a> {
     log: &'a Log,
     base: Offset,
     path: PathBuf,
@@ -29,7 +29,7 @@ pub(super) struct Output<'a> {
     indexes: SegmentIndexes,
 }
 
-impl<'a> Output<'a> {
+impl<'a> CleanedSegmentWriter<'a> {
     pub(super) fn create(log: &'a Log, base: Offset, buffer_max: u64) -> Result<Self, StorageError> {
         let dir = log.files.dir();
         for kind in INDEXES {
@@ -92,7 +92,7 @@ impl<'a> Output<'a> {
     pub(super) fn finish(
         mut self,
         modified_ms: i64,
-        aborted: Option<&[AbortedEntry]>,
+        aborted: Option<&[TransactionIndexEntry]>,
     ) -> Result<u64, StorageError> {
         self.write()?;
         disk::sync_data(&self.file, &self.path)?;

@@ -14,12 +14,12 @@ use crate::fs::disk;
 use crate::fs::durable_file::read_if_present;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Stored {
+struct StoredRemovalCheckpoint {
     removed_below: Offset,
     pending: Option<PendingRemoval>,
 }
 
-impl Stored {
+impl StoredRemovalCheckpoint {
     fn parse(text: &str) -> Option<Self> {
         let numbers: Option<Vec<i64>> = text.split_whitespace().map(|word| word.parse().ok()).collect();
         let (removed_below, pending) = match numbers?[..] {
@@ -47,7 +47,7 @@ impl Stored {
 /// The file and its copy in memory. Writers hold the log's structure lock; readers never wait for the disk.
 #[derive(Debug)]
 pub(in crate::log) struct RemovalCheckpoint {
-    stored: Mutex<Stored>,
+    stored: Mutex<StoredRemovalCheckpoint>,
     /// The time of the last call of [`Self::set_time`], ms since 1970.
     now_ms: Mutex<i64>,
 }
@@ -57,12 +57,14 @@ impl RemovalCheckpoint {
     pub(in crate::log) fn open(dir: &Path, log_end: Offset) -> Result<Self, StorageError> {
         let path = dir.join(REMOVAL_CHECKPOINT_FILE);
         let bytes = read_if_present(&path).map_err(StorageError::io("read", &path))?;
-        let stored = bytes.map_or_else(Stored::default, |bytes| {
+        let stored = bytes.map_or_else(StoredRemovalCheckpoint::default, |bytes| {
             // If the file is damaged, any marker may be missing.
-            Stored::parse(&String::from_utf8_lossy(&bytes)).unwrap_or(Stored {
-                removed_below: log_end,
-                pending: None,
-            })
+            StoredRemovalCheckpoint::parse(&String::from_utf8_lossy(&bytes)).unwrap_or(
+                StoredRemovalCheckpoint {
+                    removed_below: log_end,
+                    pending: None,
+                },
+            )
         });
         Ok(Self {
             stored: Mutex::new(stored),
@@ -99,7 +101,11 @@ impl RemovalCheckpoint {
         self.update(dir, |stored| stored.pending = pending)
     }
 
-    fn update(&self, dir: &Path, change: impl FnOnce(&mut Stored)) -> Result<(), StorageError> {
+    fn update(
+        &self,
+        dir: &Path,
+        change: impl FnOnce(&mut StoredRemovalCheckpoint),
+    ) -> Result<(), StorageError> {
         let before = *self.stored.lock();
         let mut after = before;
         change(&mut after);

@@ -28,7 +28,7 @@ use crate::error::StorageError;
 use crate::format::{CLEANED_SUFFIX, FileKind, SWAP_SUFFIX};
 use crate::fs::disk;
 use crate::log::{Log, SegmentList};
-use crate::scan::{ScanError, Scanner};
+use crate::scan::{BatchScanner, ScanError};
 use crate::segment::Segment;
 
 /// A segment's files beside its batches.
@@ -75,7 +75,7 @@ impl Log {
         // batches that no longer exist.
         if !self.own_checkpoint.covers(end) {
             let bounds = self.bounds();
-            self.own_checkpoint.tell(&dir, bounds, bounds)?;
+            self.own_checkpoint.notify(&dir, bounds, bounds)?;
         }
         let renamed =
             |kind, from, to| disk::rename(&suffixed(&dir, kind, base, from), &suffixed(&dir, kind, base, to));
@@ -212,7 +212,7 @@ pub(in crate::log) fn complete(dir: &Path) -> Result<Vec<DirEntry>, StorageError
         disk::sync_dir(dir)?;
         disk::rename(&swap(FileKind::Log), &FileKind::Log.path(dir, base))?;
         disk::sync_dir(dir)?;
-        tracing::info!(dir = %dir.display(), %base, %end, "a compaction that was interrupted is completed");
+        tracing::info!(dir = %dir.display(), %base, %end, "completing an interrupted compaction");
     }
     disk::list(dir)
 }
@@ -221,7 +221,7 @@ pub(in crate::log) fn complete(dir: &Path) -> Result<Vec<DirEntry>, StorageError
 fn end_of(path: &Path, base: Offset) -> Result<Offset, StorageError> {
     let file = disk::open(path)?;
     let size = file.metadata().map_err(StorageError::io("stat", path))?.len();
-    let mut scanner = Scanner::new(&file, 0, size);
+    let mut scanner = BatchScanner::new(&file, 0, size);
     let mut end = base;
     loop {
         match scanner.next_header() {

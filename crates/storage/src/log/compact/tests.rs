@@ -18,13 +18,13 @@ use std::{
 use bytes::Bytes;
 use protocol::{
     LeaderEpoch, Offset, ProducerId,
-    batch::{BatchBuilder, BatchHeader, Batches, Compression, HEADER_LEN, put_varint},
-    records::{Deltas, OpenBounds, RecordWalk, open, recompress},
+    batch::{BatchBuilder, BatchHeader, BatchIterator, Compression, HEADER_LEN, put_varint},
+    records::{DecompressionLimits, OffsetDeltaOrder, RecordIterator, open, recompress},
 };
 
-use super::{CompactError, Compacted, CompactionResources, Log};
+use super::{CompactError, CompactionResources, CompactionStats, Log};
 use crate::{
-    LogConfig, RemovalBounds, Throttle,
+    IoThrottler, LogConfig, RemovalBounds,
     dump::{DumpOptions, dump_segment},
     format::{CLEANED_SUFFIX, FileKind, SWAP_SUFFIX},
     test_support::{TestLog, lead, small, synced_below, try_read},
@@ -119,7 +119,7 @@ fn batches_from(log: &Log, mut from: i64) -> Vec<(BatchHeader, Bytes)> {
             break;
         }
         assert!(read.next_offset.0 > from, "no progress at {from}");
-        all.extend(Batches::new(read.bytes).map(|batch| batch.expect("whole")));
+        all.extend(BatchIterator::new(read.bytes).map(|batch| batch.expect("whole")));
         from = read.next_offset.0;
     }
     all
@@ -134,11 +134,12 @@ fn records_from(log: &Log, from: i64) -> Vec<Read> {
     let mut all = Vec::new();
     for (header, batch) in batches_from(log, from) {
         let codec = header.compression().expect("known");
-        let opened = open(codec, &batch[HEADER_LEN..], OpenBounds::STORED).expect("opens");
-        let mut walk = RecordWalk::keeping(opened, &header, Deltas::Ascending);
+        let opened = open(codec, &batch[HEADER_LEN..], DecompressionLimits::STORED).expect("opens");
+        let mut walk = RecordIterator::keeping(opened, &header, OffsetDeltaOrder::Ascending);
         while let Some(view) = walk.next_record().expect("sound") {
-            let part =
-                |span: Option<protocol::records::Span>| span.map(|span| span.of(walk.record()).to_vec());
+            let part = |span: Option<protocol::records::RecordByteRange>| {
+                span.map(|span| span.of(walk.record()).to_vec())
+            };
             all.push(Read {
                 offset: header.base_offset.0 + i64::from(view.offset_delta),
                 epoch: header.leader_epoch.get(),
@@ -171,7 +172,7 @@ fn last_of_each<'a>(records: impl IntoIterator<Item = &'a Read>) -> BTreeMap<Vec
     map
 }
 
-fn try_compact(log: &Log, stable: i64, now_ms: i64, map_bytes: u64) -> Result<Compacted, CompactError> {
+fn try_compact(log: &Log, stable: i64, now_ms: i64, map_bytes: u64) -> Result<CompactionStats, CompactError> {
     compact_by(log, stable, now_ms, now_ms, map_bytes)
 }
 
@@ -182,12 +183,12 @@ fn compact_by(
     now_ms: i64,
     cluster_ms: i64,
     map_bytes: u64,
-) -> Result<Compacted, CompactError> {
+) -> Result<CompactionStats, CompactError> {
     let resources = CompactionResources {
         map_bytes,
         load_factor: 0.9,
         io_buffer: 100,
-        throttle: &Throttle::new(f64::MAX),
+        throttle: &IoThrottler::new(f64::MAX),
         tombstones_from_ms: cluster_ms,
         stopping: &AtomicBool::new(false),
     };
@@ -195,7 +196,7 @@ fn compact_by(
     log.compact(&dirtiness, now_ms, &resources)
 }
 
-fn compact(log: &Log, now_ms: i64) -> Compacted {
+fn compact(log: &Log, now_ms: i64) -> CompactionStats {
     log.flush().expect("flush");
     try_compact(log, i64::MAX, now_ms, 1 << 20).expect("compacts")
 }
@@ -418,7 +419,7 @@ fn an_interrupted_cleaning_leaves_nothing_behind() {
         map_bytes: 1 << 20,
         load_factor: 0.9,
         io_buffer: 100,
-        throttle: &Throttle::new(f64::MAX),
+        throttle: &IoThrottler::new(f64::MAX),
         tombstones_from_ms: 0,
         stopping: &stopping,
     };
@@ -492,7 +493,7 @@ fn dirtiness_from_before_a_cut_is_void() {
         map_bytes: 1 << 20,
         load_factor: 0.9,
         io_buffer: 100,
-        throttle: &Throttle::new(f64::MAX),
+        throttle: &IoThrottler::new(f64::MAX),
         tombstones_from_ms: 0,
         stopping: &AtomicBool::new(false),
     };

@@ -15,7 +15,7 @@ use protocol::{
 use super::*;
 use crate::format::FileKind;
 use crate::fs::disk::faults;
-use crate::fs::disk::power_loss::{Journal, Order};
+use crate::fs::disk::power_loss::{DirectoryWriteOrdering, PowerLossRecorder};
 use crate::test_support::{TestLog, batch, clean, lead, small, synced_below, unclean};
 
 /// A record of a producer's transaction.
@@ -104,7 +104,7 @@ fn aborted_transactions_are_told_wherever_they_end() {
     let log = mixed();
     assert_mixed(&log);
     let index = |base| fs::read(FileKind::TransactionIndex.path(&log.dir(), Offset(base))).ok();
-    let entry = AbortedEntry {
+    let entry = TransactionIndexEntry {
         producer_id: ProducerId(2),
         first_offset: Offset(1),
         last_offset: Offset(3),
@@ -219,7 +219,7 @@ fn a_transaction_index_that_is_lost_while_the_log_is_open_is_rebuilt() {
         None,
         Some(vec![]),
         Some(vec![0; 33]),
-        Some(vec![0; AbortedEntry::LEN]),
+        Some(vec![0; TransactionIndexEntry::LEN]),
     ] {
         match damaged {
             Some(bytes) => fs::write(&index, bytes).expect("write"),
@@ -284,8 +284,8 @@ fn indexes_that_are_cut_at_the_end_of_an_entry_are_rebuilt() {
     log.roll(0).expect("roll");
     log.close(true).expect("close");
     for (kind, entry) in [
-        (FileKind::TransactionIndex, AbortedEntry::LEN),
-        (FileKind::TimeIndex, crate::format::TimeEntry::LEN),
+        (FileKind::TransactionIndex, TransactionIndexEntry::LEN),
+        (FileKind::TimeIndex, crate::format::TimeIndexEntry::LEN),
     ] {
         let path = kind.path(&log.dir(), Offset(0));
         let bytes = fs::read(&path).expect("read");
@@ -372,7 +372,7 @@ fn segments_without_summaries_are_read_from_the_page_cache() {
         log.read_committed(request).expect("read");
         let cached = log.cached_read(request).expect("at a segment's base");
         // Not every file system has `RWF_NOWAIT`. Only the plain batch depends on what was read.
-        if cached.records(crate::Transfer::Copy).is_some() || from > 0 {
+        if cached.records(crate::TransferMode::Copy).is_some() || from > 0 {
             assert_eq!(cached.aborted(request.upper), expected, "from {from}");
         }
     }
@@ -384,7 +384,7 @@ fn no_aborted_record_counts_after_a_power_loss() {
     let log = TestLog::new(small());
     lead(&log, within(1, 0), 0);
     log.flush().expect("flush");
-    let journal = Journal::of(&log.dir());
+    let journal = PowerLossRecorder::of(&log.dir());
     let moments = journal.moments(|| {
         faults::with(journal.hook(), || {
             lead(&log, ends(1, TransactionEnd::Abort), 0);
@@ -406,7 +406,7 @@ fn no_aborted_record_counts_after_a_power_loss() {
         for seed in 0..8 {
             let dir = tempfile::tempdir().expect("temp dir");
             let path = dir.path().join("t-0");
-            moment.leave(Order::Files, seed, &path);
+            moment.leave(DirectoryWriteOrdering::Files, seed, &path);
             for recovery_point in [1, 2] {
                 let whence = format!("before {}, seed {seed}, {recovery_point}", moment.before);
                 let opened = Log::open(&path, small(), synced_below(recovery_point));

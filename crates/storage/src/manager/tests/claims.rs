@@ -13,8 +13,8 @@ struct Ground {
     other: TopicPartition,
 }
 
-fn three(dir: &tempfile::TempDir) -> ManagerConfig {
-    ManagerConfig {
+fn three(dir: &tempfile::TempDir) -> LogManagerConfig {
+    LogManagerConfig {
         log_dirs: ["a", "b", "c"].map(|name| dir.path().join(name)).to_vec(),
         ..config(dir.path())
     }
@@ -145,7 +145,7 @@ fn the_directory_that_the_metadata_names_has_the_replica_be_it_the_shorter_one()
         assert_eq!(log.log_end_offset(), Offset(records + 1));
         ground
             .manager
-            .remove_due(Monotonic::now() + Duration::from_secs(1000 * 60 * 60));
+            .remove_due(MonotonicClock::now() + Duration::from_secs(1000 * 60 * 60));
         assert_eq!(ground.lies_in().1, [rest], "not deleted unasked");
     }
 }
@@ -213,7 +213,7 @@ fn what_the_operator_leaves_is_the_replica() {
 }
 
 #[test]
-fn a_replica_that_nobody_counts_on_begins_anew_and_one_that_is_deleted_goes_everywhere() {
+fn a_replica_that_nobody_counts_on_begins_again_and_one_that_is_deleted_goes_everywhere() {
     let ground = Ground::new();
     assert!(ground.create(Some(ground.ids[2])).is_err());
     ground.manager.mark_damaged(ground.partition).expect("put aside");
@@ -294,8 +294,8 @@ fn a_contest_goes_on_where_only_a_part_of_it_can_be_put_aside() {
             Ok(())
         }
     };
-    let put_aside = || ground.manager.mark_damaged(ground.partition);
-    faults::with(full, put_aside).expect_err("the first stays");
+    let rename_to_stray = || ground.manager.mark_damaged(ground.partition);
+    faults::with(full, rename_to_stray).expect_err("the first stays");
     assert_eq!(ground.lies_in(), (vec!["a"], vec!["b"]));
     assert!(ground.manager.get(ground.partition).is_none());
     assert_offline_for(ground.create(Some(ground.ids[1])), &["a/orders-0"]);

@@ -1,13 +1,13 @@
 //! The cleaner threads.
 
-use protocol::batch::Batches;
+use protocol::batch::BatchIterator;
 
 use super::*;
 use crate::format::checkpoint::CLEANER_OFFSETS;
 use crate::fs::disk;
 
-fn quick(dir: &Path) -> ManagerConfig {
-    ManagerConfig {
+fn quick(dir: &Path) -> LogManagerConfig {
+    LogManagerConfig {
         checkpoint_interval: Duration::from_millis(5),
         cleaner: CleanerConfig {
             threads: 2,
@@ -34,7 +34,7 @@ fn append_keyed(log: &Log, key: &str) {
         leader_epoch: LeaderEpoch(0),
         now_ms: 1_000,
         log_append_time: None,
-        origin: Origin::Client(Permit::Inside),
+        origin: AppendOrigin::Client(TransactionPermit::Inside),
     })
     .expect("append");
 }
@@ -61,7 +61,7 @@ fn records_in(log: &Log) -> i32 {
             min_one_batch: true,
         })
         .expect("read");
-    Batches::new(read.bytes)
+    BatchIterator::new(read.bytes)
         .map(|batch| batch.expect("whole").0.record_count)
         .sum()
 }
@@ -162,7 +162,7 @@ fn uncleanable(manager: &LogManager) -> Vec<TopicPartition> {
 const ALL_COMMITTED: fn(TopicPartition) -> Option<CleanupBounds> = |_| Some(committed_below(4));
 
 #[test]
-fn a_log_that_was_built_anew_or_cut_is_cleaned_again() {
+fn a_log_that_was_built_again_or_cut_is_cleaned_again() {
     let dir = tempfile::tempdir().expect("temp dir");
     let manager = without_threads(dir.path());
     let (rebuilt, cut) = (partition(0), partition(1));

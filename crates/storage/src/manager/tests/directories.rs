@@ -21,8 +21,8 @@ fn paths(dir: &tempfile::TempDir) -> [PathBuf; 2] {
     [dir.path().join("a"), dir.path().join("b")]
 }
 
-fn two(dir: &tempfile::TempDir) -> ManagerConfig {
-    ManagerConfig {
+fn two(dir: &tempfile::TempDir) -> LogManagerConfig {
+    LogManagerConfig {
         log_dirs: paths(dir).to_vec(),
         ..config(dir.path())
     }
@@ -280,6 +280,6 @@ fn try_append(log: &Log) -> Result<AppendOutcome, crate::log::AppendError> {
         leader_epoch: LeaderEpoch(0),
         now_ms: 1_000,
         log_append_time: None,
-        origin: Origin::Client(Permit::Inside),
+        origin: AppendOrigin::Client(TransactionPermit::Inside),
     })
 }

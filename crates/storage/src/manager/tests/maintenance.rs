@@ -2,8 +2,8 @@
 
 use super::*;
 
-fn quick(dir: &Path) -> ManagerConfig {
-    ManagerConfig {
+fn quick(dir: &Path) -> LogManagerConfig {
+    LogManagerConfig {
         checkpoint_interval: Duration::from_millis(5),
         retention_interval: Duration::from_millis(5),
         ..config(dir)
@@ -65,8 +65,8 @@ fn a_full_disk_frees_deleted_data_without_the_delay() {
     };
 
     manager.look_for_room();
-    manager.expedite_removals(Monotonic::now());
-    manager.remove_due(Monotonic::now());
+    manager.expedite_removals(MonotonicClock::now());
+    manager.remove_due(MonotonicClock::now());
     trimmed.remove_deleted();
     assert!(
         matches!(waiting(), (1.., 1)),

@@ -16,8 +16,8 @@ struct Ground {
     partition: TopicPartition,
 }
 
-fn both(dir: &tempfile::TempDir) -> ManagerConfig {
-    ManagerConfig {
+fn both(dir: &tempfile::TempDir) -> LogManagerConfig {
+    LogManagerConfig {
         log_dirs: vec![dir.path().join("a"), dir.path().join("b")],
         ..config(dir.path())
     }
@@ -242,7 +242,7 @@ fn a_swap_that_stops_anywhere_leaves_one_whole_replica() {
         let ground = ground.restart();
         assert!(ground.claims() <= 1, "step {fatal}");
         // Whatever the future is worth, the old one is not removed before the new one has its place.
-        ground.manager.remove_due(Monotonic::now());
+        ground.manager.remove_due(MonotonicClock::now());
         let kept = ending_with(&ground.dir.path().join("a"), "-stray");
         assert!(ground.claims() == 1 || kept == 1, "step {fatal}");
         // The metadata has named the new directory before the swap.
@@ -341,7 +341,7 @@ fn the_old_log_is_kept_where_the_new_one_may_not_be_durable() {
     };
     faults::with(hook, || ground.swap()).expect("the future has taken the place");
     assert_eq!(ground.manager.offline_directories(), [ground.to]);
-    let later = Monotonic::now() + Duration::from_secs(1000 * 60 * 60);
+    let later = MonotonicClock::now() + Duration::from_secs(1000 * 60 * 60);
     ground.manager.remove_due(later);
     let old_home = ground.dir.path().join("a");
     let kept = || {
@@ -390,7 +390,7 @@ fn what_was_deleted_during_a_move_stays_deleted_wherever_it_stops() {
 }
 
 #[test]
-fn a_copy_of_what_was_compacted_since_begins_anew() {
+fn a_copy_of_what_was_compacted_since_begins_again() {
     for (filled, kept) in [(false, false), (true, true)] {
         let ground = Ground::new();
         if filled {
@@ -407,7 +407,7 @@ fn a_copy_of_what_was_compacted_since_begins_anew() {
         let ground = ground.restart();
         assert_eq!(ground.manager.future(ground.partition).is_some(), kept);
         assert!(has_all(&ground.replica(ground.from)));
-        ground.manager.remove_due(Monotonic::now());
+        ground.manager.remove_due(MonotonicClock::now());
         assert_eq!(ground.futures(), usize::from(kept));
         assert!(ground.manager.begin_move(ground.partition, ground.to).is_ok());
     }
@@ -439,7 +439,7 @@ fn a_lone_copy_is_kept_as_stray_and_nothing_empty_takes_its_place_unasked() {
         .manager
         .mark_damaged(ground.partition)
         .expect("nobody counts on it");
-    ground.manager.remove_due(Monotonic::now());
+    ground.manager.remove_due(MonotonicClock::now());
     let kept = ground.dir.path().join("b");
     assert_eq!((ground.futures(), ending_with(&kept, "-stray")), (0, 1));
     create().expect("built anew");
@@ -453,7 +453,7 @@ fn a_lone_copy_that_lacked_only_space_opens_when_it_is_asked_for_again() {
     {
         let mut replicas = ground.manager.replicas.write();
         let future = replicas.futures.remove(&ground.partition).expect("there");
-        let offline = Offline {
+        let offline = OfflineReplica {
             dir: future.log.dir(),
             name: future.name,
             directory: future.directory,
@@ -468,10 +468,12 @@ fn a_lone_copy_that_lacked_only_space_opens_when_it_is_asked_for_again() {
 }
 
 #[test]
-fn a_wish_does_not_build_anew_what_may_come_back() {
+fn a_wish_does_not_build_again_what_may_come_back() {
     let ground = Ground::new();
     let (name, wished) = (topic("later"), partition(4));
-    ground.manager.wish(&name, wished.partition, ground.to);
+    ground
+        .manager
+        .requested_change(&name, wished.partition, ground.to);
     ground.manager.directories[0].health().fail(&"on purpose");
     let refused = ground
         .manager
@@ -488,7 +490,9 @@ fn a_wish_is_remembered_until_the_log_is_made() {
     let ground = Ground::new();
     let name = topic("later");
     let wished = partition(4);
-    ground.manager.wish(&name, wished.partition, ground.to);
+    ground
+        .manager
+        .requested_change(&name, wished.partition, ground.to);
     let create = |partition| {
         ground
             .manager
@@ -511,12 +515,12 @@ fn a_wish_is_remembered_until_the_log_is_made() {
 fn paths_name_directories() {
     let ground = Ground::new();
     let at = |name: &str| ground.manager.directory_at(&ground.dir.path().join(name));
-    assert_eq!(at("a"), NamedDirectory::Online(ground.from));
-    assert_eq!(at("b"), NamedDirectory::Online(ground.to));
-    assert_eq!(at("b/"), NamedDirectory::Unknown, "as Kafka: word for word");
-    assert_eq!(at("c"), NamedDirectory::Unknown);
+    assert_eq!(at("a"), LogDirLookup::Online(ground.from));
+    assert_eq!(at("b"), LogDirLookup::Online(ground.to));
+    assert_eq!(at("b/"), LogDirLookup::Unknown, "as Kafka: word for word");
+    assert_eq!(at("c"), LogDirLookup::Unknown);
     ground.manager.directories[1].health().fail(&"on purpose");
-    assert_eq!(at("b"), NamedDirectory::Offline);
+    assert_eq!(at("b"), LogDirLookup::Offline);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use rustix::io::Errno;
 
 use super::*;
 use crate::fs::disk::faults;
-use crate::manager::new_logs::FEWEST_TOGETHER;
+use crate::manager::new_logs::MIN_BATCH_SIZE;
 
 fn orders(count: usize) -> Vec<NewLog> {
     let topic_id = topic_id();
@@ -109,7 +109,7 @@ fn no_log_is_opened_under_a_name_that_is_not_durable() {
 }
 
 #[test]
-fn what_is_here_or_lies_aside_is_not_made_anew() {
+fn what_is_here_or_lies_aside_is_not_made_again() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, _) = open(dir.path());
     let logs = orders(3);
@@ -127,9 +127,9 @@ fn what_is_here_or_lies_aside_is_not_made_anew() {
 fn few_are_left_to_be_created_one_by_one() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, _) = open(dir.path());
-    let (home, logs) = (manager.directories()[0], orders(FEWEST_TOGETHER));
+    let (home, logs) = (manager.directories()[0], orders(MIN_BATCH_SIZE));
     assert!(steps(|| manager.create_ahead(home, logs[1..].to_vec())).is_empty());
     manager.create_ahead(home, logs);
     let has_syncfs = manager.directories[0].has_syncfs();
-    assert_eq!(manager.logs().len(), if has_syncfs { FEWEST_TOGETHER } else { 0 });
+    assert_eq!(manager.logs().len(), if has_syncfs { MIN_BATCH_SIZE } else { 0 });
 }

@@ -69,7 +69,7 @@ fn a_wiped_directory_is_another_directory() {
 }
 
 #[test]
-fn a_foreign_directory_is_refused_and_left_as_it_is() {
+fn a_foreign_directory_is_rejected_and_left_as_it_is() {
     let dir = tempfile::tempdir().expect("temp dir");
     let east = ClusterId::new("east").expect("valid");
     let (manager, _) = open(dir.path());
@@ -86,7 +86,7 @@ fn a_foreign_directory_is_refused_and_left_as_it_is() {
     drop(manager);
 
     let before = names_in(dir.path());
-    let other_node = ManagerConfig {
+    let other_node = LogManagerConfig {
         node_id: BrokerId(2),
         ..config(dir.path())
     };
@@ -94,7 +94,7 @@ fn a_foreign_directory_is_refused_and_left_as_it_is() {
         .expect_err("another node's")
         .to_string();
     assert!(error.contains("node 1") && error.contains("node 2"), "{error}");
-    let other_cluster = ManagerConfig {
+    let other_cluster = LogManagerConfig {
         cluster_id: Some(west),
         ..config(dir.path())
     };
@@ -253,7 +253,7 @@ fn the_controllers_log_and_foreign_things_are_left_alone() {
 fn two_directories_share_the_partitions() {
     let dir = tempfile::tempdir().expect("temp dir");
     let dirs = [dir.path().join("a"), dir.path().join("b")];
-    let config = ManagerConfig {
+    let config = LogManagerConfig {
         log_dirs: dirs.to_vec(),
         ..config(dir.path())
     };
@@ -284,7 +284,7 @@ fn a_directory_that_cannot_be_used_costs_its_replicas_and_not_the_broker() {
     let dir = tempfile::tempdir().expect("temp dir");
     let dirs = [dir.path().join("good"), dir.path().join("not a directory")];
     fs::write(&dirs[1], "").expect("write");
-    let config = ManagerConfig {
+    let config = LogManagerConfig {
         log_dirs: dirs.to_vec(),
         ..config(dir.path())
     };
@@ -293,7 +293,7 @@ fn a_directory_that_cannot_be_used_costs_its_replicas_and_not_the_broker() {
     assert_eq!(manager.directories().len(), 1);
     append(&create(&manager, partition(0), "orders"), "a value");
     drop(manager);
-    let none_left = ManagerConfig {
+    let none_left = LogManagerConfig {
         log_dirs: dirs[1..].to_vec(),
         ..config
     };
@@ -310,7 +310,7 @@ fn one_foreign_directory_leaves_the_others_markers_alone() {
     open(&ours).0.close(Some(BrokerEpoch(7)));
     fs::create_dir(&foreign).expect("mkdir");
     meta_properties::format(&foreign, None, BrokerId(9), DirectoryId::random()).expect("format");
-    let both = ManagerConfig {
+    let both = LogManagerConfig {
         log_dirs: vec![ours.clone(), foreign],
         ..config(dir.path())
     };
@@ -336,7 +336,7 @@ pub(super) fn exhaust(manager: &LogManager, partition: TopicPartition) {
     let mut replicas = manager.replicas.write();
     let HostedLog { name, directory, log } = replicas.hosted.remove(&partition).expect("open");
     manager.directories[directory].keep_offline(&name, offsets_of(partition, &log));
-    let offline = Offline {
+    let offline = OfflineReplica {
         dir: log.dir(),
         name,
         directory,
@@ -494,9 +494,9 @@ fn a_partition_that_has_vanished_does_not_hold_up_another_topic_of_its_name() {
 }
 
 /// Two log directories, and what is to be made in them.
-fn two(dir: &tempfile::TempDir) -> (ManagerConfig, [PathBuf; 2]) {
+fn two(dir: &tempfile::TempDir) -> (LogManagerConfig, [PathBuf; 2]) {
     let dirs = [dir.path().join("a"), dir.path().join("b")];
-    let config = ManagerConfig {
+    let config = LogManagerConfig {
         log_dirs: dirs.to_vec(),
         ..config(dir.path())
     };
@@ -584,7 +584,7 @@ fn a_partition_that_was_deleted_is_not_missed() {
     create(&manager, old, "orders");
     manager.checkpoint();
     manager.delete(old).expect("delete");
-    manager.remove_due(Monotonic::now() + Duration::from_secs(61));
+    manager.remove_due(MonotonicClock::now() + Duration::from_secs(61));
     assert_eq!(ending_with(dir.path(), "-delete"), 0);
     drop(manager);
     let (manager, _) = open(dir.path());

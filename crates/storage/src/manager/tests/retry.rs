@@ -39,7 +39,7 @@ fn what_could_not_be_had_for_a_moment_is_here_later_and_told() {
         assert!(refused.is_err_and(|error| error.is_exhaustion()));
         assert!(manager.next_retry().is_some());
 
-        let mut now = Monotonic::now() + Duration::from_secs(2);
+        let mut now = MonotonicClock::now() + Duration::from_secs(2);
         for _ in 0..3 {
             faults::with(lacking(errno, dir.path()), || manager.retry_due(now));
             assert!(manager.get(partition).is_none());
@@ -67,7 +67,7 @@ fn what_did_not_open_at_the_start_is_whole_when_it_does() {
     restart::exhaust(&manager, partition);
     let ask = || manager.create(partition, &topic("orders"), None, LogConfig::default());
     faults::with(lacking(rustix::io::Errno::MFILE, dir.path()), ask).expect_err("no descriptors");
-    manager.retry_due(Monotonic::now() + Duration::from_secs(60));
+    manager.retry_due(MonotonicClock::now() + Duration::from_secs(60));
     assert!(contains(&manager.get(partition).expect("there"), "a value"));
     assert!(manager.offline().is_empty());
 }
@@ -80,6 +80,6 @@ fn what_was_deleted_meanwhile_is_not_made() {
     let ask = || manager.create(partition, &topic("orders"), None, LogConfig::default());
     faults::with(lacking(rustix::io::Errno::NOSPC, dir.path()), ask).expect_err("full");
     manager.delete(partition).expect("delete");
-    manager.retry_due(Monotonic::now() + Duration::from_secs(60));
+    manager.retry_due(MonotonicClock::now() + Duration::from_secs(60));
     assert!(manager.get(partition).is_none() && !dir.path().join("orders-0").exists());
 }

@@ -30,7 +30,7 @@ fn what_the_metadata_does_not_know_is_never_removed_by_time() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (mut manager, partition) = one_aside(dir.path());
     for _ in 0..2 {
-        manager.remove_due(Monotonic::now() + YEAR);
+        manager.remove_due(MonotonicClock::now() + YEAR);
         let [aside] = &manager.aside()[..] else {
             panic!("{:?}", manager.aside());
         };
@@ -89,7 +89,7 @@ fn what_an_earlier_version_put_aside_is_treated_the_same() {
     drop(manager);
     fs::remove_file(path.join("aside.properties")).expect("the earlier version has none");
     let (manager, _) = open(dir.path());
-    manager.remove_due(Monotonic::now() + YEAR);
+    manager.remove_due(MonotonicClock::now() + YEAR);
     assert_eq!(manager.aside()[0].reason, StrayReason::UnknownToMetadata);
     assert!(contains(&create(&manager, partition, "orders"), "a value"));
 }
@@ -105,7 +105,7 @@ fn what_was_damaged_is_kept_and_not_taken_back() {
         create(&manager, partition, "orders").log_end_offset(),
         Offset::ZERO
     );
-    manager.remove_due(Monotonic::now() + YEAR);
+    manager.remove_due(MonotonicClock::now() + YEAR);
     assert_eq!(manager.aside()[0].reason, StrayReason::Damaged);
 }
 
@@ -117,7 +117,7 @@ fn a_committed_deletion_removes_what_lies_aside_of_that_topic_alone() {
     assert_eq!(manager.aside().len(), 1);
     manager.topic_deleted(partition.topic_id).expect("deleted");
     assert!(manager.aside().is_empty());
-    manager.remove_due(Monotonic::now());
+    manager.remove_due(MonotonicClock::now());
     assert_eq!(
         (
             ending_with(dir.path(), "-stray"),
@@ -132,13 +132,13 @@ fn one_of_them_is_removed_by_its_name() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, partition) = one_aside(dir.path());
     assert!(matches!(
-        manager.remove_aside("orders-3"),
+        manager.remove_stray("orders-3"),
         Err(RemoveStrayError::Unknown(_))
     ));
     let name = manager.aside()[0].name.clone();
-    assert_eq!(manager.remove_aside(&name).expect("removed").name, name);
-    assert!(manager.remove_aside(&name).is_err() && manager.aside().is_empty());
-    manager.remove_due(Monotonic::now());
+    assert_eq!(manager.remove_stray(&name).expect("removed").name, name);
+    assert!(manager.remove_stray(&name).is_err() && manager.aside().is_empty());
+    manager.remove_due(MonotonicClock::now());
     assert_eq!(
         names_in(dir.path())
             .iter()
@@ -199,7 +199,7 @@ fn what_had_no_identity_returns_once_it_has_one() {
 fn of_several_copies_the_metadata_names_the_replica() {
     let dir = tempfile::tempdir().expect("temp dir");
     let dirs = [dir.path().join("a"), dir.path().join("b")];
-    let config = ManagerConfig {
+    let config = LogManagerConfig {
         log_dirs: dirs.to_vec(),
         ..config(dir.path())
     };

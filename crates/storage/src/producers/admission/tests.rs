@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use protocol::batch::TransactionEnd;
 
 use super::*;
-use crate::format::AbortedEntry;
+use crate::format::TransactionIndexEntry;
 
 const PRODUCER: ProducerId = ProducerId(1);
 const LED: LeaderEpoch = LeaderEpoch(4);
@@ -46,7 +46,7 @@ struct Partition {
 impl Partition {
     fn append(
         &mut self,
-        origin: Origin,
+        origin: AppendOrigin,
         attributes: i16,
         epoch: i16,
         sequence: i32,
@@ -71,7 +71,7 @@ impl Partition {
             marker(TransactionEnd::Abort, coordinator),
         );
         self.state
-            .admit(&header, Some(marker), Origin::Marker(version), LED)?;
+            .admit(&header, Some(marker), AppendOrigin::Marker(version), LED)?;
         self.state.take_in(&header, Some(marker));
         if version == TransactionVersion::V1 {
             self.state.void_guards(PRODUCER, header.base_offset);
@@ -80,9 +80,9 @@ impl Partition {
         Ok(())
     }
 
-    fn guard(&self, version: TransactionVersion, epoch: i16) -> Permit {
+    fn guard(&self, version: TransactionVersion, epoch: i16) -> TransactionPermit {
         match self.state.join(PRODUCER, ProducerEpoch(epoch), version, LED) {
-            Ok(TransactionVerification::Ask(guard)) => Permit::Begin(guard),
+            Ok(TransactionVerification::Ask(guard)) => TransactionPermit::Begin(guard),
             other => panic!("{other:?}"),
         }
     }
@@ -108,10 +108,16 @@ const NEW: Result<SequenceCheck, ProducerError> = Ok(SequenceCheck::New);
 
 #[test]
 fn a_transaction_begins_with_a_guard_and_goes_on_without() {
-    let (mut partition, inside) = (Partition::default(), Origin::Client(Permit::Inside));
+    let (mut partition, inside) = (
+        Partition::default(),
+        AppendOrigin::Client(TransactionPermit::Inside),
+    );
     assert_eq!(partition.append(inside, TRANSACTIONAL, 0, 0), Err(not_begun()));
     let guard = partition.guard(TransactionVersion::V1, 0);
-    assert_eq!(partition.append(Origin::Client(guard), TRANSACTIONAL, 0, 0), NEW);
+    assert_eq!(
+        partition.append(AppendOrigin::Client(guard), TRANSACTIONAL, 0, 0),
+        NEW
+    );
     let joined = partition
         .state
         .join(PRODUCER, ProducerEpoch(0), TransactionVersion::V1, LED);
@@ -126,7 +132,7 @@ fn a_transaction_begins_with_a_guard_and_goes_on_without() {
         .into())
     );
     // A batch of the next epoch would end with this transaction.
-    let next = Origin::Client(partition.guard(TransactionVersion::V2, 1));
+    let next = AppendOrigin::Client(partition.guard(TransactionVersion::V2, 1));
     assert_eq!(
         partition.append(next, TRANSACTIONAL, 1, 0),
         Err(TransactionError::StillOpen {
@@ -146,7 +152,7 @@ fn a_batch_never_lands_behind_the_end_of_its_transaction() {
     for had_data in [false, true] {
         let mut partition = Partition::default();
         if had_data {
-            let first = Origin::Client(partition.guard(TransactionVersion::V1, 0));
+            let first = AppendOrigin::Client(partition.guard(TransactionVersion::V1, 0));
             assert_eq!(partition.append(first, TRANSACTIONAL, 0, 0), NEW);
             partition.end(TransactionVersion::V1, 0, 7).expect("ends");
         }
@@ -154,12 +160,12 @@ fn a_batch_never_lands_behind_the_end_of_its_transaction() {
         partition.end(TransactionVersion::V1, 0, 7).expect("ends");
         let sequence = i32::from(had_data);
         assert_eq!(
-            partition.append(Origin::Client(late), TRANSACTIONAL, 0, sequence),
+            partition.append(AppendOrigin::Client(late), TRANSACTIONAL, 0, sequence),
             Err(not_begun())
         );
         let next = partition.guard(TransactionVersion::V1, 0);
         assert_eq!(
-            partition.append(Origin::Client(next), TRANSACTIONAL, 0, sequence),
+            partition.append(AppendOrigin::Client(next), TRANSACTIONAL, 0, sequence),
             NEW
         );
     }
@@ -168,7 +174,7 @@ fn a_batch_never_lands_behind_the_end_of_its_transaction() {
     let late = partition.guard(TransactionVersion::V2, 0);
     partition.end(TransactionVersion::V2, 1, 7).expect("ends");
     assert_eq!(
-        partition.append(Origin::Client(late), TRANSACTIONAL, 0, 0),
+        partition.append(AppendOrigin::Client(late), TRANSACTIONAL, 0, 0),
         Err(fenced(1, 0))
     );
 }
@@ -177,20 +183,23 @@ fn a_batch_never_lands_behind_the_end_of_its_transaction() {
 #[test]
 fn a_marker_leaves_the_guard_of_the_next_epoch_alone() {
     let mut partition = Partition::default();
-    let first = Origin::Client(partition.guard(TransactionVersion::V2, 0));
+    let first = AppendOrigin::Client(partition.guard(TransactionVersion::V2, 0));
     assert_eq!(partition.append(first, TRANSACTIONAL, 0, 0), NEW);
     let next = partition.guard(TransactionVersion::V2, 1);
     partition.end(TransactionVersion::V2, 1, 7).expect("ends");
     // The sender did not hear that it was written.
     partition.end(TransactionVersion::V2, 1, 7).expect("again");
-    assert_eq!(partition.append(Origin::Client(next), TRANSACTIONAL, 1, 0), NEW);
+    assert_eq!(
+        partition.append(AppendOrigin::Client(next), TRANSACTIONAL, 1, 0),
+        NEW
+    );
     // Repeated once more, it must not end the transaction that goes on now.
     assert_eq!(partition.end(TransactionVersion::V2, 1, 7), Err(fenced(1, 1)));
     partition.end(TransactionVersion::V2, 2, 7).expect("ends");
 }
 
 #[test]
-fn markers_of_older_epochs_are_refused() {
+fn markers_of_older_epochs_are_rejected() {
     let mut partition = Partition::default();
     partition.end(TransactionVersion::V1, 3, 7).expect("ends");
     assert_eq!(partition.end(TransactionVersion::V1, 2, 7), Err(fenced(3, 2)));
@@ -221,14 +230,14 @@ fn a_guard_counts_for_its_producer_and_leadership_alone() {
     let guard = partition.guard(TransactionVersion::V1, 0);
     let header = batch(TRANSACTIONAL, 1, 0, 0);
     let admit = |header, leader_epoch| {
-        let origin = Origin::Client(guard);
+        let origin = AppendOrigin::Client(guard);
         partition.state.admit(header, None, origin, leader_epoch)
     };
     assert_eq!(admit(&header, LED), Err(not_begun()), "another epoch");
     let header = batch(TRANSACTIONAL, 0, 0, 0);
     assert_eq!(
         admit(&header, LED.next()),
-        Err(TransactionError::LedAnew {
+        Err(TransactionError::NewLeadership {
             taken_in: LED,
             leader_epoch: LED.next()
         }
@@ -240,21 +249,21 @@ fn a_guard_counts_for_its_producer_and_leadership_alone() {
 #[test]
 fn a_guard_of_another_leadership_does_not_enter_what_is_open() {
     let mut partition = Partition::default();
-    let origin = Origin::Coordinator(partition.guard(TransactionVersion::V1, 0));
+    let origin = AppendOrigin::Coordinator(partition.guard(TransactionVersion::V1, 0));
     assert_eq!(partition.append(origin, TRANSACTIONAL, 0, 0), NEW);
-    let led_anew = TransactionError::LedAnew {
+    let led_again = TransactionError::NewLeadership {
         taken_in: LED,
         leader_epoch: LED.next(),
     };
     let header = batch(TRANSACTIONAL, 0, 0, 0);
     let admitted = partition.state.admit(&header, None, origin, LED.next());
-    assert_eq!(admitted, Err(led_anew.into()));
+    assert_eq!(admitted, Err(led_again.into()));
 }
 
 #[test]
 fn an_unknown_producer_begins_at_zero_where_each_transaction_has_an_epoch() {
     let mut partition = Partition::default();
-    let v2 = Origin::Client(partition.guard(TransactionVersion::V2, 0));
+    let v2 = AppendOrigin::Client(partition.guard(TransactionVersion::V2, 0));
     let refused = partition.append(v2, TRANSACTIONAL, 0, 5);
     let expected = SequenceError::OutOfOrder {
         producer_id: PRODUCER,
@@ -262,7 +271,7 @@ fn an_unknown_producer_begins_at_zero_where_each_transaction_has_an_epoch() {
         found: 5,
     };
     assert_eq!(refused, Err(expected.into()));
-    let v1 = Origin::Client(partition.guard(TransactionVersion::V1, 0));
+    let v1 = AppendOrigin::Client(partition.guard(TransactionVersion::V1, 0));
     assert_eq!(partition.append(v1, TRANSACTIONAL, 0, 5), NEW);
 }
 
@@ -271,10 +280,10 @@ fn a_coordinators_batches_are_no_repetitions() {
     let mut partition = Partition::default();
     let guard = partition.guard(TransactionVersion::V2, 0);
     assert_eq!(
-        partition.append(Origin::Coordinator(guard), TRANSACTIONAL, 0, 0),
+        partition.append(AppendOrigin::Coordinator(guard), TRANSACTIONAL, 0, 0),
         NEW
     );
-    let inside = Origin::Coordinator(Permit::Inside);
+    let inside = AppendOrigin::Coordinator(TransactionPermit::Inside);
     assert_eq!(partition.append(inside, TRANSACTIONAL, 0, 0), NEW);
     partition.end(TransactionVersion::V2, 1, 7).expect("ends");
     assert_eq!(partition.append(inside, TRANSACTIONAL, 0, 0), Err(fenced(1, 0)));
@@ -286,13 +295,13 @@ fn only_markers_are_control_records() {
     let mut partition = Partition::default();
     let refused = Err(TransactionError::ControlRecords.into());
     for origin in [
-        Origin::Client(Permit::Unverified),
-        Origin::Coordinator(Permit::Unverified),
-        Origin::Marker(TransactionVersion::V1),
+        AppendOrigin::Client(TransactionPermit::Unverified),
+        AppendOrigin::Coordinator(TransactionPermit::Unverified),
+        AppendOrigin::Marker(TransactionVersion::V1),
     ] {
         assert_eq!(partition.append(origin, CONTROL, 0, -1), refused, "{origin:?}");
     }
-    let marker = Origin::Marker(TransactionVersion::V1);
+    let marker = AppendOrigin::Marker(TransactionVersion::V1);
     assert_eq!(partition.append(marker, TRANSACTIONAL, 0, 0), refused);
 }
 
@@ -349,7 +358,7 @@ proptest! {
                         transactions[own].first
                     });
                     let others = transactions.iter().filter(|t| t.marker.is_none()).map(|t| t.first).min();
-                    let aborted = first.filter(|_| how == TransactionEnd::Abort).map(|first| AbortedEntry {
+                    let aborted = first.filter(|_| how == TransactionEnd::Abort).map(|first| TransactionIndexEntry {
                         producer_id: ProducerId(producer),
                         first_offset: Offset(first),
                         last_offset: Offset(end),
@@ -381,9 +390,9 @@ proptest! {
 #[test]
 fn what_asked_about_the_last_transaction_does_not_enter_the_next() {
     let mut partition = Partition::default();
-    let late = Origin::Coordinator(partition.guard(TransactionVersion::V1, 0));
+    let late = AppendOrigin::Coordinator(partition.guard(TransactionVersion::V1, 0));
     for admitted in [NEW, Err(not_begun())] {
-        let begins = Origin::Coordinator(partition.guard(TransactionVersion::V1, 0));
+        let begins = AppendOrigin::Coordinator(partition.guard(TransactionVersion::V1, 0));
         assert_eq!(partition.append(begins, TRANSACTIONAL, 0, 0), NEW);
         assert_eq!(partition.append(late, TRANSACTIONAL, 0, 0), admitted);
         partition.end(TransactionVersion::V1, 0, 7).expect("ends");
@@ -396,7 +405,7 @@ fn a_guard_stays_void_after_its_producer_has_expired() {
         let mut partition = Partition::default();
         let ask = |partition: &Partition| match partition.state.join(PRODUCER, ProducerEpoch(0), version, LED)
         {
-            Ok(TransactionVerification::Ask(guard)) => Origin::Client(Permit::Begin(guard)),
+            Ok(TransactionVerification::Ask(guard)) => AppendOrigin::Client(TransactionPermit::Begin(guard)),
             other => panic!("{other:?}"),
         };
         let before_the_marker = ask(&partition);

@@ -6,13 +6,13 @@ use metadata::configs::{ThrottleSide, is_throttled, node_default};
 use metadata::{ClusterImage, ConfigResource, PartitionRegistration, Topic};
 use protocol::{BrokerId, PartitionIndex};
 
-use super::{Disks, argument};
+use super::{LogDirsByBroker, argument};
 
 const RECOVERY_RATE: &str = "ottla.replica.recovery.max.bytes.per.second";
 
 /// Why one replica is not in sync, ordered from certain to vague.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Cause {
+pub(super) enum OutOfSyncCause {
     Down(BrokerId),
     Unregistered(BrokerId),
     ShuttingDown(BrokerId),
@@ -20,7 +20,7 @@ pub(super) enum Cause {
     /// The broker runs and its partition has no leader, so it has no usable copy.
     NotElected(BrokerId),
     DiskFull(BrokerId),
-    Throttled(Throttle),
+    Throttled(DynamicReplicationThrottle),
     /// The topic lists the replica as throttled, and the metadata has no rate. The broker's file may have one.
     ListedAsThrottled {
         broker: BrokerId,
@@ -34,7 +34,7 @@ pub(super) enum Cause {
 
 /// A rate that was set at runtime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Throttle {
+pub(super) struct DynamicReplicationThrottle {
     pub(super) bytes_per_second: u64,
     key: &'static str,
     /// The broker that the setting belongs to, or `None` for the cluster-wide default.
@@ -44,13 +44,13 @@ pub(super) struct Throttle {
 }
 
 /// Finds causes in the metadata and in the state of the brokers' disks.
-pub(super) struct Causes<'a> {
+pub(super) struct OutOfSyncAnalyzer<'a> {
     image: &'a ClusterImage,
     with_full_disk: BTreeSet<BrokerId>,
 }
 
-impl<'a> Causes<'a> {
-    pub(super) fn new(image: &'a ClusterImage, disks: &Disks) -> Self {
+impl<'a> OutOfSyncAnalyzer<'a> {
+    pub(super) fn new(image: &'a ClusterImage, disks: &LogDirsByBroker) -> Self {
         let full = disks.iter().filter(|(_, directories)| {
             let mut directories = directories.iter().flatten();
             directories.any(|directory| !directory.full.is_empty())
@@ -67,20 +67,28 @@ impl<'a> Causes<'a> {
         topic: &Topic,
         index: PartitionIndex,
         partition: &PartitionRegistration,
-    ) -> Vec<Cause> {
+    ) -> Vec<OutOfSyncCause> {
         let is_eligible = |id: &BrokerId| partition.isr.contains(id) || partition.elr.contains(id);
         let none_eligible = partition.isr.is_empty() && partition.elr.is_empty();
         let mut causes = Vec::new();
         for id in &partition.replicas {
             match partition.leader {
                 None if none_eligible || is_eligible(id) => {
-                    causes.push(self.unavailable(partition, *id).unwrap_or(Cause::NotElected(*id)));
+                    causes.push(
+                        self.unavailable(partition, *id)
+                            .unwrap_or(OutOfSyncCause::NotElected(*id)),
+                    );
                 }
                 Some(leader) if !partition.isr.contains(id) => {
                     let is_new = partition.adding.contains(id);
-                    let mut found: Vec<Cause> = self.unavailable(partition, *id).into_iter().collect();
+                    let mut found: Vec<OutOfSyncCause> =
+                        self.unavailable(partition, *id).into_iter().collect();
                     if found.is_empty() {
-                        found.extend(self.with_full_disk.contains(id).then_some(Cause::DiskFull(*id)));
+                        found.extend(
+                            self.with_full_disk
+                                .contains(id)
+                                .then_some(OutOfSyncCause::DiskFull(*id)),
+                        );
                         for (end, broker) in [(ThrottleSide::Follower, *id), (ThrottleSide::Leader, leader)] {
                             let is_listed = is_throttled(self.image, (&topic.name, index), broker, end);
                             found.extend(self.throttle(end, broker, is_listed, is_new));
@@ -88,9 +96,9 @@ impl<'a> Causes<'a> {
                     }
                     if found.is_empty() {
                         found.push(if is_new {
-                            Cause::Added(*id)
+                            OutOfSyncCause::Added(*id)
                         } else {
-                            Cause::Unknown(*id)
+                            OutOfSyncCause::Unknown(*id)
                         });
                     }
                     causes.append(&mut found);
@@ -101,21 +109,27 @@ impl<'a> Causes<'a> {
         causes
     }
 
-    fn unavailable(&self, partition: &PartitionRegistration, id: BrokerId) -> Option<Cause> {
+    fn unavailable(&self, partition: &PartitionRegistration, id: BrokerId) -> Option<OutOfSyncCause> {
         let Some(broker) = self.image.brokers.get(&id) else {
-            return Some(Cause::Unregistered(id));
+            return Some(OutOfSyncCause::Unregistered(id));
         };
         if broker.fenced {
-            Some(Cause::Down(id))
+            Some(OutOfSyncCause::Down(id))
         } else if broker.in_controlled_shutdown {
-            Some(Cause::ShuttingDown(id))
+            Some(OutOfSyncCause::ShuttingDown(id))
         } else {
-            (!broker.has_online(partition.directory_of(id)?)).then_some(Cause::DirectoryLost(id))
+            (!broker.has_online(partition.directory_of(id)?)).then_some(OutOfSyncCause::DirectoryLost(id))
         }
     }
 
     /// The throttle at one end of a copy. The recovery rate counts only below its default.
-    fn throttle(&self, end: ThrottleSide, broker: BrokerId, is_listed: bool, is_new: bool) -> Option<Cause> {
+    fn throttle(
+        &self,
+        end: ThrottleSide,
+        broker: BrokerId,
+        is_listed: bool,
+        is_new: bool,
+    ) -> Option<OutOfSyncCause> {
         let (rate_key, list_key) = match end {
             ThrottleSide::Leader => (
                 "leader.replication.throttled.rate",
@@ -137,23 +151,25 @@ impl<'a> Causes<'a> {
             rate(ConfigResource::ClusterDefault),
         );
         let Some(bytes_per_second) = own.or(cluster) else {
-            return is_listed.then_some(Cause::ListedAsThrottled {
+            return is_listed.then_some(OutOfSyncCause::ListedAsThrottled {
                 broker,
                 rate_key,
                 list_key,
             });
         };
         let default = node_default(key).and_then(|value| value.parse().ok());
-        (bytes_per_second < default.unwrap_or(u64::MAX)).then_some(Cause::Throttled(Throttle {
-            bytes_per_second,
-            key,
-            broker: own.map(|_| broker),
-            hides_cluster_setting: own.is_some() && cluster.is_some(),
-        }))
+        (bytes_per_second < default.unwrap_or(u64::MAX)).then_some(OutOfSyncCause::Throttled(
+            DynamicReplicationThrottle {
+                bytes_per_second,
+                key,
+                broker: own.map(|_| broker),
+                hides_cluster_setting: own.is_some() && cluster.is_some(),
+            },
+        ))
     }
 }
 
-impl Cause {
+impl OutOfSyncCause {
     /// The cause and the next step, for a replica of `topic`.
     pub(super) fn advice(self, topic: &str) -> String {
         match self {
@@ -198,7 +214,7 @@ impl Cause {
     }
 }
 
-impl Throttle {
+impl DynamicReplicationThrottle {
     fn advice(self) -> String {
         let Self {
             bytes_per_second,

@@ -8,7 +8,7 @@ use protocol::BrokerId;
 use protocol::features::LOG_RESET;
 use protocol::grpc::v1::{HealthLevel, HealthProblem, IsrShortfall};
 
-use super::causes::{Cause, Causes};
+use super::causes::{OutOfSyncAnalyzer, OutOfSyncCause};
 use super::{argument, named, problem};
 
 /// The most causes that one problem explains.
@@ -36,10 +36,12 @@ impl PartitionProblemKind {
         }
     }
 
-    fn problem(self, image: &ClusterImage, topic: &str, affected: Affected) -> HealthProblem {
+    fn problem(self, image: &ClusterImage, topic: &str, affected: AffectedPartitions) -> HealthProblem {
         let which = named("partition", &affected.partitions);
         let advice = affected.advice(topic);
-        let is_gone = |cause: &Cause| matches!(cause, Cause::Down(_) | Cause::Unregistered(_));
+        let is_gone = |cause: &OutOfSyncCause| {
+            matches!(cause, OutOfSyncCause::Down(_) | OutOfSyncCause::Unregistered(_))
+        };
         let mut precondition = String::new();
         if affected.causes.iter().all(is_gone) {
             precondition.push_str(
@@ -86,14 +88,14 @@ impl PartitionProblemKind {
 
 /// The partitions of one topic that have the same kind of problem.
 #[derive(Default)]
-struct Affected {
+struct AffectedPartitions {
     partitions: Vec<i32>,
-    causes: BTreeSet<Cause>,
+    causes: BTreeSet<OutOfSyncCause>,
     /// The ISR shortfall of the first partition, if it is below `min.insync.replicas`.
     shortfall: Option<IsrShortfall>,
 }
 
-impl Affected {
+impl AffectedPartitions {
     fn advice(&self, topic: &str) -> String {
         let causes = self.causes.iter().take(MAX_CAUSES);
         let mut sentences: Vec<String> = causes.map(|cause| cause.advice(topic)).collect();
@@ -117,37 +119,37 @@ pub(super) struct PartitionProblems {
 }
 
 impl PartitionProblems {
-    pub(super) fn find(image: &ClusterImage, causes: &Causes<'_>) -> Self {
+    pub(super) fn find(image: &ClusterImage, causes: &OutOfSyncAnalyzer<'_>) -> Self {
         let mut found = Self::default();
-        let mut all_causes: BTreeMap<PartitionProblemKind, BTreeSet<Cause>> = BTreeMap::new();
+        let mut all_causes: BTreeMap<PartitionProblemKind, BTreeSet<OutOfSyncCause>> = BTreeMap::new();
         for topic in image.topics.values() {
-            let mut troubles: BTreeMap<PartitionProblemKind, Affected> = BTreeMap::new();
+            let mut problems: BTreeMap<PartitionProblemKind, AffectedPartitions> = BTreeMap::new();
             for (index, partition) in &topic.partitions {
-                let Some(trouble) = PartitionProblemKind::of(image, topic, partition) else {
+                let Some(problem) = PartitionProblemKind::of(image, topic, partition) else {
                     continue;
                 };
-                *found.counts.entry(trouble).or_default() += 1;
-                let affected = troubles.entry(trouble).or_default();
+                *found.counts.entry(problem).or_default() += 1;
+                let affected = problems.entry(problem).or_default();
                 affected.partitions.push(index.get());
                 affected.causes.extend(causes.of(topic, *index, partition));
-                if trouble == PartitionProblemKind::UnderMinIsr && affected.shortfall.is_none() {
+                if problem == PartitionProblemKind::UnderMinIsr && affected.shortfall.is_none() {
                     affected.shortfall = Some(shortfall(image, topic, partition));
                 }
             }
-            for (trouble, affected) in troubles {
-                all_causes.entry(trouble).or_default().extend(&affected.causes);
+            for (problem, affected) in problems {
+                all_causes.entry(problem).or_default().extend(&affected.causes);
                 found
                     .problems
-                    .push(trouble.problem(image, topic.name.as_str(), affected));
+                    .push(problem.problem(image, topic.name.as_str(), affected));
             }
         }
         let worst = all_causes.into_values().next().unwrap_or_default();
         // A replica that is being added is a consequence, not a cause.
         let worst = worst
             .into_iter()
-            .filter(|cause| !matches!(cause, Cause::Added(_)));
+            .filter(|cause| !matches!(cause, OutOfSyncCause::Added(_)));
         let down = worst.map(|cause| match cause {
-            Cause::Down(id) => Some(id),
+            OutOfSyncCause::Down(id) => Some(id),
             _ => None,
         });
         found.blamed = down.collect::<Option<_>>().unwrap_or_default();
@@ -165,15 +167,15 @@ fn shortfall(image: &ClusterImage, topic: &Topic, partition: &PartitionRegistrat
 }
 
 /// Notes for otherwise healthy partitions whose reassignment is limited by a low throttle.
-pub(super) fn throttled_moves(image: &ClusterImage, causes: &Causes<'_>) -> Vec<HealthProblem> {
-    let mut topics: BTreeMap<&str, Affected> = BTreeMap::new();
+pub(super) fn throttled_moves(image: &ClusterImage, causes: &OutOfSyncAnalyzer<'_>) -> Vec<HealthProblem> {
+    let mut topics: BTreeMap<&str, AffectedPartitions> = BTreeMap::new();
     for tp in &image.reassigned {
         let (Some(topic), Some(partition)) = (image.topics.get(&tp.topic_id), image.partition(*tp)) else {
             continue;
         };
         let mut low = causes.of(topic, tp.partition, partition);
         low.retain(
-            |cause| matches!(cause, Cause::Throttled(throttle) if throttle.bytes_per_second < LOW_THROTTLE),
+            |cause| matches!(cause, OutOfSyncCause::Throttled(throttle) if throttle.bytes_per_second < LOW_THROTTLE),
         );
         if !low.is_empty() && PartitionProblemKind::of(image, topic, partition).is_none() {
             let affected = topics.entry(topic.name.as_str()).or_default();

@@ -56,7 +56,7 @@ pub(super) fn voters(
 
 /// Why replicas share a rack.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Sharing {
+enum SharedRackReason {
     Unintended,
     /// An operator has pinned every replica that shares a rack.
     Pinned,
@@ -83,7 +83,7 @@ pub(super) fn shared_racks(image: &ClusterImage) -> Vec<HealthProblem> {
         .collect();
     let mut problems = Vec::new();
     for topic in image.topics.values() {
-        let mut found: BTreeMap<Sharing, (Vec<i32>, BTreeSet<&str>)> = BTreeMap::new();
+        let mut found: BTreeMap<SharedRackReason, (Vec<i32>, BTreeSet<&str>)> = BTreeMap::new();
         for (index, partition) in &topic.partitions {
             let target = partition.target();
             let used: Option<BTreeSet<&str>> = target.iter().map(|id| racks.get(id).copied()).collect();
@@ -100,9 +100,9 @@ pub(super) fn shared_racks(image: &ClusterImage) -> Vec<HealthProblem> {
                 .get(&TopicPartition::new(topic.id, *index));
             let is_pinned = |id| origin.is_some_and(|origin| origin.pinned.contains(id));
             let sharing = if target.iter().filter(shares).all(is_pinned) {
-                Sharing::Pinned
+                SharedRackReason::Pinned
             } else {
-                Sharing::Unintended
+                SharedRackReason::Unintended
             };
             let (partitions, shared) = found.entry(sharing).or_default();
             partitions.push(index.get());
@@ -129,10 +129,10 @@ pub(super) fn shared_racks(image: &ClusterImage) -> Vec<HealthProblem> {
 fn rack_advice(
     image: &ClusterImage,
     topic: &str,
-    sharing: Sharing,
+    sharing: SharedRackReason,
     without_rack: &[BrokerId],
 ) -> (HealthLevel, String) {
-    if sharing == Sharing::Pinned {
+    if sharing == SharedRackReason::Pinned {
         let advice = format!(
             "An operator placed them there. To let them move, run `ottla partitions unpin {}`.",
             argument(topic)

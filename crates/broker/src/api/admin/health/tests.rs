@@ -62,8 +62,8 @@ fn disk(usable_bytes: u64, offline: &str) -> BrokerLogDirectory {
     }
 }
 
-fn judge(image: &ClusterImage, disks: Disks) -> DescribeHealthResponse {
-    let seen = Seen {
+fn validate(image: &ClusterImage, disks: LogDirsByBroker) -> DescribeHealthResponse {
+    let seen = HealthObservations {
         image,
         controller: Some(BrokerId(1)),
         voters: [101, 102, 103].map(BrokerId).into(),
@@ -71,7 +71,7 @@ fn judge(image: &ClusterImage, disks: Disks) -> DescribeHealthResponse {
         disks,
         traffic: TopicFigures::default(),
     };
-    seen.judge()
+    seen.validate()
 }
 
 fn kinds(health: &DescribeHealthResponse) -> Vec<&str> {
@@ -84,7 +84,7 @@ fn kinds(health: &DescribeHealthResponse) -> Vec<&str> {
 
 #[test]
 fn a_healthy_cluster_has_no_problems() {
-    let health = judge(
+    let health = validate(
         &image(&[&[1, 2, 3], &[2, 1, 3]]),
         vec![(BrokerId(1), Ok(vec![disk(60, "")]))],
     );
@@ -95,7 +95,7 @@ fn a_healthy_cluster_has_no_problems() {
 
 #[test]
 fn partitions_are_counted_by_what_is_wrong_and_the_worst_comes_first() {
-    let health = judge(&image(&[&[1, 2], &[1], &[], &[3, 2, 1]]), Vec::new());
+    let health = validate(&image(&[&[1, 2], &[1], &[], &[3, 2, 1]]), Vec::new());
     assert_eq!(
         kinds(&health),
         ["offline-partitions", "under-min-isr", "under-replicated"]
@@ -125,9 +125,9 @@ fn disks_are_told_before_they_are_full() {
     let disks = vec![
         (BrokerId(1), Ok(vec![disk(9, "")])),
         (BrokerId(2), Ok(vec![disk(4, ""), disk(50, "I/O error")])),
-        (BrokerId(3), Err("it does not answer".to_owned())),
+        (BrokerId(3), Err("the broker does not respond".to_owned())),
     ];
-    let health = judge(&image(&[&[1, 2, 3]]), disks);
+    let health = validate(&image(&[&[1, 2, 3]]), disks);
     assert_eq!(
         kinds(&health),
         ["full-disk", "offline-disk", "full-disk", "silent-broker"]
@@ -159,8 +159,8 @@ fn orders() -> ConfigResource {
     ConfigResource::Topic("orders".parse().expect("a topic's name"))
 }
 
-fn expect_advice(image: &ClusterImage, disks: Disks, kind: &str, expected: &str) {
-    let health = judge(image, disks);
+fn expect_advice(image: &ClusterImage, disks: LogDirsByBroker, kind: &str, expected: &str) {
+    let health = validate(image, disks);
     let mut all = health.problems.iter().chain(&health.notes);
     let advice = &all.find(|found| found.kind == kind).expect(kind).advice;
     assert!(advice.contains(expected), "{advice}");
@@ -174,7 +174,7 @@ fn a_lost_only_copy_is_named_and_no_other_broker_is_blamed() {
         partition.directories[1] = DirectoryId::random();
     });
     broker(&mut image, 3).fenced = true;
-    let health = judge(&image, Vec::new());
+    let health = validate(&image, Vec::new());
     assert_eq!(
         health.problems[0].advice,
         "The replica on broker 2 is in a log directory that is offline, missing or outdated. Restore that disk and restart \
@@ -182,7 +182,7 @@ fn a_lost_only_copy_is_named_and_no_other_broker_is_blamed() {
     );
     assert!(health.blamed_brokers.is_empty());
     broker(&mut image, 2).fenced = true;
-    assert_eq!(judge(&image, Vec::new()).blamed_brokers, [2]);
+    assert_eq!(validate(&image, Vec::new()).blamed_brokers, [2]);
     expect_advice(
         &image,
         Vec::new(),
@@ -196,7 +196,7 @@ fn a_down_broker_is_blamed_only_if_it_explains_every_partition() {
     let blamed = |partitions: &[&[i32]], down| {
         let mut image = image(partitions);
         broker(&mut image, down).fenced = true;
-        judge(&image, Vec::new()).blamed_brokers
+        validate(&image, Vec::new()).blamed_brokers
     };
     assert_eq!(blamed(&[&[1, 2]], 3), [3]);
     assert!(blamed(&[&[1, 2]], 4).is_empty());
@@ -256,7 +256,7 @@ fn a_move_behind_a_low_throttle_is_a_note() {
     let mut image = image(&[&[1, 2]]);
     let tp = change(&mut image, |partition| partition.adding = vec![BrokerId(3)]);
     image.reassigned.insert(tp);
-    assert!(judge(&image, Vec::new()).notes.is_empty());
+    assert!(validate(&image, Vec::new()).notes.is_empty());
     let key = "ottla.replica.recovery.max.bytes.per.second";
     set(&mut image, ConfigResource::ClusterDefault, key, "0");
     expect_advice(
@@ -265,7 +265,7 @@ fn a_move_behind_a_low_throttle_is_a_note() {
         "throttled-move",
         &format!("--cluster --delete {key}`"),
     );
-    assert_eq!(judge(&image, Vec::new()).level(), HealthLevel::Ok);
+    assert_eq!(validate(&image, Vec::new()).level(), HealthLevel::Ok);
 }
 
 #[test]

@@ -21,26 +21,26 @@ use protocol::{
 };
 use security::acl::AclBinding;
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, admin};
+use crate::api::kafka::{RequestContext, admin};
 use crate::control_plane::controller_client::ControllerError;
 use crate::relay::kafka_error;
 
-pub(crate) const DESCRIBE: Api = Api::new(ApiKey::DescribeAcls, 1, 3, |request, body| {
+pub(crate) const DESCRIBE: KafkaApi = KafkaApi::new(ApiKey::DescribeAcls, 1, 3, |request, body| {
     run(request, body, describe)
 });
-pub(crate) const CREATE: Api = Api::new(ApiKey::CreateAcls, 1, 3, |request, body| {
+pub(crate) const CREATE: KafkaApi = KafkaApi::new(ApiKey::CreateAcls, 1, 3, |request, body| {
     run(request, body, create)
 });
-pub(crate) const DELETE: Api = Api::new(ApiKey::DeleteAcls, 1, 3, |request, body| {
+pub(crate) const DELETE: KafkaApi = KafkaApi::new(ApiKey::DeleteAcls, 1, 3, |request, body| {
     run(request, body, delete)
 });
 
 /// The filter value that matches anything.
 const ANY: i8 = 1;
 
-async fn describe(request: Request, message: DescribeAclsRequest) -> DescribeAclsResponse {
+async fn describe(request: RequestContext, message: DescribeAclsRequest) -> DescribeAclsResponse {
     let filter = DeleteAclsFilter::default()
         .with_resource_type_filter(message.resource_type_filter)
         .with_resource_name_filter(message.resource_name_filter)
@@ -53,7 +53,7 @@ async fn describe(request: Request, message: DescribeAclsRequest) -> DescribeAcl
     let found = request.service.acls().map_err(|error| admin::failure(&error));
     let found = found.and_then(|acls| {
         let filter = filter_from_wire(&filter_to_wire(filter));
-        let filter = filter.map_err(|why| admin::refusal(ErrorCode::InvalidRequest, why))?;
+        let filter = filter.map_err(|why| admin::rejection(ErrorCode::InvalidRequest, why))?;
         Ok(acls.iter().filter(|acl| filter.matches(acl)).collect::<Vec<_>>())
     });
     match found {
@@ -93,7 +93,7 @@ fn resource(acls: &[AclBinding]) -> DescribeAclsResource {
         .with_acls(acls.collect())
 }
 
-async fn create(request: Request, message: CreateAclsRequest) -> CreateAclsResponse {
+async fn create(request: RequestContext, message: CreateAclsRequest) -> CreateAclsResponse {
     let (timeout_ms, deadline) = admin::deadline(admin::USUAL_TIMEOUT_MS);
     let count = message.creations.len();
     let create = v1::CreateAclsRequest {
@@ -103,7 +103,7 @@ async fn create(request: Request, message: CreateAclsRequest) -> CreateAclsRespo
     };
     let results = match request.service.create_acls(create, deadline).await {
         Ok(results) => results.into_iter().map(created).collect(),
-        Err(error) => vec![created(refusal(&error)); count],
+        Err(error) => vec![created(rejection(&error)); count],
     };
     CreateAclsResponse::default().with_results(results)
 }
@@ -118,7 +118,7 @@ fn created(error: KafkaError) -> AclCreationResult {
     }
 }
 
-async fn delete(request: Request, message: DeleteAclsRequest) -> DeleteAclsResponse {
+async fn delete(request: RequestContext, message: DeleteAclsRequest) -> DeleteAclsResponse {
     let (timeout_ms, deadline) = admin::deadline(admin::USUAL_TIMEOUT_MS);
     let count = message.filters.len();
     let delete = v1::DeleteAclsRequest {
@@ -130,7 +130,7 @@ async fn delete(request: Request, message: DeleteAclsRequest) -> DeleteAclsRespo
         Ok(results) => results,
         Err(error) => {
             let refused = DeletedAcls {
-                error: Some(refusal(&error)),
+                error: Some(rejection(&error)),
                 acls: Vec::new(),
             };
             vec![refused; count]
@@ -162,7 +162,7 @@ fn number(code: i32) -> i8 {
     i8::try_from(code).unwrap_or(0)
 }
 
-fn refusal(error: &ControllerError) -> KafkaError {
+fn rejection(error: &ControllerError) -> KafkaError {
     kafka_error(error.code(), error.to_string())
 }
 

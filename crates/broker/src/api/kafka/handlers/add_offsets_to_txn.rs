@@ -3,20 +3,20 @@
 //!
 //! Producers that use transaction protocol V2 (KIP-890) do not send it. Their offset commit adds the group.
 
-use coordinator::transaction::Producer;
+use coordinator::transaction::ProducerIdAndEpoch;
 use kafka_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, ApiKey};
 use protocol::{ErrorCode, ProducerEpoch, ProducerId};
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, known_codes};
+use crate::api::kafka::{RequestContext, known_codes};
 
-pub(crate) const API: Api = Api::new(ApiKey::AddOffsetsToTxn, 0, 4, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::AddOffsetsToTxn, 0, 4, |request, body| {
     run(request, body, handle)
 });
 
-async fn handle(request: Request, message: AddOffsetsToTxnRequest) -> AddOffsetsToTxnResponse {
-    let producer = Producer {
+async fn handle(request: RequestContext, message: AddOffsetsToTxnRequest) -> AddOffsetsToTxnResponse {
+    let producer = ProducerIdAndEpoch {
         id: ProducerId(message.producer_id.0),
         epoch: ProducerEpoch(message.producer_epoch),
     };

@@ -3,7 +3,7 @@
 //! Later versions are used only between Kafka's brokers. Producers that use transaction protocol V2 (KIP-890) do not
 //! send it. Their first batch adds the partition.
 
-use coordinator::transaction::{Partitions, Producer};
+use coordinator::transaction::{ProducerIdAndEpoch, TransactionPartitions};
 use kafka_protocol::messages::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, ApiKey, TopicName,
     add_partitions_to_txn_response::{AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult},
@@ -11,16 +11,16 @@ use kafka_protocol::messages::{
 use protocol::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId};
 use security::acl::Operation;
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, known_codes};
-use crate::service::View;
+use crate::api::kafka::{RequestContext, known_codes};
+use crate::service::AuthorizedMetadataView;
 
-pub(crate) const API: Api = Api::new(ApiKey::AddPartitionsToTxn, 0, 3, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::AddPartitionsToTxn, 0, 3, |request, body| {
     run(request, body, handle)
 });
 
-async fn handle(request: Request, message: AddPartitionsToTxnRequest) -> AddPartitionsToTxnResponse {
+async fn handle(request: RequestContext, message: AddPartitionsToTxnRequest) -> AddPartitionsToTxnResponse {
     let topics = message.v3_and_below_topics;
     let view = request.service.view();
     let all = || {
@@ -31,12 +31,12 @@ async fn handle(request: Request, message: AddPartitionsToTxnRequest) -> AddPart
     let id = &message.v3_and_below_transactional_id;
     let allowed = request.service.authorize_transactional_id(Operation::Write, id);
     let find = |topic: &TopicName, partition| allowed.and_then(|_| find(&view, topic, partition));
-    let found: Result<Partitions, ErrorCode> =
+    let found: Result<TransactionPartitions, ErrorCode> =
         all().map(|(topic, partition)| find(topic, partition)).collect();
     // One unknown or unauthorized partition fails all the others.
     let added = match found {
         Ok(partitions) => {
-            let producer = Producer {
+            let producer = ProducerIdAndEpoch {
                 id: ProducerId(message.v3_and_below_producer_id.0),
                 epoch: ProducerEpoch(message.v3_and_below_producer_epoch),
             };
@@ -68,7 +68,7 @@ async fn handle(request: Request, message: AddPartitionsToTxnRequest) -> AddPart
 
 /// Resolves a partition, if it exists and the producer may write to it.
 fn find(
-    view: &View,
+    view: &AuthorizedMetadataView,
     topic: &TopicName,
     partition: i32,
 ) -> Result<(protocol::TopicName, PartitionIndex), ErrorCode> {

@@ -4,22 +4,22 @@
 use kafka_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse, ApiKey};
 use protocol::{DirectoryId, ErrorCode, grpc::v1::AddVoterRequest};
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, admin};
+use crate::api::kafka::{RequestContext, admin};
 use crate::config::HostPort;
 
-pub(crate) const API: Api = Api::new(ApiKey::AddRaftVoter, 0, 0, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::AddRaftVoter, 0, 0, |request, body| {
     run(request, body, handle)
 });
 
-async fn handle(request: Request, message: AddRaftVoterRequest) -> AddRaftVoterResponse {
+async fn handle(request: RequestContext, message: AddRaftVoterRequest) -> AddRaftVoterResponse {
     let (timeout_ms, deadline) = admin::deadline(message.timeout_ms);
     // Ottla's controllers have one listener.
     let (code, text) = match message.listeners.first() {
         None => {
             let why = format!("controller {} has no listener", message.voter_id);
-            admin::refusal(ErrorCode::InvalidRequest, why)
+            admin::rejection(ErrorCode::InvalidRequest, why)
         }
         Some(listener) => {
             let add = AddVoterRequest {

@@ -12,16 +12,16 @@ use protocol::{
 };
 
 use super::describe_client_quotas::{CLIENT_ID, IP, USER};
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, admin};
+use crate::api::kafka::{RequestContext, admin};
 use crate::relay::kafka_error;
 
-pub(crate) const API: Api = Api::new(ApiKey::AlterClientQuotas, 0, 1, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::AlterClientQuotas, 0, 1, |request, body| {
     run(request, body, handle)
 });
 
-async fn handle(request: Request, message: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
+async fn handle(request: RequestContext, message: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
     let (timeout_ms, deadline) = admin::deadline(admin::USUAL_TIMEOUT_MS);
     let named: Vec<_> = message.entries.iter().map(|entry| entry.entity.clone()).collect();
     let read: Vec<_> = message.entries.into_iter().map(to_wire).collect();
@@ -84,7 +84,7 @@ fn entity(parts: Vec<EntityData>) -> Result<QuotaEntity, String> {
             IP => &mut entity.ip,
             other => {
                 return Err(format!(
-                    "entity type {other:?} is none: {USER}, {CLIENT_ID}, {IP}"
+                    "entity type {other:?} is unknown; expected {USER}, {CLIENT_ID} or {IP}"
                 ));
             }
         };
@@ -94,7 +94,7 @@ fn entity(parts: Vec<EntityData>) -> Result<QuotaEntity, String> {
             None => String::new(),
         };
         if place.replace(name).is_some() {
-            return Err(format!("an entity names {:?} twice", kind.as_str()));
+            return Err(format!("an entity has the type {:?} twice", kind.as_str()));
         }
     }
     Ok(entity)

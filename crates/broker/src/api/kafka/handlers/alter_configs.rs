@@ -13,16 +13,16 @@ use protocol::{
     grpc::v1::{AlterConfig, ConfigOp},
 };
 
-use crate::api::kafka::api::Api;
-use crate::api::kafka::config_resource::Alteration;
+use crate::api::kafka::api::KafkaApi;
+use crate::api::kafka::config_resource::ConfigAlteration;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, config_resource};
+use crate::api::kafka::{RequestContext, config_resource};
 
-pub(crate) const API: Api = Api::new(ApiKey::AlterConfigs, 0, 2, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::AlterConfigs, 0, 2, |request, body| {
     run(request, body, handle)
 });
 
-async fn handle(request: Request, message: AlterConfigsRequest) -> AlterConfigsResponse {
+async fn handle(request: RequestContext, message: AlterConfigsRequest) -> AlterConfigsResponse {
     let alterations = message.resources.into_iter().map(|resource| {
         let configs = resource.configs.into_iter().map(|config| {
             if config.value.is_none() {
@@ -34,7 +34,7 @@ async fn handle(request: Request, message: AlterConfigsRequest) -> AlterConfigsR
                 value: config.value.map(|value| value.to_string()),
             })
         });
-        Alteration {
+        ConfigAlteration {
             resource_type: resource.resource_type,
             name: resource.resource_name,
             configs: configs.collect(),

@@ -10,11 +10,11 @@ use kafka_protocol::{
 };
 use protocol::grpc::v1::{self, AlterReassignment, BrokerIds, PartitionRef};
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, admin};
+use crate::api::kafka::{RequestContext, admin};
 
-pub(crate) const API: Api = Api::new(ApiKey::AlterPartitionReassignments, 0, 1, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::AlterPartitionReassignments, 0, 1, |request, body| {
     run(request, body, handle)
 });
 
@@ -22,21 +22,21 @@ pub(crate) const API: Api = Api::new(ApiKey::AlterPartitionReassignments, 0, 1, 
 const SAYS_WHETHER_FACTORS_MAY_CHANGE: i16 = 1;
 
 async fn handle(
-    request: Request,
+    request: RequestContext,
     message: AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
     let (_, deadline) = admin::deadline(message.timeout_ms);
     let factors_may_change =
         request.version < SAYS_WHETHER_FACTORS_MAY_CHANGE || message.allow_replication_factor_change;
     let named = message.topics.iter().flat_map(|topic| {
-        let wishes = topic.partitions.iter();
-        wishes.map(|wish| AlterReassignment {
+        let requested_changes = topic.partitions.iter();
+        requested_changes.map(|requested_change| AlterReassignment {
             partition: Some(PartitionRef {
                 name: topic.name.to_string(),
-                partition: wish.partition_index,
+                partition: requested_change.partition_index,
                 ..PartitionRef::default()
             }),
-            target: wish.replicas.as_ref().map(|replicas| BrokerIds {
+            target: requested_change.replicas.as_ref().map(|replicas| BrokerIds {
                 ids: replicas.iter().map(|id| id.0).collect(),
             }),
             replication_factor: 0,
@@ -62,14 +62,18 @@ async fn handle(
     };
     let mut results = results.into_iter();
     let topics = message.topics.into_iter().map(|topic| {
-        let indexes: Vec<_> = topic.partitions.iter().map(|wish| wish.partition_index).collect();
-        answer(topic.name, &indexes, &mut results)
+        let indexes: Vec<_> = topic
+            .partitions
+            .iter()
+            .map(|requested_change| requested_change.partition_index)
+            .collect();
+        topic_response(topic.name, &indexes, &mut results)
     });
     response.with_responses(topics.collect())
 }
 
 /// Builds one topic's response, taking one of `results` per partition.
-fn answer(
+fn topic_response(
     name: TopicName,
     partitions: &[i32],
     results: &mut impl Iterator<Item = v1::KafkaError>,

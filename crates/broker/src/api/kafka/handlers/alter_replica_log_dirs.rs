@@ -17,11 +17,11 @@ use kafka_protocol::{
 use protocol::{ErrorCode, PartitionIndex, TopicName};
 use tokio::time::Instant;
 
-use crate::api::kafka::Request;
-use crate::api::kafka::api::Api;
+use crate::api::kafka::RequestContext;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
 
-pub(crate) const API: Api = Api::new(ApiKey::AlterReplicaLogDirs, 1, 2, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::AlterReplicaLogDirs, 1, 2, |request, body| {
     run(request, body, handle)
 });
 
@@ -29,19 +29,19 @@ pub(crate) const API: Api = Api::new(ApiKey::AlterReplicaLogDirs, 1, 2, |request
 /// (`request.timeout.ms`).
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-async fn handle(request: Request, message: AlterReplicaLogDirsRequest) -> AlterReplicaLogDirsResponse {
+async fn handle(request: RequestContext, message: AlterReplicaLogDirsRequest) -> AlterReplicaLogDirsResponse {
     // As in Kafka, the last directory wins if a partition is listed more than once.
-    let mut wishes: BTreeMap<(String, i32), String> = BTreeMap::new();
+    let mut requested_changes: BTreeMap<(String, i32), String> = BTreeMap::new();
     for directory in message.dirs {
         for topic in directory.topics {
             for partition in topic.partitions {
-                wishes.insert((topic.name.to_string(), partition), directory.path.to_string());
+                requested_changes.insert((topic.name.to_string(), partition), directory.path.to_string());
             }
         }
     }
     let until = Instant::now() + TIMEOUT;
     let mut results: BTreeMap<String, Vec<AlterReplicaLogDirPartitionResult>> = BTreeMap::new();
-    for ((topic, partition), path) in wishes {
+    for ((topic, partition), path) in requested_changes {
         let code = match TopicName::new(&topic) {
             Ok(name) => {
                 let (partition, path) = (PartitionIndex(partition), Path::new(&path));

@@ -19,21 +19,21 @@ use protocol::{
 };
 use security::scram::{self, ScramMechanism};
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, admin};
+use crate::api::kafka::{RequestContext, admin};
 use crate::relay::kafka_error;
 
-pub(crate) const API: Api = Api::new(ApiKey::AlterUserScramCredentials, 0, 0, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::AlterUserScramCredentials, 0, 0, |request, body| {
     run(request, body, handle)
 });
 
 async fn handle(
-    request: Request,
+    request: RequestContext,
     message: AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {
     let (timeout_ms, deadline) = admin::deadline(admin::USUAL_TIMEOUT_MS);
-    let CredentialChanges { changes, refused } = wishes(message);
+    let CredentialChanges { changes, refused } = requested_changes(message);
     let users: BTreeSet<String> = changes.iter().map(|change| change.user.clone()).collect();
     let alter = AlterScramCredentialsRequest {
         changes,
@@ -70,7 +70,7 @@ struct CredentialChanges {
 }
 
 /// Parses the request. As in Kafka, a user who is named twice is rejected, even for different mechanisms.
-fn wishes(message: AlterUserScramCredentialsRequest) -> CredentialChanges {
+fn requested_changes(message: AlterUserScramCredentialsRequest) -> CredentialChanges {
     let deletions = message.deletions.into_iter().map(|deletion| {
         let record = ScramCredentialRecord {
             user: deletion.name.to_string(),
@@ -81,36 +81,36 @@ fn wishes(message: AlterUserScramCredentialsRequest) -> CredentialChanges {
     });
     let upsertions = message.upsertions.into_iter().map(set);
     let mut by_user: BTreeMap<String, Vec<_>> = BTreeMap::new();
-    for (record, refusal) in deletions.chain(upsertions) {
+    for (record, rejection) in deletions.chain(upsertions) {
         let of_user = by_user.entry(record.user.clone()).or_default();
-        of_user.push((record, refusal));
+        of_user.push((record, rejection));
     }
-    let mut wishes = CredentialChanges::default();
+    let mut requested_changes = CredentialChanges::default();
     for (name, mut of_user) in by_user {
-        let refusal = if of_user.len() > 1 {
+        let rejection = if of_user.len() > 1 {
             let why = format!("the request names user {name:?} {} times", of_user.len());
             Some((ErrorCode::DuplicateResource, why))
         } else {
             of_user[0].1.take()
         };
-        match refusal {
-            None => wishes
+        match rejection {
+            None => requested_changes
                 .changes
                 .extend(of_user.into_iter().map(|(record, _)| record)),
-            Some((code, message)) => wishes.refused.push(NamedError {
+            Some((code, message)) => requested_changes.refused.push(NamedError {
                 name,
                 error: Some(kafka_error(code, message)),
             }),
         }
     }
-    wishes
+    requested_changes
 }
 
 /// The record that sets a credential, with an error if this broker already finds it invalid.
 fn set(upsertion: ScramCredentialUpsertion) -> (ScramCredentialRecord, Option<(ErrorCode, String)>) {
     let iterations = u32::try_from(upsertion.iterations).unwrap_or(0);
     let (salt, salted) = (upsertion.salt, upsertion.salted_password);
-    let (credential, refusal) = match ScramMechanism::from_code(upsertion.mechanism) {
+    let (credential, rejection) = match ScramMechanism::from_code(upsertion.mechanism) {
         // The controller rejects the unknown mechanism.
         None => (ScramCredential::default(), None),
         Some(mechanism) if salted.len() != mechanism.key_len() => {
@@ -119,8 +119,8 @@ fn set(upsertion: ScramCredentialUpsertion) -> (ScramCredentialRecord, Option<(E
                 "a salted password for {name} has {len} bytes, not {}",
                 salted.len()
             );
-            let refusal = (ErrorCode::UnacceptableCredential, why);
-            (ScramCredential::default(), Some(refusal))
+            let rejection = (ErrorCode::UnacceptableCredential, why);
+            (ScramCredential::default(), Some(rejection))
         }
         Some(mechanism) => {
             let made =
@@ -133,7 +133,7 @@ fn set(upsertion: ScramCredentialUpsertion) -> (ScramCredentialRecord, Option<(E
         mechanism: upsertion.mechanism.into(),
         credential: Some(credential),
     };
-    (record, refusal)
+    (record, rejection)
 }
 
 #[cfg(test)]
@@ -161,20 +161,24 @@ mod tests {
             upsertion("dan", 9, &[]),
         ]);
         let deletion = ScramCredentialDeletion::default().with_name(StrBytes::from_static_str("eve"));
-        let wishes = wishes(message.with_deletions(vec![deletion.clone(), deletion]));
-        let changed: Vec<_> = wishes.changes.iter().map(|change| change.user.as_str()).collect();
+        let requested_changes = requested_changes(message.with_deletions(vec![deletion.clone(), deletion]));
+        let changed: Vec<_> = requested_changes
+            .changes
+            .iter()
+            .map(|change| change.user.as_str())
+            .collect();
         assert_eq!(
             changed,
             ["alice", "dan"],
             "the controller knows what to say of mechanism 9"
         );
-        let credential = wishes.changes[0].credential.as_ref().expect("set");
+        let credential = requested_changes.changes[0].credential.as_ref().expect("set");
         assert_eq!(
             (credential.stored_key.len(), credential.server_key.len()),
             (32, 32)
         );
         assert!(credential.stored_key[..] != [7; 32] && credential.server_key[..] != [7; 32]);
-        let refused = wishes.refused.iter().map(|refused| {
+        let refused = requested_changes.refused.iter().map(|refused| {
             let code = refused.error.as_ref().expect("a refusal").code;
             (refused.name.as_str(), code)
         });

@@ -13,19 +13,19 @@ use kafka_protocol::{
 };
 use protocol::{
     ErrorCode, Offset,
-    features::{SUPPORTED, Supported},
+    features::{SUPPORTED, SupportedFeatureRange},
 };
 
-use crate::api::kafka::api::{APIS, Api};
+use crate::api::kafka::api::{APIS, KafkaApi};
 use crate::api::kafka::dispatch::run;
 use crate::api::kafka::request::{EncodeError, encode};
-use crate::api::kafka::{Answer, Request};
+use crate::api::kafka::{EncodedResponse, RequestContext};
 
-pub(crate) const API: Api = Api::new(ApiKey::ApiVersions, 0, 4, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::ApiVersions, 0, 4, |request, body| {
     run(request, body, handle)
 });
 
-async fn handle(request: Request, message: ApiVersionsRequest) -> ApiVersionsResponse {
+async fn handle(request: RequestContext, message: ApiVersionsRequest) -> ApiVersionsResponse {
     let response = ApiVersionsResponse::default();
     if request.version >= 3
         && !(is_software_name(&message.client_software_name)
@@ -50,21 +50,21 @@ async fn handle(request: Request, message: ApiVersionsRequest) -> ApiVersionsRes
 }
 
 /// The response to an unsupported request version.
-pub(crate) fn unsupported(correlation_id: i32) -> Result<Answer, EncodeError> {
+pub(crate) fn unsupported(correlation_id: i32) -> Result<EncodedResponse, EncodeError> {
     let response = ApiVersionsResponse::default()
         .with_error_code(ErrorCode::UnsupportedVersion.code())
         .with_api_keys(vec![advertised(API)]);
     encode(correlation_id, 0, 0, &response)
 }
 
-fn advertised(api: Api) -> ApiVersion {
+fn advertised(api: KafkaApi) -> ApiVersion {
     ApiVersion::default()
         .with_api_key(api.key as i16)
         .with_min_version(api.advertised_from)
         .with_max_version(api.to)
 }
 
-fn supported(known: &Supported) -> SupportedFeatureKey {
+fn supported(known: &SupportedFeatureRange) -> SupportedFeatureKey {
     SupportedFeatureKey::default()
         .with_name(StrBytes::from_static_str(known.name))
         .with_min_version(known.min)
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_version_is_answered_in_version_0() {
+    fn an_unknown_version_is_responded_in_version_0() {
         let bytes = unsupported(5).expect("encodes").chunks.concat();
         // length, correlation id, error 35, one key: 18, 0–4.
         assert_eq!(

@@ -13,16 +13,19 @@ use kafka_protocol::{
 use protocol::ErrorCode;
 use security::acl::Operation;
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, authorized_operations, group_call};
-use crate::service::View;
+use crate::api::kafka::{RequestContext, authorized_operations, group_call};
+use crate::service::AuthorizedMetadataView;
 
-pub(crate) const API: Api = Api::new(ApiKey::ConsumerGroupDescribe, 0, 1, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::ConsumerGroupDescribe, 0, 1, |request, body| {
     run(request, body, handle)
 });
 
-async fn handle(request: Request, message: ConsumerGroupDescribeRequest) -> ConsumerGroupDescribeResponse {
+async fn handle(
+    request: RequestContext,
+    message: ConsumerGroupDescribeRequest,
+) -> ConsumerGroupDescribeResponse {
     let requested = message.include_authorized_operations;
     let described = message.group_ids.into_iter().map(|group| async {
         let id = group.clone();
@@ -49,7 +52,7 @@ async fn handle(request: Request, message: ConsumerGroupDescribeRequest) -> Cons
 
 /// As in Kafka, returns an error instead of the group if an assignment includes a topic that the client may not
 /// describe.
-fn without_hidden(group: DescribedGroup, view: &View) -> DescribedGroup {
+fn without_hidden(group: DescribedGroup, view: &AuthorizedMetadataView) -> DescribedGroup {
     let is_visible = |member: &Member| {
         let assignments = [&member.assignment, &member.target_assignment];
         let mut topics = assignments

@@ -5,15 +5,18 @@ use coordinator::group::{GroupReply, GroupRequest};
 use kafka_protocol::messages::{ApiKey, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use uuid::Uuid;
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, group_call};
+use crate::api::kafka::{RequestContext, group_call};
 
-pub(crate) const API: Api = Api::new(ApiKey::ConsumerGroupHeartbeat, 0, 1, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::ConsumerGroupHeartbeat, 0, 1, |request, body| {
     run(request, body, handle)
 });
 
-async fn handle(request: Request, message: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {
+async fn handle(
+    request: RequestContext,
+    message: ConsumerGroupHeartbeatRequest,
+) -> ConsumerGroupHeartbeatResponse {
     let beat = GroupRequest::ConsumerHeartbeat {
         body: message,
         fresh_member_id: Uuid::new_v4(),

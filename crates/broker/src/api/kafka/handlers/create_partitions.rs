@@ -12,15 +12,15 @@ use kafka_protocol::{
 use protocol::grpc::v1::{self, NewPartitions, ReplicaAssignment};
 use security::acl::Operation;
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, admin};
+use crate::api::kafka::{RequestContext, admin};
 
-pub(crate) const API: Api = Api::new(ApiKey::CreatePartitions, 0, 3, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::CreatePartitions, 0, 3, |request, body| {
     run(request, body, handle)
 });
 
-async fn handle(request: Request, message: CreatePartitionsRequest) -> CreatePartitionsResponse {
+async fn handle(request: RequestContext, message: CreatePartitionsRequest) -> CreatePartitionsResponse {
     let (timeout_ms, deadline) = admin::deadline(message.timeout_ms);
     let names: Vec<_> = message.topics.iter().map(|topic| topic.name.clone()).collect();
     let view = request.service.view();

@@ -17,11 +17,11 @@ use protocol::{
 };
 use uuid::Uuid;
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, admin};
+use crate::api::kafka::{RequestContext, admin};
 
-pub(crate) const API: Api = Api::new(ApiKey::CreateTopics, 2, 7, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::CreateTopics, 2, 7, |request, body| {
     run(request, body, handle)
 });
 
@@ -29,7 +29,7 @@ pub(crate) const API: Api = Api::new(ApiKey::CreateTopics, 2, 7, |request, body|
 const SOURCE_TOPIC: i8 = 1;
 const SOURCE_DEFAULT: i8 = 5;
 
-async fn handle(request: Request, message: CreateTopicsRequest) -> CreateTopicsResponse {
+async fn handle(request: RequestContext, message: CreateTopicsRequest) -> CreateTopicsResponse {
     let (timeout_ms, deadline) = admin::deadline(message.timeout_ms);
     let names: Vec<_> = message.topics.iter().map(|topic| topic.name.clone()).collect();
     let own_keys: BTreeSet<(String, String)> = message
@@ -95,7 +95,7 @@ fn new_topic(topic: CreatableTopic) -> NewTopic {
 
 /// `own_keys` are the (topic, key) pairs that the request sets.
 fn result(
-    request: &Request,
+    request: &RequestContext,
     topic: v1::CreatedTopic,
     own_keys: &BTreeSet<(String, String)>,
 ) -> CreatableTopicResult {

@@ -5,15 +5,15 @@ use kafka_protocol::messages::{
     ApiKey, DeleteGroupsRequest, DeleteGroupsResponse, delete_groups_response::DeletableGroupResult,
 };
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, group_call};
+use crate::api::kafka::{RequestContext, group_call};
 
-pub(crate) const API: Api = Api::new(ApiKey::DeleteGroups, 0, 2, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::DeleteGroups, 0, 2, |request, body| {
     run(request, body, handle)
 });
 
-async fn handle(request: Request, message: DeleteGroupsRequest) -> DeleteGroupsResponse {
+async fn handle(request: RequestContext, message: DeleteGroupsRequest) -> DeleteGroupsResponse {
     let mut names = message.groups_names;
     names.sort_unstable();
     // A group that is named twice is deleted once.

@@ -11,26 +11,26 @@ use kafka_protocol::messages::{
 };
 use protocol::{Offset, PartitionIndex};
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, admin};
+use crate::api::kafka::{RequestContext, admin};
 use crate::service::TopicRef;
 
-pub(crate) const API: Api = Api::new(ApiKey::DeleteRecords, 0, 2, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::DeleteRecords, 0, 2, |request, body| {
     run(request, body, handle)
 });
 
 /// The special offset that means the high watermark.
 const HIGH_WATERMARK: i64 = -1;
 
-async fn handle(request: Request, message: DeleteRecordsRequest) -> DeleteRecordsResponse {
+async fn handle(request: RequestContext, message: DeleteRecordsRequest) -> DeleteRecordsResponse {
     let (_, deadline) = admin::deadline(message.timeout_ms);
     let service = &request.service;
     let topics = message.topics.into_iter().map(|topic| async move {
         let reference = &TopicRef::Name(topic.name.to_string());
-        let partitions = topic.partitions.iter().map(|asked| async move {
-            let index = PartitionIndex(asked.partition_index);
-            let up_to = (asked.offset != HIGH_WATERMARK).then_some(Offset(asked.offset));
+        let partitions = topic.partitions.iter().map(|requested| async move {
+            let index = PartitionIndex(requested.partition_index);
+            let up_to = (requested.offset != HIGH_WATERMARK).then_some(Offset(requested.offset));
             let result = DeleteRecordsPartitionResult::default().with_partition_index(index.get());
             match service.delete_records(reference, index, up_to, deadline).await {
                 Ok(low_watermark) => result.with_low_watermark(low_watermark.get()),

@@ -14,15 +14,15 @@ use protocol::{
 };
 use uuid::Uuid;
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, admin, known_codes};
+use crate::api::kafka::{RequestContext, admin, known_codes};
 
-pub(crate) const API: Api = Api::new(ApiKey::DeleteTopics, 1, 6, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::DeleteTopics, 1, 6, |request, body| {
     run(request, body, handle)
 });
 
-async fn handle(request: Request, message: DeleteTopicsRequest) -> DeleteTopicsResponse {
+async fn handle(request: RequestContext, message: DeleteTopicsRequest) -> DeleteTopicsResponse {
     let (timeout_ms, deadline) = admin::deadline(message.timeout_ms);
     let by_name = message.topic_names.iter().map(|name| TopicRef {
         name: name.to_string(),
@@ -58,17 +58,17 @@ async fn handle(request: Request, message: DeleteTopicsRequest) -> DeleteTopicsR
             .collect(),
     };
     responses.extend(ambiguous.into_iter().map(|topic| {
-        let refusal = admin::refusal(
+        let rejection = admin::rejection(
             ErrorCode::InvalidRequest,
-            "a topic is named by its name or by its id, not by both",
+            "give either a topic's name or its id, not both",
         );
-        result(&request, topic.name, &topic.topic_id, refusal)
+        result(&request, topic.name, &topic.topic_id, rejection)
     }));
     DeleteTopicsResponse::default().with_responses(responses)
 }
 
 fn result(
-    request: &Request,
+    request: &RequestContext,
     name: String,
     topic_id: &[u8],
     (code, text): (i16, Option<StrBytes>),

@@ -9,14 +9,14 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use protocol::ErrorCode;
-use security::quota::{QuotaEntity, QuotaName};
+use security::quota::{QuotaEntity, QuotaEntityName};
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, admin};
-use crate::service::{OtherParts, QuotaFilter, QuotaPart};
+use crate::api::kafka::{RequestContext, admin};
+use crate::service::{QuotaFilter, QuotaFilterComponent, QuotaFilterStrictness};
 
-pub(crate) const API: Api = Api::new(ApiKey::DescribeClientQuotas, 0, 1, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::DescribeClientQuotas, 0, 1, |request, body| {
     run(request, body, handle)
 });
 
@@ -25,12 +25,15 @@ pub(super) const USER: &str = "user";
 pub(super) const CLIENT_ID: &str = "client-id";
 pub(super) const IP: &str = "ip";
 
-async fn handle(request: Request, message: DescribeClientQuotasRequest) -> DescribeClientQuotasResponse {
+async fn handle(
+    request: RequestContext,
+    message: DescribeClientQuotasRequest,
+) -> DescribeClientQuotasResponse {
     // Authorize first, so that an unauthorized caller does not even see filter errors.
     let quotas = request.service.client_quotas();
     let quotas = quotas.map_err(|error| admin::failure(&error)).and_then(|quotas| {
         let filter = filter(message.components, message.strict);
-        let filter = filter.map_err(|(code, why)| admin::refusal(code, why))?;
+        let filter = filter.map_err(|(code, why)| admin::rejection(code, why))?;
         Ok(quotas
             .into_iter()
             .filter(move |(entity, _)| filter.matches(entity)))
@@ -67,8 +70,8 @@ fn parts(entity: QuotaEntity) -> Vec<EntityData> {
     named
         .map(|(kind, name)| {
             let name = match name {
-                QuotaName::Default => None,
-                QuotaName::Exactly(name) => Some(StrBytes::from_string(name)),
+                QuotaEntityName::Default => None,
+                QuotaEntityName::Exactly(name) => Some(StrBytes::from_string(name)),
             };
             EntityData::default()
                 .with_entity_type(StrBytes::from_static_str(kind))
@@ -81,9 +84,9 @@ fn filter(components: Vec<ComponentData>, strict: bool) -> Result<QuotaFilter, (
     let invalid = |why: String| (ErrorCode::InvalidRequest, why);
     let mut filter = QuotaFilter {
         others: if strict {
-            OtherParts::MustNot
+            QuotaFilterStrictness::MustNot
         } else {
-            OtherParts::May
+            QuotaFilterStrictness::May
         },
         ..QuotaFilter::default()
     };
@@ -95,17 +98,17 @@ fn filter(components: Vec<ComponentData>, strict: bool) -> Result<QuotaFilter, (
             IP => &mut filter.ip,
             "" => return Err(invalid("an entity type is empty".to_owned())),
             other => {
-                let why = format!("entity type {other:?} is none: {USER}, {CLIENT_ID}, {IP}");
+                let why = format!("entity type {other:?} is unknown; expected {USER}, {CLIENT_ID} or {IP}");
                 return Err((ErrorCode::UnsupportedVersion, why));
             }
         };
         let part = match (component.match_type, component._match) {
-            (0, Some(name)) => QuotaPart::Is(QuotaName::Exactly(name.to_string())),
-            (1, None) => QuotaPart::Is(QuotaName::Default),
-            (2, None) => QuotaPart::IsNamed,
+            (0, Some(name)) => QuotaFilterComponent::Is(QuotaEntityName::Exactly(name.to_string())),
+            (1, None) => QuotaFilterComponent::Is(QuotaEntityName::Default),
+            (2, None) => QuotaFilterComponent::IsNamed,
             (kind @ 0..=2, name) => {
                 let wrong = if name.is_some() {
-                    "goes without a name"
+                    "must not have a name"
                 } else {
                     "needs a name"
                 };
@@ -113,7 +116,7 @@ fn filter(components: Vec<ComponentData>, strict: bool) -> Result<QuotaFilter, (
             }
             (other, _) => {
                 return Err(invalid(format!(
-                    "match type {other} is none: 0 exact, 1 default, 2 any"
+                    "match type {other} is unknown; expected 0 (exact), 1 (default) or 2 (any)"
                 )));
             }
         };
@@ -123,7 +126,7 @@ fn filter(components: Vec<ComponentData>, strict: bool) -> Result<QuotaFilter, (
     }
     if filter.ip.is_some() && (filter.user.is_some() || filter.client_id.is_some()) {
         return Err(invalid(format!(
-            "{IP} stands alone in an entity, without {USER} or {CLIENT_ID}"
+            "{IP} cannot be combined with {USER} or {CLIENT_ID} in one entity"
         )));
     }
     Ok(filter)
@@ -146,12 +149,12 @@ mod tests {
             vec![component(USER, 0, Some("alice")), component(CLIENT_ID, 2, None)],
             true,
         );
-        let alice = QuotaName::Exactly("alice".to_owned());
+        let alice = QuotaEntityName::Exactly("alice".to_owned());
         let expected = QuotaFilter {
-            user: Some(QuotaPart::Is(alice)),
-            client_id: Some(QuotaPart::IsNamed),
+            user: Some(QuotaFilterComponent::Is(alice)),
+            client_id: Some(QuotaFilterComponent::IsNamed),
             ip: None,
-            others: OtherParts::MustNot,
+            others: QuotaFilterStrictness::MustNot,
         };
         assert_eq!(read, Ok(expected));
         for (components, code) in [

@@ -10,18 +10,18 @@ use kafka_protocol::{
 };
 use protocol::ErrorCode;
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, admin, authorized_operations, cluster_view};
+use crate::api::kafka::{RequestContext, admin, authorized_operations, cluster_view};
 
-pub(crate) const API: Api = Api::new(ApiKey::DescribeCluster, 0, 2, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::DescribeCluster, 0, 2, |request, body| {
     run(request, body, handle)
 });
 
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-async fn handle(request: Request, message: DescribeClusterRequest) -> DescribeClusterResponse {
+async fn handle(request: RequestContext, message: DescribeClusterRequest) -> DescribeClusterResponse {
     let endpoint_type = if request.version >= 1 {
         message.endpoint_type
     } else {
@@ -29,12 +29,12 @@ async fn handle(request: Request, message: DescribeClusterRequest) -> DescribeCl
     };
     if endpoint_type != BROKERS {
         let (code, text) = if endpoint_type == CONTROLLERS {
-            admin::refusal(
+            admin::rejection(
                 ErrorCode::MismatchedEndpointType,
-                "this is a broker: ask for endpoint type 1",
+                "this node is a broker; use endpoint type 1",
             )
         } else {
-            admin::refusal(
+            admin::rejection(
                 ErrorCode::UnsupportedEndpointType,
                 format!("endpoint type {endpoint_type} is unknown"),
             )

@@ -16,16 +16,16 @@ use kafka_protocol::{
 };
 use protocol::ErrorCode;
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, admin, config_resource};
-use crate::service::NotDescribed;
+use crate::api::kafka::{RequestContext, admin, config_resource};
+use crate::service::DescribeConfigsError;
 
-pub(crate) const API: Api = Api::new(ApiKey::DescribeConfigs, 1, 4, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::DescribeConfigs, 1, 4, |request, body| {
     run(request, body, handle)
 });
 
-async fn handle(request: Request, message: DescribeConfigsRequest) -> DescribeConfigsResponse {
+async fn handle(request: RequestContext, message: DescribeConfigsRequest) -> DescribeConfigsResponse {
     let (synonyms, documentation) = (
         message.include_synonyms,
         message.include_documentation && request.version >= 3,
@@ -37,7 +37,7 @@ async fn handle(request: Request, message: DescribeConfigsRequest) -> DescribeCo
         match describe(&request, &resource, synonyms, documentation) {
             Ok(configs) => result.with_configs(configs),
             Err((code, message)) => {
-                let (code, text) = admin::refusal(code, message);
+                let (code, text) = admin::rejection(code, message);
                 result.with_error_code(code).with_error_message(text)
             }
         }
@@ -46,7 +46,7 @@ async fn handle(request: Request, message: DescribeConfigsRequest) -> DescribeCo
 }
 
 fn describe(
-    request: &Request,
+    request: &RequestContext,
     wanted: &DescribeConfigsResource,
     synonyms: bool,
     documentation: bool,
@@ -54,9 +54,9 @@ fn describe(
     let resource = config_resource::parse(wanted.resource_type, &wanted.resource_name)?;
     let configs = request.service.describe_configs(&resource).map_err(|error| {
         let code = match error {
-            NotDescribed::NoSuchTopic(_) => ErrorCode::UnknownTopicOrPartition,
-            NotDescribed::OfAnother { .. } => ErrorCode::InvalidRequest,
-            NotDescribed::Refused(refused) => refused,
+            DescribeConfigsError::NoSuchTopic(_) => ErrorCode::UnknownTopicOrPartition,
+            DescribeConfigsError::OfAnother { .. } => ErrorCode::InvalidRequest,
+            DescribeConfigsError::Refused(refused) => refused,
         };
         (code, error.to_string())
     })?;

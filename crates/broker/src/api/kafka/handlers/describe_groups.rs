@@ -9,15 +9,15 @@ use kafka_protocol::messages::{
 };
 use security::acl::Operation;
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, authorized_operations, group_call};
+use crate::api::kafka::{RequestContext, authorized_operations, group_call};
 
-pub(crate) const API: Api = Api::new(ApiKey::DescribeGroups, 0, 6, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::DescribeGroups, 0, 6, |request, body| {
     run(request, body, handle)
 });
 
-async fn handle(request: Request, message: DescribeGroupsRequest) -> DescribeGroupsResponse {
+async fn handle(request: RequestContext, message: DescribeGroupsRequest) -> DescribeGroupsResponse {
     let requested = message.include_authorized_operations;
     // A group that is named twice is described once.
     let mut named = HashSet::new();

@@ -14,11 +14,11 @@ use kafka_protocol::{
 use protocol::ErrorCode;
 use replication::{LogDirectory, LogInDirectory};
 
-use crate::api::kafka::Request;
-use crate::api::kafka::api::Api;
+use crate::api::kafka::RequestContext;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
 
-pub(crate) const API: Api = Api::new(ApiKey::DescribeLogDirs, 1, 4, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::DescribeLogDirs, 1, 4, |request, body| {
     run(request, body, handle)
 });
 
@@ -26,10 +26,10 @@ pub(crate) const API: Api = Api::new(ApiKey::DescribeLogDirs, 1, 4, |request, bo
 const UNKNOWN_BYTES: i64 = -1;
 
 /// The requested topic names and partitions, or `None` for all.
-type Wanted = Option<HashSet<(String, i32)>>;
+type RequestedPartitions = Option<HashSet<(String, i32)>>;
 
-async fn handle(request: Request, message: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
-    let wanted: Wanted = message.topics.map(|topics| {
+async fn handle(request: RequestContext, message: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
+    let wanted: RequestedPartitions = message.topics.map(|topics| {
         let named = topics.into_iter().flat_map(|topic| {
             let name = topic.topic.to_string();
             topic
@@ -54,7 +54,7 @@ async fn handle(request: Request, message: DescribeLogDirsRequest) -> DescribeLo
     }
 }
 
-fn describe(directory: LogDirectory, wanted: &Wanted, version: i16) -> DescribeLogDirsResult {
+fn describe(directory: LogDirectory, wanted: &RequestedPartitions, version: i16) -> DescribeLogDirsResult {
     let result = DescribeLogDirsResult::default()
         .with_log_dir(StrBytes::from_string(directory.path.display().to_string()))
         .with_total_bytes(UNKNOWN_BYTES)
@@ -62,7 +62,7 @@ fn describe(directory: LogDirectory, wanted: &Wanted, version: i16) -> DescribeL
     let space = match directory.space {
         Ok(space) => space,
         Err(reason) => {
-            tracing::debug!(dir = %directory.path.display(), reason, "described as offline");
+            tracing::debug!(dir = %directory.path.display(), reason, "reporting the log directory as offline");
             return result.with_error_code(ErrorCode::KafkaStorageError.code());
         }
     };
@@ -76,7 +76,7 @@ fn describe(directory: LogDirectory, wanted: &Wanted, version: i16) -> DescribeL
     }
 }
 
-fn topics(logs: Vec<LogInDirectory>, wanted: &Wanted) -> Vec<DescribeLogDirsTopic> {
+fn topics(logs: Vec<LogInDirectory>, wanted: &RequestedPartitions) -> Vec<DescribeLogDirsTopic> {
     let mut by_topic: BTreeMap<String, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for log in logs {
         let (topic, partition) = (log.topic.to_string(), log.partition.partition.get());

@@ -8,15 +8,15 @@ use kafka_protocol::messages::{
 use protocol::{CoordinatorEpoch, Offset, PartitionIndex, ProducerId};
 use replication::ProducerEntry;
 
-use crate::api::kafka::Request;
-use crate::api::kafka::api::Api;
+use crate::api::kafka::RequestContext;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
 
-pub(crate) const API: Api = Api::new(ApiKey::DescribeProducers, 0, 0, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::DescribeProducers, 0, 0, |request, body| {
     run(request, body, handle)
 });
 
-async fn handle(request: Request, message: DescribeProducersRequest) -> DescribeProducersResponse {
+async fn handle(request: RequestContext, message: DescribeProducersRequest) -> DescribeProducersResponse {
     let topics = message.topics.into_iter().map(|topic| {
         let partitions = topic.partition_indexes.iter().map(|&index| {
             let response = PartitionResponse::default().with_partition_index(index);

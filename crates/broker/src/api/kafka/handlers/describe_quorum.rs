@@ -16,11 +16,11 @@ use protocol::{
 };
 use tokio::time::Instant;
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, admin};
+use crate::api::kafka::{RequestContext, admin};
 
-pub(crate) const API: Api = Api::new(ApiKey::DescribeQuorum, 0, 2, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::DescribeQuorum, 0, 2, |request, body| {
     run(request, body, handle)
 });
 
@@ -30,10 +30,10 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 /// The request has no timeout field. Clients wait 30 seconds by default (`request.timeout.ms`).
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-async fn handle(request: Request, message: DescribeQuorumRequest) -> DescribeQuorumResponse {
+async fn handle(request: RequestContext, message: DescribeQuorumRequest) -> DescribeQuorumResponse {
     let deadline = Instant::now() + TIMEOUT;
     match request.service.describe_quorum(deadline).await {
-        Ok(quorum) => answer(request.version, message, &quorum),
+        Ok(quorum) => response(request.version, message, &quorum),
         Err(error) => {
             let (code, text) = admin::failure(&error);
             let response = DescribeQuorumResponse::default().with_error_code(code);
@@ -46,7 +46,7 @@ async fn handle(request: Request, message: DescribeQuorumRequest) -> DescribeQuo
     }
 }
 
-fn answer(
+fn response(
     version: i16,
     message: DescribeQuorumRequest,
     quorum: &DescribeQuorumReply,
@@ -144,7 +144,7 @@ mod tests {
             voters: vec![member(101, 9), member(102, 7)],
             observers: Vec::new(),
         };
-        let asked = |name: &'static str, indexes: &[i32]| {
+        let requested = |name: &'static str, indexes: &[i32]| {
             let partitions = indexes
                 .iter()
                 .map(|&index| Asked::default().with_partition_index(index));
@@ -153,8 +153,8 @@ mod tests {
                 .with_partitions(partitions.collect())
         };
         let message = DescribeQuorumRequest::default()
-            .with_topics(vec![asked(METADATA_TOPIC, &[0, 1]), asked("t", &[0])]);
-        let told = answer(2, message.clone(), &quorum);
+            .with_topics(vec![requested(METADATA_TOPIC, &[0, 1]), requested("t", &[0])]);
+        let told = response(2, message.clone(), &quorum);
         let codes: Vec<_> = told
             .topics
             .iter()
@@ -175,6 +175,6 @@ mod tests {
         assert_eq!(caught_up, [77, -1]);
         assert_eq!(told.nodes[1].listeners[0].host.as_str(), "::1");
         assert_eq!(told.nodes[1].listeners[0].port, 19102);
-        assert!(answer(0, message, &quorum).nodes.is_empty());
+        assert!(response(0, message, &quorum).nodes.is_empty());
     }
 }

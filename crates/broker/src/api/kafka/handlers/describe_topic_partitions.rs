@@ -18,17 +18,17 @@ use metadata::{PartitionRegistration, Topic};
 use protocol::{ErrorCode, PartitionIndex, TopicName};
 use security::acl::Operation;
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, authorized_operations, cluster_view};
-use crate::service::{Allowed, View};
+use crate::api::kafka::{RequestContext, authorized_operations, cluster_view};
+use crate::service::{AuthorizedMetadataView, AuthorizedTopic};
 
-pub(crate) const API: Api = Api::new(ApiKey::DescribeTopicPartitions, 0, 0, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::DescribeTopicPartitions, 0, 0, |request, body| {
     run(request, body, handle)
 });
 
 async fn handle(
-    request: Request,
+    request: RequestContext,
     message: DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {
     let most = request.service.max_partitions_described();
@@ -43,18 +43,18 @@ async fn handle(
 
 /// The page size in partitions. As in Kafka it is at least one, because a client would follow the cursor of empty pages
 /// forever.
-fn page_size(asked: i32, most: usize) -> usize {
-    usize::try_from(asked).unwrap_or(0).min(most).max(1)
+fn page_size(requested: i32, limit: usize) -> usize {
+    usize::try_from(requested).unwrap_or(0).min(limit).max(1)
 }
 
 /// The first topic and partition of a page.
-struct Start<'a> {
+struct PageCursor<'a> {
     topic: &'a str,
     partition: PartitionIndex,
 }
 
 fn describe(
-    view: &View,
+    view: &AuthorizedMetadataView,
     listener: &str,
     message: &DescribeTopicPartitionsRequest,
     limit: usize,
@@ -64,7 +64,7 @@ fn describe(
     if every_topic {
         names = view.topics().map(|topic| topic.name.as_str()).collect();
     }
-    let start = message.cursor.as_ref().map(|cursor| Start {
+    let start = message.cursor.as_ref().map(|cursor| PageCursor {
         topic: cursor.topic_name.as_str(),
         partition: PartitionIndex(cursor.partition_index.max(0)),
     });
@@ -119,13 +119,13 @@ fn describe(
     page
 }
 
-fn look_up<'a>(view: &'a View, name: &str) -> Result<Allowed<'a>, ErrorCode> {
+fn look_up<'a>(view: &'a AuthorizedMetadataView, name: &str) -> Result<AuthorizedTopic<'a>, ErrorCode> {
     TopicName::new(name).map_err(|_| ErrorCode::InvalidTopicException)?;
     view.topic_named(name, Operation::Describe)
 }
 
 fn describe_topic(
-    view: &View,
+    view: &AuthorizedMetadataView,
     topic: &Topic,
     partitions: Vec<DescribeTopicPartitionsResponsePartition>,
 ) -> DescribeTopicPartitionsResponseTopic {
@@ -138,7 +138,7 @@ fn describe_topic(
 }
 
 fn describe_partition(
-    view: &View,
+    view: &AuthorizedMetadataView,
     listener: &str,
     index: PartitionIndex,
     partition: &PartitionRegistration,
@@ -198,7 +198,7 @@ mod tests {
     use super::*;
 
     /// Topics of these sizes, without leaders.
-    fn view(topics: &[(&str, i32)]) -> View {
+    fn view(topics: &[(&str, i32)]) -> AuthorizedMetadataView {
         let partition = Arc::new(PartitionRegistration {
             replicas: Vec::new(),
             directories: Vec::new(),
@@ -222,10 +222,10 @@ mod tests {
             image.topic_ids.insert(topic.name.clone(), topic.id);
             image.topics.insert(topic.id, Arc::new(topic));
         }
-        View::open(image)
+        AuthorizedMetadataView::open(image)
     }
 
-    fn asked(topics: &[&str], cursor: Option<(&str, i32)>) -> DescribeTopicPartitionsRequest {
+    fn requested(topics: &[&str], cursor: Option<(&str, i32)>) -> DescribeTopicPartitionsRequest {
         let topics = topics
             .iter()
             .map(|name| TopicRequest::default().with_name(wire_name(name)));
@@ -241,14 +241,14 @@ mod tests {
     /// Topic, error and partitions, in order; and the cursor.
     type Page = (Vec<(String, i16, Vec<i32>)>, Option<(String, i32)>);
 
-    fn page(view: &View, message: &DescribeTopicPartitionsRequest, limit: usize) -> Page {
-        let answer = describe(view, "PLAINTEXT", message, limit);
-        let topics = answer.topics.into_iter().map(|topic| {
+    fn page(view: &AuthorizedMetadataView, message: &DescribeTopicPartitionsRequest, limit: usize) -> Page {
+        let response = describe(view, "PLAINTEXT", message, limit);
+        let topics = response.topics.into_iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|partition| partition.partition_index);
             let name = topic.name.unwrap_or_default().to_string();
             (name, topic.error_code, partitions.collect())
         });
-        let next = answer
+        let next = response
             .next_cursor
             .map(|next| (next.topic_name.to_string(), next.partition_index));
         (topics.collect(), next)
@@ -257,7 +257,7 @@ mod tests {
     #[test]
     fn pages_follow_one_another_over_topics_in_order_of_name() {
         let view = view(&[("b", 3), ("a", 2), ("c", 1)]);
-        let (first, next) = page(&view, &asked(&[], None), 3);
+        let (first, next) = page(&view, &requested(&[], None), 3);
         assert_eq!(
             first,
             [
@@ -266,20 +266,20 @@ mod tests {
             ]
         );
         assert_eq!(next, Some((String::from("b"), 1)));
-        let (second, next) = page(&view, &asked(&[], Some(("b", 1))), 2);
+        let (second, next) = page(&view, &requested(&[], Some(("b", 1))), 2);
         assert_eq!(second, [(String::from("b"), 0, vec![1, 2])]);
         assert_eq!(
             next,
             Some((String::from("c"), 0)),
             "the next topic, from its beginning"
         );
-        let (third, next) = page(&view, &asked(&[], Some(("c", 0))), 2);
+        let (third, next) = page(&view, &requested(&[], Some(("c", 0))), 2);
         assert_eq!((third, next), (vec![(String::from("c"), 0, vec![0])], None));
     }
 
     #[test]
     fn a_page_has_at_least_one_partition_and_at_most_as_many_as_the_broker_allows() {
-        let sizes = [i32::MIN, -1, 0, 1, 2, 3, i32::MAX].map(|asked| page_size(asked, 2));
+        let sizes = [i32::MIN, -1, 0, 1, 2, 3, i32::MAX].map(|requested| page_size(requested, 2));
         assert_eq!(sizes, [1, 1, 1, 1, 2, 2, 2]);
         assert_eq!(page_size(5, 0), 1);
         // A client that asks for zero partitions per page still reaches the end.
@@ -287,7 +287,7 @@ mod tests {
         let (mut pages, mut next) = (0, Some((String::from("a"), 0)));
         while let Some((topic, partition)) = next {
             let limit = page_size(0, 2000);
-            (_, next) = page(&view, &asked(&[], Some((&topic, partition))), limit);
+            (_, next) = page(&view, &requested(&[], Some((&topic, partition))), limit);
             pages += 1;
             assert!(pages <= 3, "{next:?}");
         }
@@ -297,7 +297,7 @@ mod tests {
     #[test]
     fn a_topic_that_is_gone_is_an_error_where_it_was_asked_for_by_name() {
         let view = view(&[("a", 1)]);
-        let (topics, next) = page(&view, &asked(&["b", "a", "a", "x/y"], None), 10);
+        let (topics, next) = page(&view, &requested(&["b", "a", "a", "x/y"], None), 10);
         let missing = ErrorCode::UnknownTopicOrPartition.code();
         let invalid = ErrorCode::InvalidTopicException.code();
         assert_eq!(
@@ -310,13 +310,13 @@ mod tests {
         );
         assert_eq!(next, None);
         // The cursor's topic was deleted between two pages: the next topic begins at its first partition.
-        let (topics, _) = page(&view, &asked(&[], Some(("Z", 5))), 10);
+        let (topics, _) = page(&view, &requested(&[], Some(("Z", 5))), 10);
         assert_eq!(topics, [(String::from("a"), 0, vec![0])]);
     }
 
     #[test]
-    fn a_cursor_before_the_first_partition_is_refused() {
-        let (topics, next) = page(&view(&[("a", 1)]), &asked(&["a"], Some(("a", -1))), 10);
+    fn a_cursor_before_the_first_partition_is_rejected() {
+        let (topics, next) = page(&view(&[("a", 1)]), &requested(&["a"], Some(("a", -1))), 10);
         assert_eq!(
             topics,
             [(String::from("a"), ErrorCode::InvalidRequest.code(), vec![])]

@@ -10,15 +10,18 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 
-use crate::api::kafka::Request;
-use crate::api::kafka::api::Api;
+use crate::api::kafka::RequestContext;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
 
-pub(crate) const API: Api = Api::new(ApiKey::DescribeTransactions, 0, 0, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::DescribeTransactions, 0, 0, |request, body| {
     run(request, body, handle)
 });
 
-async fn handle(request: Request, message: DescribeTransactionsRequest) -> DescribeTransactionsResponse {
+async fn handle(
+    request: RequestContext,
+    message: DescribeTransactionsRequest,
+) -> DescribeTransactionsResponse {
     let mut states = Vec::with_capacity(message.transactional_ids.len());
     for id in message.transactional_ids {
         let state = match request.service.describe_transaction(&id).await {

@@ -12,17 +12,18 @@ use kafka_protocol::{
 };
 use protocol::ErrorCode;
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, admin};
-use crate::service::ScramLogin;
+use crate::api::kafka::{RequestContext, admin};
+use crate::service::ScramCredentialInfo;
 
-pub(crate) const API: Api = Api::new(ApiKey::DescribeUserScramCredentials, 0, 0, |request, body| {
-    run(request, body, handle)
-});
+pub(crate) const API: KafkaApi =
+    KafkaApi::new(ApiKey::DescribeUserScramCredentials, 0, 0, |request, body| {
+        run(request, body, handle)
+    });
 
 async fn handle(
-    request: Request,
+    request: RequestContext,
     message: DescribeUserScramCredentialsRequest,
 ) -> DescribeUserScramCredentialsResponse {
     let users = match request.service.scram_users() {
@@ -34,15 +35,15 @@ async fn handle(
                 .with_error_message(text);
         }
     };
-    let asked = message.users.unwrap_or_default();
-    let results = if asked.is_empty() {
+    let requested = message.users.unwrap_or_default();
+    let results = if requested.is_empty() {
         let names = users.names().into_iter();
         names
             .map(|name| described(StrBytes::from_string(name.to_owned()), 1, users.logins(name)))
             .collect()
     } else {
         let mut times: BTreeMap<StrBytes, usize> = BTreeMap::new();
-        for user in asked {
+        for user in requested {
             *times.entry(user.name).or_default() += 1;
         }
         let described = times.into_iter().map(|(name, times)| {
@@ -55,8 +56,12 @@ async fn handle(
 }
 
 /// The result for a user whom the request names `times` times.
-fn described(name: StrBytes, times: usize, logins: Vec<ScramLogin>) -> DescribeUserScramCredentialsResult {
-    let refusal = match (times, &logins[..]) {
+fn described(
+    name: StrBytes,
+    times: usize,
+    logins: Vec<ScramCredentialInfo>,
+) -> DescribeUserScramCredentialsResult {
+    let rejection = match (times, &logins[..]) {
         (1, []) => {
             let why = format!("user {:?} has no SCRAM credential", name.as_str());
             Some((ErrorCode::ResourceNotFound, why))
@@ -68,8 +73,8 @@ fn described(name: StrBytes, times: usize, logins: Vec<ScramLogin>) -> DescribeU
         }
     };
     let result = DescribeUserScramCredentialsResult::default().with_user(name);
-    if let Some((code, why)) = refusal {
-        let (code, text) = admin::refusal(code, why);
+    if let Some((code, why)) = rejection {
+        let (code, text) = admin::rejection(code, why);
         return result.with_error_code(code).with_error_message(text);
     }
     let infos = logins.into_iter().map(|login| {
@@ -88,7 +93,7 @@ mod tests {
 
     #[test]
     fn users_are_described_unless_they_are_unknown_or_named_twice() {
-        let login = ScramLogin {
+        let login = ScramCredentialInfo {
             mechanism: ScramMechanism::Sha512,
             iterations: 8192,
         };

@@ -16,18 +16,18 @@ use protocol::{
     grpc::v1::{self, PartitionRef},
 };
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, admin};
+use crate::api::kafka::{RequestContext, admin};
 
-pub(crate) const API: Api = Api::new(ApiKey::ElectLeaders, 0, 2, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::ElectLeaders, 0, 2, |request, body| {
     run(request, body, handle)
 });
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 
-async fn handle(request: Request, message: ElectLeadersRequest) -> ElectLeadersResponse {
+async fn handle(request: RequestContext, message: ElectLeadersRequest) -> ElectLeadersResponse {
     let election = if request.version >= 1 {
         message.election_type
     } else {
@@ -90,7 +90,7 @@ async fn handle(request: Request, message: ElectLeadersRequest) -> ElectLeadersR
 }
 
 /// The response with a top-level error. Version 0 has no field for it.
-fn whole(request: &Request, error: ErrorCode) -> ElectLeadersResponse {
+fn whole(request: &RequestContext, error: ErrorCode) -> ElectLeadersResponse {
     let response = ElectLeadersResponse::default();
     if request.version >= 1 {
         response.with_error_code(error.code())

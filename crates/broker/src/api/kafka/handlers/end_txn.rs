@@ -3,19 +3,20 @@
 //!
 //! The response is sent once the decision is committed. Markers are written to the partitions afterwards.
 
-use coordinator::transaction::Producer;
+use coordinator::transaction::ProducerIdAndEpoch;
 use kafka_protocol::messages::{ApiKey, EndTxnRequest, EndTxnResponse};
 use protocol::batch::{TransactionEnd, TransactionVersion};
 use protocol::{ProducerEpoch, ProducerId};
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, known_codes};
+use crate::api::kafka::{RequestContext, known_codes};
 
-pub(crate) const API: Api = Api::new(ApiKey::EndTxn, 0, 5, |request, body| run(request, body, handle));
+pub(crate) const API: KafkaApi =
+    KafkaApi::new(ApiKey::EndTxn, 0, 5, |request, body| run(request, body, handle));
 
-async fn handle(request: Request, message: EndTxnRequest) -> EndTxnResponse {
-    let producer = Producer {
+async fn handle(request: RequestContext, message: EndTxnRequest) -> EndTxnResponse {
+    let producer = ProducerIdAndEpoch {
         id: ProducerId(message.producer_id.0),
         epoch: ProducerEpoch(message.producer_epoch),
     };

@@ -11,49 +11,51 @@ use std::time::Duration;
 
 use kafka_protocol::messages::{ApiKey, FetchRequest};
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId};
-use replication::{FetchedRecords, Isolation};
+use replication::{FetchIsolation, FetchedRecords};
 use security::acl::Operation;
 use storage::Records;
 use tokio::time::Instant;
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::{decode, started};
-use crate::api::kafka::fetch_encoder::{Fetched, FetchedPartition, FetchedTopic};
-use crate::api::kafka::{Answer, Request, cluster_view, fetch_encoder, known_codes, topic_ref};
-use crate::partitions::read::Limits;
-use crate::service::{FetchOptions, FetchPartition, FetchTopic, Read};
+use crate::api::kafka::fetch_encoder::{FetchResponseData, FetchedPartition, FetchedTopic};
+use crate::api::kafka::{
+    EncodedResponse, RequestContext, cluster_view, fetch_encoder, known_codes, topic_ref,
+};
+use crate::partitions::read::FetchLimits;
+use crate::service::{FetchOptions, FetchPartition, FetchTopic, PartitionReadResult};
 
-pub(crate) const API: Api = Api::new(ApiKey::Fetch, 4, 17, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::Fetch, 4, 17, |request, body| {
     let message = decode(&request, body)?;
     Ok(started(async move { Ok(Some(handle(&request, message).await)) }))
 });
 
-async fn handle(request: &Request, message: FetchRequest) -> Answer {
-    let refuse = |error| {
-        let fetched = Fetched {
+async fn handle(request: &RequestContext, message: FetchRequest) -> EncodedResponse {
+    let reject = |error| {
+        let fetched = FetchResponseData {
             error: Some(error),
-            ..Fetched::default()
+            ..FetchResponseData::default()
         };
         fetch_encoder::encode(request.correlation_id, request.version, fetched)
     };
     // Epochs 0 and −1 are full fetches, which open and close a session. Any other epoch continues a session, and none
     // is ever granted.
     if !matches!(message.session_epoch, 0 | -1) {
-        return refuse(ErrorCode::FetchSessionIdNotFound);
+        return reject(ErrorCode::FetchSessionIdNotFound);
     }
     // Reject replica fetches, because followers use their own protocol. Negative ids are consumers, including Kafka's
     // debugging consumer (−2).
     if message.replica_id.0 >= 0 || message.replica_state.replica_id.0 >= 0 {
-        return refuse(ErrorCode::InvalidRequest);
+        return reject(ErrorCode::InvalidRequest);
     }
     let isolation = if message.isolation_level == 1 {
-        Isolation::ReadCommitted
+        FetchIsolation::ReadCommitted
     } else {
-        Isolation::ReadUncommitted
+        FetchIsolation::ReadUncommitted
     };
     let wait = Duration::from_millis(message.max_wait_ms.max(0) as u64);
     let options = FetchOptions {
-        limits: Limits {
+        limits: FetchLimits {
             isolation,
             min_bytes: usize::try_from(message.min_bytes).unwrap_or(0),
             max_bytes: usize::try_from(message.max_bytes).unwrap_or(0),
@@ -64,13 +66,13 @@ async fn handle(request: &Request, message: FetchRequest) -> Answer {
         zstd: request.version >= 10,
         rack: (request.version >= 11).then(|| message.rack_id.as_str()),
     };
-    let topics = asked(request, &message);
+    let topics = requested(request, &message);
     let found = request.service.fetch(&topics, options).await;
     let names = message.topics.into_iter().map(|topic| topic.topic.to_string());
-    answer(request, isolation, names.zip(topics), found)
+    response(request, isolation, names.zip(topics), found)
 }
 
-fn asked(request: &Request, message: &FetchRequest) -> Vec<FetchTopic> {
+fn requested(request: &RequestContext, message: &FetchRequest) -> Vec<FetchTopic> {
     let topics = message.topics.iter().map(|topic| FetchTopic {
         topic: topic_ref::by_version(request.version >= 13, &topic.topic, topic.topic_id),
         partitions: topic
@@ -90,7 +92,7 @@ fn asked(request: &Request, message: &FetchRequest) -> Vec<FetchTopic> {
 
 fn fetched(
     partition: PartitionIndex,
-    isolation: Isolation,
+    isolation: FetchIsolation,
     found: Result<FetchedRecords<Records>, ErrorCode>,
     preferred_replica: Option<BrokerId>,
 ) -> FetchedPartition {
@@ -102,7 +104,7 @@ fn fetched(
             last_stable_offset: read.last_stable_offset,
             log_start_offset: Some(read.log_start_offset),
             diverging: read.diverging_epoch.map(|end| (end.epoch, end.end_offset)),
-            aborted: (isolation == Isolation::ReadCommitted).then_some(read.aborted),
+            aborted: (isolation == FetchIsolation::ReadCommitted).then_some(read.aborted),
             current_leader: None,
             preferred_replica,
             records: read.records,
@@ -111,46 +113,46 @@ fn fetched(
     }
 }
 
-fn answer(
-    request: &Request,
-    isolation: Isolation,
+fn response(
+    request: &RequestContext,
+    isolation: FetchIsolation,
     topics: impl Iterator<Item = (String, FetchTopic)>,
-    found: Vec<Read>,
-) -> Answer {
+    found: Vec<PartitionReadResult>,
+) -> EncodedResponse {
     let view = request.service.view();
     let mut leaders = Vec::new();
     let mut found = found.into_iter();
-    let mut answered = Vec::new();
+    let mut responded = Vec::new();
     for (name, FetchTopic { topic, partitions }) in topics {
         let mut of_topic = Vec::with_capacity(partitions.len());
-        for (asked, read) in partitions.iter().zip(&mut found) {
+        for (requested, read) in partitions.iter().zip(&mut found) {
             let found = read
                 .found
                 .inspect_err(|&error| API.count_error(error))
                 .map_err(|error| known_codes::for_version(request.key, request.version, error));
-            let mut partition = fetched(asked.partition, isolation, found, read.preferred_replica);
+            let mut partition = fetched(requested.partition, isolation, found, read.preferred_replica);
             if matches!(
                 partition.error,
                 ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch
             ) {
                 let known = view.topic(&topic, Operation::Read).ok();
                 let hint = known
-                    .and_then(|known| known.topic().partitions.get(&asked.partition))
+                    .and_then(|known| known.topic().partitions.get(&requested.partition))
                     .and_then(|partition| cluster_view::leader_hint(partition));
                 leaders.extend(hint.map(|(leader, _)| leader));
                 partition.current_leader = hint;
             }
             of_topic.push(partition);
         }
-        answered.push(FetchedTopic {
+        responded.push(FetchedTopic {
             name,
             id: TopicId(topic.wire_id()),
             partitions: of_topic,
         });
     }
-    let fetched = Fetched {
+    let fetched = FetchResponseData {
         error: None,
-        topics: answered,
+        topics: responded,
         node_endpoints: cluster_view::addresses_of(view.nodes(), request.service.listener(), leaders),
     };
     fetch_encoder::encode(request.correlation_id, request.version, fetched)

@@ -14,24 +14,24 @@ use kafka_protocol::{
 use metadata::ClusterImage;
 use protocol::ErrorCode;
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::cluster_view::NodeAddress;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, cluster_view};
-use crate::service::{Coordinated, Service};
+use crate::api::kafka::{RequestContext, cluster_view};
+use crate::service::{ClientService, CoordinatorType};
 
-pub(crate) const API: Api = Api::new(ApiKey::FindCoordinator, 0, 6, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::FindCoordinator, 0, 6, |request, body| {
     run(request, body, handle)
 });
 
 /// The error code and client message for a failed lookup.
-type Refused = (ErrorCode, String);
+type FindCoordinatorError = (ErrorCode, String);
 
-async fn handle(request: Request, message: FindCoordinatorRequest) -> FindCoordinatorResponse {
+async fn handle(request: RequestContext, message: FindCoordinatorRequest) -> FindCoordinatorResponse {
     // Do this once for all keys, because a failing topic creation is slow.
     let found = match message.key_type {
-        0 => Ok(Coordinated::Group),
-        1 => Ok(Coordinated::Transaction),
+        0 => Ok(CoordinatorType::Group),
+        1 => Ok(CoordinatorType::Transaction),
         _ => Err((
             ErrorCode::InvalidRequest,
             String::from("The key type is neither group (0) nor transaction (1)."),
@@ -45,13 +45,13 @@ async fn handle(request: Request, message: FindCoordinatorRequest) -> FindCoordi
         let (of, image) = found.as_ref().map_err(Clone::clone)?;
         address(&request.service, *of, image, key)
     };
-    answer(request.version, message, find)
+    response(request.version, message, find)
 }
 
-fn answer(
+fn response(
     version: i16,
     message: FindCoordinatorRequest,
-    find: impl Fn(&str) -> Result<NodeAddress, Refused>,
+    find: impl Fn(&str) -> Result<NodeAddress, FindCoordinatorError>,
 ) -> FindCoordinatorResponse {
     if version < 4 {
         let found = find(&message.key);
@@ -71,11 +71,11 @@ fn answer(
 }
 
 fn address(
-    service: &Service,
-    of: Coordinated,
+    service: &ClientService,
+    of: CoordinatorType,
     image: &ClusterImage,
     key: &str,
-) -> Result<NodeAddress, Refused> {
+) -> Result<NodeAddress, FindCoordinatorError> {
     let (id, listener) = (service.locate(of, image, key)?, service.listener());
     service
         .view()
@@ -83,19 +83,19 @@ fn address(
         .get(id)
         .and_then(|broker| cluster_view::address(broker, listener))
         .ok_or_else(|| {
-            let why = format!("broker {id} coordinates {key} and has no listener {listener}");
+            let why = format!("broker {id} is the coordinator of {key}, but has no listener {listener}");
             (ErrorCode::CoordinatorNotAvailable, why)
         })
 }
 
-fn coordinator(key: StrBytes, found: Result<NodeAddress, Refused>) -> Coordinator {
-    let answer = Coordinator::default().with_key(key);
+fn coordinator(key: StrBytes, found: Result<NodeAddress, FindCoordinatorError>) -> Coordinator {
+    let response = Coordinator::default().with_key(key);
     match found {
-        Ok(node) => answer
+        Ok(node) => response
             .with_node_id(WireBrokerId(node.id.get()))
             .with_host(StrBytes::from_string(node.host))
             .with_port(i32::from(node.port)),
-        Err((error, why)) => answer
+        Err((error, why)) => response
             .with_node_id(WireBrokerId(-1))
             .with_port(-1)
             .with_error_code(error.code())
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_key_is_answered_for_itself() {
+    fn each_key_is_responded_for_itself() {
         let find = |key: &str| match key {
             "a" => Err((ErrorCode::CoordinatorNotAvailable, String::from("no leader"))),
             _ => Ok(NodeAddress {
@@ -122,14 +122,14 @@ mod tests {
         let message = FindCoordinatorRequest::default()
             .with_key(StrBytes::from_static_str("b"))
             .with_coordinator_keys(keys.into());
-        let many = answer(6, message.clone(), find).coordinators;
+        let many = response(6, message.clone(), find).coordinators;
         let told: Vec<_> = many
             .iter()
             .map(|one| (&*one.key, one.error_code, one.node_id.0))
             .collect();
         let unavailable = ErrorCode::CoordinatorNotAvailable.code();
         assert_eq!(told, [("a", unavailable, -1), ("b", 0, 2)]);
-        let one = answer(3, message, find);
+        let one = response(3, message, find);
         assert_eq!((one.error_code, one.node_id.0, one.port), (0, 2, 9093));
     }
 }

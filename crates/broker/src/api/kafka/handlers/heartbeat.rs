@@ -3,15 +3,15 @@
 use coordinator::group::{GroupReply, GroupRequest};
 use kafka_protocol::messages::{ApiKey, HeartbeatRequest, HeartbeatResponse};
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, group_call};
+use crate::api::kafka::{RequestContext, group_call};
 
-pub(crate) const API: Api = Api::new(ApiKey::Heartbeat, 0, 4, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::Heartbeat, 0, 4, |request, body| {
     run(request, body, handle)
 });
 
-async fn handle(request: Request, message: HeartbeatRequest) -> HeartbeatResponse {
+async fn handle(request: RequestContext, message: HeartbeatRequest) -> HeartbeatResponse {
     match group_call::ask(&request, GroupRequest::Heartbeat(message)).await {
         GroupReply::Heartbeat(response) => response,
         other => HeartbeatResponse::default().with_error_code(group_call::mismatch(&other)),

@@ -13,17 +13,17 @@ use protocol::{
     grpc::v1::{AlterConfig, ConfigOp},
 };
 
-use crate::api::kafka::api::Api;
-use crate::api::kafka::config_resource::Alteration;
+use crate::api::kafka::api::KafkaApi;
+use crate::api::kafka::config_resource::ConfigAlteration;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, config_resource};
+use crate::api::kafka::{RequestContext, config_resource};
 
-pub(crate) const API: Api = Api::new(ApiKey::IncrementalAlterConfigs, 0, 1, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::IncrementalAlterConfigs, 0, 1, |request, body| {
     run(request, body, handle)
 });
 
 async fn handle(
-    request: Request,
+    request: RequestContext,
     message: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
     let alterations = message.resources.into_iter().map(|resource| {
@@ -53,7 +53,7 @@ async fn handle(
                 })
             })
             .collect();
-        Alteration {
+        ConfigAlteration {
             resource_type: resource.resource_type,
             name: resource.resource_name,
             configs,

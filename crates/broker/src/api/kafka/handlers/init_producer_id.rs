@@ -3,19 +3,19 @@
 //!
 //! Ids come from blocks that the controller allocates, so they are unique.
 
-use coordinator::transaction::Producer;
+use coordinator::transaction::ProducerIdAndEpoch;
 use kafka_protocol::messages::{ApiKey, InitProducerIdRequest, InitProducerIdResponse};
 use protocol::{ErrorCode, ProducerEpoch, ProducerId};
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, known_codes};
+use crate::api::kafka::{RequestContext, known_codes};
 
-pub(crate) const API: Api = Api::new(ApiKey::InitProducerId, 0, 5, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::InitProducerId, 0, 5, |request, body| {
     run(request, body, handle)
 });
 
-async fn handle(request: Request, message: InitProducerIdRequest) -> InitProducerIdResponse {
+async fn handle(request: RequestContext, message: InitProducerIdRequest) -> InitProducerIdResponse {
     match initialize(&request, message).await {
         Ok(producer) => InitProducerIdResponse::default()
             .with_producer_id(producer.id.get().into())
@@ -27,10 +27,13 @@ async fn handle(request: Request, message: InitProducerIdRequest) -> InitProduce
     }
 }
 
-async fn initialize(request: &Request, message: InitProducerIdRequest) -> Result<Producer, ErrorCode> {
+async fn initialize(
+    request: &RequestContext,
+    message: InitProducerIdRequest,
+) -> Result<ProducerIdAndEpoch, ErrorCode> {
     let current = match (message.producer_id.0, message.producer_epoch) {
         (..0, ..0) => None,
-        (id @ 0.., epoch @ 0..) => Some(Producer {
+        (id @ 0.., epoch @ 0..) => Some(ProducerIdAndEpoch {
             id: ProducerId(id),
             epoch: ProducerEpoch(epoch),
         }),
@@ -38,7 +41,11 @@ async fn initialize(request: &Request, message: InitProducerIdRequest) -> Result
         _ => return Err(ErrorCode::InvalidRequest),
     };
     let Some(id) = message.transactional_id else {
-        return request.service.fresh_producer_id().await.map(Producer::first);
+        return request
+            .service
+            .fresh_producer_id()
+            .await
+            .map(ProducerIdAndEpoch::first);
     };
     if id.is_empty() {
         return Err(ErrorCode::InvalidRequest);

@@ -5,15 +5,15 @@ use coordinator::group::{GroupReply, GroupRequest};
 use kafka_protocol::messages::{ApiKey, JoinGroupRequest, JoinGroupResponse};
 use uuid::Uuid;
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, group_call};
+use crate::api::kafka::{RequestContext, group_call};
 
-pub(crate) const API: Api = Api::new(ApiKey::JoinGroup, 0, 9, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::JoinGroup, 0, 9, |request, body| {
     run(request, body, handle)
 });
 
-async fn handle(request: Request, message: JoinGroupRequest) -> JoinGroupResponse {
+async fn handle(request: RequestContext, message: JoinGroupRequest) -> JoinGroupResponse {
     let join = GroupRequest::Join {
         body: message,
         fresh_member_id: Uuid::new_v4(),

@@ -4,15 +4,15 @@
 use coordinator::group::{GroupReply, GroupRequest};
 use kafka_protocol::messages::{ApiKey, LeaveGroupRequest, LeaveGroupResponse};
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, group_call};
+use crate::api::kafka::{RequestContext, group_call};
 
-pub(crate) const API: Api = Api::new(ApiKey::LeaveGroup, 0, 5, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::LeaveGroup, 0, 5, |request, body| {
     run(request, body, handle)
 });
 
-async fn handle(request: Request, message: LeaveGroupRequest) -> LeaveGroupResponse {
+async fn handle(request: RequestContext, message: LeaveGroupRequest) -> LeaveGroupResponse {
     match group_call::ask(&request, GroupRequest::Leave(message)).await {
         GroupReply::Leave(response) => response,
         other => LeaveGroupResponse::default().with_error_code(group_call::mismatch(&other)),

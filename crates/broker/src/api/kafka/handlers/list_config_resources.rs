@@ -14,12 +14,12 @@ use kafka_protocol::{
 use protocol::ErrorCode;
 use security::acl::Operation;
 
-use crate::api::kafka::Request;
-use crate::api::kafka::api::Api;
+use crate::api::kafka::RequestContext;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::service::View;
+use crate::service::AuthorizedMetadataView;
 
-pub(crate) const API: Api = Api::new(ApiKey::ListConfigResources, 0, 1, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::ListConfigResources, 0, 1, |request, body| {
     run(request, body, handle)
 });
 
@@ -29,7 +29,7 @@ const BROKER_LOGGER: i8 = 8;
 const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
-async fn handle(request: Request, message: ListConfigResourcesRequest) -> ListConfigResourcesResponse {
+async fn handle(request: RequestContext, message: ListConfigResourcesRequest) -> ListConfigResourcesResponse {
     let all = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
     let kinds: BTreeSet<i8> = match (request.version, &message.resource_types[..]) {
         (0, _) => [CLIENT_METRICS].into(),
@@ -58,7 +58,7 @@ async fn handle(request: Request, message: ListConfigResourcesRequest) -> ListCo
 }
 
 /// DescribeConfigs on the cluster does not imply the right to know its topics and groups.
-fn is_visible(view: &View, kind: i8, name: &str) -> bool {
+fn is_visible(view: &AuthorizedMetadataView, kind: i8, name: &str) -> bool {
     let mut operations = [Operation::Describe, Operation::DescribeConfigs].into_iter();
     view.may_with_cluster(Operation::Describe)
         || match kind {

@@ -3,15 +3,15 @@
 
 use kafka_protocol::messages::{ApiKey, ListGroupsRequest, ListGroupsResponse};
 
-use crate::api::kafka::Request;
-use crate::api::kafka::api::Api;
+use crate::api::kafka::RequestContext;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
 
-pub(crate) const API: Api = Api::new(ApiKey::ListGroups, 0, 5, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::ListGroups, 0, 5, |request, body| {
     run(request, body, handle)
 });
 
-async fn handle(request: Request, message: ListGroupsRequest) -> ListGroupsResponse {
+async fn handle(request: RequestContext, message: ListGroupsRequest) -> ListGroupsResponse {
     let here = request.service.groups_here(request.version, message).await;
     match here.errors.first() {
         Some(error) => ListGroupsResponse::default().with_error_code(error.code()),

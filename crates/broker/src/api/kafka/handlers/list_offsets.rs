@@ -9,15 +9,15 @@ use kafka_protocol::messages::{
     list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse},
 };
 use protocol::{ErrorCode, LeaderEpoch, PartitionIndex};
-use replication::Isolation;
+use replication::FetchIsolation;
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
 use crate::api::kafka::topic_ref::TopicRef;
-use crate::api::kafka::{Request, known_codes};
-use crate::service::{FoundOffset, OffsetAt};
+use crate::api::kafka::{RequestContext, known_codes};
+use crate::service::{FoundOffset, OffsetSpec};
 
-pub(crate) const API: Api = Api::new(ApiKey::ListOffsets, 1, 10, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::ListOffsets, 1, 10, |request, body| {
     run(request, body, handle)
 });
 
@@ -27,11 +27,11 @@ const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 
-async fn handle(request: Request, message: ListOffsetsRequest) -> ListOffsetsResponse {
+async fn handle(request: RequestContext, message: ListOffsetsRequest) -> ListOffsetsResponse {
     let isolation = if message.isolation_level == 1 {
-        Isolation::ReadCommitted
+        FetchIsolation::ReadCommitted
     } else {
-        Isolation::ReadUncommitted
+        FetchIsolation::ReadUncommitted
     };
     let mut topics = Vec::with_capacity(message.topics.len());
     for topic in message.topics {
@@ -39,7 +39,7 @@ async fn handle(request: Request, message: ListOffsetsRequest) -> ListOffsetsRes
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
             let index = partition.partition_index;
-            let answer = match find(&request, &reference, partition, isolation).await {
+            let response = match find(&request, &reference, partition, isolation).await {
                 Ok(Some(found)) => ListOffsetsPartitionResponse::default()
                     .with_timestamp(found.timestamp.unwrap_or(-1))
                     .with_offset(found.offset.get())
@@ -52,7 +52,7 @@ async fn handle(request: Request, message: ListOffsetsRequest) -> ListOffsetsRes
                 Ok(None) => nothing(ErrorCode::None),
                 Err(error) => nothing(known_codes::for_version(request.key, request.version, error)),
             };
-            partitions.push(answer.with_partition_index(index));
+            partitions.push(response.with_partition_index(index));
         }
         topics.push(
             ListOffsetsTopicResponse::default()
@@ -72,18 +72,18 @@ fn nothing(error: ErrorCode) -> ListOffsetsPartitionResponse {
 }
 
 async fn find(
-    request: &Request,
+    request: &RequestContext,
     topic: &TopicRef,
     partition: &ListOffsetsPartition,
-    isolation: Isolation,
+    isolation: FetchIsolation,
 ) -> Result<Option<FoundOffset>, ErrorCode> {
     let at = match (partition.timestamp, request.version) {
-        (LATEST, _) => OffsetAt::Latest,
-        (EARLIEST, _) => OffsetAt::Earliest,
-        (MAX_TIMESTAMP, 7..) => OffsetAt::MaxTimestamp,
-        (EARLIEST_LOCAL, 8..) => OffsetAt::Earliest,
+        (LATEST, _) => OffsetSpec::Latest,
+        (EARLIEST, _) => OffsetSpec::Earliest,
+        (MAX_TIMESTAMP, 7..) => OffsetSpec::MaxTimestamp,
+        (EARLIEST_LOCAL, 8..) => OffsetSpec::Earliest,
         (LATEST_TIERED, 9..) => return Ok(None),
-        (timestamp @ 0.., _) => OffsetAt::Timestamp(timestamp),
+        (timestamp @ 0.., _) => OffsetSpec::Timestamp(timestamp),
         _ => return Err(ErrorCode::UnsupportedVersion),
     };
     let index = PartitionIndex(partition.partition_index);

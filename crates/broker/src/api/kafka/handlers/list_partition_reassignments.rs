@@ -13,16 +13,16 @@ use metadata::{ClusterImage, PartitionRegistration};
 use protocol::{PartitionIndex, TopicPartition};
 use security::acl::Operation;
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, cluster_view};
+use crate::api::kafka::{RequestContext, cluster_view};
 
-pub(crate) const API: Api = Api::new(ApiKey::ListPartitionReassignments, 0, 0, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::ListPartitionReassignments, 0, 0, |request, body| {
     run(request, body, handle)
 });
 
 async fn handle(
-    request: Request,
+    request: RequestContext,
     message: ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
     let grant = match request.service.authorize_cluster(Operation::Describe) {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use coordinator::{
     group::TopicPattern,
-    transaction::{ListFilter, Status},
+    transaction::{ListFilter, TransactionStatus},
 };
 use kafka_protocol::{
     messages::{
@@ -16,17 +16,17 @@ use kafka_protocol::{
 };
 use protocol::{ErrorCode, ProducerId};
 
-use crate::api::kafka::Request;
-use crate::api::kafka::api::Api;
+use crate::api::kafka::RequestContext;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
 
-pub(crate) const API: Api = Api::new(ApiKey::ListTransactions, 0, 2, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::ListTransactions, 0, 2, |request, body| {
     run(request, body, handle)
 });
 
-async fn handle(request: Request, message: ListTransactionsRequest) -> ListTransactionsResponse {
+async fn handle(request: RequestContext, message: ListTransactionsRequest) -> ListTransactionsResponse {
     let unknown = message.state_filters.iter();
-    let unknown = unknown.filter(|state| Status::from_name(state).is_none());
+    let unknown = unknown.filter(|state| TransactionStatus::from_name(state).is_none());
     let response = ListTransactionsResponse::default().with_unknown_state_filters(unknown.cloned().collect());
     let filter = match filter(&message) {
         Ok(filter) => filter,
@@ -50,7 +50,9 @@ async fn handle(request: Request, message: ListTransactionsRequest) -> ListTrans
 fn filter(message: &ListTransactionsRequest) -> Result<ListFilter, ErrorCode> {
     // A filter with only unknown states matches nothing.
     let states = message.state_filters.iter();
-    let statuses: BTreeSet<Status> = states.filter_map(|state| Status::from_name(state)).collect();
+    let statuses: BTreeSet<TransactionStatus> = states
+        .filter_map(|state| TransactionStatus::from_name(state))
+        .collect();
     let pattern = message.transactional_id_pattern.as_deref();
     let pattern = pattern.filter(|pattern| !pattern.is_empty());
     Ok(ListFilter {
@@ -83,7 +85,7 @@ mod tests {
         };
         assert_eq!(
             named(&["Ongoing", "Going"]),
-            Some(BTreeSet::from([Status::Ongoing]))
+            Some(BTreeSet::from([TransactionStatus::Ongoing]))
         );
         assert_eq!(named(&["Going"]), Some(BTreeSet::new()), "nothing passes");
         let by_name = |pattern| {

@@ -17,16 +17,16 @@ use kafka_protocol::{
 use protocol::{BrokerId, ErrorCode, PartitionIndex, TopicId, TopicName};
 use security::acl::Operation;
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, authorized_operations, cluster_view, known_codes};
-use crate::service::{Allowed, TopicRef, View};
+use crate::api::kafka::{RequestContext, authorized_operations, cluster_view, known_codes};
+use crate::service::{AuthorizedMetadataView, AuthorizedTopic, TopicRef};
 
-pub(crate) const API: Api = Api::new(ApiKey::Metadata, 0, 13, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::Metadata, 0, 13, |request, body| {
     run(request, body, handle)
 });
 
-async fn handle(request: Request, message: MetadataRequest) -> MetadataResponse {
+async fn handle(request: RequestContext, message: MetadataRequest) -> MetadataResponse {
     let wanted = wanted(&request, &message);
     // Before version 4, clients cannot opt out of topic creation.
     let may_create = request.version < 4 || message.allow_auto_topic_creation;
@@ -97,7 +97,7 @@ async fn handle(request: Request, message: MetadataRequest) -> MetadataResponse 
 }
 
 /// The requested topics, or `None` for all. Version 0 requests all topics with an empty list, later versions with null.
-fn wanted(request: &Request, message: &MetadataRequest) -> Option<Vec<TopicRef>> {
+fn wanted(request: &RequestContext, message: &MetadataRequest) -> Option<Vec<TopicRef>> {
     let topics = message.topics.as_ref()?;
     if topics.is_empty() && request.version == 0 {
         return None;
@@ -113,7 +113,10 @@ fn wanted(request: &Request, message: &MetadataRequest) -> Option<Vec<TopicRef>>
     )
 }
 
-fn look_up<'a>(view: &'a View, wanted: &TopicRef) -> Result<Allowed<'a>, ErrorCode> {
+fn look_up<'a>(
+    view: &'a AuthorizedMetadataView,
+    wanted: &TopicRef,
+) -> Result<AuthorizedTopic<'a>, ErrorCode> {
     if let TopicRef::Name(name) = wanted {
         TopicName::new(name).map_err(|_| ErrorCode::InvalidTopicException)?;
     }
@@ -121,7 +124,7 @@ fn look_up<'a>(view: &'a View, wanted: &TopicRef) -> Result<Allowed<'a>, ErrorCo
 }
 
 fn absent(
-    request: &Request,
+    request: &RequestContext,
     wanted: &TopicRef,
     creation_errors: &BTreeMap<String, ErrorCode>,
     error: ErrorCode,
@@ -141,7 +144,7 @@ fn absent(
     }
 }
 
-fn describe(request: &Request, view: &View, topic: &Topic) -> MetadataResponseTopic {
+fn describe(request: &RequestContext, view: &AuthorizedMetadataView, topic: &Topic) -> MetadataResponseTopic {
     let partitions = topic
         .partitions
         .iter()
@@ -155,8 +158,8 @@ fn describe(request: &Request, view: &View, topic: &Topic) -> MetadataResponseTo
 }
 
 fn describe_partition(
-    request: &Request,
-    view: &View,
+    request: &RequestContext,
+    view: &AuthorizedMetadataView,
     index: PartitionIndex,
     partition: &PartitionRegistration,
 ) -> MetadataResponsePartition {

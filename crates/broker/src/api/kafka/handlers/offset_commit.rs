@@ -2,14 +2,14 @@
 
 use kafka_protocol::messages::{ApiKey, OffsetCommitRequest, OffsetCommitResponse};
 
-use crate::api::kafka::Request;
-use crate::api::kafka::api::Api;
+use crate::api::kafka::RequestContext;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
 
-pub(crate) const API: Api = Api::new(ApiKey::OffsetCommit, 2, 9, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::OffsetCommit, 2, 9, |request, body| {
     run(request, body, handle)
 });
 
-async fn handle(request: Request, message: OffsetCommitRequest) -> OffsetCommitResponse {
+async fn handle(request: RequestContext, message: OffsetCommitRequest) -> OffsetCommitResponse {
     request.service.commit_offsets(request.version, message).await
 }

@@ -2,14 +2,14 @@
 
 use kafka_protocol::messages::{ApiKey, OffsetDeleteRequest, OffsetDeleteResponse};
 
-use crate::api::kafka::Request;
-use crate::api::kafka::api::Api;
+use crate::api::kafka::RequestContext;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
 
-pub(crate) const API: Api = Api::new(ApiKey::OffsetDelete, 0, 0, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::OffsetDelete, 0, 0, |request, body| {
     run(request, body, handle)
 });
 
-async fn handle(request: Request, message: OffsetDeleteRequest) -> OffsetDeleteResponse {
+async fn handle(request: RequestContext, message: OffsetDeleteRequest) -> OffsetDeleteResponse {
     request.service.delete_offsets(request.version, message).await
 }

@@ -14,11 +14,11 @@ use kafka_protocol::messages::{
 };
 use tokio::time::Instant;
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, group_call};
+use crate::api::kafka::{RequestContext, group_call};
 
-pub(crate) const API: Api = Api::new(ApiKey::OffsetFetch, 1, 9, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::OffsetFetch, 1, 9, |request, body| {
     run(request, body, handle)
 });
 
@@ -26,7 +26,7 @@ pub(crate) const API: Api = Api::new(ApiKey::OffsetFetch, 1, 9, |request, body| 
 /// client's heartbeats queue behind the request in the meantime.
 const LOOK_FOR: Duration = Duration::from_secs(1);
 
-async fn handle(request: Request, message: OffsetFetchRequest) -> OffsetFetchResponse {
+async fn handle(request: RequestContext, message: OffsetFetchRequest) -> OffsetFetchResponse {
     let require_stable = message.require_stable;
     let deadline = Instant::now() + LOOK_FOR;
     if request.version >= 8 {
@@ -38,12 +38,12 @@ async fn handle(request: Request, message: OffsetFetchRequest) -> OffsetFetchRes
             .filter(|group| group.topics.is_some() || whole.insert(group.group_id.clone()))
             .collect();
         let again = named_again(&groups);
-        let asked = groups.into_iter().map(|group| {
+        let requested = groups.into_iter().map(|group| {
             let relayed = !again.contains(&group.group_id);
             let (service, relay_until) = (&request.service, relayed.then_some(deadline));
             service.fetch_offsets(request.version, group, require_stable, relay_until)
         });
-        let groups = group_call::each(asked).await;
+        let groups = group_call::each(requested).await;
         return OffsetFetchResponse::default().with_groups(groups);
     }
     let topics: Option<Vec<OffsetFetchRequestTopics>> = message.topics.map(|topics| {

@@ -7,37 +7,40 @@ use kafka_protocol::messages::{
 };
 use protocol::{LeaderEpoch, PartitionIndex};
 
-use crate::api::kafka::Request;
-use crate::api::kafka::api::Api;
+use crate::api::kafka::RequestContext;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
 use crate::service::TopicRef;
 
-pub(crate) const API: Api = Api::new(ApiKey::OffsetForLeaderEpoch, 2, 4, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::OffsetForLeaderEpoch, 2, 4, |request, body| {
     run(request, body, handle)
 });
 
-async fn handle(request: Request, message: OffsetForLeaderEpochRequest) -> OffsetForLeaderEpochResponse {
+async fn handle(
+    request: RequestContext,
+    message: OffsetForLeaderEpochRequest,
+) -> OffsetForLeaderEpochResponse {
     let mut topics = Vec::with_capacity(message.topics.len());
     for topic in message.topics {
         let reference = TopicRef::Name(topic.topic.to_string());
         let partitions = topic
             .partitions
             .iter()
-            .map(|asked| {
+            .map(|requested| {
                 let end = request.service.end_of_epoch(
                     &reference,
-                    PartitionIndex(asked.partition),
-                    LeaderEpoch(asked.leader_epoch),
-                    LeaderEpoch::from_wire(asked.current_leader_epoch),
+                    PartitionIndex(requested.partition),
+                    LeaderEpoch(requested.leader_epoch),
+                    LeaderEpoch::from_wire(requested.current_leader_epoch),
                 );
-                let answer = EpochEndOffset::default().with_partition(asked.partition);
+                let response = EpochEndOffset::default().with_partition(requested.partition);
                 match end {
                     // A negative epoch has no end offset, although the log would treat it as preceding all epochs.
-                    Ok(Some(end)) if asked.leader_epoch >= 0 => answer
+                    Ok(Some(end)) if requested.leader_epoch >= 0 => response
                         .with_leader_epoch(end.epoch.get())
                         .with_end_offset(end.end_offset.get()),
-                    Ok(_) => answer.with_leader_epoch(-1).with_end_offset(-1),
-                    Err(error) => answer
+                    Ok(_) => response.with_leader_epoch(-1).with_end_offset(-1),
+                    Err(error) => response
                         .with_error_code(error.code())
                         .with_leader_epoch(-1)
                         .with_end_offset(-1),

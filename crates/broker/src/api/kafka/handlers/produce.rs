@@ -25,15 +25,15 @@ use replication::{Acks, AppendResult, AppendTicket};
 use security::acl::Operation;
 use tokio::time::Instant;
 
-use crate::api::kafka::api::Api;
-use crate::api::kafka::dispatch::{Pending, Refused, decode};
-use crate::api::kafka::rejected_batches::Sequences;
+use crate::api::kafka::api::KafkaApi;
+use crate::api::kafka::dispatch::{FatalRequestError, ResponseFuture, decode};
+use crate::api::kafka::rejected_batches::BatchSequenceRange;
 use crate::api::kafka::topic_ref::TopicRef;
-use crate::api::kafka::{Answer, Request, cluster_view, known_codes, topic_ref};
+use crate::api::kafka::{EncodedResponse, RequestContext, cluster_view, known_codes, topic_ref};
 use crate::partitions::append::AppendError;
-use crate::service::{ProduceOptions, Produced, ProducerTransaction, YieldBudget};
+use crate::service::{ProduceOptions, ProducedPartitionData, ProducerTransaction, YieldBudget};
 
-pub(crate) const API: Api = Api {
+pub(crate) const API: KafkaApi = KafkaApi {
     key: ApiKey::Produce,
     advertised_from: 0,
     served_from: 3,
@@ -41,7 +41,7 @@ pub(crate) const API: Api = Api {
     begin: |request, body| {
         let message = decode(&request, body)?;
         Ok(Box::pin(async move {
-            let finish: Pending = Box::pin(begin(request, message).await);
+            let finish: ResponseFuture = Box::pin(begin(request, message).await);
             Ok(finish)
         }))
     },
@@ -50,26 +50,25 @@ pub(crate) const API: Api = Api {
 /// The first version whose batches add their partitions to the transaction.
 const ADDS_PARTITIONS: i16 = 12;
 
-const BEHIND_A_REFUSAL: &str =
-    "the producer's batch before this one was refused, and has to be sent again first";
+const BEHIND_A_REJECTION: &str = "the producer's previous batch was rejected and must be retried first";
 
 /// The state of one partition's batch, from arrival to response.
-struct Entry {
+struct PartitionProduce {
     index: i32,
     /// The batch's sequence range, if its producer is idempotent.
-    sequences: Option<Sequences>,
-    state: State,
+    sequences: Option<BatchSequenceRange>,
+    state: PartitionProduceState,
 }
 
-enum State {
+enum PartitionProduceState {
     /// The batch has not been validated yet.
     Arrived(Option<Bytes>),
     Appending(AppendTicket),
-    Done(Outcome),
+    Done(PartitionProduceResult),
 }
 
 /// The result of one partition's append.
-struct Outcome {
+struct PartitionProduceResult {
     error: ErrorCode,
     result: Option<AppendResult>,
     message: Option<String>,
@@ -77,7 +76,7 @@ struct Outcome {
     leader_hint: Option<(BrokerId, LeaderEpoch)>,
 }
 
-impl Outcome {
+impl PartitionProduceResult {
     fn failed(error: ErrorCode, message: impl Into<Option<String>>) -> Self {
         Self {
             error,
@@ -89,86 +88,102 @@ impl Outcome {
     }
 }
 
-struct Topic {
+struct TopicProduce {
     name: WireTopicName,
     reference: TopicRef,
-    entries: Vec<Entry>,
+    entries: Vec<PartitionProduce>,
 }
 
-impl Entry {
-    fn new(request: &Request, topic: &TopicRef, data: PartitionProduceData) -> Self {
+impl PartitionProduce {
+    fn new(request: &RequestContext, topic: &TopicRef, data: PartitionProduceData) -> Self {
         let records = data.records.as_deref();
-        let sequences = records.and_then(|batch| Sequences::of(topic, PartitionIndex(data.index), batch));
+        let sequences =
+            records.and_then(|batch| BatchSequenceRange::of(topic, PartitionIndex(data.index), batch));
         let refused =
-            sequences.and_then(|batch| request.refused_batches.lock().arrive(batch, Instant::now()));
+            sequences.and_then(|batch| request.rejected_batches.lock().arrive(batch, Instant::now()));
         Self {
             index: data.index,
             sequences,
             state: match refused {
-                Some(error) => State::Done(Outcome::failed(error, BEHIND_A_REFUSAL.to_owned())),
-                None => State::Arrived(data.records),
+                Some(error) => PartitionProduceState::Done(PartitionProduceResult::failed(
+                    error,
+                    BEHIND_A_REJECTION.to_owned(),
+                )),
+                None => PartitionProduceState::Arrived(data.records),
             },
         }
     }
 
     /// Takes the records, unless the batch already has a result or is queued.
-    fn produced<'a>(&mut self, topic: &'a TopicRef) -> Option<Produced<'a>> {
-        let State::Arrived(records) = &mut self.state else {
+    fn produced<'a>(&mut self, topic: &'a TopicRef) -> Option<ProducedPartitionData<'a>> {
+        let PartitionProduceState::Arrived(records) = &mut self.state else {
             return None;
         };
-        Some(Produced {
+        Some(ProducedPartitionData {
             topic,
             partition: PartitionIndex(self.index),
             records: records.take(),
         })
     }
 
-    fn judged(&mut self, request: &Request, judged: Result<AppendTicket, AppendError>) {
-        let queued = judged.and_then(|ticket| ticket.not_queued().map_or(Ok(ticket), |why| Err(why.into())));
+    fn validated(&mut self, request: &RequestContext, validated: Result<AppendTicket, AppendError>) {
+        let queued =
+            validated.and_then(|ticket| ticket.not_queued().map_or(Ok(ticket), |why| Err(why.into())));
         self.state = match queued {
-            Ok(ticket) => State::Appending(ticket),
-            Err(refusal) => State::Done(refuse(request, self.sequences, refusal)),
+            Ok(ticket) => PartitionProduceState::Appending(ticket),
+            Err(rejection) => PartitionProduceState::Done(reject(request, self.sequences, rejection)),
         };
     }
 
     /// Waits for the acknowledgement that `acks` requires.
-    async fn outcome(self, request: &Request, acks: Option<Acks>, deadline: Instant) -> Outcome {
+    async fn outcome(
+        self,
+        request: &RequestContext,
+        acks: Option<Acks>,
+        deadline: Instant,
+    ) -> PartitionProduceResult {
         let result = match self.state {
-            State::Arrived(_) => unreachable!("every batch is judged in the first phase"),
-            State::Done(outcome) => return outcome,
-            State::Appending(mut ticket) if acks == Some(Acks::None) => ticket.appended().await,
-            State::Appending(ticket) => ticket.committed(deadline).await,
+            PartitionProduceState::Arrived(_) => unreachable!("every batch is validated in the first phase"),
+            PartitionProduceState::Done(outcome) => return outcome,
+            PartitionProduceState::Appending(mut ticket) if acks == Some(Acks::None) => {
+                ticket.appended().await
+            }
+            PartitionProduceState::Appending(ticket) => ticket.committed(deadline).await,
         };
         match result {
-            Ok(result) => Outcome {
+            Ok(result) => PartitionProduceResult {
                 result: Some(result),
-                ..Outcome::failed(ErrorCode::None, None)
+                ..PartitionProduceResult::failed(ErrorCode::None, None)
             },
-            Err(refused) => refuse(request, self.sequences, refused.into()),
+            Err(refused) => reject(request, self.sequences, refused.into()),
         }
     }
 }
 
-fn refuse(request: &Request, batch: Option<Sequences>, refusal: AppendError) -> Outcome {
-    let error = batch.map_or(refusal.error, |batch| {
-        let mut refused = request.refused_batches.lock();
-        refused.refuse(batch, refusal.error, Instant::now())
+fn reject(
+    request: &RequestContext,
+    batch: Option<BatchSequenceRange>,
+    rejection: AppendError,
+) -> PartitionProduceResult {
+    let error = batch.map_or(rejection.error, |batch| {
+        let mut refused = request.rejected_batches.lock();
+        refused.reject(batch, rejection.error, Instant::now())
     });
-    if error != refusal.error {
-        return Outcome::failed(error, BEHIND_A_REFUSAL.to_owned());
+    if error != rejection.error {
+        return PartitionProduceResult::failed(error, BEHIND_A_REJECTION.to_owned());
     }
-    Outcome {
-        record_errors: refusal.faults,
-        ..Outcome::failed(error, refusal.message)
+    PartitionProduceResult {
+        record_errors: rejection.faults,
+        ..PartitionProduceResult::failed(error, rejection.message)
     }
 }
 
 /// Validates and queues the appends, and returns a future that waits for them. With acks=0 there is no response, and a
 /// failure closes the connection.
 async fn begin(
-    request: Request,
+    request: RequestContext,
     message: ProduceRequest,
-) -> impl Future<Output = Result<Option<Answer>, Refused>> + Send {
+) -> impl Future<Output = Result<Option<EncodedResponse>, FatalRequestError>> + Send {
     let timeout = Duration::from_millis(message.timeout_ms.max(0) as u64);
     let deadline = Instant::now() + timeout;
     let acks = match message.acks {
@@ -196,19 +211,19 @@ async fn begin(
             append_in_transaction(&request, &mut topics, transaction, options).await;
         }
         (Some(options), None) => append(&request, &mut topics, options).await,
-        (None, _) => refuse_acks(&mut topics, message.acks),
+        (None, _) => reject_acks(&mut topics, message.acks),
     }
     finish(request, topics, acks, deadline)
 }
 
-fn arrive(request: &Request, topics: Vec<TopicProduceData>) -> Vec<Topic> {
+fn arrive(request: &RequestContext, topics: Vec<TopicProduceData>) -> Vec<TopicProduce> {
     let topics = topics.into_iter().map(|topic| {
         let reference = topic_ref::by_version(request.version >= 13, &topic.name, topic.topic_id);
         let partitions = topic.partition_data.into_iter();
-        Topic {
+        TopicProduce {
             name: topic.name,
             entries: partitions
-                .map(|data| Entry::new(request, &reference, data))
+                .map(|data| PartitionProduce::new(request, &reference, data))
                 .collect(),
             reference,
         }
@@ -216,21 +231,21 @@ fn arrive(request: &Request, topics: Vec<TopicProduceData>) -> Vec<Topic> {
     topics.collect()
 }
 
-async fn append(request: &Request, topics: &mut [Topic], options: ProduceOptions) {
+async fn append(request: &RequestContext, topics: &mut [TopicProduce], options: ProduceOptions) {
     let mut turns = YieldBudget::default();
     for topic in topics {
         for entry in &mut topic.entries {
             if let Some(produced) = entry.produced(&topic.reference) {
-                let judged = request.service.produce(produced, options, &mut turns).await;
-                entry.judged(request, judged);
+                let validated = request.service.produce(produced, options, &mut turns).await;
+                entry.validated(request, validated);
             }
         }
     }
 }
 
 async fn append_in_transaction(
-    request: &Request,
-    topics: &mut [Topic],
+    request: &RequestContext,
+    topics: &mut [TopicProduce],
     transaction: ProducerTransaction,
     options: ProduceOptions,
 ) {
@@ -244,28 +259,31 @@ async fn append_in_transaction(
         }
     }
     let service = &request.service;
-    let judged = service
+    let validated = service
         .produce_in_transaction(transaction, produced, options)
         .await;
-    for (entry, judged) in entries.into_iter().zip(judged) {
-        entry.judged(request, judged);
+    for (entry, validated) in entries.into_iter().zip(validated) {
+        entry.validated(request, validated);
     }
 }
 
 /// Fails every batch because `acks` is not -1, 0 or 1.
-fn refuse_acks(topics: &mut [Topic], acks: i16) {
+fn reject_acks(topics: &mut [TopicProduce], acks: i16) {
     for entry in topics.iter_mut().flat_map(|topic| &mut topic.entries) {
-        let why = format!("acks={acks}: only -1 (all), 0 and 1 are possible");
-        entry.state = State::Done(Outcome::failed(ErrorCode::InvalidRequiredAcks, why));
+        let why = format!("acks={acks} is invalid; use -1 (all), 0 or 1");
+        entry.state = PartitionProduceState::Done(PartitionProduceResult::failed(
+            ErrorCode::InvalidRequiredAcks,
+            why,
+        ));
     }
 }
 
 async fn finish(
-    request: Request,
-    topics: Vec<Topic>,
+    request: RequestContext,
+    topics: Vec<TopicProduce>,
     acks: Option<Acks>,
     deadline: Instant,
-) -> Result<Option<Answer>, Refused> {
+) -> Result<Option<EncodedResponse>, FatalRequestError> {
     let unacknowledged = acks == Some(Acks::None);
     let mut leaders = Vec::new();
     let mut responses = Vec::with_capacity(topics.len());
@@ -279,7 +297,7 @@ async fn finish(
             }
             API.count_error(outcome.error);
             if unacknowledged {
-                return Err(Refused::Unacknowledged(outcome.error));
+                return Err(FatalRequestError::Unacknowledged(outcome.error));
             }
             let outcome = with_hint(&request, &topic.reference, index, outcome);
             leaders.extend(outcome.leader_hint.map(|(leader, _)| leader));
@@ -309,11 +327,16 @@ async fn finish(
             });
         response = response.with_node_endpoints(endpoints.collect());
     }
-    Ok(Some(request.answer(&response)?))
+    Ok(Some(request.response(&response)?))
 }
 
 /// Adds the current leader if the client asked the wrong broker (KIP-951).
-fn with_hint(request: &Request, reference: &TopicRef, index: i32, outcome: Outcome) -> Outcome {
+fn with_hint(
+    request: &RequestContext,
+    reference: &TopicRef,
+    index: i32,
+    outcome: PartitionProduceResult,
+) -> PartitionProduceResult {
     if !matches!(
         outcome.error,
         ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch
@@ -325,13 +348,17 @@ fn with_hint(request: &Request, reference: &TopicRef, index: i32, outcome: Outco
     let leader_hint = topic
         .and_then(|topic| topic.topic().partitions.get(&PartitionIndex(index)))
         .and_then(|partition| cluster_view::leader_hint(partition));
-    Outcome {
+    PartitionProduceResult {
         leader_hint,
         ..outcome
     }
 }
 
-fn partition_response(request: &Request, index: i32, outcome: Outcome) -> PartitionProduceResponse {
+fn partition_response(
+    request: &RequestContext,
+    index: i32,
+    outcome: PartitionProduceResult,
+) -> PartitionProduceResponse {
     let error = known_codes::for_version(request.key, request.version, outcome.error);
     let mut response = PartitionProduceResponse::default()
         .with_index(index)

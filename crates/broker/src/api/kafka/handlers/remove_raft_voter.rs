@@ -3,15 +3,15 @@
 use kafka_protocol::messages::{ApiKey, RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 use protocol::{DirectoryId, grpc::v1::RemoveVoterRequest};
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, admin};
+use crate::api::kafka::{RequestContext, admin};
 
-pub(crate) const API: Api = Api::new(ApiKey::RemoveRaftVoter, 0, 0, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::RemoveRaftVoter, 0, 0, |request, body| {
     run(request, body, handle)
 });
 
-async fn handle(request: Request, message: RemoveRaftVoterRequest) -> RemoveRaftVoterResponse {
+async fn handle(request: RequestContext, message: RemoveRaftVoterRequest) -> RemoveRaftVoterResponse {
     let (_, deadline) = admin::deadline(admin::USUAL_TIMEOUT_MS);
     let remove = RemoveVoterRequest {
         node_id: message.voter_id,

@@ -3,18 +3,19 @@
 use kafka_protocol::messages::{ApiKey, SaslAuthenticateRequest, SaslAuthenticateResponse};
 use protocol::ErrorCode;
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, admin};
+use crate::api::kafka::{RequestContext, admin};
 
-pub(crate) const API: Api = Api::new(ApiKey::SaslAuthenticate, 0, 2, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::SaslAuthenticate, 0, 2, |request, body| {
     run(request, body, handle)
 });
 
-const WHY: &str = "There is no login under way: this listener has none, or it is over.";
+const WHY: &str = "No SASL authentication is in progress: the listener does not use SASL, or authentication has \
+ finished.";
 
-async fn handle(_: Request, _: SaslAuthenticateRequest) -> SaslAuthenticateResponse {
-    let (code, text) = admin::refusal(ErrorCode::IllegalSaslState, WHY);
+async fn handle(_: RequestContext, _: SaslAuthenticateRequest) -> SaslAuthenticateResponse {
+    let (code, text) = admin::rejection(ErrorCode::IllegalSaslState, WHY);
     SaslAuthenticateResponse::default()
         .with_error_code(code)
         .with_error_message(text)

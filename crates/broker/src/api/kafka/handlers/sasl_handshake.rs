@@ -4,14 +4,14 @@
 use kafka_protocol::messages::{ApiKey, SaslHandshakeRequest, SaslHandshakeResponse};
 use protocol::ErrorCode;
 
-use crate::api::kafka::Request;
-use crate::api::kafka::api::Api;
+use crate::api::kafka::RequestContext;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
 
-pub(crate) const API: Api = Api::new(ApiKey::SaslHandshake, 0, 1, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::SaslHandshake, 0, 1, |request, body| {
     run(request, body, handle)
 });
 
-async fn handle(_: Request, _: SaslHandshakeRequest) -> SaslHandshakeResponse {
+async fn handle(_: RequestContext, _: SaslHandshakeRequest) -> SaslHandshakeResponse {
     SaslHandshakeResponse::default().with_error_code(ErrorCode::IllegalSaslState.code())
 }

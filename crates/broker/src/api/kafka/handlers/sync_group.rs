@@ -5,18 +5,18 @@ use coordinator::group::{GroupReply, GroupRequest};
 use kafka_protocol::messages::{ApiKey, SyncGroupRequest, SyncGroupResponse};
 use protocol::ErrorCode;
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, group_call};
+use crate::api::kafka::{RequestContext, group_call};
 
-pub(crate) const API: Api = Api::new(ApiKey::SyncGroup, 0, 5, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::SyncGroup, 0, 5, |request, body| {
     run(request, body, handle)
 });
 
 /// The first version in which a member states its generation's protocol (KIP-559).
 const NAMES_PROTOCOL: i16 = 5;
 
-async fn handle(request: Request, message: SyncGroupRequest) -> SyncGroupResponse {
+async fn handle(request: RequestContext, message: SyncGroupRequest) -> SyncGroupResponse {
     if !names_protocol(request.version, &message) {
         let error = ErrorCode::InconsistentGroupProtocol;
         return SyncGroupResponse::default().with_error_code(error.code());

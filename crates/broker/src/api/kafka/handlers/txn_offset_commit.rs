@@ -5,15 +5,15 @@ use kafka_protocol::messages::{ApiKey, TxnOffsetCommitRequest, TxnOffsetCommitRe
 use protocol::ErrorCode;
 use protocol::batch::TransactionVersion;
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, known_codes};
+use crate::api::kafka::{RequestContext, known_codes};
 
-pub(crate) const API: Api = Api::new(ApiKey::TxnOffsetCommit, 0, 5, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::TxnOffsetCommit, 0, 5, |request, body| {
     run(request, body, handle)
 });
 
-async fn handle(request: Request, message: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
+async fn handle(request: RequestContext, message: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
     let version = if request.version >= 5 {
         TransactionVersion::V2
     } else {

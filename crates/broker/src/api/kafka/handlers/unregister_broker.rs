@@ -7,18 +7,18 @@ use kafka_protocol::messages::{ApiKey, UnregisterBrokerRequest, UnregisterBroker
 use protocol::grpc::v1;
 use tokio::time::Instant;
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, admin};
+use crate::api::kafka::{RequestContext, admin};
 
-pub(crate) const API: Api = Api::new(ApiKey::UnregisterBroker, 0, 0, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::UnregisterBroker, 0, 0, |request, body| {
     run(request, body, handle)
 });
 
 /// The request has no timeout field. Clients wait 30 seconds by default (`request.timeout.ms`).
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-async fn handle(request: Request, message: UnregisterBrokerRequest) -> UnregisterBrokerResponse {
+async fn handle(request: RequestContext, message: UnregisterBrokerRequest) -> UnregisterBrokerResponse {
     let unregister = v1::UnregisterBrokerRequest {
         broker_id: message.broker_id.0,
     };

@@ -13,15 +13,15 @@ use protocol::{
     grpc::v1::{self, FeatureUpdate, FeatureUpgradeType, NamedError},
 };
 
-use crate::api::kafka::api::Api;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::api::kafka::{Request, admin};
+use crate::api::kafka::{RequestContext, admin};
 
-pub(crate) const API: Api = Api::new(ApiKey::UpdateFeatures, 0, 2, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::UpdateFeatures, 0, 2, |request, body| {
     run(request, body, handle)
 });
 
-async fn handle(request: Request, message: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
+async fn handle(request: RequestContext, message: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
     let (timeout_ms, deadline) = admin::deadline(message.timeout_ms);
     let version = request.version;
     let update = v1::UpdateFeaturesRequest {
@@ -34,7 +34,7 @@ async fn handle(request: Request, message: UpdateFeaturesRequest) -> UpdateFeatu
         timeout_ms,
     };
     match request.service.update_features(update, deadline).await {
-        Ok(reply) => answer(version, reply.features),
+        Ok(reply) => response(version, reply.features),
         Err(error) => {
             let (code, text) = admin::failure(&error);
             UpdateFeaturesResponse::default()
@@ -59,7 +59,7 @@ fn to_wire(version: i16, update: FeatureUpdateKey) -> FeatureUpdate {
 }
 
 /// Builds the response. From version 2, a failed update is reported as a single top-level error.
-fn answer(version: i16, features: Vec<NamedError>) -> UpdateFeaturesResponse {
+fn response(version: i16, features: Vec<NamedError>) -> UpdateFeaturesResponse {
     if version >= 2 {
         let failed = features.into_iter().filter_map(|feature| feature.error);
         let (code, text) = admin::outcome(failed.into_iter().find(|error| error.code != 0));
@@ -103,11 +103,11 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_told_for_its_feature_and_from_version_2_for_the_whole() {
-        let old = answer(1, refused());
+    fn a_rejection_is_told_for_its_feature_and_from_version_2_for_the_whole() {
+        let old = response(1, refused());
         let codes: Vec<_> = old.results.iter().map(|result| result.error_code).collect();
         assert_eq!((old.error_code, &codes[..]), (0, &[0, 95][..]));
-        let new = answer(2, refused());
+        let new = response(2, refused());
         assert_eq!((new.error_code, new.results.len()), (95, 0));
         assert_eq!(new.error_message.as_deref(), Some("no such level"));
     }

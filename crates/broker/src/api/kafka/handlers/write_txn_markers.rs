@@ -18,19 +18,19 @@ use protocol::{CoordinatorEpoch, ErrorCode, PartitionIndex, ProducerEpoch, Produ
 use replication::EndTransaction;
 use tokio::time::Instant;
 
-use crate::api::kafka::Request;
-use crate::api::kafka::api::Api;
+use crate::api::kafka::RequestContext;
+use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::service::{TopicRef, WrittenMarker};
+use crate::service::{ClientTransactionMarker, TopicRef};
 
-pub(crate) const API: Api = Api::new(ApiKey::WriteTxnMarkers, 1, 1, |request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::WriteTxnMarkers, 1, 1, |request, body| {
     run(request, body, handle)
 });
 
 /// The request has no timeout field, so this matches how long Kafka's tools wait.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-async fn handle(request: Request, message: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
+async fn handle(request: RequestContext, message: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
     let timestamp = request.service.timestamp();
     let markers = message.markers.iter().flat_map(|marker| {
         let end = end_of(marker, timestamp);
@@ -38,14 +38,14 @@ async fn handle(request: Request, message: WriteTxnMarkersRequest) -> WriteTxnMa
             topic
                 .partition_indexes
                 .iter()
-                .map(move |&partition| WrittenMarker {
+                .map(move |&partition| ClientTransactionMarker {
                     topic: TopicRef::Name(topic.name.to_string()),
                     partition: PartitionIndex(partition),
                     end,
                 })
         })
     });
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let written = request.service.write_markers(markers.collect(), deadline).await;
     let mut written = written.into_iter();
     let markers = message.markers.into_iter().map(|marker| {

@@ -8,9 +8,9 @@ use super::*;
 const NOT_LEADER: ErrorCode = ErrorCode::NotLeaderOrFollower;
 const GAP: ErrorCode = ErrorCode::OutOfOrderSequenceNumber;
 
-fn sequences(partition: i32, header: &BatchBuilder) -> Option<Sequences> {
+fn sequences(partition: i32, header: &BatchBuilder) -> Option<BatchSequenceRange> {
     let batch = header.build_records(&[(None, None)]);
-    Sequences::of(
+    BatchSequenceRange::of(
         &TopicRef::Name("orders".into()),
         PartitionIndex(partition),
         &batch,
@@ -27,14 +27,14 @@ fn header(base_sequence: i32) -> BatchBuilder {
 }
 
 /// A batch of one record.
-fn batch(sequence: i32) -> Sequences {
+fn batch(sequence: i32) -> BatchSequenceRange {
     sequences(0, &header(sequence)).unwrap()
 }
 
 #[test]
-fn a_refusal_is_passed_on_until_the_producer_begins_again() {
-    let (mut refused, now) = (RefusedBatches::default(), Instant::now());
-    refused.refuse(batch(i32::MAX - 1), NOT_LEADER, now);
+fn a_rejection_is_passed_on_until_the_producer_begins_again() {
+    let (mut refused, now) = (RejectedBatches::default(), Instant::now());
+    refused.reject(batch(i32::MAX - 1), NOT_LEADER, now);
     assert_eq!(refused.arrive(batch(i32::MAX), now), Some(NOT_LEADER));
     assert_eq!(refused.arrive(batch(0), now), Some(NOT_LEADER));
     for sequence in [i32::MAX - 1, i32::MAX, 0, 1] {
@@ -43,21 +43,21 @@ fn a_refusal_is_passed_on_until_the_producer_begins_again() {
 }
 
 #[test]
-fn a_producer_that_went_on_at_another_broker_is_refused_once_at_most() {
-    let (mut refused, now) = (RefusedBatches::default(), Instant::now());
-    refused.refuse(batch(3), NOT_LEADER, now);
+fn a_producer_that_went_on_at_another_broker_is_rejected_once_at_most() {
+    let (mut refused, now) = (RejectedBatches::default(), Instant::now());
+    refused.reject(batch(3), NOT_LEADER, now);
     assert_eq!(refused.arrive(batch(4), now), Some(NOT_LEADER));
     assert_eq!(refused.arrive(batch(4), now), None);
 
-    refused.refuse(batch(5), NOT_LEADER, now);
+    refused.reject(batch(5), NOT_LEADER, now);
     assert_eq!(refused.arrive(batch(6), now + KEPT_FOR * 2), None);
     assert_eq!(refused.errors.capacity(), 0);
 }
 
 #[test]
 fn other_partitions_producers_and_epochs_are_not_held_up() {
-    let (mut refused, now) = (RefusedBatches::default(), Instant::now());
-    refused.refuse(batch(3), NOT_LEADER, now);
+    let (mut refused, now) = (RejectedBatches::default(), Instant::now());
+    refused.reject(batch(3), NOT_LEADER, now);
     let of = |producer_id, producer_epoch| BatchBuilder {
         producer_id,
         producer_epoch,
@@ -72,19 +72,19 @@ fn other_partitions_producers_and_epochs_are_not_held_up() {
 #[test]
 fn a_gap_that_no_retry_closes_is_a_gap() {
     for error in [ErrorCode::MessageTooLarge, ErrorCode::CorruptMessage, GAP] {
-        let (mut refused, now) = (RefusedBatches::default(), Instant::now());
-        assert_eq!(refused.refuse(batch(3), error, now), error);
+        let (mut refused, now) = (RejectedBatches::default(), Instant::now());
+        assert_eq!(refused.reject(batch(3), error, now), error);
         assert_eq!(refused.arrive(batch(4), now), None);
-        assert_eq!(refused.refuse(batch(4), GAP, now), GAP);
+        assert_eq!(refused.reject(batch(4), GAP, now), GAP);
     }
 }
 
 #[test]
 fn memory_is_bounded() {
-    let (mut refused, now) = (RefusedBatches::default(), Instant::now());
-    for sequence in 0..3 * MOST as i32 {
-        refused.refuse(batch(sequence), NOT_LEADER, now);
-        assert!(refused.errors.len() <= MOST);
+    let (mut refused, now) = (RejectedBatches::default(), Instant::now());
+    for sequence in 0..3 * LIMIT as i32 {
+        refused.reject(batch(sequence), NOT_LEADER, now);
+        assert!(refused.errors.len() <= LIMIT);
     }
 }
 
@@ -93,7 +93,7 @@ enum Step {
     Send,
     Arrive,
     Append,
-    Answer,
+    Response,
     Receive,
     ChangeRole,
 }
@@ -112,9 +112,9 @@ struct Model {
     /// The started appends. They have no outcome while they wait for the disk.
     begun: VecDeque<(i32, Option<Outcome>)>,
     /// The batches that were rejected on arrival.
-    refused_early: Vec<i32>,
+    rejected_early: Vec<i32>,
     answers: VecDeque<(i32, Outcome)>,
-    refused: RefusedBatches,
+    refused: RejectedBatches,
     resigned: bool,
     log_end: i32,
 }
@@ -132,9 +132,9 @@ impl Model {
                 let sequence = self.requests.pop_front()?;
                 let error = self.refused.arrive(batch(sequence), now).or_else(|| {
                     self.resigned
-                        .then(|| self.refused.refuse(batch(sequence), NOT_LEADER, now))
+                        .then(|| self.refused.reject(batch(sequence), NOT_LEADER, now))
                 });
-                self.refused_early.extend(error.map(|_| sequence));
+                self.rejected_early.extend(error.map(|_| sequence));
                 self.begun.push_back((sequence, error.map(Err)));
             }
             Step::Append => {
@@ -148,16 +148,16 @@ impl Model {
                     }
                 });
             }
-            Step::Answer => {
+            Step::Response => {
                 let (sequence, outcome) = *self.begun.front()?;
                 let mut outcome = outcome?;
                 self.begun.pop_front();
-                if !self.refused_early.contains(&sequence) {
+                if !self.rejected_early.contains(&sequence) {
                     // A leader that resigns acknowledges nothing, appended or not.
                     outcome = outcome.and(if self.resigned { Err(NOT_LEADER) } else { Ok(()) });
-                    outcome = outcome.map_err(|error| self.refused.refuse(batch(sequence), error, now));
+                    outcome = outcome.map_err(|error| self.refused.reject(batch(sequence), error, now));
                 }
-                self.refused_early.retain(|&early| early != sequence);
+                self.rejected_early.retain(|&early| early != sequence);
                 self.answers.push_back((sequence, outcome));
             }
             Step::Receive => {
@@ -182,7 +182,7 @@ const WORK: [Step; 5] = [
     Step::Send,
     Step::Arrive,
     Step::Append,
-    Step::Answer,
+    Step::Response,
     Step::Receive,
 ];
 

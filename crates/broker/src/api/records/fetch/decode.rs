@@ -6,7 +6,10 @@ use bytes::Bytes;
 use prost::Message;
 use protocol::batch::{self, BatchHeader, Compression, TimestampType};
 use protocol::grpc::v1::{FetchedRecord, RecordHeader};
-use protocol::records::{Deltas, OpenBounds, RecordView, RecordWalk, Span, WalkError, open};
+use protocol::records::{
+    DecompressionLimits, OffsetDeltaOrder, RecordByteRange, RecordIterator, RecordIteratorError, RecordView,
+    open,
+};
 use protocol::{LeaderEpoch, Offset};
 
 /// The overhead in bytes assumed for each message, record and header.
@@ -18,7 +21,7 @@ const HEADER_BYTES: usize = 64;
 
 /// Records of one batch that go into one message.
 #[derive(Debug, PartialEq)]
-pub(super) struct Part {
+pub(super) struct RecordChunk {
     pub(super) records: Vec<FetchedRecord>,
     /// The offset after the last record, or after the batch if the batch is finished.
     pub(super) next: Offset,
@@ -38,9 +41,9 @@ pub(in crate::api::records) enum Undecodable {
     Batch(#[from] batch::BatchError),
     /// The records cannot be decoded.
     #[error(transparent)]
-    Records(#[from] WalkError),
+    Records(#[from] RecordIteratorError),
     /// A record is valid but too large.
-    #[error("a record takes more than {RECORD_BYTES} bytes with its headers")]
+    #[error("a record with its headers exceeds {RECORD_BYTES} bytes")]
     TooLarge,
 }
 
@@ -49,13 +52,13 @@ impl Undecodable {
     pub(super) fn is_too_large(&self) -> bool {
         matches!(
             self,
-            Self::TooLarge | Self::Records(WalkError::RecordTooLarge { .. })
+            Self::TooLarge | Self::Records(RecordIteratorError::RecordTooLarge { .. })
         )
     }
 }
 
 /// Iterates over a batch's records, decompressing as it goes.
-pub(in crate::api::records) type Walk = RecordWalk<BufReader<Box<dyn Read + Send>>>;
+pub(in crate::api::records) type Walk = RecordIterator<BufReader<Box<dyn Read + Send>>>;
 
 /// Parses a batch's header and opens its records. The walk is `None` if the batch has no records for clients.
 pub(in crate::api::records) fn open_walk(batch: &Bytes) -> Result<(BatchHeader, Option<Walk>), Undecodable> {
@@ -65,14 +68,15 @@ pub(in crate::api::records) fn open_walk(batch: &Bytes) -> Result<(BatchHeader, 
         return Ok((header, None));
     }
     let stored = batch.slice(batch::HEADER_LEN..header.size);
-    let opened = open(header.compression()?, stored, OpenBounds::STORED).map_err(WalkError::from)?;
-    let walk = RecordWalk::keeping(opened, &header, Deltas::Ascending);
+    let opened = open(header.compression()?, stored, DecompressionLimits::STORED)
+        .map_err(RecordIteratorError::from)?;
+    let walk = RecordIterator::keeping(opened, &header, OffsetDeltaOrder::Ascending);
     Ok((header, Some(walk.with_records_of(RECORD_BYTES as u64))))
 }
 
 /// A batch that is returned in parts. It is decompressed and decoded once, however many parts it has. At most one
 /// decompressed record is buffered between parts.
-pub(super) struct OpenBatch {
+pub(super) struct PartiallyReadBatch {
     header: BatchHeader,
     /// `None` if no records are left.
     walk: Option<Walk>,
@@ -86,7 +90,7 @@ pub(super) struct OpenBatch {
     cut_to: Option<usize>,
 }
 
-impl OpenBatch {
+impl PartiallyReadBatch {
     /// Opens `batch`, starting at offset `from`.
     pub(super) fn new(batch: &Bytes, from: Offset, cut_to: Option<usize>) -> Result<Self, Undecodable> {
         let (header, walk) = open_walk(batch)?;
@@ -102,8 +106,8 @@ impl OpenBatch {
 
     /// Returns the next records that fit in `room` bytes. If `alone` is set, the first record is returned even if it is
     /// larger.
-    pub(super) fn part(&mut self, room: usize, alone: bool) -> Result<Part, Undecodable> {
-        let mut part = Part {
+    pub(super) fn part(&mut self, room: usize, alone: bool) -> Result<RecordChunk, Undecodable> {
+        let mut part = RecordChunk {
             records: Vec::new(),
             next: self.from,
             epoch: self.header.leader_epoch,
@@ -186,11 +190,11 @@ pub(in crate::api::records) fn fetched(
     bytes: &[u8],
     cut_to: Option<usize>,
 ) -> FetchedRecord {
-    let most = cut_to.unwrap_or(usize::MAX);
-    let cut = |part: Option<Span>| {
+    let limit = cut_to.unwrap_or(usize::MAX);
+    let cut = |part: Option<RecordByteRange>| {
         let part = part?.of(bytes);
-        let whole = (part.len() > most).then_some(part.len() as u32);
-        Some((Bytes::copy_from_slice(&part[..part.len().min(most)]), whole))
+        let whole = (part.len() > limit).then_some(part.len() as u32);
+        Some((Bytes::copy_from_slice(&part[..part.len().min(limit)]), whole))
     };
     let (key, value) = (cut(view.key), cut(view.value));
     let (key_bytes, value_bytes) = (
@@ -201,7 +205,7 @@ pub(in crate::api::records) fn fetched(
     let mut taken = 0_usize;
     let fits = headers.iter().take_while(|(key, value)| {
         taken += key.len() + value.map_or(0, <[u8]>::len);
-        taken <= most
+        taken <= limit
     });
     let fits = fits.count();
     let headers_left_out = (headers.len() - fits) as u32;
@@ -259,8 +263,8 @@ mod tests {
     }
 
     /// The batch's first part.
-    fn part_of(batch: &Bytes, from: Offset, room: usize) -> Result<Part, Undecodable> {
-        OpenBatch::new(batch, from, None)?.part(room, true)
+    fn part_of(batch: &Bytes, from: Offset, room: usize) -> Result<RecordChunk, Undecodable> {
+        PartiallyReadBatch::new(batch, from, None)?.part(room, true)
     }
 
     /// A compressed batch of these records.
@@ -278,12 +282,12 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_would_fill_the_memory_is_refused_where_it_stands() {
+    fn a_record_that_would_fill_the_memory_is_rejected_where_it_stands() {
         let large = vec![0; RECORD_BYTES];
         for bomb in [(1, &large[..], 0), (1, &b""[..], RECORD_BYTES / HEADER_BYTES)] {
             let batch = zstd(&[(0, b"v", 0), bomb]);
             assert!(batch.len() < 1 << 20, "it is small at rest");
-            let mut opened = OpenBatch::new(&batch, Offset(0), None).expect("a header");
+            let mut opened = PartiallyReadBatch::new(&batch, Offset(0), None).expect("a header");
             let before = opened.part(usize::MAX, true).expect("the first");
             assert_eq!(
                 (before.records.len(), before.next, before.ends_batch),
@@ -301,7 +305,8 @@ mod tests {
         put_record(&mut framed, 0, 0, (Some(b"key"), Some(b"value")), headers);
         let batch: Bytes = BatchBuilder::default().build(&framed, 1).into();
         let cut = |cut_to| {
-            let part = OpenBatch::new(&batch, Offset(0), cut_to).and_then(|mut open| open.part(0, true));
+            let part =
+                PartiallyReadBatch::new(&batch, Offset(0), cut_to).and_then(|mut open| open.part(0, true));
             part.expect("sound").records.remove(0)
         };
         let (short, whole) = (cut(Some(3)), cut(None));
@@ -320,7 +325,7 @@ mod tests {
     #[test]
     fn what_does_not_fit_waits_for_the_next_message() {
         let batch = batch(Compression::Lz4);
-        let mut opened = OpenBatch::new(&batch, Offset(50), None).expect("sound");
+        let mut opened = PartiallyReadBatch::new(&batch, Offset(50), None).expect("sound");
         let nothing = opened.part(10, false).expect("sound");
         assert_eq!(
             (nothing.records.len(), nothing.next, nothing.ends_batch),
@@ -336,7 +341,7 @@ mod tests {
             let batch = batch(codec);
             for bytes in [0, 1, 250, 500, usize::MAX] {
                 let (mut offsets, mut from) = (Vec::new(), Offset(53));
-                let mut opened = OpenBatch::new(&batch, from, None).expect("sound");
+                let mut opened = PartiallyReadBatch::new(&batch, from, None).expect("sound");
                 loop {
                     let part = opened.part(bytes, true).expect("sound");
                     assert!(!part.records.is_empty(), "it goes on");

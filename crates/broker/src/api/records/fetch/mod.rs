@@ -15,7 +15,7 @@ use protocol::grpc::v1::{
     fetch_partition, fetch_request,
 };
 use protocol::{ErrorCode, Offset, PartitionIndex};
-use replication::Isolation;
+use replication::FetchIsolation;
 use security::acl::Operation;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -24,22 +24,22 @@ use tonic::{Request, Status};
 
 use super::{RecordsService, deadline, isolation, status};
 use crate::relay::code_of;
-use crate::service::{Allowed, ForwardingPolicy, Service, View};
+use crate::service::{AuthorizedMetadataView, AuthorizedTopic, ClientService, ForwardingPolicy};
 pub(super) use aborted::Aborted;
 pub(super) use decode::{Undecodable, fetched, open_walk, timestamp};
 pub(super) use prefetch::ReadAhead;
-use reader::{Reader, Reading};
+use reader::{FetchStreamOptions, FetchStreamReader};
 
 /// The delay before retrying an offset lookup.
 const PAUSE: Duration = Duration::from_millis(100);
 /// The default read-ahead of a stream, in bytes.
 const DEFAULT_BYTES: u32 = 1 << 20;
 /// The maximum read-ahead that a client can request.
-const MOST_BYTES: u32 = 8 << 20;
+const MAX_BYTES: u32 = 8 << 20;
 
 /// A stream's start position in one partition.
 #[derive(Clone, Copy)]
-enum Start {
+enum FetchStartPosition {
     At(Offset),
     Find(At),
 }
@@ -60,8 +60,8 @@ impl RecordsService {
         let deadline = deadline::of_attempt(None, of_client);
         let isolation = isolation(request.isolation)?;
         let offsets = resolve(&service, &request.topic, starts, isolation, deadline).await?;
-        let max_bytes = request.max_bytes.unwrap_or(DEFAULT_BYTES).clamp(1, MOST_BYTES);
-        let reading = Reading {
+        let max_bytes = request.max_bytes.unwrap_or(DEFAULT_BYTES).clamp(1, MAX_BYTES);
+        let reading = FetchStreamOptions {
             topic: topic.id,
             grant: topic.grant,
             name: topic.name.clone(),
@@ -75,7 +75,7 @@ impl RecordsService {
         };
         // One message is queued while the next is built.
         let (out, stream) = mpsc::channel(1);
-        let reader = Reader::new(service, reading, offsets, out);
+        let reader = FetchStreamReader::new(service, reading, offsets, out);
         tokio::spawn(reader.run(self.stop.clone()));
         Ok(ReceiverStream::new(stream))
     }
@@ -84,10 +84,10 @@ impl RecordsService {
 /// A view that lacks `topic`, or one of its partitions up to `last`, only if the cluster does. UNAVAILABLE if this broker
 /// lacks one and cannot confirm that.
 pub(super) async fn confirmed_view(
-    service: &Service,
+    service: &ClientService,
     topic: &str,
     last: Option<i32>,
-) -> Result<View, Status> {
+) -> Result<AuthorizedMetadataView, Status> {
     service.known_view()?;
     let partition = (topic, last.unwrap_or(0).max(0));
     service.confirm_partitions(vec![partition]).await.check_all()?;
@@ -95,35 +95,38 @@ pub(super) async fn confirmed_view(
 }
 
 /// The topic, if the caller may read it.
-pub(super) fn topic_to_read<'a>(view: &'a View, name: &str) -> Result<Allowed<'a>, Status> {
+pub(super) fn topic_to_read<'a>(
+    view: &'a AuthorizedMetadataView,
+    name: &str,
+) -> Result<AuthorizedTopic<'a>, Status> {
     view.topic_named(name, Operation::Read)
         .map_err(|error| match error {
             ErrorCode::TopicAuthorizationFailed => status::refused(error, "not authorized to read the topic"),
-            _ => status::refused(error, format!("there is no topic {name:?}")),
+            _ => status::refused(error, format!("topic {name:?} does not exist")),
         })
 }
 
 /// Resolves start positions to offsets at the partitions' leaders.
 async fn resolve(
-    service: &Service,
+    service: &ClientService,
     topic: &str,
-    starts: Vec<(PartitionIndex, Start)>,
-    isolation: Isolation,
+    starts: Vec<(PartitionIndex, FetchStartPosition)>,
+    isolation: FetchIsolation,
     deadline: Instant,
 ) -> Result<Vec<(PartitionIndex, Offset)>, Status> {
     let query = |partition: PartitionIndex, at| OffsetQuery {
         topic: topic.to_owned(),
         partition: partition.get(),
         at: Some(at),
-        read_committed: isolation == Isolation::ReadCommitted,
+        read_committed: isolation == FetchIsolation::ReadCommitted,
         first_record_from: None,
     };
-    let (mut known, mut asked, mut queries) = (Vec::with_capacity(starts.len()), Vec::new(), Vec::new());
+    let (mut known, mut requested, mut queries) = (Vec::with_capacity(starts.len()), Vec::new(), Vec::new());
     for (partition, start) in starts {
         match start {
-            Start::At(offset) => known.push((partition, offset)),
-            Start::Find(at) => {
-                asked.push(partition);
+            FetchStartPosition::At(offset) => known.push((partition, offset)),
+            FetchStartPosition::Find(at) => {
+                requested.push(partition);
                 queries.push(query(partition, at));
             }
         }
@@ -137,8 +140,8 @@ async fn resolve(
     let ends = find(service, latest.collect(), deadline).await?;
     let ends: BTreeMap<i32, Option<i64>> = ends.iter().map(|end| (end.partition, end.offset)).collect();
     let answers = find(service, queries, deadline).await?;
-    for (partition, answer) in asked.into_iter().zip(answers) {
-        let offset = answer.offset.or_else(|| *ends.get(&partition.get())?);
+    for (partition, response) in requested.into_iter().zip(answers) {
+        let offset = response.offset.or_else(|| *ends.get(&partition.get())?);
         known.push((partition, Offset(offset.unwrap_or_default())));
     }
     Ok(known)
@@ -146,7 +149,7 @@ async fn resolve(
 
 /// Looks up offsets, retrying until every leader has responded or `deadline` passes.
 pub(super) async fn find(
-    service: &Service,
+    service: &ClientService,
     queries: Vec<OffsetQuery>,
     deadline: Instant,
 ) -> Result<Vec<OffsetAnswer>, Status> {
@@ -159,10 +162,10 @@ pub(super) async fn find(
             service.find_offsets(queries.clone(), ForwardingPolicy::Cluster),
         );
         let Ok(answers) = answers.await else {
-            let why = "the partitions' leaders did not say in time where they begin and end";
+            let why = "timed out while fetching the partitions' start and end offsets from their leaders";
             return Err(status::refused(ErrorCode::RequestTimedOut, why));
         };
-        let failed = |answer: &OffsetAnswer| answer.error.clone().filter(|error| error.code != 0);
+        let failed = |response: &OffsetAnswer| response.error.clone().filter(|error| error.code != 0);
         let Some(error) = answers.iter().find_map(failed) else {
             return Ok(answers);
         };
@@ -180,15 +183,18 @@ fn is_for_now(error: &KafkaError) -> bool {
 }
 
 /// The partitions to read and their start positions. Rejects unknown and duplicate partitions.
-fn starts(request: &FetchRequest, topic: &Topic) -> Result<Vec<(PartitionIndex, Start)>, Status> {
+fn starts(
+    request: &FetchRequest,
+    topic: &Topic,
+) -> Result<Vec<(PartitionIndex, FetchStartPosition)>, Status> {
     use fetch_partition::Start as OfPartition;
     use fetch_request::Start as OfRequest;
 
     let otherwise = match request.start {
-        Some(OfRequest::Earliest(_)) => Start::Find(At::Earliest(EarliestOffset {})),
-        Some(OfRequest::Latest(_)) | None => Start::Find(At::Latest(LatestOffset {})),
+        Some(OfRequest::Earliest(_)) => FetchStartPosition::Find(At::Earliest(EarliestOffset {})),
+        Some(OfRequest::Latest(_)) | None => FetchStartPosition::Find(At::Latest(LatestOffset {})),
         Some(OfRequest::Offset(offset)) => at(offset)?,
-        Some(OfRequest::TimestampMs(time)) => Start::Find(At::TimestampMs(time)),
+        Some(OfRequest::TimestampMs(time)) => FetchStartPosition::Find(At::TimestampMs(time)),
     };
     if request.partitions.is_empty() {
         let all = topic.partitions.keys().map(|&partition| (partition, otherwise));
@@ -202,25 +208,25 @@ fn starts(request: &FetchRequest, topic: &Topic) -> Result<Vec<(PartitionIndex, 
             return Err(status::refused(ErrorCode::UnknownTopicOrPartition, why));
         }
         if !seen.insert(partition) {
-            let why = format!("partition {partition} is asked for twice");
+            let why = format!("partition {partition} is requested twice");
             return Err(status::refused(ErrorCode::InvalidRequest, why));
         }
         let start = match wanted.start {
             None => otherwise,
-            Some(OfPartition::Earliest(_)) => Start::Find(At::Earliest(EarliestOffset {})),
-            Some(OfPartition::Latest(_)) => Start::Find(At::Latest(LatestOffset {})),
+            Some(OfPartition::Earliest(_)) => FetchStartPosition::Find(At::Earliest(EarliestOffset {})),
+            Some(OfPartition::Latest(_)) => FetchStartPosition::Find(At::Latest(LatestOffset {})),
             Some(OfPartition::Offset(offset)) => at(offset)?,
-            Some(OfPartition::TimestampMs(time)) => Start::Find(At::TimestampMs(time)),
+            Some(OfPartition::TimestampMs(time)) => FetchStartPosition::Find(At::TimestampMs(time)),
         };
         Ok((partition, start))
     });
     starts.collect()
 }
 
-fn at(offset: i64) -> Result<Start, Status> {
+fn at(offset: i64) -> Result<FetchStartPosition, Status> {
     if offset >= 0 {
-        return Ok(Start::At(Offset(offset)));
+        return Ok(FetchStartPosition::At(Offset(offset)));
     }
-    let why = format!("{offset} is no offset");
+    let why = format!("{offset} is not a valid offset");
     Err(status::refused(ErrorCode::InvalidRequest, why))
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::partitions::validation::Validator;
+use crate::partitions::validation::BatchValidator;
 
 /// The maximum bytes of batches that are being read or waiting to be sent, across all streams.
 const HELD_BYTES: usize = 256 << 20;
@@ -15,12 +15,12 @@ pub(in crate::api::records) struct ReadAhead {
     /// One permit per byte.
     bytes: Arc<Semaphore>,
     /// A separate pool, so that decoding does not take slots from Kafka producers.
-    pub(super) decoding: Validator,
+    pub(super) decoding: BatchValidator,
 }
 
 /// A reservation from the budget, released on drop.
 #[derive(Debug)]
-pub(super) struct Held {
+pub(super) struct PrefetchReservation {
     /// `None` only if the semaphore is closed, which never happens and would merely lift the limit.
     permit: Option<OwnedSemaphorePermit>,
     /// Whether the reservation had to wait.
@@ -35,27 +35,27 @@ impl ReadAhead {
     fn of(bytes: usize) -> Self {
         Self {
             bytes: Arc::new(Semaphore::new(bytes)),
-            decoding: Validator::new(),
+            decoding: BatchValidator::new(),
         }
     }
 
     /// Reserves `bytes`, capped at the whole budget. Waiters are served in FIFO order.
-    pub(super) async fn take(&self, bytes: usize) -> Held {
+    pub(super) async fn take(&self, bytes: usize) -> PrefetchReservation {
         let permits = bytes.clamp(1, HELD_BYTES) as u32;
         if let Ok(permit) = Arc::clone(&self.bytes).try_acquire_many_owned(permits) {
-            return Held {
+            return PrefetchReservation {
                 permit: Some(permit),
                 waited: false,
             };
         }
-        Held {
+        PrefetchReservation {
             permit: Arc::clone(&self.bytes).acquire_many_owned(permits).await.ok(),
             waited: true,
         }
     }
 }
 
-impl Held {
+impl PrefetchReservation {
     /// Releases the part of the reservation above `bytes`.
     pub(super) fn shrink_to(&mut self, bytes: usize) {
         if let Some(permit) = &mut self.permit {

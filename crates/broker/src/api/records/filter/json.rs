@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
-use super::term::{Order, Pattern};
+use super::term::{ComparisonOperator, SearchPattern};
 
 /// The path to a field: object keys and array indexes.
 #[derive(Debug)]
@@ -15,27 +15,27 @@ pub(super) struct JsonPath(Vec<String>);
 
 /// A condition on a JSON field.
 #[derive(Debug)]
-pub(super) enum JsonTest {
+pub(super) enum JsonCondition {
     Compare {
-        order: Order,
+        order: ComparisonOperator,
         /// The literal as written.
         than: String,
         /// The literal's numeric value, if it is an unquoted number.
-        number: Option<Exact>,
+        number: Option<ExactNumber>,
         /// Whether only JSON strings can match.
         text_alone: bool,
     },
-    Pattern(Pattern),
+    Pattern(SearchPattern),
 }
 
 /// A number that stays exact if it is an integer.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Exact {
+pub(super) enum ExactNumber {
     Whole(i128),
     Other(f64),
 }
 
-impl Exact {
+impl ExactNumber {
     fn read(text: &str) -> Option<Self> {
         let begins = text
             .strip_prefix('-')
@@ -63,9 +63,9 @@ impl Exact {
     }
 }
 
-impl JsonTest {
+impl JsonCondition {
     /// A comparison with a quoted string.
-    pub(super) fn text(order: Order, than: String) -> Self {
+    pub(super) fn text(order: ComparisonOperator, than: String) -> Self {
         Self::Compare {
             order,
             than,
@@ -75,10 +75,10 @@ impl JsonTest {
     }
 
     /// A comparison with an unquoted literal: a number, `true`, `null` or plain text.
-    pub(super) fn bare(order: Order, than: String) -> Self {
+    pub(super) fn bare(order: ComparisonOperator, than: String) -> Self {
         Self::Compare {
             order,
-            number: Exact::read(&than),
+            number: ExactNumber::read(&than),
             than,
             text_alone: false,
         }
@@ -102,11 +102,11 @@ impl JsonTest {
                     return false;
                 }
                 let written = text.as_deref().unwrap_or(raw);
-                if let (Some(number), Some(found)) = (number, Exact::read(written)) {
+                if let (Some(number), Some(found)) = (number, ExactNumber::read(written)) {
                     return found.compare(*number).is_some_and(|found| order.holds(found));
                 }
                 // Only numbers and strings are ordered.
-                (text.is_some() || *order == Order::Equal) && order.holds(written.cmp(than))
+                (text.is_some() || *order == ComparisonOperator::Equal) && order.holds(written.cmp(than))
             }
         }
     }
@@ -120,7 +120,7 @@ impl JsonPath {
     /// The field's raw JSON, or `None` if it is missing or the value is not JSON.
     pub(super) fn find<'a>(&self, json: &'a [u8]) -> Option<&'a RawValue> {
         let mut text = serde_json::Deserializer::from_slice(json);
-        let found = Steps(&self.0).deserialize(&mut text).ok()?;
+        let found = PathSegments(&self.0).deserialize(&mut text).ok()?;
         text.end().ok()?;
         found
     }
@@ -128,9 +128,9 @@ impl JsonPath {
 
 /// The remaining path segments.
 #[derive(Clone, Copy)]
-struct Steps<'p>(&'p [String]);
+struct PathSegments<'p>(&'p [String]);
 
-impl<'de> DeserializeSeed<'de> for Steps<'_> {
+impl<'de> DeserializeSeed<'de> for PathSegments<'_> {
     type Value = Option<&'de RawValue>;
 
     fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<Self::Value, D::Error> {
@@ -142,7 +142,7 @@ impl<'de> DeserializeSeed<'de> for Steps<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Steps<'_> {
+impl<'de> Visitor<'de> for PathSegments<'_> {
     type Value = Option<&'de RawValue>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -154,9 +154,9 @@ impl<'de> Visitor<'de> for Steps<'_> {
             return Ok(None);
         };
         let mut found = None;
-        while let Some(is_it) = map.next_key_seed(IsNamed(step))? {
+        while let Some(is_it) = map.next_key_seed(KeyMatcher(step))? {
             if is_it {
-                found = map.next_value_seed(Steps(rest))?;
+                found = map.next_value_seed(PathSegments(rest))?;
             } else {
                 map.next_value::<IgnoredAny>()?;
             }
@@ -173,7 +173,7 @@ impl<'de> Visitor<'de> for Steps<'_> {
         while Some(passed) != before && items.next_element::<IgnoredAny>()?.is_some() {
             passed += 1;
         }
-        let found = items.next_element_seed(Steps(rest))?.flatten();
+        let found = items.next_element_seed(PathSegments(rest))?.flatten();
         while items.next_element::<IgnoredAny>()?.is_some() {}
         Ok(found)
     }
@@ -205,9 +205,9 @@ impl<'de> Visitor<'de> for Steps<'_> {
 
 /// Compares a key without allocating it.
 #[derive(Clone, Copy)]
-struct IsNamed<'p>(&'p str);
+struct KeyMatcher<'p>(&'p str);
 
-impl<'de> DeserializeSeed<'de> for IsNamed<'_> {
+impl<'de> DeserializeSeed<'de> for KeyMatcher<'_> {
     type Value = bool;
 
     fn deserialize<D: Deserializer<'de>>(self, key: D) -> Result<bool, D::Error> {
@@ -215,7 +215,7 @@ impl<'de> DeserializeSeed<'de> for IsNamed<'_> {
     }
 }
 
-impl Visitor<'_> for IsNamed<'_> {
+impl Visitor<'_> for KeyMatcher<'_> {
     type Value = bool;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -8,23 +8,23 @@
 //! not (a or b) c             adjacent terms are joined by `and`
 //! ```
 //!
-//! Any client with read access can send a filter. Recursion is therefore limited to [`MOST_DEPTH`], and matching never
+//! Any client with read access can send a filter. Recursion is therefore limited to [`MAX_DEPTH`], and matching never
 //! backtracks, so its time is linear in the record's size.
 
 mod json;
 mod parse;
 mod term;
 
-pub use parse::{FilterError, MOST_CHARS, MOST_DEPTH, MOST_TERMS};
-use term::Term;
+pub use parse::{FilterError, MAX_CHARS, MAX_DEPTH, MAX_TERMS};
+use term::FilterCondition;
 
 /// A parsed record filter.
 #[derive(Debug)]
-pub struct RecordFilter(Expression);
+pub struct RecordFilter(FilterExpression);
 
 /// The parts of a record that a filter can test.
 #[derive(Clone, Copy, Debug)]
-pub struct Candidate<'a> {
+pub struct FilterInput<'a> {
     /// Its partition.
     pub partition: i32,
     /// Its offset.
@@ -40,12 +40,12 @@ pub struct Candidate<'a> {
 }
 
 #[derive(Debug)]
-enum Expression {
+enum FilterExpression {
     /// A conjunction. An empty one matches every record.
     All(Vec<Self>),
     Any(Vec<Self>),
     Not(Box<Self>),
-    Term(Term),
+    Term(FilterCondition),
 }
 
 impl RecordFilter {
@@ -55,13 +55,13 @@ impl RecordFilter {
     }
 
     /// Whether the record matches the filter.
-    pub fn matches(&self, record: &Candidate<'_>) -> bool {
+    pub fn matches(&self, record: &FilterInput<'_>) -> bool {
         self.0.matches(record)
     }
 }
 
-impl Expression {
-    fn matches(&self, record: &Candidate<'_>) -> bool {
+impl FilterExpression {
+    fn matches(&self, record: &FilterInput<'_>) -> bool {
         match self {
             Self::All(parts) => parts.iter().all(|part| part.matches(record)),
             Self::Any(parts) => parts.iter().any(|part| part.matches(record)),

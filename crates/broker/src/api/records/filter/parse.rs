@@ -4,20 +4,22 @@ use std::cmp::Ordering;
 
 use chrono::DateTime;
 
-use super::Expression;
-use super::json::{JsonPath, JsonTest};
-use super::term::{BytesTest, Number, Order, Part, Pattern, Term};
+use super::FilterExpression;
+use super::json::{JsonCondition, JsonPath};
+use super::term::{
+    BytesCondition, BytesField, ComparisonOperator, FilterCondition, NumericField, SearchPattern,
+};
 
 /// The maximum length of a filter in characters.
-pub const MOST_CHARS: usize = 4096;
+pub const MAX_CHARS: usize = 4096;
 /// The maximum nesting depth of parentheses and `not`.
-pub const MOST_DEPTH: usize = 32;
+pub const MAX_DEPTH: usize = 32;
 /// The maximum number of terms in a filter.
-pub const MOST_TERMS: usize = 64;
+pub const MAX_TERMS: usize = 64;
 
 /// A syntax error in a filter.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the filter cannot be read at character {at}: {why}")]
+#[error("the filter is invalid at character {at}: {why}")]
 pub struct FilterError {
     /// The character position, counted from 1.
     pub at: usize,
@@ -29,39 +31,57 @@ pub struct FilterError {
 const FIELDS: &str = "key, value, header.NAME, json.FIELD, offset, partition or time";
 
 /// The comparison operators. Longer ones come first, so that `<=` is not parsed as `<`.
-const OPERATORS: [(&str, Operator); 8] = [
-    ("!=", Operator::Compare(Order::Equal, Sense::Opposite)),
-    ("<=", Operator::Compare(Order::Most, Sense::AsIs)),
-    (">=", Operator::Compare(Order::Least, Sense::AsIs)),
-    ("=", Operator::Compare(Order::Equal, Sense::AsIs)),
-    ("<", Operator::Compare(Order::Less, Sense::AsIs)),
-    (">", Operator::Compare(Order::Greater, Sense::AsIs)),
-    (":", Operator::Contains),
-    ("~", Operator::Matches),
+const OPERATORS: [(&str, FilterOperator); 8] = [
+    (
+        "!=",
+        FilterOperator::Compare(ComparisonOperator::Equal, Negation::Opposite),
+    ),
+    (
+        "<=",
+        FilterOperator::Compare(ComparisonOperator::Most, Negation::AsIs),
+    ),
+    (
+        ">=",
+        FilterOperator::Compare(ComparisonOperator::Least, Negation::AsIs),
+    ),
+    (
+        "=",
+        FilterOperator::Compare(ComparisonOperator::Equal, Negation::AsIs),
+    ),
+    (
+        "<",
+        FilterOperator::Compare(ComparisonOperator::Less, Negation::AsIs),
+    ),
+    (
+        ">",
+        FilterOperator::Compare(ComparisonOperator::Greater, Negation::AsIs),
+    ),
+    (":", FilterOperator::Contains),
+    ("~", FilterOperator::Matches),
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Operator {
-    Compare(Order, Sense),
+enum FilterOperator {
+    Compare(ComparisonOperator, Negation),
     Contains,
     Matches,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Sense {
+enum Negation {
     AsIs,
     Opposite,
 }
 
 /// The left-hand side of a comparison.
-enum Field {
-    Bytes(Part),
-    Number(Number),
+enum FilterField {
+    Bytes(BytesField),
+    Number(NumericField),
     Json(JsonPath),
 }
 
 /// A literal value in a filter.
-struct Literal {
+struct FilterLiteral {
     bytes: Vec<u8>,
     /// A quoted literal is always text, even if it looks like a number or `null`.
     quoted: bool,
@@ -69,13 +89,13 @@ struct Literal {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Word {
+enum FilterKeyword {
     And,
     Or,
     Not,
 }
 
-struct Parser<'a> {
+struct FilterParser<'a> {
     text: &'a str,
     /// The byte position, always on a character boundary.
     at: usize,
@@ -83,54 +103,55 @@ struct Parser<'a> {
     terms: usize,
 }
 
-pub(super) fn parse(text: &str) -> Result<Expression, FilterError> {
-    let mut parser = Parser {
+pub(super) fn parse(text: &str) -> Result<FilterExpression, FilterError> {
+    let mut parser = FilterParser {
         text,
         at: 0,
         depth: 0,
         terms: 0,
     };
-    if text.chars().count() > MOST_CHARS {
-        return Err(parser.error(format!("it has more than {MOST_CHARS} characters")));
+    if text.chars().count() > MAX_CHARS {
+        return Err(parser.error(format!("it has more than {MAX_CHARS} characters")));
     }
     parser.skip_space();
     if parser.rest().is_empty() {
-        return Ok(Expression::All(Vec::new()));
+        return Ok(FilterExpression::All(Vec::new()));
     }
     let whole = parser.any()?;
     if parser.rest().is_empty() {
         Ok(whole)
     } else {
-        Err(parser.error("this `)` closes nothing"))
+        Err(parser.error("this `)` has no matching `(`"))
     }
 }
 
-impl<'a> Parser<'a> {
-    fn any(&mut self) -> Result<Expression, FilterError> {
+impl<'a> FilterParser<'a> {
+    fn any(&mut self) -> Result<FilterExpression, FilterError> {
         let mut parts = vec![self.all()?];
-        while self.take_word(Word::Or) {
+        while self.take_word(FilterKeyword::Or) {
             parts.push(self.all()?);
         }
-        Ok(only(parts, Expression::Any))
+        Ok(only(parts, FilterExpression::Any))
     }
 
-    fn all(&mut self) -> Result<Expression, FilterError> {
+    fn all(&mut self) -> Result<FilterExpression, FilterError> {
         let mut parts = vec![self.one()?];
         loop {
-            let joined = self.take_word(Word::And);
-            let ends =
-                self.rest().is_empty() || self.rest().starts_with(')') || self.word() == Some(Word::Or);
+            let joined = self.take_word(FilterKeyword::And);
+            let ends = self.rest().is_empty()
+                || self.rest().starts_with(')')
+                || self.word() == Some(FilterKeyword::Or);
             if ends && !joined {
-                return Ok(only(parts, Expression::All));
+                return Ok(only(parts, FilterExpression::All));
             }
             parts.push(self.one()?);
         }
     }
 
-    fn one(&mut self) -> Result<Expression, FilterError> {
+    fn one(&mut self) -> Result<FilterExpression, FilterError> {
         self.skip_space();
-        if self.take_word(Word::Not) {
-            return self.deeper(|parser| Ok(Expression::Not(Box::new(parser.one()?))));
+        if self.take_word(FilterKeyword::Not) {
+            return self.deeper(|parser| Ok(FilterExpression::Not(Box::new(parser.one()?))));
         }
         if self.take("(") {
             return self.deeper(|parser| {
@@ -144,12 +165,12 @@ impl<'a> Parser<'a> {
             });
         }
         self.terms += 1;
-        if self.terms > MOST_TERMS {
-            return Err(self.error(format!("it has more than {MOST_TERMS} terms")));
+        if self.terms > MAX_TERMS {
+            return Err(self.error(format!("it has more than {MAX_TERMS} terms")));
         }
         let term = match self.field()? {
             Some((field, operator)) => self.comparison(field, operator)?,
-            None => Expression::Term(Term::Text(Pattern::containing(&self.words()?))),
+            None => FilterExpression::Term(FilterCondition::Text(SearchPattern::containing(&self.words()?))),
         };
         self.skip_space();
         Ok(term)
@@ -157,12 +178,12 @@ impl<'a> Parser<'a> {
 
     fn deeper(
         &mut self,
-        inside: impl FnOnce(&mut Self) -> Result<Expression, FilterError>,
-    ) -> Result<Expression, FilterError> {
+        inside: impl FnOnce(&mut Self) -> Result<FilterExpression, FilterError>,
+    ) -> Result<FilterExpression, FilterError> {
         self.depth += 1;
-        if self.depth > MOST_DEPTH {
+        if self.depth > MAX_DEPTH {
             return Err(self.error(format!(
-                "more than {MOST_DEPTH} parentheses and `not` are within each other"
+                "parentheses and `not` are nested more than {MAX_DEPTH} deep"
             )));
         }
         let parsed = inside(self);
@@ -173,40 +194,43 @@ impl<'a> Parser<'a> {
     /// Parses free text, which is searched for in the key, value and headers.
     fn words(&mut self) -> Result<Vec<u8>, FilterError> {
         let began = self.at;
-        let Literal { bytes, quoted, .. } = self.literal()?;
+        let FilterLiteral { bytes, quoted, .. } = self.literal()?;
         let lone = !quoted && bytes.iter().all(|byte| b"=!<>:~".contains(byte));
         if bytes.is_empty() || lone {
             self.at = began;
             return Err(self.error(match self.rest().chars().next() {
-                None => "something must follow".to_owned(),
-                Some(')') => "something must stand before `)`".to_owned(),
-                Some('"') => "there is nothing between the quotes".to_owned(),
-                Some(_) => format!("an operator needs {FIELDS} in front; text with such signs needs quotes"),
+                None => "expected a condition after this".to_owned(),
+                Some(')') => "expected a condition before `)`".to_owned(),
+                Some('"') => "the quoted text is empty".to_owned(),
+                Some(_) => format!(
+                    "an operator must follow {FIELDS}; put text that contains operator characters \
+                 in quotes"
+                ),
             }));
         }
         Ok(bytes)
     }
 
     /// Parses a field and its operator. Consumes nothing if the input is only a word that resembles a field.
-    fn field(&mut self) -> Result<Option<(Field, Operator)>, FilterError> {
+    fn field(&mut self) -> Result<Option<(FilterField, FilterOperator)>, FilterError> {
         let began = self.at;
         let name = self.run(|sign| sign.is_ascii_alphabetic());
         let field = match name {
-            "key" => Some(Field::Bytes(Part::Key)),
-            "value" => Some(Field::Bytes(Part::Value)),
-            "offset" => Some(Field::Number(Number::Offset)),
-            "partition" => Some(Field::Number(Number::Partition)),
-            "time" => Some(Field::Number(Number::Time)),
+            "key" => Some(FilterField::Bytes(BytesField::Key)),
+            "value" => Some(FilterField::Bytes(BytesField::Value)),
+            "offset" => Some(FilterField::Number(NumericField::Offset)),
+            "partition" => Some(FilterField::Number(NumericField::Partition)),
+            "time" => Some(FilterField::Number(NumericField::Time)),
             "header" if self.take(".") => {
                 let name = self.name(|_| false)?;
-                Some(Field::Bytes(Part::Header(name.into_bytes())))
+                Some(FilterField::Bytes(BytesField::Header(name.into_bytes())))
             }
             "json" if self.take(".") => {
                 let mut steps = vec![self.name(|sign| sign == '.')?];
                 while self.take(".") {
                     steps.push(self.name(|sign| sign == '.')?);
                 }
-                Some(Field::Json(JsonPath::new(steps)))
+                Some(FilterField::Json(JsonPath::new(steps)))
             }
             _ => None,
         };
@@ -225,71 +249,97 @@ impl<'a> Parser<'a> {
         if self.rest().starts_with('"') {
             let at = self.at;
             let name = String::from_utf8(self.quoted()?);
-            return name.map_err(|_| self.error_at(at, "a name is text"));
+            return name.map_err(|_| self.error_at(at, "a name must be text"));
         }
         let name = self.run(|sign| !sign.is_whitespace() && !"=!<>:~()\"".contains(sign) && !ends(sign));
         Ok(name.to_owned())
     }
 
-    fn comparison(&mut self, field: Field, operator: Operator) -> Result<Expression, FilterError> {
+    fn comparison(
+        &mut self,
+        field: FilterField,
+        operator: FilterOperator,
+    ) -> Result<FilterExpression, FilterError> {
         self.skip_space();
         let literal = self.literal()?;
         if literal.bytes.is_empty() && !literal.quoted {
             return Err(self.error("a value is missing; an empty one is written \"\""));
         }
         let sense = match operator {
-            Operator::Compare(_, sense) => sense,
-            Operator::Contains | Operator::Matches => Sense::AsIs,
+            FilterOperator::Compare(_, sense) => sense,
+            FilterOperator::Contains | FilterOperator::Matches => Negation::AsIs,
         };
-        let term = Expression::Term(match field {
-            Field::Bytes(part) => Term::Bytes(part, self.bytes_test(operator, literal)?),
-            Field::Number(number) => self.number(number, operator, &literal)?,
-            Field::Json(path) => Term::Json(path, self.json_test(operator, literal)?),
+        let term = FilterExpression::Term(match field {
+            FilterField::Bytes(part) => FilterCondition::Bytes(part, self.bytes_test(operator, literal)?),
+            FilterField::Number(number) => self.number(number, operator, &literal)?,
+            FilterField::Json(path) => FilterCondition::Json(path, self.json_test(operator, literal)?),
         });
         Ok(match sense {
-            Sense::AsIs => term,
-            Sense::Opposite => Expression::Not(Box::new(term)),
+            Negation::AsIs => term,
+            Negation::Opposite => FilterExpression::Not(Box::new(term)),
         })
     }
 
-    fn bytes_test(&self, operator: Operator, literal: Literal) -> Result<BytesTest, FilterError> {
+    fn bytes_test(
+        &self,
+        operator: FilterOperator,
+        literal: FilterLiteral,
+    ) -> Result<BytesCondition, FilterError> {
         Ok(match operator {
-            Operator::Compare(Order::Equal, _) if !literal.quoted && literal.bytes == b"null" => {
-                BytesTest::Null
+            FilterOperator::Compare(ComparisonOperator::Equal, _)
+                if !literal.quoted && literal.bytes == b"null" =>
+            {
+                BytesCondition::Null
             }
-            Operator::Compare(Order::Equal, _) => BytesTest::Equal(literal.bytes),
-            Operator::Compare(..) => {
+            FilterOperator::Compare(ComparisonOperator::Equal, _) => BytesCondition::Equal(literal.bytes),
+            FilterOperator::Compare(..) => {
                 let why = "keys, values and headers are compared with =, !=, : (contains) and ~ (regular expression)";
                 return Err(self.error_at(literal.at, why));
             }
-            Operator::Contains | Operator::Matches => BytesTest::Pattern(self.pattern(operator, &literal)?),
+            FilterOperator::Contains | FilterOperator::Matches => {
+                BytesCondition::Pattern(self.pattern(operator, &literal)?)
+            }
         })
     }
 
-    fn json_test(&self, operator: Operator, literal: Literal) -> Result<JsonTest, FilterError> {
-        let Operator::Compare(order, _) = operator else {
-            return Ok(JsonTest::Pattern(self.pattern(operator, &literal)?));
+    fn json_test(
+        &self,
+        operator: FilterOperator,
+        literal: FilterLiteral,
+    ) -> Result<JsonCondition, FilterError> {
+        let FilterOperator::Compare(order, _) = operator else {
+            return Ok(JsonCondition::Pattern(self.pattern(operator, &literal)?));
         };
-        let Literal { bytes, quoted, at } = literal;
-        let text = String::from_utf8(bytes).map_err(|_| self.error_at(at, "JSON has text alone"))?;
+        let FilterLiteral { bytes, quoted, at } = literal;
+        let text = String::from_utf8(bytes)
+            .map_err(|_| self.error_at(at, "JSON values can only be compared with text"))?;
         Ok(if quoted {
-            JsonTest::text(order, text)
+            JsonCondition::text(order, text)
         } else {
-            JsonTest::bare(order, text)
+            JsonCondition::bare(order, text)
         })
     }
 
-    fn pattern(&self, operator: Operator, literal: &Literal) -> Result<Pattern, FilterError> {
-        if operator != Operator::Matches {
-            return Ok(Pattern::containing(&literal.bytes));
+    fn pattern(
+        &self,
+        operator: FilterOperator,
+        literal: &FilterLiteral,
+    ) -> Result<SearchPattern, FilterError> {
+        if operator != FilterOperator::Matches {
+            return Ok(SearchPattern::containing(&literal.bytes));
         }
         let text = std::str::from_utf8(&literal.bytes);
-        let text = text.map_err(|_| self.error_at(literal.at, "a regular expression is text"))?;
-        Pattern::regex(text).map_err(|why| self.error_at(literal.at, why))
+        let text = text.map_err(|_| self.error_at(literal.at, "a regular expression must be text"))?;
+        SearchPattern::regex(text).map_err(|why| self.error_at(literal.at, why))
     }
 
-    fn number(&self, number: Number, operator: Operator, literal: &Literal) -> Result<Term, FilterError> {
-        let Operator::Compare(order, _) = operator else {
+    fn number(
+        &self,
+        number: NumericField,
+        operator: FilterOperator,
+        literal: &FilterLiteral,
+    ) -> Result<FilterCondition, FilterError> {
+        let FilterOperator::Compare(order, _) = operator else {
             return Err(self.error_at(
                 literal.at,
                 "numbers and times are compared with =, !=, <, <=, > and >=",
@@ -297,24 +347,24 @@ impl<'a> Parser<'a> {
         };
         let text = String::from_utf8_lossy(&literal.bytes);
         let than = text.parse().ok().or_else(|| match number {
-            Number::Time => moment(&text),
-            Number::Offset | Number::Partition => None,
+            NumericField::Time => moment(&text),
+            NumericField::Offset | NumericField::Partition => None,
         });
         let than = than.ok_or_else(|| {
             let expected = match number {
-                Number::Time => "a time such as 2026-12-24T10:00:00Z, or milliseconds since 1970",
-                Number::Offset | Number::Partition => "a whole number",
+                NumericField::Time => "a time such as 2026-12-24T10:00:00Z, or milliseconds since 1970",
+                NumericField::Offset | NumericField::Partition => "a whole number",
             };
             self.error_at(literal.at, format!("{text:?} is not {expected}"))
         })?;
-        Ok(Term::Number(number, order, than))
+        Ok(FilterCondition::Number(number, order, than))
     }
 
-    fn literal(&mut self) -> Result<Literal, FilterError> {
+    fn literal(&mut self) -> Result<FilterLiteral, FilterError> {
         let at = self.at;
         if self.rest().starts_with('"') {
             let bytes = self.quoted()?;
-            return Ok(Literal {
+            return Ok(FilterLiteral {
                 bytes,
                 quoted: true,
                 at,
@@ -323,9 +373,9 @@ impl<'a> Parser<'a> {
         let bare = self.run(|sign| !sign.is_whitespace() && !"()\"".contains(sign));
         let bytes = bare.as_bytes().to_vec();
         if !bytes.is_empty() && self.rest().starts_with(['(', '"']) {
-            return Err(self.error("text with parentheses or quotes needs quotes around it"));
+            return Err(self.error("put text that contains parentheses or quotes in quotes"));
         }
-        Ok(Literal {
+        Ok(FilterLiteral {
             bytes,
             quoted: false,
             at,
@@ -369,7 +419,7 @@ impl<'a> Parser<'a> {
                 sign => put(&mut bytes, sign),
             }
         }
-        Err(self.error("these quotes are not closed"))
+        Err(self.error("the closing quote is missing"))
     }
 
     fn rest(&self) -> &'a str {
@@ -397,16 +447,20 @@ impl<'a> Parser<'a> {
     }
 
     /// The keyword at the current position, if any.
-    fn word(&self) -> Option<Word> {
+    fn word(&self) -> Option<FilterKeyword> {
         let rest = self.rest();
         let end = rest.find(|sign: char| sign.is_whitespace() || "()\"".contains(sign));
         let word = &rest[..end.unwrap_or(rest.len())];
-        let words = [("and", Word::And), ("or", Word::Or), ("not", Word::Not)];
+        let words = [
+            ("and", FilterKeyword::And),
+            ("or", FilterKeyword::Or),
+            ("not", FilterKeyword::Not),
+        ];
         let found = words.iter().find(|(name, _)| word.eq_ignore_ascii_case(name));
         found.map(|&(_, word)| word)
     }
 
-    fn take_word(&mut self, word: Word) -> bool {
+    fn take_word(&mut self, word: FilterKeyword) -> bool {
         let there = self.word() == Some(word);
         if there {
             self.run(|sign| sign.is_ascii_alphabetic());
@@ -428,7 +482,10 @@ impl<'a> Parser<'a> {
 }
 
 /// Joins several parts into one expression. A single part is returned unchanged.
-fn only(mut parts: Vec<Expression>, join: fn(Vec<Expression>) -> Expression) -> Expression {
+fn only(
+    mut parts: Vec<FilterExpression>,
+    join: fn(Vec<FilterExpression>) -> FilterExpression,
+) -> FilterExpression {
     match parts.pop() {
         Some(part) if parts.is_empty() => part,
         last => {
@@ -451,7 +508,7 @@ fn moment(text: &str) -> Option<i64> {
     Some(whole.timestamp_millis())
 }
 
-impl Order {
+impl ComparisonOperator {
     /// Whether the result of comparing a value with the literal satisfies this operator.
     pub(super) fn holds(self, found: Ordering) -> bool {
         match self {

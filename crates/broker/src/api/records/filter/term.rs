@@ -3,8 +3,8 @@
 use memchr::memmem::Finder;
 use regex::bytes::{Regex, RegexBuilder};
 
-use super::Candidate;
-use super::json::{JsonPath, JsonTest};
+use super::FilterInput;
+use super::json::{JsonCondition, JsonPath};
 
 /// The maximum size of a compiled regular expression, which bounds its work per byte.
 const REGEX_BYTES: usize = 1 << 20;
@@ -13,17 +13,17 @@ const REGEX_REACH: usize = 64 << 10;
 
 /// One condition.
 #[derive(Debug)]
-pub(super) enum Term {
+pub(super) enum FilterCondition {
     /// Matches text in the key, the value or any header.
-    Text(Pattern),
-    Bytes(Part, BytesTest),
-    Number(Number, Order, i64),
-    Json(JsonPath, JsonTest),
+    Text(SearchPattern),
+    Bytes(BytesField, BytesCondition),
+    Number(NumericField, ComparisonOperator, i64),
+    Json(JsonPath, JsonCondition),
 }
 
 /// A byte field of a record.
 #[derive(Debug)]
-pub(super) enum Part {
+pub(super) enum BytesField {
     Key,
     Value,
     /// Any header of this name.
@@ -31,15 +31,15 @@ pub(super) enum Part {
 }
 
 #[derive(Debug)]
-pub(super) enum BytesTest {
+pub(super) enum BytesCondition {
     Null,
     Equal(Vec<u8>),
-    Pattern(Pattern),
+    Pattern(SearchPattern),
 }
 
 /// A numeric field of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Number {
+pub(super) enum NumericField {
     Offset,
     Partition,
     Time,
@@ -47,7 +47,7 @@ pub(super) enum Number {
 
 /// A comparison operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Order {
+pub(super) enum ComparisonOperator {
     Equal,
     Less,
     /// Less than or equal.
@@ -59,12 +59,12 @@ pub(super) enum Order {
 
 /// A substring or regular expression to search for.
 #[derive(Debug)]
-pub(super) enum Pattern {
+pub(super) enum SearchPattern {
     Contains(Box<Finder<'static>>),
     Regex(Regex),
 }
 
-impl Pattern {
+impl SearchPattern {
     pub(super) fn containing(bytes: &[u8]) -> Self {
         Self::Contains(Box::new(Finder::new(bytes).into_owned()))
     }
@@ -85,7 +85,7 @@ impl Pattern {
     }
 }
 
-impl BytesTest {
+impl BytesCondition {
     fn holds(&self, bytes: Option<&[u8]>) -> bool {
         match self {
             Self::Null => bytes.is_none(),
@@ -95,8 +95,8 @@ impl BytesTest {
     }
 }
 
-impl Term {
-    pub(super) fn matches(&self, record: &Candidate<'_>) -> bool {
+impl FilterCondition {
+    pub(super) fn matches(&self, record: &FilterInput<'_>) -> bool {
         match self {
             Self::Text(pattern) => {
                 let main = [record.key, record.value].into_iter().flatten();
@@ -104,17 +104,17 @@ impl Term {
                 let headers = headers.flat_map(|(name, value)| [Some(*name), *value]).flatten();
                 main.chain(headers).any(|bytes| pattern.is_in(bytes))
             }
-            Self::Bytes(Part::Key, test) => test.holds(record.key),
-            Self::Bytes(Part::Value, test) => test.holds(record.value),
-            Self::Bytes(Part::Header(wanted), test) => {
+            Self::Bytes(BytesField::Key, test) => test.holds(record.key),
+            Self::Bytes(BytesField::Value, test) => test.holds(record.value),
+            Self::Bytes(BytesField::Header(wanted), test) => {
                 let named = record.headers.iter().filter(|(name, _)| name == wanted);
                 named.into_iter().any(|(_, value)| test.holds(*value))
             }
             Self::Number(number, order, than) => {
                 let found = match number {
-                    Number::Offset => record.offset,
-                    Number::Partition => record.partition.into(),
-                    Number::Time => record.timestamp_ms,
+                    NumericField::Offset => record.offset,
+                    NumericField::Partition => record.partition.into(),
+                    NumericField::Time => record.timestamp_ms,
                 };
                 order.holds(found.cmp(than))
             }

@@ -4,8 +4,8 @@ const JSON: &[u8] =
     br#"{"id":9007199254740993,"name":"A \"b\"","items":[{"price":2.50},{"price":17}],"ok":true,
     "none":null,"a b":{"c.d":"-5"},"at":"2026-12-24"}"#;
 
-fn record<'a>() -> Candidate<'a> {
-    Candidate {
+fn record<'a>() -> FilterInput<'a> {
+    FilterInput {
         partition: 3,
         offset: 9_007_199_254_740_993,
         timestamp_ms: 1_798_106_400_000,
@@ -19,7 +19,7 @@ fn record<'a>() -> Candidate<'a> {
     }
 }
 
-fn matches(filter: &str, record: &Candidate<'_>) -> bool {
+fn matches(filter: &str, record: &FilterInput<'_>) -> bool {
     let parsed = RecordFilter::parse(filter).unwrap_or_else(|error| panic!("{filter}: {error}"));
     parsed.matches(record)
 }
@@ -93,7 +93,7 @@ fn fields_of_json_are_found_and_not_rounded() {
         assert_eq!(matches(filter, &record()), expected, "{filter}");
     }
     for broken in [&b"{\"id\":1"[..], b"{\"id\":1} x", b"", b"\xFF", b"[[[["] {
-        let record = Candidate {
+        let record = FilterInput {
             value: Some(broken),
             ..record()
         };
@@ -123,12 +123,12 @@ fn terms_are_joined() {
 #[test]
 fn null_and_empty_differ() {
     let (null, empty) = (
-        Candidate {
+        FilterInput {
             key: None,
             value: None,
             ..record()
         },
-        Candidate {
+        FilterInput {
             key: Some(b""),
             value: Some(b"null"),
             ..record()
@@ -148,18 +148,18 @@ fn null_and_empty_differ() {
 
 #[test]
 fn what_cannot_be_read_is_named_with_its_place() {
-    let deep = "(".repeat(MOST_DEPTH + 1);
-    let nots = "not ".repeat(MOST_DEPTH + 1) + "a";
-    let many = "a ".repeat(MOST_TERMS + 1);
-    let long = "a".repeat(MOST_CHARS + 1);
+    let deep = "(".repeat(MAX_DEPTH + 1);
+    let nots = "not ".repeat(MAX_DEPTH + 1) + "a";
+    let many = "a ".repeat(MAX_TERMS + 1);
+    let long = "a".repeat(MAX_CHARS + 1);
     for (filter, at, needle) in [
         ("(a", 3, "missing"),
-        ("a)", 2, "closes nothing"),
+        ("a)", 2, "has no matching"),
         ("a and", 6, "follow"),
         ("a or", 5, "follow"),
         ("not", 4, "follow"),
         ("()", 2, "before"),
-        ("ä \"b", 3, "not closed"),
+        ("ä \"b", 3, "closing quote is missing"),
         ("offset = x", 10, "whole number"),
         ("time > yesterday", 8, "2026"),
         ("offset ~ 1", 10, "compared"),
@@ -170,9 +170,9 @@ fn what_cannot_be_read_is_named_with_its_place() {
         ("key ~ \"(a{999}){999}\"", 7, "large"),
         ("key ~ ^(a|b)$", 8, "quotes"),
         ("\"\"", 1, "nothing"),
-        (deep.as_str(), MOST_DEPTH + 2, "within"),
-        (nots.as_str(), 4 * (MOST_DEPTH + 1) + 1, "within"),
-        (many.as_str(), 2 * MOST_TERMS + 1, "terms"),
+        (deep.as_str(), MAX_DEPTH + 2, "within"),
+        (nots.as_str(), 4 * (MAX_DEPTH + 1) + 1, "within"),
+        (many.as_str(), 2 * MAX_TERMS + 1, "terms"),
         (long.as_str(), 1, "characters"),
     ] {
         let error = RecordFilter::parse(filter).expect_err(filter);

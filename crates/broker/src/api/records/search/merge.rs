@@ -4,15 +4,15 @@ use std::collections::VecDeque;
 
 use protocol::grpc::v1::FetchedRecord;
 
-use super::ranges::{Order, Range};
+use super::ranges::{OffsetRange, ResultOrder};
 
 /// The matches in one partition.
 #[derive(Debug)]
-pub(super) struct Found {
+pub(super) struct PartitionMatches {
     /// The partition's unsearched range before this round.
-    pub(super) left: Range,
+    pub(super) left: OffsetRange,
     /// The range that this round searched.
-    pub(super) part: Range,
+    pub(super) part: OffsetRange,
     /// The matches, in the requested order.
     pub(super) records: VecDeque<FetchedRecord>,
 }
@@ -20,18 +20,19 @@ pub(super) struct Found {
 /// Merges up to `wanted` records by timestamp, keeping each partition's records in offset order. Also returns each
 /// partition's remaining range.
 pub(super) fn merge(
-    order: Order,
-    mut found: Vec<Found>,
+    order: ResultOrder,
+    mut found: Vec<PartitionMatches>,
     wanted: usize,
-) -> (Vec<(Range, FetchedRecord)>, Vec<Range>) {
+) -> (Vec<(OffsetRange, FetchedRecord)>, Vec<OffsetRange>) {
     let mut merged = Vec::new();
     while merged.len() < wanted {
         let next = found.iter_mut().filter(|found| !found.records.is_empty());
-        let time = |found: &&mut Found| found.records.front().map_or(0, |record| record.timestamp_ms);
+        let time =
+            |found: &&mut PartitionMatches| found.records.front().map_or(0, |record| record.timestamp_ms);
         let next = match order {
             // In both orders, the first partition wins a tie.
-            Order::NewestFirst => next.min_by_key(|found| std::cmp::Reverse(time(found))),
-            Order::OldestFirst => next.min_by_key(time),
+            ResultOrder::NewestFirst => next.min_by_key(|found| std::cmp::Reverse(time(found))),
+            ResultOrder::OldestFirst => next.min_by_key(time),
         };
         let Some(next) = next else { break };
         merged.extend(next.records.pop_front().map(|record| (next.part, record)));
@@ -50,21 +51,21 @@ mod tests {
 
     use super::*;
 
-    fn range(partition: i32, from: i64, until: i64) -> Range {
-        Range {
+    fn range(partition: i32, from: i64, until: i64) -> OffsetRange {
+        OffsetRange {
             partition: PartitionIndex(partition),
             from,
             until,
         }
     }
 
-    fn found(partition: i32, left: (i64, i64), part: (i64, i64), records: &[(i64, i64)]) -> Found {
+    fn found(partition: i32, left: (i64, i64), part: (i64, i64), records: &[(i64, i64)]) -> PartitionMatches {
         let record = |&(offset, timestamp_ms): &(i64, i64)| FetchedRecord {
             offset,
             timestamp_ms,
             ..FetchedRecord::default()
         };
-        Found {
+        PartitionMatches {
             left: range(partition, left.0, left.1),
             part: range(partition, part.0, part.1),
             records: records.iter().map(record).collect(),
@@ -80,16 +81,16 @@ mod tests {
                 found(2, (0, 30), (20, 30), &[]),
             ]
         };
-        let offsets = |merged: &[(Range, FetchedRecord)]| -> Vec<(i32, i64)> {
+        let offsets = |merged: &[(OffsetRange, FetchedRecord)]| -> Vec<(i32, i64)> {
             merged
                 .iter()
                 .map(|(part, record)| (part.partition.get(), record.offset))
                 .collect()
         };
-        let (merged, left) = merge(Order::NewestFirst, round(), 3);
+        let (merged, left) = merge(ResultOrder::NewestFirst, round(), 3);
         assert_eq!(offsets(&merged), [(0, 99), (1, 9), (1, 8)]);
         assert_eq!(left, [range(0, 0, 96), range(1, 0, 3), range(2, 0, 20)]);
-        let (merged, left) = merge(Order::NewestFirst, round(), 100);
+        let (merged, left) = merge(ResultOrder::NewestFirst, round(), 100);
         assert_eq!(merged.len(), 5);
         assert_eq!(left, [range(0, 0, 90), range(2, 0, 20)]);
     }
@@ -100,7 +101,7 @@ mod tests {
             found(0, (0, 100), (0, 10), &[(1, 5), (2, 7)]),
             found(1, (4, 9), (4, 9), &[(4, 5), (8, 6)]),
         ];
-        let (merged, left) = merge(Order::OldestFirst, round, 3);
+        let (merged, left) = merge(ResultOrder::OldestFirst, round, 3);
         let offsets: Vec<i64> = merged.iter().map(|(_, record)| record.offset).collect();
         assert_eq!(offsets, [1, 4, 8]);
         assert_eq!(left, [range(0, 2, 100)]);

@@ -22,7 +22,7 @@ use protocol::grpc::v1::{
     SearchProgress, SearchRequest, SearchResponse,
 };
 use protocol::{ErrorCode, Offset, PartitionIndex, TopicId, TopicPartition};
-use replication::Isolation;
+use replication::FetchIsolation;
 use security::acl::Operation;
 use security::quota::QuotaKey;
 use tokio::sync::{Semaphore, mpsc};
@@ -33,10 +33,10 @@ use tonic::{Request, Status};
 
 use super::{RecordsService, deadline, fetch, isolation, known, leaders, status};
 use crate::api::records::filter::RecordFilter;
-use crate::service::{Service, TopicRef};
-use merge::{Found, merge};
-use ranges::{Order, Pace, Range};
-use scan::{Cost, Gathered, Wanted};
+use crate::service::{ClientService, TopicRef};
+use merge::{PartitionMatches, merge};
+use ranges::{AdaptiveScanSize, OffsetRange, ResultOrder};
+use scan::{RangeMatches, ScanCost, SearchCriteria};
 
 /// The default and maximum number of records to return.
 const RECORDS: (u32, u32) = (50, 1000);
@@ -55,17 +55,17 @@ const READ_BYTES: usize = 1 << 20;
 /// The maximum bytes of matches in one round. The rest are found by the next round.
 const FOUND_BYTES: usize = 32 << 20;
 /// The maximum bytes of records in one response, unless a single record is larger.
-const ANSWER_BYTES: usize = 1 << 20;
+const RESPONSE_BYTES: usize = 1 << 20;
 
 /// The limits shared by all searches on a broker. Clones share them.
 #[derive(Clone, Debug)]
-pub(super) struct Searches {
+pub(super) struct RecordSearchLimits {
     rounds: Arc<Semaphore>,
     /// Limits scanning to half of the CPUs, leaving the rest for producers and consumers.
     looking: Arc<Semaphore>,
 }
 
-impl Searches {
+impl RecordSearchLimits {
     pub(super) fn new() -> Self {
         let half = available_parallelism().map_or(1, |all| all.get().div_ceil(2));
         Self {
@@ -76,14 +76,14 @@ impl Searches {
 }
 
 /// The state of one search.
-struct Search {
-    service: Service,
-    searches: Searches,
+struct RecordSearch {
+    service: ClientService,
+    searches: RecordSearchLimits,
     topic: TopicId,
-    wanted: Arc<Wanted>,
-    isolation: Isolation,
-    left: Vec<Range>,
-    pace: Pace,
+    wanted: Arc<SearchCriteria>,
+    isolation: FetchIsolation,
+    left: Vec<OffsetRange>,
+    pace: AdaptiveScanSize,
     limit: usize,
     progress: SearchProgress,
     began: Instant,
@@ -104,8 +104,8 @@ impl RecordsService {
         let filter = RecordFilter::parse(&request.filter);
         let filter = filter.map_err(|error| status::refused(ErrorCode::InvalidRequest, error.to_string()))?;
         let order = match known(SearchOrder::try_from(request.order), "order")? {
-            SearchOrder::NewestFirst => Order::NewestFirst,
-            SearchOrder::OldestFirst => Order::OldestFirst,
+            SearchOrder::NewestFirst => ResultOrder::NewestFirst,
+            SearchOrder::OldestFirst => ResultOrder::OldestFirst,
         };
         let left = find_ranges(&service, &request, &topic, deadline).await?;
         let limit = request.limit.unwrap_or(RECORDS.0).clamp(1, RECORDS.1) as usize;
@@ -115,7 +115,7 @@ impl RecordsService {
             FIRST_LOOK
         };
         let cut_to = request.cut_to_bytes.unwrap_or(CUT_TO.0).min(CUT_TO.1) as usize;
-        let wanted = Wanted {
+        let wanted = SearchCriteria {
             filter,
             order,
             from_ms: request.from_timestamp_ms.unwrap_or(i64::MIN),
@@ -123,7 +123,7 @@ impl RecordsService {
             // Each partition buffers at least one record, so this bounds the total.
             cut_to: cut_to.min(FOUND_BYTES / left.len().max(1)),
         };
-        let search = Search {
+        let search = RecordSearch {
             service,
             searches: self.searches.clone(),
             topic: topic.id,
@@ -134,7 +134,7 @@ impl RecordsService {
                 ..SearchProgress::default()
             },
             left,
-            pace: Pace::new(first),
+            pace: AdaptiveScanSize::new(first),
             limit,
             began: Instant::now(),
         };
@@ -144,12 +144,13 @@ impl RecordsService {
     }
 }
 
-impl Search {
+impl RecordSearch {
     /// Runs until the search ends, the client disconnects or the broker stops.
     async fn run(mut self, out: mpsc::Sender<Result<SearchResponse, Status>>, stop: CancellationToken) {
         let failure = tokio::select! {
             () = out.closed() => return,
-            () = stop.cancelled() => Status::unavailable("this broker shuts down; another one goes on from `remaining`"),
+            () = stop.cancelled() => Status::unavailable("this broker is shutting down; continue the search on another \
+             broker, starting from `remaining`"),
             outcome = self.search(&out) => match outcome {
                 Ok(()) => return,
                 Err(failure) => failure,
@@ -166,10 +167,10 @@ impl Search {
             self.progress.end = end.into();
             answers
                 .last_mut()
-                .expect("there is one, if only for the progress")
+                .expect("a response always exists, at least to report progress")
                 .progress = Some(self.progress.clone());
-            for answer in answers {
-                if out.send(Ok(answer)).await.is_err() {
+            for response in answers {
+                if out.send(Ok(response)).await.is_err() {
                     return Ok(());
                 }
             }
@@ -189,12 +190,12 @@ impl Search {
         let room = FOUND_BYTES / self.left.len().max(1);
         let parts = self.left.iter().map(|left| {
             let part = left.next_part(order, self.pace.offsets());
-            (*left, Gathered::new(order, part, missing, room))
+            (*left, RangeMatches::new(order, part, missing, room))
         });
         let this = &*self;
         let looked = stream::iter(parts.collect::<Vec<_>>()).map(|(left, part)| this.look_at(left, part));
-        let looked: Vec<(Found, Cost)> = looked.buffered(SIDE_BY_SIDE).try_collect().await?;
-        let mut cost = Cost::default();
+        let looked: Vec<(PartitionMatches, ScanCost)> = looked.buffered(SIDE_BY_SIDE).try_collect().await?;
+        let mut cost = ScanCost::default();
         let found = looked.into_iter().map(|(found, part)| {
             cost.bytes += part.bytes;
             cost.offsets += part.offsets;
@@ -226,7 +227,11 @@ impl Search {
         Ok((records.collect(), end))
     }
 
-    async fn look_at(&self, left: Range, mut gathered: Gathered) -> Result<(Found, Cost), Status> {
+    async fn look_at(
+        &self,
+        left: OffsetRange,
+        mut gathered: RangeMatches,
+    ) -> Result<(PartitionMatches, ScanCost), Status> {
         let tp = TopicPartition::new(self.topic, left.partition);
         let mut reached = i64::MIN;
         while let Some(next) = gathered.next(reached) {
@@ -234,9 +239,9 @@ impl Search {
             let view = self.service.known_view()?;
             let topic = view.topic(&TopicRef::Id(self.topic), Operation::Read);
             let grant = topic
-                .map_err(|error| status::refused(error, "the topic cannot be read any more"))?
+                .map_err(|error| status::refused(error, "the topic is no longer readable"))?
                 .grant;
-            let read = leaders::Read {
+            let read = leaders::LeaderReadParams {
                 tp,
                 from: Offset(next),
                 isolation: self.isolation,
@@ -279,12 +284,16 @@ impl Search {
         }
         let cost = gathered.cost;
         let (part, records) = gathered.into_found();
-        Ok((Found { left, part, records }, cost))
+        Ok((PartitionMatches { left, part, records }, cost))
     }
 
-    async fn first_offset(&self, view: &crate::service::View, tp: TopicPartition) -> Result<i64, Status> {
+    async fn first_offset(
+        &self,
+        view: &crate::service::AuthorizedMetadataView,
+        tp: TopicPartition,
+    ) -> Result<i64, Status> {
         let topic = view.topic(&TopicRef::Id(tp.topic_id), Operation::Read);
-        let topic = topic.map_err(|error| status::refused(error, "the topic cannot be read any more"))?;
+        let topic = topic.map_err(|error| status::refused(error, "the topic is no longer readable"))?;
         let query = OffsetQuery {
             topic: topic.name.to_string(),
             partition: tp.partition.get(),
@@ -296,20 +305,20 @@ impl Search {
         let answers = fetch::find(&self.service, vec![query], deadline).await?;
         Ok(answers
             .first()
-            .and_then(|answer| answer.offset)
+            .and_then(|response| response.offset)
             .unwrap_or_default())
     }
 }
 
 /// Resolves the request's ranges and timestamps to offset ranges at the partitions' leaders.
 async fn find_ranges(
-    service: &Service,
+    service: &ClientService,
     request: &SearchRequest,
     topic: &Topic,
     deadline: Instant,
-) -> Result<Vec<Range>, Status> {
+) -> Result<Vec<OffsetRange>, Status> {
     let all = |partition: PartitionIndex| (partition, 0, i64::MAX);
-    let mut asked = Vec::new();
+    let mut requested = Vec::new();
     let mut seen = BTreeSet::new();
     for range in &request.ranges {
         let partition = PartitionIndex(range.partition);
@@ -318,18 +327,18 @@ async fn find_ranges(
             return Err(status::refused(ErrorCode::UnknownTopicOrPartition, why));
         }
         if !seen.insert(partition) {
-            let why = format!("partition {partition} is asked for twice");
+            let why = format!("partition {partition} is requested twice");
             return Err(status::refused(ErrorCode::InvalidRequest, why));
         }
         let (_, from, until) = all(partition);
-        asked.push((
+        requested.push((
             partition,
             range.from_offset.unwrap_or(from),
             range.until_offset.unwrap_or(until),
         ));
     }
-    if asked.is_empty() {
-        asked.extend(topic.partitions.keys().map(|&partition| all(partition)));
+    if requested.is_empty() {
+        requested.extend(topic.partitions.keys().map(|&partition| all(partition)));
     }
     let times = [request.from_timestamp_ms, request.until_timestamp_ms];
     let ats = [
@@ -341,8 +350,8 @@ async fn find_ranges(
         .chain(times.map(|time| time.map(At::TimestampMs)))
         .flatten()
         .collect();
-    let read_committed = isolation(request.isolation)? == Isolation::ReadCommitted;
-    let queries = asked.iter().flat_map(|(partition, ..)| {
+    let read_committed = isolation(request.isolation)? == FetchIsolation::ReadCommitted;
+    let queries = requested.iter().flat_map(|(partition, ..)| {
         ats.iter().map(|&at| OffsetQuery {
             topic: request.topic.clone(),
             partition: partition.get(),
@@ -352,9 +361,9 @@ async fn find_ranges(
         })
     });
     let answers = fetch::find(service, queries.collect(), deadline).await?;
-    let ranges = asked.into_iter().zip(answers.chunks(ats.len()));
+    let ranges = requested.into_iter().zip(answers.chunks(ats.len()));
     let ranges = ranges.map(|((partition, from, until), known)| {
-        let offset = |answer: Option<&OffsetAnswer>| answer.and_then(|answer| answer.offset);
+        let offset = |response: Option<&OffsetAnswer>| response.and_then(|response| response.offset);
         let (first, end) = (
             offset(known.first()).unwrap_or(0),
             offset(known.get(1)).unwrap_or(0),
@@ -366,7 +375,7 @@ async fn find_ranges(
             None => otherwise,
         };
         let (earliest, latest) = (at(times[0], first), at(times[1], end));
-        Range {
+        OffsetRange {
             partition,
             from: from.max(first).max(earliest),
             until: until.min(end).min(latest),
@@ -381,12 +390,16 @@ fn answers(records: Vec<FoundRecord>) -> Vec<SearchResponse> {
     let mut bytes = 0;
     for record in records {
         let size = record.encoded_len();
-        if bytes > 0 && bytes + size > ANSWER_BYTES {
+        if bytes > 0 && bytes + size > RESPONSE_BYTES {
             answers.push(SearchResponse::default());
             bytes = 0;
         }
         bytes += size;
-        answers.last_mut().expect("there is one").records.push(record);
+        answers
+            .last_mut()
+            .expect("the collection is not empty")
+            .records
+            .push(record);
     }
     answers
 }

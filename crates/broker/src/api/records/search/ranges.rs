@@ -5,32 +5,32 @@ use protocol::grpc::v1::SearchRange;
 
 /// The order in which records are returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Order {
+pub(super) enum ResultOrder {
     NewestFirst,
     OldestFirst,
 }
 
 /// A half-open offset range in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Range {
+pub(super) struct OffsetRange {
     pub(super) partition: PartitionIndex,
     pub(super) from: i64,
     pub(super) until: i64,
 }
 
-impl Range {
+impl OffsetRange {
     pub(super) fn offsets(self) -> u64 {
         u64::try_from(self.until.saturating_sub(self.from)).unwrap_or(0)
     }
 
     /// The next `offsets` offsets to search, taken from the end that `order` starts at.
-    pub(super) fn next_part(self, order: Order, offsets: i64) -> Self {
+    pub(super) fn next_part(self, order: ResultOrder, offsets: i64) -> Self {
         match order {
-            Order::NewestFirst => Self {
+            ResultOrder::NewestFirst => Self {
                 from: self.until.saturating_sub(offsets).max(self.from),
                 ..self
             },
-            Order::OldestFirst => Self {
+            ResultOrder::OldestFirst => Self {
                 until: self.from.saturating_add(offsets).min(self.until),
                 ..self
             },
@@ -38,13 +38,13 @@ impl Range {
     }
 
     /// The range that remains after `part` was searched.
-    pub(super) fn after(self, order: Order, part: Self) -> Self {
+    pub(super) fn after(self, order: ResultOrder, part: Self) -> Self {
         match order {
-            Order::NewestFirst => Self {
+            ResultOrder::NewestFirst => Self {
                 until: part.from,
                 ..self
             },
-            Order::OldestFirst => Self {
+            ResultOrder::OldestFirst => Self {
                 from: part.until,
                 ..self
             },
@@ -52,19 +52,19 @@ impl Range {
     }
 
     /// The range that remains if the search resumes at `offset`.
-    pub(super) fn resuming_at(self, order: Order, offset: i64) -> Self {
+    pub(super) fn resuming_at(self, order: ResultOrder, offset: i64) -> Self {
         match order {
-            Order::NewestFirst => Self {
+            ResultOrder::NewestFirst => Self {
                 until: offset + 1,
                 ..self
             },
-            Order::OldestFirst => Self { from: offset, ..self },
+            ResultOrder::OldestFirst => Self { from: offset, ..self },
         }
     }
 }
 
-impl From<Range> for SearchRange {
-    fn from(range: Range) -> Self {
+impl From<OffsetRange> for SearchRange {
+    fn from(range: OffsetRange) -> Self {
         Self {
             partition: range.partition.get(),
             from_offset: Some(range.from),
@@ -80,9 +80,9 @@ const GROWTH: i64 = 8;
 
 /// The number of offsets per partition that a round scans, adapted to the cost of earlier rounds.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Pace(i64);
+pub(super) struct AdaptiveScanSize(i64);
 
-impl Pace {
+impl AdaptiveScanSize {
     pub(super) fn new(first: i64) -> Self {
         Self(first.max(1))
     }
@@ -93,12 +93,12 @@ impl Pace {
 
     /// The pace after a round that read `bytes` bytes for `offsets` offsets, with `partitions` partitions remaining.
     pub(super) fn after(self, bytes: u64, offsets: u64, partitions: usize) -> Self {
-        let most = self.0.saturating_mul(GROWTH);
+        let limit = self.0.saturating_mul(GROWTH);
         if bytes == 0 || offsets == 0 {
-            return Self(most);
+            return Self(limit);
         }
         let each = bytes as f64 / offsets as f64 * partitions.max(1) as f64;
-        Self(((ROUND_BYTES / each) as i64).clamp(1, most))
+        Self(((ROUND_BYTES / each) as i64).clamp(1, limit))
     }
 }
 
@@ -108,8 +108,8 @@ mod tests {
 
     #[test]
     fn parts_follow_each_other_until_nothing_is_left() {
-        for order in [Order::NewestFirst, Order::OldestFirst] {
-            let mut left = Range {
+        for order in [ResultOrder::NewestFirst, ResultOrder::OldestFirst] {
+            let mut left = OffsetRange {
                 partition: PartitionIndex(0),
                 from: 3,
                 until: 20,
@@ -122,8 +122,8 @@ mod tests {
                 left = left.after(order, part);
             }
             let expected = match order {
-                Order::NewestFirst => [(15, 20), (10, 15), (5, 10), (3, 5)],
-                Order::OldestFirst => [(3, 8), (8, 13), (13, 18), (18, 20)],
+                ResultOrder::NewestFirst => [(15, 20), (10, 15), (5, 10), (3, 5)],
+                ResultOrder::OldestFirst => [(3, 8), (8, 13), (13, 18), (18, 20)],
             };
             assert_eq!(seen, expected);
         }
@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn rounds_grow_until_they_cost_enough() {
-        let mut pace = Pace::new(50);
+        let mut pace = AdaptiveScanSize::new(50);
         let mut rounds = 0;
         // A hundred bytes a record, four partitions.
         while pace.offsets() < 41_000 {
@@ -142,7 +142,7 @@ mod tests {
         assert!(pace.offsets() < 42_000, "{pace:?}");
         assert_eq!(pace.after(64 << 20, 2, 1).offsets(), 1, "records of 32 MiB");
         assert_eq!(
-            Pace::new(0).after(0, 0, 1).offsets(),
+            AdaptiveScanSize::new(0).after(0, 0, 1).offsets(),
             8,
             "a hole in a compacted log"
         );

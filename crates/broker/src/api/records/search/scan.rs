@@ -3,19 +3,19 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use protocol::batch::{BatchHeader, Batches};
+use protocol::batch::{BatchHeader, BatchIterator};
 use protocol::grpc::v1::FetchedRecord;
 use replication::FetchedRecords;
 
 use super::super::fetch::{Aborted, Undecodable, fetched, open_walk};
-use super::ranges::{Order, Range};
-use crate::api::records::filter::{Candidate, RecordFilter};
+use super::ranges::{OffsetRange, ResultOrder};
+use crate::api::records::filter::{FilterInput, RecordFilter};
 
 /// The search criteria.
 #[derive(Debug)]
-pub(super) struct Wanted {
+pub(super) struct SearchCriteria {
     pub(super) filter: RecordFilter,
-    pub(super) order: Order,
+    pub(super) order: ResultOrder,
     /// Milliseconds since the Unix epoch.
     pub(super) from_ms: i64,
     pub(super) until_ms: i64,
@@ -25,36 +25,36 @@ pub(super) struct Wanted {
 
 /// The matches collected from one offset range.
 #[derive(Debug)]
-pub(super) struct Gathered {
-    order: Order,
+pub(super) struct RangeMatches {
+    order: ResultOrder,
     /// The range to scan. It shrinks if there are too many matches.
-    part: Range,
+    part: OffsetRange,
     /// The maximum number of records and bytes to keep.
-    most: (usize, usize),
+    limit: (usize, usize),
     /// The matches, in offset order.
     records: VecDeque<FetchedRecord>,
     bytes: usize,
-    pub(super) cost: Cost,
+    pub(super) cost: ScanCost,
 }
 
 /// The amount of data that was read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Cost {
+pub(super) struct ScanCost {
     pub(super) bytes: u64,
     pub(super) offsets: u64,
     /// The number of batches that are corrupt or have an oversized record.
     pub(super) unreadable: u64,
 }
 
-impl Gathered {
-    pub(super) fn new(order: Order, part: Range, records: usize, bytes: usize) -> Self {
+impl RangeMatches {
+    pub(super) fn new(order: ResultOrder, part: OffsetRange, records: usize, bytes: usize) -> Self {
         Self {
             order,
             part,
-            most: (records.max(1), bytes),
+            limit: (records.max(1), bytes),
             records: VecDeque::new(),
             bytes: 0,
-            cost: Cost::default(),
+            cost: ScanCost::default(),
         }
     }
 
@@ -64,10 +64,10 @@ impl Gathered {
     }
 
     /// The scanned range and its matches, in the requested order.
-    pub(super) fn into_found(self) -> (Range, VecDeque<FetchedRecord>) {
+    pub(super) fn into_found(self) -> (OffsetRange, VecDeque<FetchedRecord>) {
         let records = match self.order {
-            Order::NewestFirst => self.records.into_iter().rev().collect(),
-            Order::OldestFirst => self.records,
+            ResultOrder::NewestFirst => self.records.into_iter().rev().collect(),
+            ResultOrder::OldestFirst => self.records,
         };
         (self.part, records)
     }
@@ -84,12 +84,13 @@ impl Gathered {
         self.bytes += size(&record);
         let offset = record.offset;
         self.records.push_back(record);
-        let is_full = |this: &Self| this.records.len() >= this.most.0 || this.bytes >= this.most.1;
+        let is_full = |this: &Self| this.records.len() >= this.limit.0 || this.bytes >= this.limit.1;
         match self.order {
-            Order::OldestFirst if is_full(self) => self.part.until = offset + 1,
-            Order::OldestFirst => {}
-            Order::NewestFirst => {
-                while self.records.len() > 1 && (self.records.len() > self.most.0 || self.bytes > self.most.1)
+            ResultOrder::OldestFirst if is_full(self) => self.part.until = offset + 1,
+            ResultOrder::OldestFirst => {}
+            ResultOrder::NewestFirst => {
+                while self.records.len() > 1
+                    && (self.records.len() > self.limit.0 || self.bytes > self.limit.1)
                 {
                     let dropped = self.records.pop_front();
                     self.bytes -= dropped.as_ref().map_or(0, size);
@@ -100,10 +101,14 @@ impl Gathered {
     }
 
     /// Scans fetched batches and returns the next offset. Fails if the batch framing is corrupt.
-    pub(super) fn look_through(&mut self, read: FetchedRecords, wanted: &Wanted) -> Result<i64, Undecodable> {
+    pub(super) fn look_through(
+        &mut self,
+        read: FetchedRecords,
+        wanted: &SearchCriteria,
+    ) -> Result<i64, Undecodable> {
         let mut next = self.part.from;
         let mut aborted = Aborted::new(read.aborted);
-        for batch in Batches::new(read.records) {
+        for batch in BatchIterator::new(read.records) {
             let (header, batch) = batch?;
             if header.base_offset.get() >= self.part.until {
                 return Ok(self.part.until);
@@ -118,7 +123,12 @@ impl Gathered {
         Ok(next)
     }
 
-    fn look_into(&mut self, header: &BatchHeader, batch: &Bytes, wanted: &Wanted) -> Result<(), Undecodable> {
+    fn look_into(
+        &mut self,
+        header: &BatchHeader,
+        batch: &Bytes,
+        wanted: &SearchCriteria,
+    ) -> Result<(), Undecodable> {
         let (_, Some(mut walk)) = open_walk(batch)? else {
             return Ok(());
         };
@@ -132,7 +142,7 @@ impl Gathered {
                 continue;
             }
             let bytes = walk.record();
-            let candidate = Candidate {
+            let candidate = FilterInput {
                 partition: self.part.partition.get(),
                 offset,
                 timestamp_ms,
@@ -159,8 +169,8 @@ mod tests {
 
     use super::*;
 
-    fn part(from: i64, until: i64) -> Range {
-        Range {
+    fn part(from: i64, until: i64) -> OffsetRange {
+        OffsetRange {
             partition: PartitionIndex(0),
             from,
             until,
@@ -197,15 +207,20 @@ mod tests {
         }
     }
 
-    fn search(filter: &str, order: Order, within: Range, most: usize) -> (Range, Vec<i64>, Cost) {
-        let wanted = Wanted {
+    fn search(
+        filter: &str,
+        order: ResultOrder,
+        within: OffsetRange,
+        limit: usize,
+    ) -> (OffsetRange, Vec<i64>, ScanCost) {
+        let wanted = SearchCriteria {
             filter: RecordFilter::parse(filter).expect("a filter"),
             order,
             from_ms: i64::MIN,
             until_ms: i64::MAX,
             cut_to: 2,
         };
-        let mut gathered = Gathered::new(order, within, most, 1 << 20);
+        let mut gathered = RangeMatches::new(order, within, limit, 1 << 20);
         let reached = gathered.look_through(log(), &wanted).expect("sound framing");
         assert_eq!(gathered.next(reached), None);
         let cost = gathered.cost;
@@ -221,9 +236,9 @@ mod tests {
 
     #[test]
     fn what_is_found_is_in_order_and_where_it_ends_is_known() {
-        let (newest, oldest) = (Order::NewestFirst, Order::OldestFirst);
-        let found = |filter, order, within, most| {
-            let (part, offsets, _) = search(filter, order, within, most);
+        let (newest, oldest) = (ResultOrder::NewestFirst, ResultOrder::OldestFirst);
+        let found = |filter, order, within, limit| {
+            let (part, offsets, _) = search(filter, order, within, limit);
             ((part.from, part.until), offsets)
         };
         assert_eq!(
@@ -244,7 +259,7 @@ mod tests {
 
     #[test]
     fn damaged_batches_are_counted_and_passed() {
-        let (_, offsets, cost) = search("value ~ ^v.9$", Order::OldestFirst, part(0, 100), 100);
+        let (_, offsets, cost) = search("value ~ ^v.9$", ResultOrder::OldestFirst, part(0, 100), 100);
         assert_eq!(offsets, [9, 19, 39, 49, 59, 69, 79, 89, 99]);
         assert_eq!((cost.offsets, cost.unreadable), (100, 1));
     }

@@ -6,12 +6,12 @@ use crate::control_plane::session::SessionTimings;
 
 /// The period in which the last heartbeat response rules out that the broker was fenced for its silence.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Contact {
+pub(super) struct ControllerLease {
     from: Instant,
     until: Instant,
 }
 
-impl Contact {
+impl ControllerLease {
     /// The period after a response that was read at `now`.
     ///
     /// It ends before the session timeout, because the controller counts from the request. After a gap it begins one
@@ -48,13 +48,13 @@ mod tests {
         };
         let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
-        let first = Contact::renewed(None, at(0), timings);
-        let second = Contact::renewed(Some(first), at(500), timings);
+        let first = ControllerLease::renewed(None, at(0), timings);
+        let second = ControllerLease::renewed(Some(first), at(500), timings);
         assert!(second.covers(at(500)) && second.covers(at(2_999)));
         assert!(!second.covers(at(3_000)));
 
-        let woken = Contact::renewed(Some(second), at(9_000), timings);
-        let buffered = Contact::renewed(Some(woken), at(9_001), timings);
+        let woken = ControllerLease::renewed(Some(second), at(9_000), timings);
+        let buffered = ControllerLease::renewed(Some(woken), at(9_001), timings);
         assert!(!buffered.covers(at(9_002)));
         assert!(buffered.covers(at(9_500)));
     }

@@ -33,7 +33,7 @@ pub(super) fn revokes_access(old: &ClusterImage, new: &ClusterImage) -> bool {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Freshness {
+pub(super) struct MetadataFreshness {
     received: Option<Offset>,
     applied: Option<Offset>,
     /// The offset of the last received image that revoked access.
@@ -43,7 +43,7 @@ pub(super) struct Freshness {
     until: Option<Instant>,
 }
 
-impl Freshness {
+impl MetadataFreshness {
     /// When the image becomes stale; `None` until a response has counted.
     pub(super) fn until(&self) -> Option<Instant> {
         self.until
@@ -124,7 +124,7 @@ mod tests {
     fn a_response_counts_once_the_access_rules_at_its_offset_are_in_effect() {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
-        let mut freshness = Freshness::default();
+        let mut freshness = MetadataFreshness::default();
         freshness.on_response(Offset(1), at(3), at(0));
         assert_eq!(freshness.until(), None, "the response overtook its entries");
         freshness.on_received(Some(Offset(1)), true);
@@ -147,7 +147,7 @@ mod tests {
 
     #[test]
     fn expired_responses_are_dropped() {
-        let (start, mut freshness) = (Instant::now(), Freshness::default());
+        let (start, mut freshness) = (Instant::now(), MetadataFreshness::default());
         for second in 0..100 {
             let now = start + Duration::from_secs(second);
             freshness.on_response(Offset(1), now + Duration::from_secs(3), now);

@@ -10,7 +10,7 @@ fn a_sound_batch_passes_as_it_is_in_every_codec() {
         assert_eq!(validated.batches.as_ptr(), batch.as_ptr(), "no copy is made");
         assert_eq!(
             validated,
-            Validated {
+            ValidatedRecords {
                 batches: batch,
                 record_count: 3,
                 max_timestamp: NOW + 50,
@@ -27,7 +27,7 @@ fn recompression_keeps_every_byte_of_the_records() {
     for from in CODECS {
         for to in CODECS {
             let batch = compressed(&original, from);
-            let rules = RecordRules {
+            let rules = RecordValidationRules {
                 compression: TopicCompression::Fixed(to),
                 ..rules()
             };
@@ -51,7 +51,7 @@ fn a_delete_horizon_that_a_client_claims_passes_and_goes_with_recompression() {
     let batch = Bytes::from(claims.build(&framed(&three()), 3));
     let validated = validate(batch.clone(), &rules()).expect("sound");
     assert_eq!(validated.batches, batch);
-    let rules = RecordRules {
+    let rules = RecordValidationRules {
         compression: TopicCompression::Fixed(Compression::Zstd),
         ..rules()
     };
@@ -64,7 +64,7 @@ fn a_delete_horizon_that_a_client_claims_passes_and_goes_with_recompression() {
 fn recompression_stops_at_the_topics_limit() {
     let records = [rec(0, None, Some(&vec![b'x'; 100_000]))];
     let batch = compressed(&plain(&records), Compression::Zstd);
-    let rules = RecordRules {
+    let rules = RecordValidationRules {
         max_message_bytes: 50_000,
         compression: TopicCompression::Fixed(Compression::None),
         ..rules()
@@ -97,7 +97,7 @@ fn what_other_writers_compress_opens() {
 
 /// Valid codec variants that only some clients can read are stored in a form that all can.
 #[test]
-fn what_some_clients_cannot_read_is_compressed_anew() {
+fn what_some_clients_cannot_read_is_compressed_again() {
     let records = framed(&three());
     let lz4 = |info: lz4_flex::frame::FrameInfo| {
         let mut encoder = lz4_flex::frame::FrameEncoder::with_frame_info(info, Vec::new());
@@ -129,7 +129,7 @@ fn what_some_clients_cannot_read_is_compressed_anew() {
     ];
     for (codec, bytes) in odd {
         for header_only in [false, true] {
-            let rules = RecordRules {
+            let rules = RecordValidationRules {
                 header_only,
                 ..rules()
             };
@@ -161,7 +161,7 @@ fn the_broker_compresses_as_hard_as_it_is_told() {
         });
     let batch = plain(&[rec(0, None, Some(text.as_bytes()))]);
     let size = |codec, level| {
-        let rules = RecordRules {
+        let rules = RecordValidationRules {
             compression: TopicCompression::Fixed(codec),
             compression_level: level,
             ..rules()
@@ -182,7 +182,7 @@ fn the_broker_compresses_as_hard_as_it_is_told() {
 #[test]
 fn a_topic_bounds_what_its_batches_open_to() {
     let batch = compressed(&around(&zeros(100_000), 0, 1), Compression::Gzip);
-    let rules = |max_decompressed_bytes| RecordRules {
+    let rules = |max_decompressed_bytes| RecordValidationRules {
         max_decompressed_bytes,
         ..rules()
     };

@@ -6,7 +6,9 @@ use bytes::Bytes;
 use protocol::{
     ErrorCode, Offset,
     batch::{self, BatchBuilder, BatchHeader, Compression, TimestampType, put_record, put_varint},
-    records::{Malformed, OpenBounds, first_at_or_after, largest_timestamp, open, recompress},
+    records::{
+        DecompressionLimits, MalformedRecordReason, first_at_or_after, largest_timestamp, open, recompress,
+    },
 };
 
 use super::*;
@@ -109,17 +111,17 @@ fn opened(batch: &[u8]) -> Vec<u8> {
         .compression()
         .expect("known");
     let mut out = Vec::new();
-    open(codec, &batch[batch::HEADER_LEN..], OpenBounds::default())
+    open(codec, &batch[batch::HEADER_LEN..], DecompressionLimits::default())
         .expect("opens")
         .read_to_end(&mut out)
         .expect("within bounds");
     out
 }
 
-fn rules() -> RecordRules {
-    RecordRules {
+fn rules() -> RecordValidationRules {
+    RecordValidationRules {
         now_ms: NOW,
-        ..RecordRules::default()
+        ..RecordValidationRules::default()
     }
 }
 
@@ -139,7 +141,7 @@ fn three() -> Vec<Rec> {
 }
 
 #[track_caller]
-fn refused(batch: impl Into<Bytes>, rules: &RecordRules, code: ErrorCode) -> RecordError {
+fn refused(batch: impl Into<Bytes>, rules: &RecordValidationRules, code: ErrorCode) -> RecordError {
     let error = validate(batch.into(), rules).expect_err("must be refused");
     assert_eq!(error.code(), code, "{error}");
     error

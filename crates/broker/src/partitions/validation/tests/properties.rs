@@ -34,7 +34,7 @@ proptest! {
         to in proptest::sample::select(&CODECS),
     ) {
         let batch = compressed(&plain(&records), from);
-        let rules = RecordRules { compression: TopicCompression::Fixed(to), ..rules() };
+        let rules = RecordValidationRules { compression: TopicCompression::Fixed(to), ..rules() };
         let validated = validate(batch, &rules).expect("sound");
         prop_assert_eq!(opened(&validated.batches), framed(&records));
         let max = records.iter().map(|r| r.timestamp_delta).max().expect("not empty");
@@ -59,7 +59,7 @@ proptest! {
                 bytes[at] = byte;
             }
         });
-        let rules = RecordRules { compression: TopicCompression::Fixed(target), ..rules() };
+        let rules = RecordValidationRules { compression: TopicCompression::Fixed(target), ..rules() };
         let _ = first_at_or_after(&batch, NOW, Offset(0));
         if let Ok(validated) = validate(batch, &rules) {
             batch::verify_crc(&validated.batches).expect("accepted");

@@ -12,7 +12,7 @@ fn a_wrong_max_timestamp_is_corrected() {
     assert_eq!(header.max_timestamp, NOW + 50);
     batch::verify_crc(&validated.batches).expect("renewed");
 
-    let log_append_time = RecordRules {
+    let log_append_time = RecordValidationRules {
         timestamp_type: TimestampType::LogAppendTime,
         ..rules()
     };
@@ -98,7 +98,7 @@ fn headers_that_contradict_themselves_are_invalid_records() {
         &rules(),
         ErrorCode::TransactionalIdAuthorizationFailed,
     );
-    let allowed = RecordRules {
+    let allowed = RecordValidationRules {
         transactional: true,
         ..rules()
     };
@@ -122,9 +122,9 @@ fn counts_that_agree_with_each_other_and_not_with_the_records_are_invalid_record
             });
             let error = refused(compressed(&batch, codec), &rules(), ErrorCode::InvalidRecord);
             let what = if count < 3 {
-                Malformed::Surplus
+                MalformedRecordReason::Surplus
             } else {
-                Malformed::Missing
+                MalformedRecordReason::Missing
             };
             assert!(
                 matches!(error, RecordError::Malformed { what: w, .. } if w == what),
@@ -143,22 +143,37 @@ fn framing_is_checked_field_by_field() {
     };
     // length 6: attributes, timestamp, offset, null key, null value, no headers
     validate(around(&[12, 0, 0, 0, 1, 1, 0], 0, 1), &rules()).expect("the smallest record");
-    assert_eq!(what(&[]), Malformed::Missing);
-    assert_eq!(what(&[0]), Malformed::Length(0));
-    assert_eq!(what(&[1]), Malformed::Length(-1));
-    assert_eq!(what(&[14, 0, 0, 0, 1, 1, 0, 0]), Malformed::Extent);
-    assert_eq!(what(&[10, 0, 0, 0, 1, 1, 0]), Malformed::Extent);
-    assert_eq!(what(&[12, 0, 0, 2, 1, 1, 0]), Malformed::OffsetDelta(1));
-    assert_eq!(what(&[12, 0, 0, 1, 1, 1, 0]), Malformed::OffsetDelta(-1));
-    assert_eq!(what(&[12, 0, 0, 0, 3, 1, 0]), Malformed::Length(-2));
-    assert_eq!(what(&[12, 0, 0, 0, 1, 100, 0]), Malformed::Length(50));
-    assert_eq!(what(&[12, 0, 0, 0, 1, 8, 0]), Malformed::Missing);
-    assert_eq!(what(&[12, 0, 0, 0, 1, 1, 1]), Malformed::Length(-1));
-    assert_eq!(what(&[12, 0, 0, 0, 1, 1, 100]), Malformed::Length(50));
+    assert_eq!(what(&[]), MalformedRecordReason::Missing);
+    assert_eq!(what(&[0]), MalformedRecordReason::Length(0));
+    assert_eq!(what(&[1]), MalformedRecordReason::Length(-1));
+    assert_eq!(what(&[14, 0, 0, 0, 1, 1, 0, 0]), MalformedRecordReason::Extent);
+    assert_eq!(what(&[10, 0, 0, 0, 1, 1, 0]), MalformedRecordReason::Extent);
+    assert_eq!(
+        what(&[12, 0, 0, 2, 1, 1, 0]),
+        MalformedRecordReason::OffsetDelta(1)
+    );
+    assert_eq!(
+        what(&[12, 0, 0, 1, 1, 1, 0]),
+        MalformedRecordReason::OffsetDelta(-1)
+    );
+    assert_eq!(what(&[12, 0, 0, 0, 3, 1, 0]), MalformedRecordReason::Length(-2));
+    assert_eq!(what(&[12, 0, 0, 0, 1, 100, 0]), MalformedRecordReason::Length(50));
+    assert_eq!(what(&[12, 0, 0, 0, 1, 8, 0]), MalformedRecordReason::Missing);
+    assert_eq!(what(&[12, 0, 0, 0, 1, 1, 1]), MalformedRecordReason::Length(-1));
+    assert_eq!(what(&[12, 0, 0, 0, 1, 1, 100]), MalformedRecordReason::Length(50));
     // a header with a null key
-    assert_eq!(what(&[16, 0, 0, 0, 1, 1, 2, 1, 1]), Malformed::Length(-1));
-    assert_eq!(what(&[0xff, 0xff, 0xff, 0xff, 0x1f]), Malformed::Varint);
-    assert_eq!(what(&[0x80, 0x80, 0x80, 0x80, 0x80, 0x01]), Malformed::Varint);
+    assert_eq!(
+        what(&[16, 0, 0, 0, 1, 1, 2, 1, 1]),
+        MalformedRecordReason::Length(-1)
+    );
+    assert_eq!(
+        what(&[0xff, 0xff, 0xff, 0xff, 0x1f]),
+        MalformedRecordReason::Varint
+    );
+    assert_eq!(
+        what(&[0x80, 0x80, 0x80, 0x80, 0x80, 0x01]),
+        MalformedRecordReason::Varint
+    );
 }
 
 #[test]
@@ -203,7 +218,7 @@ fn extreme_timestamps_overflow_nothing() {
             for now_ms in [i64::MIN, i64::MAX, 0] {
                 let mut records = three();
                 records[0].timestamp_delta = delta;
-                let rules = RecordRules { now_ms, ..rules() };
+                let rules = RecordValidationRules { now_ms, ..rules() };
                 let _ = validate(plain_at(&records, base), &rules);
             }
         }
@@ -212,11 +227,11 @@ fn extreme_timestamps_overflow_nothing() {
 
 #[test]
 fn compacted_topics_want_keys() {
-    let rules = RecordRules {
+    let rules = RecordValidationRules {
         compacted: true,
         ..rules()
     };
-    let header_only = RecordRules {
+    let header_only = RecordValidationRules {
         header_only: true,
         ..rules
     };
@@ -224,9 +239,9 @@ fn compacted_topics_want_keys() {
         let error = refused(plain(&three()), &rules, ErrorCode::InvalidRecord);
         assert_eq!(
             error.record_faults(),
-            [RecordFault {
+            [RecordViolation {
                 index: 0,
-                kind: RecordFaultKind::NoKey
+                kind: RecordViolationKind::NoKey
             }]
         );
         validate(plain(&[rec(0, Some(b""), None)]), &rules).expect("an empty key is a key");
@@ -236,7 +251,7 @@ fn compacted_topics_want_keys() {
 #[test]
 fn the_number_of_named_faults_is_bounded() {
     let records: Vec<Rec> = (0..5000).map(|delta| rec(delta, None, None)).collect();
-    let rules = RecordRules {
+    let rules = RecordValidationRules {
         compacted: true,
         ..rules()
     };
@@ -257,7 +272,7 @@ fn size_is_checked_with_the_header() {
 
 #[test]
 fn zstd_comes_with_produce_version_seven() {
-    let rules = RecordRules {
+    let rules = RecordValidationRules {
         zstd: false,
         ..rules()
     };
@@ -268,7 +283,7 @@ fn zstd_comes_with_produce_version_seven() {
 
 #[test]
 fn header_only_trusts_the_records_and_nothing_else() {
-    let rules = RecordRules {
+    let rules = RecordValidationRules {
         header_only: true,
         ..rules()
     };
@@ -285,7 +300,7 @@ fn header_only_trusts_the_records_and_nothing_else() {
     let mut flipped = plain(&three()).to_vec();
     flipped[70] ^= 1;
     refused(flipped, &rules, ErrorCode::CorruptMessage);
-    let recompressed = RecordRules {
+    let recompressed = RecordValidationRules {
         compression: TopicCompression::Fixed(Compression::Zstd),
         ..rules
     };

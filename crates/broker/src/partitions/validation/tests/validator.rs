@@ -3,7 +3,7 @@
 use futures::FutureExt;
 
 use super::{
-    super::{validate::validate_briefly, validator::Validator},
+    super::{validate::validate_briefly, validator::BatchValidator},
     codecs::zeros,
     *,
 };
@@ -14,27 +14,27 @@ fn large(size: usize) -> Bytes {
 }
 
 #[test]
-fn what_is_small_is_judged_at_once() {
+fn what_is_small_is_validated_at_once() {
     for codec in CODECS {
         let batch = compressed(&plain(&three()), codec);
-        let judged = validate_briefly(&batch, &rules()).expect("small");
-        assert_eq!(judged, validate(batch, &rules()));
+        let validated = validate_briefly(&batch, &rules()).expect("small");
+        assert_eq!(validated, validate(batch, &rules()));
         let damaged = forged(&compressed(&plain(&three()), codec), |b| b[60] = 9);
-        let judged = validate_briefly(&damaged, &rules()).expect("small");
-        assert_eq!(judged, validate(damaged, &rules()));
+        let validated = validate_briefly(&damaged, &rules()).expect("small");
+        assert_eq!(validated, validate(damaged, &rules()));
     }
     assert!(validate_briefly(&large(1_000_000), &rules()).is_some());
 }
 
 #[test]
-fn what_is_large_or_opens_to_much_or_is_compressed_anew_is_not() {
+fn what_is_large_or_opens_to_much_or_is_compressed_again_is_not() {
     assert!(validate_briefly(&large(1 << 20), &rules()).is_none());
     for codec in [Compression::Gzip, Compression::Lz4, Compression::Zstd] {
         let batch = compressed(&large(1 << 20), codec);
         assert!(batch.len() < 20_000, "{}", batch.len());
         assert!(validate_briefly(&batch, &rules()).is_none(), "{codec:?}");
     }
-    let anew = |codec| RecordRules {
+    let anew = |codec| RecordValidationRules {
         compression: TopicCompression::Fixed(codec),
         ..rules()
     };
@@ -45,7 +45,7 @@ fn what_is_large_or_opens_to_much_or_is_compressed_anew_is_not() {
 #[tokio::test]
 async fn a_bomb_is_opened_on_another_thread() {
     let bomb = compressed(&large(20 << 20), Compression::Zstd);
-    let validator = Validator::new();
+    let validator = BatchValidator::new();
     // On a busy machine, the blocking thread may finish before the first poll.
     let elsewhere = || validator.validate(bomb.clone(), rules()).now_or_never().is_none();
     assert!((0..50).any(|_| elsewhere()), "on this thread");
@@ -56,7 +56,7 @@ async fn a_bomb_is_opened_on_another_thread() {
     let small = plain(&three());
     tokio::select! {
         biased;
-        judged = validator.validate(small.clone(), rules()) => assert_eq!(judged, validate(small, &rules())),
+        validated = validator.validate(small.clone(), rules()) => assert_eq!(validated, validate(small, &rules())),
         () = std::future::ready(()) => panic!("a small batch is judged at once"),
     }
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use protocol::Offset;
-use protocol::batch::Batches;
-use replication::{FetchRead, Isolation, Partition, PartitionReadError};
+use protocol::batch::BatchIterator;
+use replication::{ClientReadRequest, FetchIsolation, Partition, PartitionReadError};
 use storage::AbortedTransaction;
 
 /// The sizes of the reads of one search. The first is small because its first batch usually has a record.
@@ -15,20 +15,20 @@ const READ_BYTES: [usize; 5] = [1 << 10, 64 << 10, 1 << 20, 1 << 20, 1 << 20];
 /// there is none. If the search reaches its limit, the result is the offset at which it stopped.
 pub(super) async fn first_record(leader: &Partition, from: Offset) -> Result<Offset, PartitionReadError> {
     let mut next = from.max(leader.earliest(None)?.0);
-    let (end, _) = leader.latest(None, Isolation::ReadUncommitted)?;
-    let (stable, _) = leader.latest(None, Isolation::ReadCommitted)?;
+    let (end, _) = leader.latest(None, FetchIsolation::ReadUncommitted)?;
+    let (stable, _) = leader.latest(None, FetchIsolation::ReadCommitted)?;
     for max_bytes in READ_BYTES {
         if next >= end {
             break;
         }
-        let read = FetchRead {
+        let read = ClientReadRequest {
             from: next,
             max_bytes,
             min_one_batch: true,
             isolation: if next < stable {
-                Isolation::ReadCommitted
+                FetchIsolation::ReadCommitted
             } else {
-                Isolation::ReadUncommitted
+                FetchIsolation::ReadUncommitted
             },
             current_leader_epoch: None,
             last_fetched_epoch: None,
@@ -41,26 +41,26 @@ pub(super) async fn first_record(leader: &Partition, from: Offset) -> Result<Off
             continue;
         }
         match scan(fetched.records, &fetched.aborted, next) {
-            Scan::Record(offset) => return Ok(offset),
-            Scan::NoneBefore(offset) => next = offset,
+            FirstRecordScan::Record(offset) => return Ok(offset),
+            FirstRecordScan::NoneBefore(offset) => next = offset,
         }
     }
     Ok(next.min(end))
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Scan {
+enum FirstRecordScan {
     Record(Offset),
     NoneBefore(Offset),
 }
 
 /// Looks at batch headers only. `aborted` is ordered by first offset.
-fn scan(batches: Bytes, aborted: &[AbortedTransaction], mut next: Offset) -> Scan {
+fn scan(batches: Bytes, aborted: &[AbortedTransaction], mut next: Offset) -> FirstRecordScan {
     let mut aborted = aborted.iter().peekable();
     let mut aborting = BTreeSet::new();
-    for batch in Batches::new(batches) {
+    for batch in BatchIterator::new(batches) {
         let Ok((header, _)) = batch else {
-            return Scan::Record(next);
+            return FirstRecordScan::Record(next);
         };
         while let Some(begun) = aborted.next_if(|begun| begun.first_offset <= header.last_offset()) {
             aborting.insert(Some(begun.producer_id));
@@ -69,11 +69,11 @@ fn scan(batches: Bytes, aborted: &[AbortedTransaction], mut next: Offset) -> Sca
         if header.is_control() {
             aborting.remove(&header.producer_id);
         } else if header.record_count > 0 && !is_aborted {
-            return Scan::Record(next.max(header.base_offset));
+            return FirstRecordScan::Record(next.max(header.base_offset));
         }
         next = header.next_offset();
     }
-    Scan::NoneBefore(next)
+    FirstRecordScan::NoneBefore(next)
 }
 
 #[cfg(test)]
@@ -110,12 +110,12 @@ mod tests {
             emptied(&batch(5, 0)).to_vec(),
         ];
         let first = |log: &[Vec<u8>], aborted| scan(log.concat().into(), aborted, Offset(0));
-        assert_eq!(first(&log, &aborted), Scan::NoneBefore(Offset(6)));
-        assert_eq!(first(&log, &[]), Scan::Record(Offset(1)));
+        assert_eq!(first(&log, &aborted), FirstRecordScan::NoneBefore(Offset(6)));
+        assert_eq!(first(&log, &[]), FirstRecordScan::Record(Offset(1)));
         log.push(batch(9, TRANSACTIONAL));
         assert_eq!(
             first(&log, &aborted),
-            Scan::Record(Offset(9)),
+            FirstRecordScan::Record(Offset(9)),
             "its next transaction"
         );
     }

@@ -93,7 +93,7 @@ async fn without_a_controller_only_doubtful_partitions_fail_and_none_is_reported
     let controller = ControllerClient::new(ControllerLocator::new(Arc::new(me), Vec::new()), images.clone());
     let confirm = async |mut partitions| {
         keep_unsettled(&images, &mut partitions);
-        Unconfirmed::after_catching_up(&controller, partitions).await
+        UnconfirmedPartitions::after_catching_up(&controller, partitions).await
     };
     assert_eq!(confirm(vec![("live", 0)]).await.check_all(), Ok(()));
 

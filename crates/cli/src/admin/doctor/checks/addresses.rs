@@ -9,32 +9,32 @@ use transport::{ConnectFailure, TlsFailure};
 use super::names::listed;
 use crate::admin::bootstrap::CallError;
 use crate::admin::client_config::ClientSecurity;
-use crate::admin::doctor::observation::{Cluster, Contact, Observation, Outcome};
-use crate::admin::doctor::report::{Check, Finding, Level, Report};
+use crate::admin::doctor::observation::{ClusterObservation, DoctorObservation, ProbeOutcome, ProbedAddress};
+use crate::admin::doctor::report::{CheckKind, DoctorReport, Finding, FindingSeverity};
 
 /// The origin of an address.
 #[derive(Clone, Copy)]
-enum Source {
+enum AddressSource {
     Bootstrap,
     Advertised(BrokerId),
 }
 
 /// What is wrong with an address.
-struct Fault {
-    check: Check,
+struct AddressProblem {
+    check: CheckKind,
     reason: String,
     next_step: String,
 }
 
-fn fault(check: Check, reason: impl ToString, next_step: impl ToString) -> Fault {
-    Fault {
+fn fault(check: CheckKind, reason: impl ToString, next_step: impl ToString) -> AddressProblem {
+    AddressProblem {
         check,
         reason: reason.to_string(),
         next_step: next_step.to_string(),
     }
 }
 
-pub(super) fn judge(seen: &Observation, report: &mut Report) {
+pub(super) fn validate(seen: &DoctorObservation, report: &mut DoctorReport) {
     let advertised = || {
         seen.cluster
             .iter()
@@ -42,33 +42,40 @@ pub(super) fn judge(seen: &Observation, report: &mut Report) {
     };
     for contact in &seen.bootstrap {
         if advertised().all(|other| other.address != contact.address) {
-            address(seen, contact, Source::Bootstrap, report);
+            address(seen, contact, AddressSource::Bootstrap, report);
         }
     }
     let Some(cluster) = &seen.cluster else { return };
     for (id, contact) in &cluster.advertised {
         match contact {
-            Some(contact) => address(seen, contact, Source::Advertised(*id), report),
+            Some(contact) => address(seen, contact, AddressSource::Advertised(*id), report),
             None => report.findings.extend(missing_listener(cluster, *id)),
         }
     }
     localhost_fallbacks(cluster, report);
 }
 
-fn address(seen: &Observation, contact: &Contact, source: Source, report: &mut Report) {
+fn address(
+    seen: &DoctorObservation,
+    contact: &ProbedAddress,
+    source: AddressSource,
+    report: &mut DoctorReport,
+) {
     let address = &contact.address;
     let found = match &contact.outcome {
-        Outcome::Unreachable(failure) => Some(unreachable(failure, address, source, seen.security)),
-        Outcome::Failed(CallError::Unauthenticated) => Some(login(seen.security)),
-        Outcome::Failed(CallError::Mechanism(reason)) => {
-            Some(fault(Check::Login, reason, "Correct the --command-config file."))
-        }
-        Outcome::Failed(error) => return report.skip(format!("the listener at {address}"), error),
-        Outcome::Answered(listener, _) => {
+        ProbeOutcome::Unreachable(failure) => Some(unreachable(failure, address, source, seen.security)),
+        ProbeOutcome::Failed(CallError::Unauthenticated) => Some(login(seen.security)),
+        ProbeOutcome::Failed(CallError::Mechanism(reason)) => Some(fault(
+            CheckKind::Login,
+            reason,
+            "Correct the --command-config file.",
+        )),
+        ProbeOutcome::Failed(error) => return report.skip(format!("the listener at {address}"), error),
+        ProbeOutcome::Answered(listener, _) => {
             wrong_broker(seen, contact, source).or_else(|| wrong_security(listener, seen.security))
         }
     };
-    let Some(Fault {
+    let Some(AddressProblem {
         check,
         reason,
         next_step,
@@ -77,12 +84,12 @@ fn address(seen: &Observation, contact: &Contact, source: Source, report: &mut R
         return;
     };
     let (subject, beginning) = match source {
-        Source::Bootstrap => (
+        AddressSource::Bootstrap => (
             address.clone(),
             format!("Cannot use the bootstrap server {address}"),
         ),
-        Source::Advertised(id) => {
-            let is_here = check == Check::AdvertisedAddress && is_loopback(host(address));
+        AddressSource::Advertised(id) => {
+            let is_here = check == CheckKind::AdvertisedAddress && is_loopback(host(address));
             let remark = if is_here { ", which is this machine" } else { "" };
             (
                 format!("broker {id} at {address}"),
@@ -92,8 +99,10 @@ fn address(seen: &Observation, contact: &Contact, source: Source, report: &mut R
     };
     let level = match (source, &contact.outcome) {
         // Clients fall back to the next bootstrap server.
-        (Source::Bootstrap, Outcome::Unreachable(_)) if seen.cluster.is_some() => Level::Warning,
-        _ => Level::Critical,
+        (AddressSource::Bootstrap, ProbeOutcome::Unreachable(_)) if seen.cluster.is_some() => {
+            FindingSeverity::Warning
+        }
+        _ => FindingSeverity::Critical,
     };
     report.add(Finding {
         level,
@@ -104,11 +113,11 @@ fn address(seen: &Observation, contact: &Contact, source: Source, report: &mut R
     });
 }
 
-impl Source {
-    fn check(self) -> Check {
+impl AddressSource {
+    fn check(self) -> CheckKind {
         match self {
-            Self::Bootstrap => Check::Bootstrap,
-            Self::Advertised(_) => Check::AdvertisedAddress,
+            Self::Bootstrap => CheckKind::Bootstrap,
+            Self::Advertised(_) => CheckKind::AdvertisedAddress,
         }
     }
 
@@ -121,25 +130,30 @@ impl Source {
     }
 }
 
-fn unreachable(failure: &ConnectFailure, address: &str, source: Source, security: ClientSecurity) -> Fault {
-    let (asked, setting) = (security.protocol.name(), source.setting());
+fn unreachable(
+    failure: &ConnectFailure,
+    address: &str,
+    source: AddressSource,
+    security: ClientSecurity,
+) -> AddressProblem {
+    let (requested, setting) = (security.protocol.name(), source.setting());
     match failure {
         ConnectFailure::Unresolved => fault(
-            Check::Dns,
+            CheckKind::Dns,
             format!("{} does not resolve here", host(address)),
             format!("Correct {setting}, or add the name to the DNS that clients use."),
         ),
         ConnectFailure::LacksTls => fault(
-            Check::Protocol,
-            format!("the port speaks plaintext; you asked for {asked}"),
+            CheckKind::Protocol,
+            format!("the port speaks plaintext; you asked for {requested}"),
             "Set security.protocol to PLAINTEXT or SASL_PLAINTEXT, or use the port of a listener with TLS.",
         ),
         ConnectFailure::RequiresTls => fault(
-            Check::Protocol,
-            format!("the port speaks TLS; you asked for {asked}"),
+            CheckKind::Protocol,
+            format!("the port speaks TLS; you asked for {requested}"),
             "Set security.protocol to SSL or SASL_SSL, and ssl.truststore.location, in a file for --command-config.",
         ),
-        ConnectFailure::Tls(failure) => fault(Check::Tls, failure, tls_remedy(failure, source)),
+        ConnectFailure::Tls(failure) => fault(CheckKind::Tls, failure, tls_remedy(failure, source)),
         ConnectFailure::Closed => fault(
             source.check(),
             failure,
@@ -159,7 +173,7 @@ fn unreachable(failure: &ConnectFailure, address: &str, source: Source, security
     }
 }
 
-fn tls_remedy(failure: &TlsFailure, source: Source) -> String {
+fn tls_remedy(failure: &TlsFailure, source: AddressSource) -> String {
     match failure {
         TlsFailure::WrongName { host, .. } => {
             return format!("Issue a certificate that names {host}, or correct {}.", source.setting());
@@ -178,29 +192,35 @@ fn tls_remedy(failure: &TlsFailure, source: Source) -> String {
     .to_owned()
 }
 
-fn login(security: ClientSecurity) -> Fault {
+fn login(security: ClientSecurity) -> AddressProblem {
     if security.protocol.has_sasl() {
         return fault(
-            Check::Login,
+            CheckKind::Login,
             "the login is refused",
             "Check sasl.mechanism and the password or token; the broker's log has the reason.",
         );
     }
-    let asked = security.protocol.name();
+    let requested = security.protocol.name();
     fault(
-        Check::Protocol,
-        format!("the port speaks SASL_{asked}; you asked for {asked}"),
+        CheckKind::Protocol,
+        format!("the port speaks SASL_{requested}; you asked for {requested}"),
         format!(
-            "Set security.protocol=SASL_{asked}, sasl.mechanism and sasl.jaas.config in a file for --command-config."
+            "Set security.protocol=SASL_{requested}, sasl.mechanism and sasl.jaas.config in a file for --command-config."
         ),
     )
 }
 
-fn wrong_broker(seen: &Observation, contact: &Contact, source: Source) -> Option<Fault> {
+fn wrong_broker(
+    seen: &DoctorObservation,
+    contact: &ProbedAddress,
+    source: AddressSource,
+) -> Option<AddressProblem> {
     let found = contact.broker_id()?;
     let reason = match (contact.cluster_mismatch(&seen.cluster.as_ref()?.entry), source) {
-        (Some((theirs, ours)), _) => format!("cluster {theirs} answers there, not {ours}"),
-        (None, Source::Advertised(id)) if id != found => format!("broker {found} answers there"),
+        (Some((theirs, ours)), _) => format!("the address belongs to cluster {theirs}, not {ours}"),
+        (None, AddressSource::Advertised(id)) if id != found => {
+            format!("the address belongs to broker {found}")
+        }
         (None, _) => return None,
     };
     let next_step = format!(
@@ -211,31 +231,31 @@ fn wrong_broker(seen: &Observation, contact: &Contact, source: Source) -> Option
 }
 
 /// gRPC tolerates unneeded credentials and treats all password mechanisms alike. Kafka clients do not.
-fn wrong_security(listener: &DescribeListenerResponse, security: ClientSecurity) -> Option<Fault> {
-    let (spoken, asked) = (&listener.security_protocol, security.protocol.name());
-    if spoken != asked {
-        let reason = format!("the port speaks {spoken}; you asked for {asked}");
+fn wrong_security(listener: &DescribeListenerResponse, security: ClientSecurity) -> Option<AddressProblem> {
+    let (spoken, requested) = (&listener.security_protocol, security.protocol.name());
+    if spoken != requested {
+        let reason = format!("the port speaks {spoken}; you asked for {requested}");
         return Some(fault(
-            Check::Protocol,
+            CheckKind::Protocol,
             reason,
             format!("Set security.protocol={spoken}."),
         ));
     }
-    let (enabled, asked) = (&listener.sasl_mechanisms, security.mechanism?.name());
-    enabled.iter().all(|name| name != asked).then(|| {
+    let (enabled, requested) = (&listener.sasl_mechanisms, security.mechanism?.name());
+    enabled.iter().all(|name| name != requested).then(|| {
         fault(
-            Check::Login,
-            format!("the port accepts {}; you asked for {asked}", listed(enabled)),
+            CheckKind::Login,
+            format!("the port accepts {}; you asked for {requested}", listed(enabled)),
             "Change the client's sasl.mechanism, or the broker's sasl.enabled.mechanisms.",
         )
     })
 }
 
-fn missing_listener(cluster: &Cluster, id: BrokerId) -> Option<Finding> {
+fn missing_listener(cluster: &ClusterObservation, id: BrokerId) -> Option<Finding> {
     let name = &cluster.entry.listener()?.listener;
     Some(Finding {
-        level: Level::Critical,
-        check: Check::AdvertisedAddress,
+        level: FindingSeverity::Critical,
+        check: CheckKind::AdvertisedAddress,
         subject: format!("listener {name} of broker {id}"),
         problem: format!(
             "Broker {id} has no listener {name}: clients of that listener cannot reach its partitions."
@@ -245,7 +265,7 @@ fn missing_listener(cluster: &Cluster, id: BrokerId) -> Option<Finding> {
 }
 
 /// Such an address works on the broker's own machine, so a connection attempt would not reveal the problem.
-fn localhost_fallbacks(cluster: &Cluster, report: &mut Report) {
+fn localhost_fallbacks(cluster: &ClusterObservation, report: &mut DoctorReport) {
     for (id, diagnosis) in cluster.diagnosed() {
         for listener in diagnosis
             .listeners
@@ -254,8 +274,8 @@ fn localhost_fallbacks(cluster: &Cluster, report: &mut Report) {
         {
             let name = &listener.name;
             report.add(Finding {
-                level: Level::Warning,
-                check: Check::AdvertisedAddress,
+                level: FindingSeverity::Warning,
+                check: CheckKind::AdvertisedAddress,
                 subject: format!("listener {name} of broker {id}"),
                 problem: format!(
                     "Broker {id} listens on every interface but advertises localhost for listener {name}."

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use super::peers::QUORUM;
 use crate::admin::balance::by_reason;
-use crate::admin::doctor::observation::Cluster;
-use crate::admin::doctor::report::{Check, Finding, Level, Report};
+use crate::admin::doctor::observation::ClusterObservation;
+use crate::admin::doctor::report::{CheckKind, DoctorReport, Finding, FindingSeverity};
 
-pub(super) fn check(cluster: &Cluster, report: &mut Report) {
+pub(super) fn check(cluster: &ClusterObservation, report: &mut DoctorReport) {
     let stuck = match &cluster.stuck {
         Ok(stuck) => stuck,
         Err(error) => {
@@ -23,8 +23,8 @@ pub(super) fn check(cluster: &Cluster, report: &mut Report) {
     for broker in brokers {
         for (replica, names) in by_reason(stuck.iter().filter(|replica| replica.broker_id == broker)) {
             report.add(Finding {
-                level: Level::Warning,
-                check: Check::Balance,
+                level: FindingSeverity::Warning,
+                check: CheckKind::Balance,
                 subject: format!("broker {broker}"),
                 problem: format!("{names} on broker {broker} cannot move: {}.", replica.why),
                 next_step: format!(

@@ -4,22 +4,22 @@ use std::collections::BTreeMap;
 
 use protocol::BrokerId;
 
-use super::names::Node;
-use crate::admin::doctor::observation::{ClockOffset, Cluster, Outcome};
-use crate::admin::doctor::report::{Check, Finding, Level, Report};
+use super::names::NodeRole;
+use crate::admin::doctor::observation::{ClockOffset, ClusterObservation, ProbeOutcome};
+use crate::admin::doctor::report::{CheckKind, DoctorReport, Finding, FindingSeverity};
 use crate::admin::units;
 
 /// The clock skew at which a broker also logs a warning.
 const TOLERANCE_MS: u64 = 5_000;
 
-pub(super) fn judge(cluster: &Cluster, report: &mut Report) {
+pub(super) fn validate(cluster: &ClusterObservation, report: &mut DoctorReport) {
     let clocks = against_this_machine(cluster);
     let Some(median) = median(clocks.values().copied().collect()) else {
         return;
     };
     let nodes = clocks
         .into_iter()
-        .map(|(id, clock)| (Node::of(cluster, id).to_string(), clock));
+        .map(|(id, clock)| (NodeRole::of(cluster, id).to_string(), clock));
     for (subject, clock) in nodes.chain([("this machine".to_owned(), ClockOffset::default())]) {
         let apart_ms = clock.ahead_ms.abs_diff(median.ahead_ms);
         // Do not mistake a slow response for clock skew.
@@ -32,8 +32,8 @@ pub(super) fn judge(cluster: &Cluster, report: &mut Report) {
             };
             let apart = units::duration(apart_ms as f64 / 1000.0);
             report.add(Finding {
-                level: Level::Warning,
-                check: Check::Clock,
+                level: FindingSeverity::Warning,
+                check: CheckKind::Clock,
                 problem: format!("The clock of {subject} is {apart} {direction} the cluster's."),
                 next_step: "Synchronize the clocks (NTP): record timestamps and certificate validation depend on them."
                     .to_owned(),
@@ -44,10 +44,10 @@ pub(super) fn judge(cluster: &Cluster, report: &mut Report) {
 }
 
 /// Brokers that this machine reached were measured directly; the other nodes by way of those.
-fn against_this_machine(cluster: &Cluster) -> BTreeMap<BrokerId, ClockOffset> {
+fn against_this_machine(cluster: &ClusterObservation) -> BTreeMap<BrokerId, ClockOffset> {
     let mut direct = BTreeMap::new();
     for contact in cluster.advertised.values().flatten().chain([&cluster.entry]) {
-        if let Outcome::Answered(listener, clock) = &contact.outcome
+        if let ProbeOutcome::Answered(listener, clock) = &contact.outcome
             && contact.cluster_mismatch(&cluster.entry).is_none()
         {
             direct.insert(BrokerId(listener.broker_id), *clock);

@@ -6,51 +6,52 @@ use protocol::grpc::v1::{HealthLevel, HealthProblem, IsrShortfall};
 
 use super::names::{brokers, listed};
 use super::peers::QUORUM;
-use crate::admin::doctor::observation::Cluster;
-use crate::admin::doctor::report::{Check, Finding, Level, Report};
+use crate::admin::doctor::observation::ClusterObservation;
+use crate::admin::doctor::report::{CheckKind, DoctorReport, Finding, FindingSeverity};
 
-pub(super) fn judge(cluster: &Cluster, report: &mut Report) {
+pub(super) fn validate(cluster: &ClusterObservation, report: &mut DoctorReport) {
     let health = match &cluster.health {
         Ok(health) => health,
         Err(error) => return report.skip("partitions and disks", error),
     };
     let mut found = report.findings.iter();
-    let lacks_majority = found.any(|found| (found.check, found.level) == (Check::Quorum, Level::Critical));
+    let lacks_majority =
+        found.any(|found| (found.check, found.level) == (CheckKind::Quorum, FindingSeverity::Critical));
     for problem in &health.problems {
         match problem.kind.as_str() {
             "no-controller" if lacks_majority => {}
             "no-controller" => report.add(Finding {
                 subject: QUORUM.to_owned(),
                 next_step: "Check that a majority of the controllers are up and can reach each other; their /readyz gives the reason.".to_owned(),
-                ..finding(Check::Quorum, problem)
+                ..finding(CheckKind::Quorum, problem)
             }),
-            "silent-broker" => report.skip(format!("the disks of {}", subject(problem)), "it does not answer at its internal port"),
+            "silent-broker" => report.skip(format!("the disks of {}", subject(problem)), "the broker does not respond on its internal port"),
             "under-min-isr" => report.add(min_isr(problem)),
             "full-disk" => report.add(full_disk(cluster, problem)),
-            "offline-disk" => report.add(finding(Check::Disk, problem)),
+            "offline-disk" => report.add(finding(CheckKind::Disk, problem)),
             "fenced-broker" => report.add(fenced(cluster, problem)),
             "shared-rack" if is_reported_as_stuck(cluster, problem) => {}
-            "shared-rack" => report.add(finding(Check::Rack, problem)),
-            "voters" => report.add(finding(Check::Quorum, problem)),
-            _ if problem.topic.is_empty() => report.add(finding(Check::Broker, problem)),
-            _ => report.add(finding(Check::Partition, problem)),
+            "shared-rack" => report.add(finding(CheckKind::Rack, problem)),
+            "voters" => report.add(finding(CheckKind::Quorum, problem)),
+            _ if problem.topic.is_empty() => report.add(finding(CheckKind::Broker, problem)),
+            _ => report.add(finding(CheckKind::Partition, problem)),
         }
     }
     report.notes.extend(health.notes.iter().map(|note| {
         let check = match note.kind.as_str() {
-            "voters" => Check::Quorum,
-            "shared-rack" => Check::Rack,
-            _ => Check::Balance,
+            "voters" => CheckKind::Quorum,
+            "shared-rack" => CheckKind::Rack,
+            _ => CheckKind::Balance,
         };
         Finding {
-            level: Level::Note,
+            level: FindingSeverity::Note,
             ..finding(check, note)
         }
     }));
 }
 
 /// Whether the balancer says why these replicas stay in one rack, which is the more useful finding.
-fn is_reported_as_stuck(cluster: &Cluster, problem: &HealthProblem) -> bool {
+fn is_reported_as_stuck(cluster: &ClusterObservation, problem: &HealthProblem) -> bool {
     let mut stuck = cluster.stuck.iter().flatten();
     stuck.any(|replica| replica.topic == problem.topic && replica.why.contains("share a rack"))
 }
@@ -64,11 +65,11 @@ fn subject(problem: &HealthProblem) -> String {
 }
 
 /// Builds a finding that uses the broker's own text.
-fn finding(check: Check, problem: &HealthProblem) -> Finding {
+fn finding(check: CheckKind, problem: &HealthProblem) -> Finding {
     Finding {
         level: match problem.level() {
-            HealthLevel::Critical => Level::Critical,
-            HealthLevel::Warning | HealthLevel::Ok => Level::Warning,
+            HealthLevel::Critical => FindingSeverity::Critical,
+            HealthLevel::Warning | HealthLevel::Ok => FindingSeverity::Warning,
         },
         check,
         subject: subject(problem),
@@ -78,7 +79,7 @@ fn finding(check: Check, problem: &HealthProblem) -> Finding {
 }
 
 fn min_isr(problem: &HealthProblem) -> Finding {
-    let general = finding(Check::MinIsr, problem);
+    let general = finding(CheckKind::MinIsr, problem);
     let (Some(shortfall), [first, others @ ..]) = (&problem.shortfall, problem.partitions.as_slice()) else {
         return general;
     };
@@ -91,7 +92,7 @@ fn min_isr(problem: &HealthProblem) -> Finding {
     let (topic, missing) = (&problem.topic, brokers(missing));
     let more = match others.len() {
         0 => String::new(),
-        count => format!(" {} of the topic's partitions refuse it.", count + 1),
+        count => format!(" {} of the topic's partitions are affected.", count + 1),
     };
     Finding {
         problem: format!(
@@ -101,8 +102,8 @@ fn min_isr(problem: &HealthProblem) -> Finding {
     }
 }
 
-fn full_disk(cluster: &Cluster, problem: &HealthProblem) -> Finding {
-    let mut found = finding(Check::Disk, problem);
+fn full_disk(cluster: &ClusterObservation, problem: &HealthProblem) -> Finding {
+    let mut found = finding(CheckKind::Disk, problem);
     let own = cluster
         .diagnosed()
         .filter(|(id, _)| problem.broker_id == Some(id.get()));
@@ -122,8 +123,8 @@ fn full_disk(cluster: &Cluster, problem: &HealthProblem) -> Finding {
     found
 }
 
-fn fenced(cluster: &Cluster, problem: &HealthProblem) -> Finding {
-    let general = finding(Check::Broker, problem);
+fn fenced(cluster: &ClusterObservation, problem: &HealthProblem) -> Finding {
+    let general = finding(CheckKind::Broker, problem);
     match problem.broker_id.map(BrokerId) {
         Some(id) if matches!(cluster.diagnoses.get(&id), Some(Ok(_))) => Finding {
             problem: format!("Broker {id} is running but is fenced, so it serves no clients."),

@@ -12,28 +12,28 @@ mod security;
 mod tests;
 mod versions;
 
-use super::{observation::Observation, report::Report};
-use names::Node;
+use super::{observation::DoctorObservation, report::DoctorReport};
+use names::NodeRole;
 
-pub(super) fn judge(seen: &Observation) -> Report {
-    let mut report = Report::default();
-    addresses::judge(seen, &mut report);
+pub(super) fn validate(seen: &DoctorObservation) -> DoctorReport {
+    let mut report = DoctorReport::default();
+    addresses::validate(seen, &mut report);
     match &seen.cluster {
         Some(cluster) => {
-            peers::judge(cluster, &mut report);
-            resources::judge(cluster, &mut report);
-            clocks::judge(cluster, &mut report);
-            versions::judge(cluster, &mut report);
+            peers::validate(cluster, &mut report);
+            resources::validate(cluster, &mut report);
+            clocks::validate(cluster, &mut report);
+            versions::validate(cluster, &mut report);
             security::check(cluster, &mut report);
             // Runs after the other checks, because it omits problems that they report more precisely.
-            health::judge(cluster, &mut report);
+            health::validate(cluster, &mut report);
             balance::check(cluster, &mut report);
             for (id, diagnosis) in &cluster.diagnoses {
                 match diagnosis {
                     Err(_) if cluster.is_down(*id) => {
-                        report.skip(Node::Broker(*id), "it is fenced and does not answer");
+                        report.skip(NodeRole::Broker(*id), "the broker is fenced and does not respond");
                     }
-                    Err(error) => report.skip(Node::Broker(*id), error),
+                    Err(error) => report.skip(NodeRole::Broker(*id), error),
                     Ok(_) => {}
                 }
             }

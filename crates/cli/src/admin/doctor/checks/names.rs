@@ -4,17 +4,17 @@ use std::fmt;
 
 use protocol::BrokerId;
 
-use crate::admin::doctor::observation::Cluster;
+use crate::admin::doctor::observation::ClusterObservation;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Node {
+pub(super) enum NodeRole {
     Broker(BrokerId),
     Controller(BrokerId),
 }
 
-impl Node {
+impl NodeRole {
     /// The process with this `node.id`. One that has both roles is called a broker.
-    pub(super) fn of(cluster: &Cluster, id: BrokerId) -> Self {
+    pub(super) fn of(cluster: &ClusterObservation, id: BrokerId) -> Self {
         if cluster.diagnoses.contains_key(&id) {
             Self::Broker(id)
         } else {
@@ -23,7 +23,7 @@ impl Node {
     }
 }
 
-impl fmt::Display for Node {
+impl fmt::Display for NodeRole {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Broker(id) => write!(f, "broker {id}"),

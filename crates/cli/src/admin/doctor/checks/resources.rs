@@ -3,10 +3,10 @@
 use protocol::grpc::v1::{DiskDiagnosis, NodeProcess};
 use protocol::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 
-use super::names::{Node, capitalized};
+use super::names::{NodeRole, capitalized};
 use super::peers::voters;
-use crate::admin::doctor::observation::Cluster;
-use crate::admin::doctor::report::{Check, Finding, Level, Report};
+use crate::admin::doctor::observation::ClusterObservation;
+use crate::admin::doctor::report::{CheckKind, DoctorReport, Finding, FindingSeverity};
 use crate::admin::units;
 
 const DAY_SECONDS: i64 = 24 * 3600;
@@ -14,9 +14,9 @@ const FULL_WITHIN_SECONDS: f64 = DAY_SECONDS as f64;
 const EXPIRES_WITHIN_SECONDS: i64 = 14 * DAY_SECONDS;
 const OPEN_FILES_SHARE: f64 = 0.8;
 
-pub(super) fn judge(cluster: &Cluster, report: &mut Report) {
+pub(super) fn validate(cluster: &ClusterObservation, report: &mut DoctorReport) {
     for (id, diagnosis) in cluster.diagnosed() {
-        let node = Node::Broker(id);
+        let node = NodeRole::Broker(id);
         open_files(node, diagnosis.process.as_ref(), report);
         report
             .findings
@@ -32,7 +32,7 @@ pub(super) fn judge(cluster: &Cluster, report: &mut Report) {
         }
     }
     for (id, voter) in voters(cluster) {
-        if let node @ Node::Controller(_) = Node::of(cluster, id) {
+        if let node @ NodeRole::Controller(_) = NodeRole::of(cluster, id) {
             open_files(node, voter.process.as_ref(), report);
             report
                 .findings
@@ -41,13 +41,16 @@ pub(super) fn judge(cluster: &Cluster, report: &mut Report) {
     }
 }
 
-fn open_files(node: Node, process: Option<&NodeProcess>, report: &mut Report) {
+fn open_files(node: NodeRole, process: Option<&NodeProcess>, report: &mut DoctorReport) {
     match process.map(|process| (process.open_files, process.max_open_files)) {
-        Some((None, Some(_))) => report.skip(format!("the open files of {node}"), "it cannot read /dev/fd"),
+        Some((None, Some(_))) => report.skip(
+            format!("the open files of {node}"),
+            "the node cannot read /dev/fd",
+        ),
         Some((Some(open), Some(limit))) if open as f64 >= limit as f64 * OPEN_FILES_SHARE => {
             report.add(Finding {
-                level: Level::Warning,
-                check: Check::FileLimit,
+                level: FindingSeverity::Warning,
+                check: CheckKind::FileLimit,
                 subject: node.to_string(),
                 problem: format!(
                     "{} has {} of {} files open.",
@@ -69,7 +72,7 @@ pub(super) fn shrinkable_topic(disk: &DiskDiagnosis) -> Option<&str> {
     largest.filter(|&topic| !matches!(topic, CONSUMER_OFFSETS | TRANSACTION_STATE))
 }
 
-fn filling(node: Node, disk: &DiskDiagnosis) -> Option<Finding> {
+fn filling(node: NodeRole, disk: &DiskDiagnosis) -> Option<Finding> {
     let seconds = disk.usable_bytes as f64 / disk.growth_bytes_per_second?;
     let path = &disk.path;
     let (largest, next_step) = match shrinkable_topic(disk) {
@@ -83,8 +86,8 @@ fn filling(node: Node, disk: &DiskDiagnosis) -> Option<Finding> {
         ),
     };
     (disk.largest_topic.is_some() && seconds < FULL_WITHIN_SECONDS).then(|| Finding {
-        level: Level::Warning,
-        check: Check::Disk,
+        level: FindingSeverity::Warning,
+        check: CheckKind::Disk,
         subject: format!("{path} of {node}"),
         problem: format!(
             "The disk under {path} of {node} is full in {}{largest}.",
@@ -98,13 +101,13 @@ fn expiring(holder: impl std::fmt::Display, seconds_left: Option<i64>) -> Option
     let seconds_left = seconds_left.filter(|left| *left < EXPIRES_WITHIN_SECONDS)?;
     let time = units::duration(seconds_left.unsigned_abs() as f64);
     let (level, when) = if seconds_left < 0 {
-        (Level::Critical, format!("expired {time} ago"))
+        (FindingSeverity::Critical, format!("expired {time} ago"))
     } else {
-        (Level::Warning, format!("expires in {time}"))
+        (FindingSeverity::Warning, format!("expires in {time}"))
     };
     Some(Finding {
         level,
-        check: Check::Tls,
+        check: CheckKind::Tls,
         subject: holder.to_string(),
         problem: format!("The certificate of {holder} {when}."),
         next_step: "Renew the certificate in ssl.keystore.location; no restart is needed.".to_owned(),

@@ -1,22 +1,22 @@
 //! Reports ways around the ACLs.
 
-use super::names::{Node, listed};
-use crate::admin::doctor::observation::Cluster;
-use crate::admin::doctor::report::{Check, Finding, Level, Report};
+use super::names::{NodeRole, listed};
+use crate::admin::doctor::observation::ClusterObservation;
+use crate::admin::doctor::report::{CheckKind, DoctorReport, Finding, FindingSeverity};
 
-pub(super) fn check(cluster: &Cluster, report: &mut Report) {
+pub(super) fn check(cluster: &ClusterObservation, report: &mut DoctorReport) {
     let open = cluster.diagnoses.iter().filter(|(_, diagnosis)| {
         diagnosis
             .as_ref()
             .is_ok_and(|found| found.internal_port_bypasses_acls)
     });
-    let open: Vec<Node> = open.map(|(id, _)| Node::Broker(*id)).collect();
+    let open: Vec<NodeRole> = open.map(|(id, _)| NodeRole::Broker(*id)).collect();
     if open.is_empty() {
         return;
     }
     report.add(Finding {
-        level: Level::Warning,
-        check: Check::InternalPort,
+        level: FindingSeverity::Warning,
+        check: CheckKind::InternalPort,
         subject: "the cluster".to_owned(),
         problem: format!(
             "The internal listener of {} requires no certificate. Anyone who can connect to it can bypass the ACLs.",

@@ -8,15 +8,17 @@ use protocol::grpc::v1::{
 };
 use transport::ConnectFailure;
 
-use super::judge;
+use super::validate;
 use crate::admin::bootstrap::CallError;
 use crate::admin::client_config::ClientSecurity;
-use crate::admin::doctor::observation::{ClockOffset, Cluster, Contact, Observation, Outcome};
-use crate::admin::doctor::report::{Check, Level, Report, Verdict};
+use crate::admin::doctor::observation::{
+    ClockOffset, ClusterObservation, DoctorObservation, ProbeOutcome, ProbedAddress,
+};
+use crate::admin::doctor::report::{CheckKind, DoctorReport, FindingSeverity, HealthVerdict};
 
 const BROKERS: [i32; 3] = [1, 2, 3];
 
-fn contact(id: i32) -> Contact {
+fn contact(id: i32) -> ProbedAddress {
     let listener = DescribeListenerResponse {
         broker_id: id,
         cluster_id: "ours".to_owned(),
@@ -24,13 +26,13 @@ fn contact(id: i32) -> Contact {
         security_protocol: "PLAINTEXT".to_owned(),
         ..Default::default()
     };
-    Contact {
+    ProbedAddress {
         address: format!("b{id}:9092"),
-        outcome: Outcome::Answered(listener, ClockOffset::default()),
+        outcome: ProbeOutcome::Answered(listener, ClockOffset::default()),
     }
 }
 
-fn healthy() -> Cluster {
+fn healthy() -> ClusterObservation {
     let process = NodeProcess {
         version: "0.2".to_owned(),
         clock_ms: 0,
@@ -62,7 +64,7 @@ fn healthy() -> Cluster {
         version: "0.2+dir-epochs".to_owned(),
         ..Default::default()
     };
-    Cluster {
+    ClusterObservation {
         entry: contact(1),
         advertised: BROKERS.map(|id| (BrokerId(id), Some(contact(id)))).into(),
         brokers: Ok(BROKERS.map(registered).into()),
@@ -72,17 +74,17 @@ fn healthy() -> Cluster {
     }
 }
 
-fn report(change: impl FnOnce(&mut Cluster)) -> Report {
+fn report(change: impl FnOnce(&mut ClusterObservation)) -> DoctorReport {
     let mut cluster = healthy();
     change(&mut cluster);
-    judge(&Observation {
+    validate(&DoctorObservation {
         security: ClientSecurity::default(),
         bootstrap: vec![contact(1)],
         cluster: Some(cluster),
     })
 }
 
-fn problems(change: impl FnOnce(&mut Cluster)) -> Vec<String> {
+fn problems(change: impl FnOnce(&mut ClusterObservation)) -> Vec<String> {
     report(change)
         .findings
         .into_iter()
@@ -90,7 +92,7 @@ fn problems(change: impl FnOnce(&mut Cluster)) -> Vec<String> {
         .collect()
 }
 
-fn diagnosis(cluster: &mut Cluster, id: i32) -> &mut DiagnoseBrokerResponse {
+fn diagnosis(cluster: &mut ClusterObservation, id: i32) -> &mut DiagnoseBrokerResponse {
     cluster
         .diagnoses
         .get_mut(&BrokerId(id))
@@ -99,7 +101,7 @@ fn diagnosis(cluster: &mut Cluster, id: i32) -> &mut DiagnoseBrokerResponse {
         .unwrap()
 }
 
-fn advertised(cluster: &mut Cluster, id: i32) -> &mut Contact {
+fn advertised(cluster: &mut ClusterObservation, id: i32) -> &mut ProbedAddress {
     cluster
         .advertised
         .get_mut(&BrokerId(id))
@@ -116,7 +118,7 @@ fn an_open_internal_port_beside_an_authorizer_is_reported() {
 }
 
 /// Changes what the brokers `from` have seen of the node `to`.
-fn seen(cluster: &mut Cluster, from: &[i32], to: i32, change: impl Fn(&mut PeerDiagnosis)) {
+fn seen(cluster: &mut ClusterObservation, from: &[i32], to: i32, change: impl Fn(&mut PeerDiagnosis)) {
     for id in from {
         let diagnosis = diagnosis(cluster, *id);
         let peers = diagnosis.brokers.iter_mut().chain(&mut diagnosis.controllers);
@@ -134,7 +136,7 @@ fn fails_at(step: PeerStep) -> impl Fn(&mut PeerDiagnosis) {
     }
 }
 
-fn health_problem<'a>(cluster: &'a mut Cluster, kind: &str) -> &'a mut HealthProblem {
+fn health_problem<'a>(cluster: &'a mut ClusterObservation, kind: &str) -> &'a mut HealthProblem {
     let problems = &mut cluster.health.as_mut().unwrap().problems;
     problems.push(HealthProblem {
         kind: kind.to_owned(),
@@ -146,14 +148,14 @@ fn health_problem<'a>(cluster: &'a mut Cluster, kind: &str) -> &'a mut HealthPro
 
 #[test]
 fn a_healthy_cluster_has_an_empty_report() {
-    assert_eq!(report(|_| {}), Report::default());
+    assert_eq!(report(|_| {}), DoctorReport::default());
 }
 
 #[test]
 fn advertised_addresses_must_lead_to_their_brokers() {
     let found = problems(|cluster| {
         diagnosis(cluster, 1).listeners[0].falls_back_to_localhost = true;
-        if let Outcome::Answered(listener, clock) = &mut advertised(cluster, 2).outcome {
+        if let ProbeOutcome::Answered(listener, clock) = &mut advertised(cluster, 2).outcome {
             "theirs".clone_into(&mut listener.cluster_id);
             clock.ahead_ms = 95_000;
         }
@@ -162,7 +164,7 @@ fn advertised_addresses_must_lead_to_their_brokers() {
     assert_eq!(
         found,
         [
-            "Broker 2 advertises b2:9092: cluster theirs answers there, not ours.",
+            "Broker 2 advertises b2:9092: the address belongs to cluster theirs, not ours.",
             "Broker 3 has no listener CLIENTS: clients of that listener cannot reach its partitions.",
             "Broker 1 listens on every interface but advertises localhost for listener CLIENTS.",
         ]
@@ -171,12 +173,15 @@ fn advertised_addresses_must_lead_to_their_brokers() {
 
 #[test]
 fn a_dead_bootstrap_server_is_critical_only_without_another() {
-    for (cluster, level) in [(Some(healthy()), Level::Warning), (None, Level::Critical)] {
-        let dead = Contact {
-            outcome: Outcome::Unreachable(ConnectFailure::Refused),
+    for (cluster, level) in [
+        (Some(healthy()), FindingSeverity::Warning),
+        (None, FindingSeverity::Critical),
+    ] {
+        let dead = ProbedAddress {
+            outcome: ProbeOutcome::Unreachable(ConnectFailure::Refused),
             ..contact(9)
         };
-        let report = judge(&Observation {
+        let report = validate(&DoctorObservation {
             security: ClientSecurity::default(),
             bootstrap: vec![dead],
             cluster,
@@ -187,10 +192,10 @@ fn a_dead_bootstrap_server_is_critical_only_without_another() {
 
 #[test]
 fn a_closed_connection_names_the_way_back_from_a_runtime_limit() {
-    let report = judge(&Observation {
+    let report = validate(&DoctorObservation {
         security: ClientSecurity::default(),
-        bootstrap: vec![Contact {
-            outcome: Outcome::Unreachable(ConnectFailure::Closed),
+        bootstrap: vec![ProbedAddress {
+            outcome: ProbeOutcome::Unreachable(ConnectFailure::Closed),
             ..contact(1)
         }],
         cluster: None,
@@ -209,7 +214,7 @@ fn a_controller_that_some_broker_reaches_counts_for_the_quorum() {
     assert_eq!(
         found,
         [(
-            Check::Dns,
+            CheckKind::Dns,
             "Brokers 1 and 3 cannot reach controller 102 at n102:19092: no."
         )]
     );
@@ -234,7 +239,7 @@ fn no_active_controller_is_said_unless_a_lost_majority_explains_it() {
 
 #[test]
 fn a_fenced_broker_is_one_problem() {
-    let fence = |cluster: &mut Cluster| {
+    let fence = |cluster: &mut ClusterObservation| {
         cluster.brokers.as_mut().unwrap()[2].fenced = true;
         health_problem(cluster, "fenced-broker").broker_id = Some(3);
     };
@@ -266,7 +271,7 @@ fn partitions_below_min_isr_are_summed_up_by_topic() {
         found,
         [
             "orders-3 refuses acks=all: 1 in sync, 2 needed; brokers 2 and 3 are missing. 2 of the topic's \
-        partitions refuse it."
+        partitions are affected."
         ]
     );
 }
@@ -337,7 +342,7 @@ fn where_all_nodes_agree_this_machine_is_wrong() {
             .flatten()
             .chain([&mut cluster.entry])
         {
-            if let Outcome::Answered(_, clock) = &mut contact.outcome {
+            if let ProbeOutcome::Answered(_, clock) = &mut contact.outcome {
                 clock.ahead_ms = -95_000;
             }
         }
@@ -370,7 +375,7 @@ fn nodes_of_an_earlier_release_could_not_be_checked() {
             .diagnoses
             .insert(BrokerId(3), Err(CallError::Unimplemented));
     });
-    assert_eq!(report.verdict(), Verdict::Unknown);
+    assert_eq!(report.verdict(), HealthVerdict::Unknown);
     let subjects: Vec<_> = report
         .unchecked
         .iter()
@@ -392,7 +397,7 @@ fn replicas_that_cannot_move_are_reported_with_the_reason() {
     let [finding] = &report.findings[..] else {
         panic!("one finding for both partitions: {report:?}");
     };
-    assert_eq!(finding.check, Check::Balance);
+    assert_eq!(finding.check, CheckKind::Balance);
     assert_eq!(
         finding.problem,
         "orders-0, orders-3 on broker 2 cannot move: no broker has space."
@@ -407,7 +412,7 @@ fn a_note_is_shown_and_leaves_the_cluster_healthy() {
         let health = cluster.health.as_mut().unwrap();
         health.notes = std::mem::take(&mut health.problems);
     });
-    assert_eq!(report.verdict(), Verdict::Healthy);
+    assert_eq!(report.verdict(), HealthVerdict::Healthy);
     assert!(report.to_string().starts_with("note [quorum] voters"), "{report}");
     assert_eq!(report.json()["notes"][0]["level"], "note");
 }
@@ -427,9 +432,9 @@ fn a_shared_rack_is_reported_once() {
     };
     let stuck = StuckReplica {
         topic: "orders".to_owned(),
-        why: controller::decisions::Obstacle::SharedRackBalancingOff.to_string(),
+        why: controller::decisions::MoveObstacle::SharedRackBalancingOff.to_string(),
         ..Default::default()
     };
-    assert_eq!(checks(Vec::new()), [Check::Rack]);
-    assert_eq!(checks(vec![stuck]), [Check::Balance]);
+    assert_eq!(checks(Vec::new()), [CheckKind::Rack]);
+    assert_eq!(checks(vec![stuck]), [CheckKind::Balance]);
 }

@@ -4,30 +4,30 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::BrokerId;
 
-use super::names::{Node, capitalized, listed};
+use super::names::{NodeRole, capitalized, listed};
 use super::peers::voters;
-use crate::admin::doctor::observation::Cluster;
-use crate::admin::doctor::report::{Check, Finding, Level, Report};
+use crate::admin::doctor::observation::ClusterObservation;
+use crate::admin::doctor::report::{CheckKind, DoctorReport, Finding, FindingSeverity};
 
-pub(super) fn judge(cluster: &Cluster, report: &mut Report) {
+pub(super) fn validate(cluster: &ClusterObservation, report: &mut DoctorReport) {
     let brokers = match &cluster.brokers {
         Ok(brokers) => brokers,
         Err(error) => return report.skip("versions", error),
     };
-    let mut versions = BTreeMap::<&str, BTreeSet<Node>>::new();
+    let mut versions = BTreeMap::<&str, BTreeSet<NodeRole>>::new();
     // A fenced broker's registration says what it ran, not what it will run.
     for broker in brokers.iter().filter(|broker| !broker.fenced) {
         versions
             .entry(release(&broker.version))
             .or_default()
-            .insert(Node::Broker(BrokerId(broker.broker_id)));
+            .insert(NodeRole::Broker(BrokerId(broker.broker_id)));
     }
     for (id, voter) in voters(cluster) {
         if let Some(process) = &voter.process {
             versions
                 .entry(release(&process.version))
                 .or_default()
-                .insert(Node::of(cluster, id));
+                .insert(NodeRole::of(cluster, id));
         }
     }
     let mut versions: Vec<_> = versions.into_iter().collect();
@@ -43,8 +43,8 @@ pub(super) fn judge(cluster: &Cluster, report: &mut Report) {
         format!("{} {verb} {version}", listed(nodes))
     });
     report.add(Finding {
-        level: Level::Warning,
-        check: Check::Version,
+        level: FindingSeverity::Warning,
+        check: CheckKind::Version,
         subject: "the cluster".to_owned(),
         problem: format!(
             "{}, the others {usual}.",

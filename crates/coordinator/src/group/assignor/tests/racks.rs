@@ -69,7 +69,7 @@ impl Group {
 
     /// Returns the maximum number of local partitions if each member keeps its count from `assignments` and may own any
     /// partition. It computes a bipartite matching with augmenting paths.
-    fn most_near(&self, assignments: &Assignments, of: &[(TopicId, PartitionIndex)]) -> usize {
+    fn max_near(&self, assignments: &Assignments, of: &[(TopicId, PartitionIndex)]) -> usize {
         let counts = |assignment: &Assignment| {
             let has = |(topic, partition): &&(TopicId, PartitionIndex)| {
                 assignment.get(topic).is_some_and(|has| has.contains(partition))
@@ -175,7 +175,7 @@ proptest! {
     fn as_much_is_near_as_the_shares_allow(group in any_group_in_racks(true)) {
         let assignments = group.assign(AssignorKind::Uniform);
         let all: Vec<_> = group.subscribed().into_iter().collect();
-        prop_assert_eq!(group.near(&assignments), group.most_near(&assignments, &all));
+        prop_assert_eq!(group.near(&assignments), group.max_near(&assignments, &all));
     }
 
     #[test]
@@ -186,7 +186,7 @@ proptest! {
         }
         let assignments = group.assign(AssignorKind::Range);
         let all: Vec<_> = group.subscribed().into_iter().collect();
-        prop_assert_eq!(group.near(&assignments), group.most_near(&assignments, &all));
+        prop_assert_eq!(group.near(&assignments), group.max_near(&assignments, &all));
     }
 
     #[test]

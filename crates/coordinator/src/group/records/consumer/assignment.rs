@@ -8,7 +8,7 @@ use super::super::{
     super::{assignor::Assignment, ids::GroupEpoch},
     RecordError,
 };
-use crate::wire::{Reader, Writer};
+use crate::wire::{WireReader, WireWriter};
 
 /// A member's reconciliation state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -92,7 +92,7 @@ impl CurrentAssignment {
             .flat_map(|(topic, partitions)| partitions.iter().map(|partition| (*topic, *partition)))
     }
 
-    pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, RecordError> {
+    pub(super) fn read(reader: &mut WireReader<'_>) -> Result<Self, RecordError> {
         let epoch = GroupEpoch(reader.i32()?);
         if epoch < GroupEpoch::JOINING && epoch != GroupEpoch::STATIC_LEAVING {
             return Err(RecordError::Epoch(epoch.0));
@@ -111,7 +111,7 @@ impl CurrentAssignment {
         })
     }
 
-    pub(super) fn write(&self, writer: &mut Writer) {
+    pub(super) fn write(&self, writer: &mut WireWriter) {
         writer.i32(self.epoch.0);
         writer.i32(self.previous_epoch.0);
         writer.i8(self.state.to_wire());
@@ -121,18 +121,18 @@ impl CurrentAssignment {
     }
 }
 
-pub(super) fn read_target(reader: &mut Reader<'_>) -> Result<Assignment, RecordError> {
+pub(super) fn read_target(reader: &mut WireReader<'_>) -> Result<Assignment, RecordError> {
     let assignment = read_assignment(reader)?;
     reader.tagged_fields()?;
     Ok(assignment)
 }
 
-pub(super) fn write_target(assignment: &Assignment, writer: &mut Writer) {
+pub(super) fn write_target(assignment: &Assignment, writer: &mut WireWriter) {
     write_assignment(assignment, writer);
     writer.no_tagged_fields();
 }
 
-fn read_assignment(reader: &mut Reader<'_>) -> Result<Assignment, RecordError> {
+fn read_assignment(reader: &mut WireReader<'_>) -> Result<Assignment, RecordError> {
     let mut assignment: Assignment = BTreeMap::new();
     // Each element consumes input, so a bogus count fails at the end of the record.
     for _ in 0..reader.count()? {
@@ -150,7 +150,7 @@ fn read_assignment(reader: &mut Reader<'_>) -> Result<Assignment, RecordError> {
     Ok(assignment)
 }
 
-fn write_assignment(assignment: &Assignment, writer: &mut Writer) {
+fn write_assignment(assignment: &Assignment, writer: &mut WireWriter) {
     writer.count(assignment.len());
     for (topic, partitions) in assignment {
         writer.uuid(topic.0);
@@ -162,7 +162,7 @@ fn write_assignment(assignment: &Assignment, writer: &mut Writer) {
     }
 }
 
-pub(super) fn read_partition(reader: &mut Reader<'_>) -> Result<PartitionIndex, RecordError> {
+pub(super) fn read_partition(reader: &mut WireReader<'_>) -> Result<PartitionIndex, RecordError> {
     match reader.i32()? {
         index if index >= 0 => Ok(PartitionIndex(index)),
         index => Err(RecordError::Partition(index)),

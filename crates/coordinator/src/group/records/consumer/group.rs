@@ -8,7 +8,7 @@ use super::{
     super::{super::ids::GroupEpoch, RecordError},
     assignment::read_partition,
 };
-use crate::wire::{Reader, Writer};
+use crate::wire::{WireReader, WireWriter};
 
 /// The tag of the metadata hash, which Kafka added in 4.1.
 const METADATA_HASH: u32 = 0;
@@ -23,7 +23,7 @@ pub struct ConsumerGroupMetadata {
 }
 
 impl ConsumerGroupMetadata {
-    pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, RecordError> {
+    pub(super) fn read(reader: &mut WireReader<'_>) -> Result<Self, RecordError> {
         let epoch = read_epoch(reader)?;
         let mut metadata_hash = 0;
         reader.known_tagged_fields(|tag, mut field| {
@@ -36,7 +36,7 @@ impl ConsumerGroupMetadata {
         Ok(Self { epoch, metadata_hash })
     }
 
-    pub(super) fn write(self, writer: &mut Writer) {
+    pub(super) fn write(self, writer: &mut WireWriter) {
         writer.i32(self.epoch.0);
         if self.metadata_hash == 0 {
             writer.no_tagged_fields();
@@ -47,20 +47,20 @@ impl ConsumerGroupMetadata {
 }
 
 /// Reads an epoch, which must not be negative.
-fn read_epoch(reader: &mut Reader<'_>) -> Result<GroupEpoch, RecordError> {
+fn read_epoch(reader: &mut WireReader<'_>) -> Result<GroupEpoch, RecordError> {
     match reader.i32()? {
         epoch if epoch >= 0 => Ok(GroupEpoch(epoch)),
         epoch => Err(RecordError::Epoch(epoch)),
     }
 }
 
-pub(super) fn read_target_epoch(reader: &mut Reader<'_>) -> Result<GroupEpoch, RecordError> {
+pub(super) fn read_target_epoch(reader: &mut WireReader<'_>) -> Result<GroupEpoch, RecordError> {
     let epoch = read_epoch(reader)?;
     reader.tagged_fields()?;
     Ok(epoch)
 }
 
-pub(super) fn write_target_epoch(epoch: GroupEpoch, writer: &mut Writer) {
+pub(super) fn write_target_epoch(epoch: GroupEpoch, writer: &mut WireWriter) {
     writer.i32(epoch.0);
     writer.no_tagged_fields();
 }
@@ -87,7 +87,7 @@ pub struct TopicMetadata {
 }
 
 impl PartitionMetadata {
-    pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, RecordError> {
+    pub(super) fn read(reader: &mut WireReader<'_>) -> Result<Self, RecordError> {
         // Here and below, each element consumes input, so a bogus count fails at the end of the record.
         let mut topics = Vec::new();
         for _ in 0..reader.count()? {
@@ -97,7 +97,7 @@ impl PartitionMetadata {
         Ok(Self { topics })
     }
 
-    pub(super) fn write(&self, writer: &mut Writer) {
+    pub(super) fn write(&self, writer: &mut WireWriter) {
         writer.count(self.topics.len());
         for topic in &self.topics {
             topic.write(writer);
@@ -107,7 +107,7 @@ impl PartitionMetadata {
 }
 
 impl TopicMetadata {
-    fn read(reader: &mut Reader<'_>) -> Result<Self, RecordError> {
+    fn read(reader: &mut WireReader<'_>) -> Result<Self, RecordError> {
         let id = TopicId(reader.uuid()?);
         let name = reader.string()?.into();
         let partitions = reader.i32()?;
@@ -130,7 +130,7 @@ impl TopicMetadata {
         })
     }
 
-    fn write(&self, writer: &mut Writer) {
+    fn write(&self, writer: &mut WireWriter) {
         writer.uuid(self.id.0);
         writer.string(&self.name);
         writer.i32(self.partitions);

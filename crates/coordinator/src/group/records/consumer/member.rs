@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use bytes::Bytes;
 
 use super::super::{super::ids::InstanceId, RecordError};
-use crate::wire::{Reader, Writer};
+use crate::wire::{WireReader, WireWriter};
 
 /// The tag of the metadata that only classic members have.
 const CLASSIC: u32 = 0;
@@ -52,7 +52,7 @@ pub struct SupportedProtocol {
 }
 
 impl MemberSubscription {
-    pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, RecordError> {
+    pub(super) fn read(reader: &mut WireReader<'_>) -> Result<Self, RecordError> {
         let instance_id = reader.nullable_string()?.map(InstanceId::from);
         let rack_id = reader.nullable_string()?.map(Arc::from);
         let client_id = reader.string()?.into();
@@ -90,7 +90,7 @@ impl MemberSubscription {
         })
     }
 
-    pub(super) fn write(&self, writer: &mut Writer) {
+    pub(super) fn write(&self, writer: &mut WireWriter) {
         writer.nullable_string(self.instance_id.as_ref().map(InstanceId::as_str));
         writer.nullable_string(self.rack_id.as_deref());
         writer.string(&self.client_id);
@@ -114,7 +114,7 @@ impl MemberSubscription {
 }
 
 impl ClassicProtocols {
-    fn read(reader: &mut Reader<'_>) -> Result<Self, RecordError> {
+    fn read(reader: &mut WireReader<'_>) -> Result<Self, RecordError> {
         let session_timeout_ms = reader.i32()?;
         let mut protocols = Vec::new();
         for _ in 0..reader.count()? {
@@ -130,7 +130,7 @@ impl ClassicProtocols {
         })
     }
 
-    fn write(&self, writer: &mut Writer) {
+    fn write(&self, writer: &mut WireWriter) {
         writer.i32(self.session_timeout_ms);
         writer.count(self.protocols.len());
         for protocol in &self.protocols {

@@ -27,11 +27,11 @@ use super::{
     },
     RecordError,
 };
-use crate::wire::{Reader, Writer};
+use crate::wire::{WireReader, WireWriter};
 
 /// A change to one key of a KIP-848 group. `None` is a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ConsumerChange {
+pub enum ConsumerGroupChange {
     /// Key 3: the group's epoch.
     Group(Option<ConsumerGroupMetadata>),
     /// Key 4: the topic metadata that Kafka wrote up to 4.0. It is read only so that it can be deleted.
@@ -48,7 +48,7 @@ pub enum ConsumerChange {
     Pattern(Arc<str>, Option<Arc<ResolvedPattern>>),
 }
 
-impl ConsumerChange {
+impl ConsumerGroupChange {
     /// Whether this key version belongs to a KIP-848 group.
     pub(super) fn has_key(version: i16) -> bool {
         matches!(version, 3..=8 | 16)
@@ -57,19 +57,19 @@ impl ConsumerChange {
     /// Decodes the rest of a key after the group id, and the value.
     pub(super) fn decode(
         version: i16,
-        mut key: Reader<'_>,
+        mut key: WireReader<'_>,
         value: Option<&[u8]>,
     ) -> Result<Self, RecordError> {
         /// Decodes a value of version 0, the only version that exists.
         fn read<'a, T>(
             key: i16,
             value: Option<&'a [u8]>,
-            body: impl FnOnce(&mut Reader<'a>) -> Result<T, RecordError>,
+            body: impl FnOnce(&mut WireReader<'a>) -> Result<T, RecordError>,
         ) -> Result<Option<T>, RecordError> {
             let Some(value) = value else {
                 return Ok(None);
             };
-            let mut reader = Reader::new(value);
+            let mut reader = WireReader::new(value);
             let version = reader.i16()?;
             if version != 0 {
                 return Err(RecordError::UnsupportedValue { key, version });
@@ -124,7 +124,7 @@ impl ConsumerChange {
 
     /// Encodes the value. Returns `None` for a tombstone.
     pub(super) fn encode_value(&self) -> Option<Bytes> {
-        let mut writer = Writer::default();
+        let mut writer = WireWriter::default();
         writer.i16(0);
         writer.flexible = true;
         match self {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use super::super::RecordError;
-use crate::wire::{Reader, Writer};
+use crate::wire::{WireReader, WireWriter};
 
 /// The result of resolving a regular expression against the topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub struct ResolvedPattern {
 }
 
 impl ResolvedPattern {
-    pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, RecordError> {
+    pub(super) fn read(reader: &mut WireReader<'_>) -> Result<Self, RecordError> {
         let mut topics = BTreeSet::new();
         // Each element consumes input, so a bogus count fails at the end of the record.
         for _ in 0..reader.count()? {
@@ -34,7 +34,7 @@ impl ResolvedPattern {
         })
     }
 
-    pub(super) fn write(&self, writer: &mut Writer) {
+    pub(super) fn write(&self, writer: &mut WireWriter) {
         writer.count(self.topics.len());
         for topic in &self.topics {
             writer.string(topic);

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use protocol::{PartitionIndex, TopicId};
 use uuid::Uuid;
 
-use super::{super::Change, *};
+use super::{super::GroupStateChange, *};
 use crate::WireError;
 
 const TOPIC: u128 = 0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10;
@@ -49,9 +49,9 @@ fn current() -> CurrentAssignment {
 }
 
 /// A key, a value and the change that they encode.
-type Row = (&'static [u8], Vec<u8>, ConsumerChange);
+type Row = (&'static [u8], Vec<u8>, ConsumerGroupChange);
 
-fn row(key: &'static [u8], value: Vec<u8>, change: ConsumerChange) -> Row {
+fn row(key: &'static [u8], value: Vec<u8>, change: ConsumerGroupChange) -> Row {
     (key, value, change)
 }
 
@@ -82,7 +82,7 @@ fn golden() -> Vec<Row> {
         row(
             b"\0\x03\0\x01g",
             bytes![b"\0\0", b"\0\0\0\x07", b"\0"],
-            ConsumerChange::Group(Some(ConsumerGroupMetadata {
+            ConsumerGroupChange::Group(Some(ConsumerGroupMetadata {
                 epoch: GroupEpoch(7),
                 metadata_hash: 0,
             })),
@@ -95,7 +95,7 @@ fn golden() -> Vec<Row> {
                 b"\x01\0\x08",           // one tagged field: tag 0 of 8 bytes
                 b"\xff\0\0\0\0\0\0\x02"  // metadataHash
             ],
-            ConsumerChange::Group(Some(ConsumerGroupMetadata {
+            ConsumerGroupChange::Group(Some(ConsumerGroupMetadata {
                 epoch: GroupEpoch(7),
                 metadata_hash: 0xff00_0000_0000_0002_u64.cast_signed(),
             })),
@@ -111,7 +111,7 @@ fn golden() -> Vec<Row> {
                 b"\x02\0\0\0\x01\x02\x02r\0", // partitionMetadata: 1 in r
                 b"\0\0"
             ],
-            ConsumerChange::PartitionMetadata(Some(Arc::new(metadata))),
+            ConsumerGroupChange::PartitionMetadata(Some(Arc::new(metadata))),
         ),
         row(
             b"\0\x05\0\x01g\0\x02m1",
@@ -127,7 +127,7 @@ fn golden() -> Vec<Row> {
                 b"\x06range",      // serverAssignor
                 b"\0"
             ],
-            ConsumerChange::Member("m1".into(), Some(Arc::new(subscription()))),
+            ConsumerGroupChange::Member("m1".into(), Some(Arc::new(subscription()))),
         ),
         row(
             b"\0\x05\0\x01g\0\x02m1",
@@ -142,17 +142,17 @@ fn golden() -> Vec<Row> {
                 b"\x02\x06range\x04sub\0",
                 b"\0"
             ],
-            ConsumerChange::Member("m1".into(), Some(Arc::new(classic))),
+            ConsumerGroupChange::Member("m1".into(), Some(Arc::new(classic))),
         ),
         row(
             b"\0\x06\0\x01g",
             bytes![b"\0\0", b"\0\0\0\x06", b"\0"],
-            ConsumerChange::TargetEpoch(Some(GroupEpoch(6))),
+            ConsumerGroupChange::TargetEpoch(Some(GroupEpoch(6))),
         ),
         row(
             b"\0\x07\0\x01g\0\x02m1",
             bytes![b"\0\0\x02", TOPIC_BYTES, b"\x03\0\0\0\0\0\0\0\x02\0", b"\0"],
-            ConsumerChange::Target("m1".into(), Some(Arc::new(partitions(&[0, 2])))),
+            ConsumerGroupChange::Target("m1".into(), Some(Arc::new(partitions(&[0, 2])))),
         ),
         row(
             b"\0\x08\0\x01g\0\x02m1",
@@ -169,7 +169,7 @@ fn golden() -> Vec<Row> {
                 b"\x02\0\0\0\x05\0", // partitionsPendingRevocation
                 b"\0"
             ],
-            ConsumerChange::Current("m1".into(), Some(Arc::new(current()))),
+            ConsumerGroupChange::Current("m1".into(), Some(Arc::new(current()))),
         ),
         row(
             b"\0\x10\0\x01g\0\x03x.*",
@@ -180,7 +180,7 @@ fn golden() -> Vec<Row> {
                 b"\0\0\0\0\x01\x02\x03\x04", // timestamp
                 b"\0"
             ],
-            ConsumerChange::Pattern(
+            ConsumerGroupChange::Pattern(
                 "x.*".into(),
                 Some(Arc::new(ResolvedPattern {
                     topics: ["xy".into()].into(),
@@ -192,26 +192,26 @@ fn golden() -> Vec<Row> {
     ]
 }
 
-fn tombstone(change: &ConsumerChange) -> ConsumerChange {
+fn tombstone(change: &ConsumerGroupChange) -> ConsumerGroupChange {
     match change {
-        ConsumerChange::Group(_) => ConsumerChange::Group(None),
-        ConsumerChange::PartitionMetadata(_) => ConsumerChange::PartitionMetadata(None),
-        ConsumerChange::Member(member, _) => ConsumerChange::Member(member.clone(), None),
-        ConsumerChange::TargetEpoch(_) => ConsumerChange::TargetEpoch(None),
-        ConsumerChange::Target(member, _) => ConsumerChange::Target(member.clone(), None),
-        ConsumerChange::Current(member, _) => ConsumerChange::Current(member.clone(), None),
-        ConsumerChange::Pattern(pattern, _) => ConsumerChange::Pattern(pattern.clone(), None),
+        ConsumerGroupChange::Group(_) => ConsumerGroupChange::Group(None),
+        ConsumerGroupChange::PartitionMetadata(_) => ConsumerGroupChange::PartitionMetadata(None),
+        ConsumerGroupChange::Member(member, _) => ConsumerGroupChange::Member(member.clone(), None),
+        ConsumerGroupChange::TargetEpoch(_) => ConsumerGroupChange::TargetEpoch(None),
+        ConsumerGroupChange::Target(member, _) => ConsumerGroupChange::Target(member.clone(), None),
+        ConsumerGroupChange::Current(member, _) => ConsumerGroupChange::Current(member.clone(), None),
+        ConsumerGroupChange::Pattern(pattern, _) => ConsumerGroupChange::Pattern(pattern.clone(), None),
     }
 }
 
 #[test]
 fn every_record_is_written_and_read_as_kafka_does() {
     for (key, value, change) in golden() {
-        let change = Change::Consumer("g".into(), change);
+        let change = GroupStateChange::Consumer("g".into(), change);
         let record = change.encode();
         assert_eq!(record.key, key, "{change:?}");
         assert_eq!(record.value.as_deref(), Some(&value[..]), "{change:?}");
-        assert_eq!(Change::decode(key, Some(&value)), Ok(change));
+        assert_eq!(GroupStateChange::decode(key, Some(&value)), Ok(change));
     }
 }
 
@@ -221,35 +221,35 @@ fn tombstones_have_the_key_alone() {
         assert!(!change.is_tombstone());
         let tombstone = tombstone(&change);
         assert!(tombstone.is_tombstone());
-        let change = Change::Consumer("g".into(), tombstone);
+        let change = GroupStateChange::Consumer("g".into(), tombstone);
         let record = change.encode();
         assert_eq!((&record.key[..], record.value), (key, None));
-        assert_eq!(Change::decode(key, None), Ok(change));
+        assert_eq!(GroupStateChange::decode(key, None), Ok(change));
     }
 }
 
 #[test]
-fn a_record_that_is_cut_or_goes_on_is_refused() {
+fn a_record_that_is_cut_or_goes_on_is_rejected() {
     for (key, value, change) in golden() {
         for end in 0..value.len() {
-            let error = Change::decode(key, Some(&value[..end])).expect_err("cut");
+            let error = GroupStateChange::decode(key, Some(&value[..end])).expect_err("cut");
             assert_eq!(error, RecordError::Wire(WireError::Truncated), "{change:?} {end}");
         }
         let longer = bytes![value, b"\0"];
         assert_eq!(
-            Change::decode(key, Some(&longer)),
+            GroupStateChange::decode(key, Some(&longer)),
             Err(RecordError::Wire(WireError::LeftOver)),
             "{change:?}"
         );
         let longer = bytes![key, b"\0"];
         assert_eq!(
-            Change::decode(&longer, Some(&value)),
+            GroupStateChange::decode(&longer, Some(&value)),
             Err(RecordError::Wire(WireError::LeftOver))
         );
         let newer = bytes![b"\0\x01", value[2..]];
         let version = i16::from(key[1]);
         assert_eq!(
-            Change::decode(key, Some(&newer)),
+            GroupStateChange::decode(key, Some(&newer)),
             Err(RecordError::UnsupportedValue {
                 key: version,
                 version: 1
@@ -269,36 +269,36 @@ fn what_later_versions_of_kafka_add_is_passed_over() {
         b"\0"
     ];
     assert_eq!(
-        Change::decode(b"\0\x07\0\x01g\0\x02m1", Some(&value)),
-        Ok(Change::Consumer(
+        GroupStateChange::decode(b"\0\x07\0\x01g\0\x02m1", Some(&value)),
+        Ok(GroupStateChange::Consumer(
             "g".into(),
-            ConsumerChange::Target("m1".into(), Some(Arc::new(partitions(&[1]))))
+            ConsumerGroupChange::Target("m1".into(), Some(Arc::new(partitions(&[1]))))
         ))
     );
     assert_eq!(
-        Change::decode(
+        GroupStateChange::decode(
             b"\0\x06\0\x01g",
             Some(b"\0\0\0\0\0\x06\x01\0\x08\0\0\0\0\0\0\0\x01")
         ),
-        Ok(Change::Consumer(
+        Ok(GroupStateChange::Consumer(
             "g".into(),
-            ConsumerChange::TargetEpoch(Some(GroupEpoch(6)))
+            ConsumerGroupChange::TargetEpoch(Some(GroupEpoch(6)))
         ))
     );
 }
 
 #[test]
-fn impossible_numbers_are_refused() {
-    let group = |value: &[u8]| Change::decode(b"\0\x03\0\x01g", Some(value));
+fn impossible_numbers_are_rejected() {
+    let group = |value: &[u8]| GroupStateChange::decode(b"\0\x03\0\x01g", Some(value));
     assert_eq!(group(b"\0\0\xff\xff\xff\xff\0"), Err(RecordError::Epoch(-1)));
-    let current = |value: &[u8]| Change::decode(b"\0\x08\0\x01g\0\x02m1", Some(value));
+    let current = |value: &[u8]| GroupStateChange::decode(b"\0\x08\0\x01g\0\x02m1", Some(value));
     assert_eq!(
         current(b"\0\0\xff\xff\xff\xff\0\0\0\0\0\x01\x01\0"),
         Err(RecordError::Epoch(-1))
     );
     // A static member that left temporarily, in a state from a newer version.
     let away = current(b"\0\0\xff\xff\xff\xfe\0\0\0\x03\x09\x01\x01\0").expect("Kafka writes it");
-    let Change::Consumer(_, ConsumerChange::Current(_, Some(away))) = away else {
+    let GroupStateChange::Consumer(_, ConsumerGroupChange::Current(_, Some(away))) = away else {
         panic!("{away:?}");
     };
     assert_eq!(
@@ -307,12 +307,12 @@ fn impossible_numbers_are_refused() {
     );
     let negative = bytes![b"\0\0\x02", TOPIC_BYTES, b"\x02\xff\xff\xff\xff\0", b"\0"];
     assert_eq!(
-        Change::decode(b"\0\x07\0\x01g\0\x02m1", Some(&negative)),
+        GroupStateChange::decode(b"\0\x07\0\x01g\0\x02m1", Some(&negative)),
         Err(RecordError::Partition(-1))
     );
     // The count exceeds the remaining bytes.
     assert_eq!(
-        Change::decode(b"\0\x07\0\x01g\0\x02m1", Some(b"\0\0\xff\xff\xff\xff\x0f")),
+        GroupStateChange::decode(b"\0\x07\0\x01g\0\x02m1", Some(b"\0\0\xff\xff\xff\xff\x0f")),
         Err(RecordError::Wire(WireError::Truncated))
     );
 }
@@ -322,9 +322,9 @@ proptest! {
     fn foreign_bytes_never_panic(value in prop::collection::vec(any::<u8>(), 0..120), key in 3u8..17) {
         let value = bytes![[0, 0], value];
         for key in [bytes![[0, key], b"\0\x01g"], bytes![[0, key], b"\0\x01g\0\x02m1"]] {
-            if let Ok(change) = Change::decode(&key, Some(&value)) {
+            if let Ok(change) = GroupStateChange::decode(&key, Some(&value)) {
                 let record = change.encode();
-                prop_assert_eq!(Change::decode(&record.key, record.value.as_deref()), Ok(change));
+                prop_assert_eq!(GroupStateChange::decode(&record.key, record.value.as_deref()), Ok(change));
             }
         }
     }

@@ -6,7 +6,7 @@ use protocol::ErrorCode;
 
 use super::{Places, assigned, beats, bench, error, joins, owns, t, told, two_members};
 use crate::group::{
-    AssignorKind, ConsumerOverrides, GroupConfig, GroupReply, GroupRequest,
+    AssignorKind, ConsumerGroupOverrides, GroupConfig, GroupReply, GroupRequest,
     tests::bench::{Bench, error_of, join, text},
 };
 
@@ -95,7 +95,7 @@ fn a_silent_member_is_removed_and_its_share_goes_to_others() {
 #[test]
 fn groups_may_have_times_of_their_own() {
     let mut bench = bench();
-    let own = ConsumerOverrides {
+    let own = ConsumerGroupOverrides {
         session_timeout_ms: Some(60_000),
         heartbeat_interval_ms: Some(7_000),
     };
@@ -232,7 +232,7 @@ fn a_group_has_as_many_members_as_it_may() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_before_anything_is_done() {
+fn what_makes_no_sense_is_rejected_before_anything_is_done() {
     let mut bench = bench();
     let cases = [
         joins("", &["t"]),
@@ -273,7 +273,7 @@ fn what_makes_no_sense_is_refused_before_anything_is_done() {
 }
 
 #[test]
-fn what_no_record_could_hold_is_refused() {
+fn what_no_record_could_hold_is_rejected() {
     let mut bench = Bench::with(GroupConfig {
         max_records_bytes: 200,
         ..GroupConfig::default()

@@ -60,7 +60,7 @@ fn an_expression_stands_for_the_topics_that_it_matches() {
 }
 
 #[test]
-fn what_is_no_expression_is_refused_and_changes_nothing() {
+fn what_is_no_expression_is_rejected_and_changes_nothing() {
     let mut bench = bench();
     let reply = bench.beat(joins_with("a", "(t"));
     assert_eq!(error(&reply), ErrorCode::InvalidRegularExpression);
@@ -115,7 +115,7 @@ fn an_expression_is_forgotten_with_the_last_member_that_uses_it() {
 }
 
 #[test]
-fn an_expression_that_matches_more_than_can_be_written_down_is_refused() {
+fn an_expression_that_matches_more_than_can_be_written_down_is_rejected() {
     let mut bench = Bench::with(GroupConfig {
         max_records_bytes: 100,
         ..GroupConfig::default()

@@ -45,7 +45,7 @@ fn an_instance_that_comes_back_goes_on_with_what_it_had() {
 }
 
 #[test]
-fn an_instance_that_wants_something_else_when_it_comes_back_is_assigned_anew() {
+fn an_instance_that_wants_something_else_when_it_comes_back_is_assigned_again() {
     let mut bench = bench();
     with_static(&mut bench);
     bench.beat(as_i(beats("a", -2)));
@@ -67,7 +67,7 @@ fn an_instance_that_is_there_is_not_replaced() {
 }
 
 #[test]
-fn an_instance_whose_join_was_not_answered_says_it_again() {
+fn an_instance_whose_join_was_not_responded_says_it_again() {
     let mut bench = bench();
     let share = with_static(&mut bench);
     let reply = bench.beat(as_i(joins("a", &["t"])));

@@ -7,12 +7,12 @@ use kafka_protocol::messages::{
     txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic},
 };
 use protocol::{ErrorCode, Offset, ProducerEpoch, ProducerId, batch::TransactionEnd};
-use replication::Permit;
+use replication::TransactionPermit;
 
 use crate::{
     group::{
-        Caller, CoordinatorRecord, GroupConfig, GroupReply, GroupRequest, GroupShard, Now, Outcome,
-        ReplyToken, Response, VisibleTopics, tests::bench::text,
+        AddressedGroupReply, CoordinatorRecord, EventTime, GroupClient, GroupConfig, GroupOutcome,
+        GroupReply, GroupRequest, GroupShard, ReplyToken, VisibleTopics, tests::bench::text,
     },
     runtime::TransactionWriter,
 };
@@ -56,15 +56,15 @@ pub(super) fn commit_in_transaction(group: &str, topic: &str, offset: i64) -> Tx
 pub(super) struct TransactionalFixture {
     pub(super) shard: GroupShard,
     pub(super) log: Log,
-    pub(super) now: Now,
+    pub(super) now: EventTime,
     config: GroupConfig,
-    asked: u64,
+    requested: u64,
     answers: HashMap<ReplyToken, GroupReply>,
 }
 
 impl TransactionalFixture {
     pub(super) fn with(config: GroupConfig) -> Self {
-        let now = Now {
+        let now = EventTime {
             instant_ms: 5_000,
             wall_ms: 1_700_000_000_000,
             deletion_ms: Some(1_700_000_000_000),
@@ -76,7 +76,7 @@ impl TransactionalFixture {
             log: Log::new(),
             now,
             config,
-            asked: 0,
+            requested: 0,
             answers: HashMap::new(),
         }
     }
@@ -91,13 +91,13 @@ impl TransactionalFixture {
         Offset(offset)
     }
 
-    fn take(&mut self, answers: Vec<Response>) {
-        for Response { token, reply, .. } in answers {
+    fn take(&mut self, answers: Vec<AddressedGroupReply>) {
+        for AddressedGroupReply { token, reply, .. } in answers {
             assert!(self.answers.insert(token, reply).is_none(), "answered once");
         }
     }
 
-    fn absorb(&mut self, outcome: Outcome) {
+    fn absorb(&mut self, outcome: GroupOutcome) {
         for record in outcome.records {
             self.append(Entry::Record {
                 transaction_of: None,
@@ -108,9 +108,9 @@ impl TransactionalFixture {
     }
 
     pub(super) fn send(&mut self, api_version: i16, request: GroupRequest) -> ReplyToken {
-        let token = ReplyToken(self.asked);
-        self.asked += 1;
-        let caller = Caller {
+        let token = ReplyToken(self.requested);
+        self.requested += 1;
+        let caller = GroupClient {
             client_id: text("app"),
             client_host: text("/127.0.0.1"),
             api_version,
@@ -142,7 +142,7 @@ impl TransactionalFixture {
         token
     }
 
-    pub(super) fn answer(&self, token: ReplyToken) -> Option<&GroupReply> {
+    pub(super) fn response(&self, token: ReplyToken) -> Option<&GroupReply> {
         self.answers.get(&token)
     }
 
@@ -156,7 +156,7 @@ impl TransactionalFixture {
         let writer = TransactionWriter {
             producer_id: producer,
             epoch: ProducerEpoch(0),
-            permit: Permit::Unverified,
+            permit: TransactionPermit::Unverified,
         };
         let reply = self.ask(5, GroupRequest::CommitInTransaction { body, writer });
         super::super::bench::error_of(&reply)

@@ -13,10 +13,10 @@ use super::{
 use crate::{
     group::{
         GroupConfig, GroupReply, GroupRequest,
-        records::{Change, OffsetKey},
+        records::{GroupStateChange, OffsetKey},
         tests::bench::{commit, fetch_of, text},
     },
-    random::Random,
+    random::SplitMix64,
 };
 
 const GROUPS: [&str; 3] = ["g", "h", "i"];
@@ -24,7 +24,7 @@ const TOPICS: [&str; 2] = ["t", "u"];
 const PRODUCERS: usize = 4;
 
 pub(super) fn live(seed: u64, without: Option<DisabledRule>) -> Result<(), Violation> {
-    let mut random = Random(seed);
+    let mut random = SplitMix64(seed);
     let mut fixture = TransactionalFixture::with(GroupConfig {
         offsets_retention_ms: 30_000,
         offsets_retention_check_interval_ms: 5_000,
@@ -43,7 +43,7 @@ pub(super) fn live(seed: u64, without: Option<DisabledRule>) -> Result<(), Viola
 
 fn step(
     fixture: &mut TransactionalFixture,
-    random: &mut Random,
+    random: &mut SplitMix64,
     without: Option<DisabledRule>,
 ) -> Result<(), Violation> {
     let (group, topic) = (GROUPS[random.below(3)], TOPICS[random.below(2)]);
@@ -111,8 +111,8 @@ fn pass(fixture: &mut TransactionalFixture, ms: u64) -> Result<(), Violation> {
         .collect();
     let mut expected = expired
         .iter()
-        .map(|key| said(fixture, &key.group, &key.topic, before));
-    if expected.any(|said| said.is_undecided) {
+        .map(|key| output(fixture, &key.group, &key.topic, before));
+    if expected.any(|output| output.is_undecided) {
         return Err(Violation::ExpiredTooEarly);
     }
     Ok(())
@@ -120,7 +120,7 @@ fn pass(fixture: &mut TransactionalFixture, ms: u64) -> Result<(), Violation> {
 
 fn fail_over(
     fixture: &mut TransactionalFixture,
-    random: &mut Random,
+    random: &mut SplitMix64,
     without: Option<DisabledRule>,
 ) -> Result<(), Violation> {
     let markers = if without == Some(DisabledRule::MarkersInLoad) {
@@ -154,20 +154,20 @@ fn offset_key(entry: &Entry) -> Option<OffsetKey> {
     let Entry::Record { record, .. } = entry else {
         return None;
     };
-    match Change::decode(&record.key, record.value.as_deref()) {
-        Ok(Change::Offset(key, _)) => Some(key),
+    match GroupStateChange::decode(&record.key, record.value.as_deref()) {
+        Ok(GroupStateChange::Offset(key, _)) => Some(key),
         _ => None,
     }
 }
 
 /// Finds the last effective record after the last tombstone and before `end`.
-fn said(
+fn output(
     fixture: &TransactionalFixture,
     group: &crate::group::GroupId,
     topic: &str,
     end: i64,
 ) -> ExpectedOffset {
-    let mut said = ExpectedOffset {
+    let mut output = ExpectedOffset {
         offset: -1,
         is_undecided: false,
     };
@@ -176,23 +176,25 @@ fn said(
         let (Some(_), Entry::Record { record, .. }) = (offset_key(entry).filter(is_it), entry) else {
             continue;
         };
-        let Ok(Change::Offset(_, Some(value))) = Change::decode(&record.key, record.value.as_deref()) else {
+        let Ok(GroupStateChange::Offset(_, Some(value))) =
+            GroupStateChange::decode(&record.key, record.value.as_deref())
+        else {
             break;
         };
         match fixture.counts(at) {
-            None => said.is_undecided = true,
-            Some(TransactionEnd::Commit) if said.offset < 0 => said.offset = value.offset.0,
+            None => output.is_undecided = true,
+            Some(TransactionEnd::Commit) if output.offset < 0 => output.offset = value.offset.0,
             Some(_) => {}
         }
     }
-    said
+    output
 }
 
 /// Checks that OffsetFetch responses match the log.
 fn check(fixture: &mut TransactionalFixture) -> Result<(), Violation> {
     for group in GROUPS {
         for topic in TOPICS {
-            let said = said(fixture, &group.into(), topic, fixture.end());
+            let output = output(fixture, &group.into(), topic, fixture.end());
             let told = |fixture: &mut TransactionalFixture, stable: bool| {
                 let GroupReply::FetchOffsets(reply) = fixture.ask(8, fetch_of(group, Some(topic), stable))
                 else {
@@ -201,11 +203,11 @@ fn check(fixture: &mut TransactionalFixture) -> Result<(), Violation> {
                 let partition = &reply.topics[0].partitions[0];
                 (partition.committed_offset, partition.error_code)
             };
-            if told(fixture, false) != (said.offset, 0) {
+            if told(fixture, false) != (output.offset, 0) {
                 return Err(Violation::WrongOffset);
             }
             let undecided = (-1, ErrorCode::UnstableOffsetCommit.code());
-            if (told(fixture, true) == undecided) != said.is_undecided {
+            if (told(fixture, true) == undecided) != output.is_undecided {
                 return Err(Violation::WronglyUndecided);
             }
         }

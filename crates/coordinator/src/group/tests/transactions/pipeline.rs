@@ -15,7 +15,7 @@ use crate::{
         GroupConfig, GroupReply, GroupRequest, ReplyToken,
         tests::bench::{error_of, fetch_of, heartbeat, join, sync, text},
     },
-    random::Random,
+    random::SplitMix64,
 };
 
 const WORKERS: usize = 3;
@@ -50,7 +50,7 @@ struct Worker {
 
 struct Pipeline {
     fixture: TransactionalFixture,
-    random: Random,
+    random: SplitMix64,
     without: Option<DisabledRule>,
     workers: Vec<Worker>,
     producers: i64,
@@ -63,7 +63,7 @@ struct Pipeline {
 pub(super) fn run(seed: u64, without: Option<DisabledRule>) -> Result<(), Violation> {
     let mut pipeline = Pipeline {
         fixture: TransactionalFixture::with(GroupConfig::default()),
-        random: Random(seed),
+        random: SplitMix64(seed),
         without,
         workers: Vec::new(),
         producers: 0,
@@ -156,7 +156,7 @@ impl Pipeline {
                 };
                 Phase::Joining(self.fixture.send(3, request))
             }
-            Phase::Joining(token) | Phase::Syncing(token) => match self.fixture.answer(token).cloned() {
+            Phase::Joining(token) | Phase::Syncing(token) => match self.fixture.response(token).cloned() {
                 None => worker.phase,
                 Some(reply) if error_of(&reply) != ErrorCode::None => {
                     return self.start_over(at, error_of(&reply));

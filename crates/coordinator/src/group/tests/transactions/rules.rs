@@ -26,7 +26,7 @@ fn member(fixture: &mut TransactionalFixture) -> String {
     };
     let token = fixture.send(5, request);
     fixture.pass(3_000);
-    match fixture.answer(token) {
+    match fixture.response(token) {
         Some(GroupReply::Join(joined)) if joined.error_code == 0 => joined.member_id.to_string(),
         other => panic!("{other:?}"),
     }
@@ -111,7 +111,7 @@ fn a_consumer_group_knows_its_members_by_their_epochs() {
 }
 
 #[test]
-fn each_partition_is_judged_by_itself_and_nothing_counts_before_the_end() {
+fn each_partition_is_validated_by_itself_and_nothing_counts_before_the_end() {
     let mut fixture = TransactionalFixture::with(GroupConfig {
         offset_metadata_max_bytes: 3,
         ..GroupConfig::default()
@@ -145,7 +145,7 @@ fn each_partition_is_judged_by_itself_and_nothing_counts_before_the_end() {
 }
 
 #[test]
-fn a_commit_that_no_batch_holds_is_refused() {
+fn a_commit_that_no_batch_holds_is_rejected() {
     let mut fixture = TransactionalFixture::with(GroupConfig {
         max_records_bytes: 60,
         ..GroupConfig::default()

@@ -12,7 +12,7 @@ use kafka_protocol::protocol::StrBytes;
 use metadata::ClusterImage;
 use protocol::batch::{EndMarker, TransactionEnd, TransactionVersion};
 use protocol::{BrokerId, CoordinatorEpoch, ErrorCode, LeaderEpoch, PartitionIndex, ProducerEpoch};
-use replication::{Partition, Permit, TransactionVerification};
+use replication::{Partition, TransactionPermit, TransactionVerification};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -25,12 +25,12 @@ use std::time::Duration;
 
 use super::super::tests::with_jobs;
 use super::*;
-use crate::group::{Caller, GroupReply, GroupRequest, GroupShard, Snapshot, VisibleTopics};
+use crate::group::{GroupClient, GroupReply, GroupRequest, GroupShard, GroupShardSnapshot, VisibleTopics};
 use crate::group_runtime::{GroupCall, GroupContext};
-use crate::runtime::clock::{Clock, tests::UnknownWallClock};
+use crate::runtime::clock::{PausableClock, tests::UnknownWallClock};
 use crate::runtime::loader::tests::support::Broker;
 use crate::runtime::loader::{self, tests::sole_leader_with};
-use crate::runtime::shards::{ShardHandle, Shards};
+use crate::runtime::shards::{ShardHandle, ShardRegistry};
 
 use TransactionEnd::{Abort, Commit};
 use TransactionVersion::{V1, V2};
@@ -46,7 +46,7 @@ struct Bench {
     broker: Broker,
     partition: Arc<Partition>,
     image: Arc<ClusterImage>,
-    shards: Shards<GroupShard>,
+    shards: ShardRegistry<GroupShard>,
     stop: CancellationToken,
     running: JoinHandle<()>,
 }
@@ -60,7 +60,7 @@ impl Bench {
     async fn with(settings: &[(&str, &str)]) -> Self {
         let (broker, partition) = sole_leader_with(settings, 0).await;
         let (task, queue) = with_jobs(&partition, Vec::new());
-        let shards = Shards::none(BrokerId(1));
+        let shards = ShardRegistry::none(BrokerId(1));
         let serving = Arc::clone(&task.serving);
         let handle = ShardHandle { queue, serving };
         shards.running.write().insert(PartitionIndex(0), handle);
@@ -88,7 +88,7 @@ impl Bench {
     }
 
     async fn ask(&self, api_version: i16, request: GroupRequest) -> Result<GroupReply, ErrorCode> {
-        let caller = Caller {
+        let caller = GroupClient {
             client_id: StrBytes::new(),
             client_host: StrBytes::new(),
             api_version,
@@ -139,7 +139,12 @@ impl Bench {
     }
 
     /// Commits in the producer's transaction.
-    async fn commit_in_transaction(&self, epoch: i16, permit: Permit, offset: i64) -> Result<(), ErrorCode> {
+    async fn commit_in_transaction(
+        &self,
+        epoch: i16,
+        permit: TransactionPermit,
+        offset: i64,
+    ) -> Result<(), ErrorCode> {
         let writer = TransactionWriter {
             producer_id: PRODUCER,
             epoch: ProducerEpoch(epoch),
@@ -172,17 +177,17 @@ impl Bench {
     }
 
     /// Obtains the permit that the producer needs before a commit.
-    fn permit(&self, epoch: i16, version: TransactionVersion) -> Permit {
+    fn permit(&self, epoch: i16, version: TransactionVersion) -> TransactionPermit {
         self.permit_for(PRODUCER, epoch, version)
     }
 
-    fn permit_for(&self, producer: ProducerId, epoch: i16, version: TransactionVersion) -> Permit {
+    fn permit_for(&self, producer: ProducerId, epoch: i16, version: TransactionVersion) -> TransactionPermit {
         let joining = self
             .partition
             .join_transaction(producer, ProducerEpoch(epoch), version);
         match joining.expect("no older epoch") {
-            TransactionVerification::Open => Permit::Inside,
-            TransactionVerification::Ask(guard) => Permit::Begin(guard),
+            TransactionVerification::Open => TransactionPermit::Inside,
+            TransactionVerification::Ask(guard) => TransactionPermit::Begin(guard),
         }
     }
 
@@ -223,10 +228,10 @@ impl Bench {
     }
 
     /// The shard's state, and that of one that reads the log now.
-    async fn snapshots(&self) -> [Snapshot; 2] {
+    async fn snapshots(&self) -> [GroupShardSnapshot; 2] {
         let served = self.shards.look_at_all(GroupShard::snapshot).await.remove(0);
         let (moved, context) = (Notify::new(), GroupContext::default());
-        let clock = Clock::start(Arc::new(UnknownWallClock));
+        let clock = PausableClock::start(Arc::new(UnknownWallClock));
         let loaded = loader::load::<GroupShard>(&self.partition, LeaderEpoch(0), &moved, &context, &clock);
         let loaded = loaded.await.expect("loads");
         assert_eq!(loaded.skipped, 0);
@@ -246,7 +251,7 @@ async fn offsets_count_from_the_marker_on() {
     // Two commits of the same size. The second must not be treated as a duplicate.
     for offset in [7, 9] {
         let permit = bench.permit(0, V2);
-        assert_eq!(permit == Permit::Inside, offset == 9);
+        assert_eq!(permit == TransactionPermit::Inside, offset == 9);
         assert_eq!(bench.commit_in_transaction(0, permit, offset).await, Ok(()));
     }
     assert_eq!(bench.fetch(false).await, Ok(3));
@@ -276,7 +281,7 @@ async fn offsets_count_from_the_marker_on() {
 }
 
 #[tokio::test]
-async fn what_the_log_refuses_changes_nothing_and_nobody_else() {
+async fn what_the_log_rejects_changes_nothing_and_nobody_else() {
     let bench = Bench::new().await;
     let late = bench.permit(0, V1);
     // The transaction ends while it is being verified.

@@ -3,10 +3,11 @@
 use protocol::ProducerId;
 use protocol::batch::{TransactionEnd, TransactionVersion};
 
-use super::random::Random;
+use super::random::SplitMix64;
 use crate::transaction::tests::bench::{TIMEOUT_MS, partitions};
 use crate::transaction::{
-    AddPartitions, EndTransaction, InitializeProducer, Producer, TransactionRequest, TransactionalId,
+    AddPartitions, EndTransaction, InitializeProducer, ProducerIdAndEpoch, TransactionRequest,
+    TransactionalId,
 };
 
 /// How many partitions there are.
@@ -15,7 +16,7 @@ pub(super) const PARTITIONS: usize = 3;
 /// A client's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ClientRequest {
-    Initialize(Option<Producer>),
+    Initialize(Option<ProducerIdAndEpoch>),
     Add(usize),
     End(TransactionEnd),
 }
@@ -26,7 +27,7 @@ pub(super) struct Client {
     pub(super) version: TransactionVersion,
     /// Whether another client has the same transactional id.
     pub(super) contends: bool,
-    pub(super) me: Option<Producer>,
+    pub(super) me: Option<ProducerIdAndEpoch>,
     /// The number of its transaction.
     pub(super) open: Option<usize>,
     pub(super) asks: Option<ClientRequest>,
@@ -59,7 +60,7 @@ impl Client {
     }
 
     /// Returns its next or retried request. `next_transaction` is the number for a transaction that it may start.
-    pub(super) fn next(&mut self, random: &mut Random, next_transaction: usize) -> ClientRequest {
+    pub(super) fn next(&mut self, random: &mut SplitMix64, next_transaction: usize) -> ClientRequest {
         if let Some(asks) = self.asks {
             return asks;
         }
@@ -91,7 +92,7 @@ impl Client {
 
     pub(super) fn request(&self, asks: ClientRequest, fresh: ProducerId) -> TransactionRequest {
         let transactional_id = self.id.clone();
-        let producer = self.me.unwrap_or_else(|| Producer::first(fresh));
+        let producer = self.me.unwrap_or_else(|| ProducerIdAndEpoch::first(fresh));
         match asks {
             ClientRequest::Initialize(current) => TransactionRequest::Initialize(InitializeProducer {
                 transactional_id,

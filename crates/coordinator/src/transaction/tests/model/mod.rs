@@ -42,7 +42,7 @@ pub(super) enum DisabledRule {
     /// Producer ids are fresh.
     FreshProducerIds,
     /// Responses wait until the records that they depend on are committed.
-    CommittedAnswers,
+    CommittedResponses,
     /// Protocol V2 gives each transaction its own epoch. Without this rule, V1 requests also arrive late.
     EpochPerTransaction,
 }
@@ -62,7 +62,7 @@ fn each_rule_is_missed() {
         (DisabledRule::MarkersAfterFailover, Violation::Hangs),
         (DisabledRule::CoordinatorEpochs, Violation::EndsAnother),
         (DisabledRule::FreshProducerIds, Violation::EpochFell),
-        (DisabledRule::CommittedAnswers, Violation::InnocentFenced),
+        (DisabledRule::CommittedResponses, Violation::InnocentFenced),
         (DisabledRule::EpochPerTransaction, Violation::ToldOtherwise),
     ] {
         let notices = |seed: &u64| World::live(*seed, Some(without)) == Err(broken);

@@ -6,7 +6,7 @@ use protocol::batch::TransactionVersion;
 use protocol::{CoordinatorEpoch, ProducerEpoch, ProducerId};
 
 use super::DisabledRule;
-use crate::transaction::{MarkerCommand, Producer};
+use crate::transaction::{MarkerCommand, ProducerIdAndEpoch};
 
 /// The state of one producer.
 #[derive(Clone, Copy, Debug)]
@@ -31,7 +31,7 @@ pub(super) struct Partition(BTreeMap<ProducerId, ProducerState>);
 
 impl Partition {
     /// Appends a transactional record, which joins the open transaction.
-    pub(super) fn write(&mut self, producer: Producer, transaction: usize) -> AppendResult {
+    pub(super) fn write(&mut self, producer: ProducerIdAndEpoch, transaction: usize) -> AppendResult {
         let written = self.0.entry(producer.id).or_insert(ProducerState {
             epoch: producer.epoch,
             coordinator: CoordinatorEpoch(0),

@@ -7,13 +7,14 @@ use protocol::{CoordinatorEpoch, ErrorCode, ProducerEpoch, ProducerId};
 
 use super::client::{Client, ClientRequest, PARTITIONS};
 use super::partition::{AppendResult, Partition};
-use super::random::Random;
+use super::random::SplitMix64;
 use super::{DisabledRule, Violation};
-use crate::runtime::{Barrier, CoordinatorRecord, Now, ReplyToken};
+use crate::runtime::{CoordinatorRecord, EventTime, ReleaseCondition, ReplyToken};
 use crate::transaction::tests::bench::{TIMEOUT_MS, partitions};
 use crate::transaction::{
-    FeatureLevel, MarkerCommand, MarkerReport, MarkerResult, Outcome, Producer, Reply, Status, Transaction,
-    TransactionConfig, TransactionReply, TransactionRequest, TransactionShard, record,
+    MarkerCommand, MarkerReport, MarkerResult, ProducerIdAndEpoch, TransactionConfig,
+    TransactionFeatureLevel, TransactionMetadata, TransactionOutcome, TransactionReply, TransactionRequest,
+    TransactionResult, TransactionShard, TransactionStatus, record,
 };
 
 /// The number of steps before fault injection stops.
@@ -33,9 +34,9 @@ struct ModelTransaction {
 }
 
 pub(super) struct World {
-    random: Random,
+    random: SplitMix64,
     without: Option<DisabledRule>,
-    now: Now,
+    now: EventTime,
     epoch: CoordinatorEpoch,
     shard: TransactionShard,
     /// Only replays what the shard writes.
@@ -46,9 +47,9 @@ pub(super) struct World {
     /// V2 requests that may be delivered again.
     sent: Vec<TransactionRequest>,
     tokens: u64,
-    asked: BTreeMap<ReplyToken, (usize, u64)>,
+    requested: BTreeMap<ReplyToken, (usize, u64)>,
     /// Responses and commands, each with the log length that it waits for.
-    answers: Vec<(usize, ReplyToken, Reply)>,
+    answers: Vec<(usize, ReplyToken, TransactionResult)>,
     commands: Vec<(usize, MarkerCommand)>,
     /// Marker commands in progress, including those of earlier coordinators.
     tasks: Vec<MarkerCommand>,
@@ -68,15 +69,15 @@ impl World {
             world.step()?;
         }
         world.come_to_rest()?;
-        world.judge()
+        world.validate()
     }
 
     fn new(seed: u64, without: Option<DisabledRule>) -> Self {
-        let mut random = Random(seed);
+        let mut random = SplitMix64(seed);
         let level = [
-            FeatureLevel::Plain,
-            FeatureLevel::Tagged,
-            FeatureLevel::EpochPerTransaction,
+            TransactionFeatureLevel::Plain,
+            TransactionFeatureLevel::Tagged,
+            TransactionFeatureLevel::EpochPerTransaction,
         ];
         let config = TransactionConfig {
             level: level[random.below(3)],
@@ -86,15 +87,15 @@ impl World {
         // Start near the maximum epoch, so that every run exhausts the epochs.
         let known = clients.iter().zip(1..).map(|(client, id)| {
             let epoch = ProducerEpoch(32_757 + random.below(10) as i16);
-            let producer = Producer {
+            let producer = ProducerIdAndEpoch {
                 id: ProducerId(id),
                 epoch,
             };
-            let known = Transaction::new(producer, TIMEOUT_MS, 1);
+            let known = TransactionMetadata::new(producer, TIMEOUT_MS, 1);
             record::encode(&client.id, Some(&known), config.level)
         });
         let log: Vec<CoordinatorRecord> = known.collect();
-        let now = Now {
+        let now = EventTime {
             instant_ms: 0,
             wall_ms: 1_700_000_000_000,
             deletion_ms: Some(1_700_000_000_000),
@@ -111,7 +112,7 @@ impl World {
             clients,
             sent: Vec::new(),
             tokens: 0,
-            asked: BTreeMap::new(),
+            requested: BTreeMap::new(),
             answers: Vec::new(),
             commands: Vec::new(),
             tasks: Vec::new(),
@@ -175,7 +176,7 @@ impl World {
             self.sent.push(request.clone());
         }
         let token = self.token();
-        self.asked.insert(token, (index, self.clients[index].sent));
+        self.requested.insert(token, (index, self.clients[index].sent));
         let outcome = self.shard.handle(self.now, token, request);
         self.absorb(outcome)
     }
@@ -199,7 +200,7 @@ impl World {
     }
 
     /// Takes an event's outcome. Its records are appended but not committed yet.
-    fn absorb(&mut self, outcome: Outcome) -> Result<(), Violation> {
+    fn absorb(&mut self, outcome: TransactionOutcome) -> Result<(), Violation> {
         for record in outcome.records {
             let record = self.written(record);
             let read = self.follower.replay(&record.key, record.value.as_deref());
@@ -210,11 +211,13 @@ impl World {
             return Err(Violation::ReplayDiffers);
         }
         let end = self.log.len();
-        for answer in outcome.replies {
-            if answer.after == Barrier::Now || self.without == Some(DisabledRule::CommittedAnswers) {
-                self.hear(answer.token, answer.reply)?;
+        for response in outcome.replies {
+            if response.after == ReleaseCondition::Now
+                || self.without == Some(DisabledRule::CommittedResponses)
+            {
+                self.on_message(response.token, response.reply)?;
             } else {
-                self.answers.push((end, answer.token, answer.reply));
+                self.answers.push((end, response.token, response.reply));
             }
         }
         self.commands
@@ -228,11 +231,11 @@ impl World {
         }
         let (id, transaction) =
             record::decode(&record.key, record.value.as_deref()).expect("it was just written");
-        let without_next = transaction.map(|transaction| Transaction {
+        let without_next = transaction.map(|transaction| TransactionMetadata {
             next_producer_id: None,
             ..transaction
         });
-        record::encode(&id, without_next.as_ref(), FeatureLevel::Tagged)
+        record::encode(&id, without_next.as_ref(), TransactionFeatureLevel::Tagged)
     }
 
     /// Commits the whole log and releases the waiting responses and commands. Some responses are lost.
@@ -240,7 +243,7 @@ impl World {
         self.committed = self.log.len();
         for (_, token, reply) in std::mem::take(&mut self.answers) {
             if !self.random.once_in(12) {
-                self.hear(token, reply)?;
+                self.on_message(token, reply)?;
             }
         }
         for (_, command) in std::mem::take(&mut self.commands) {
@@ -260,8 +263,8 @@ impl World {
         self.tasks.push(command);
     }
 
-    fn hear(&mut self, token: ReplyToken, reply: Reply) -> Result<(), Violation> {
-        let Some((index, sent)) = self.asked.remove(&token) else {
+    fn on_message(&mut self, token: ReplyToken, reply: TransactionResult) -> Result<(), Violation> {
+        let Some((index, sent)) = self.requested.remove(&token) else {
             return Ok(());
         };
         let client = &mut self.clients[index];
@@ -279,7 +282,7 @@ impl World {
                 }
                 let last = self.given.insert(producer.id, producer.epoch);
                 let fell = last.is_some_and(|last| last > producer.epoch);
-                if fell || producer.epoch > Producer::LAST_EPOCH {
+                if fell || producer.epoch > ProducerIdAndEpoch::LAST_EPOCH {
                     return Err(Violation::EpochFell);
                 }
             }
@@ -305,7 +308,13 @@ impl World {
     }
 
     /// A client writes into a partition that has become part of its transaction.
-    fn write(&mut self, index: usize, partition: usize, open: usize, me: Producer) -> Result<(), Violation> {
+    fn write(
+        &mut self,
+        index: usize,
+        partition: usize,
+        open: usize,
+        me: ProducerIdAndEpoch,
+    ) -> Result<(), Violation> {
         let known = self.shard.transactions.get(&self.clients[index].id);
         let began_ms = known.and_then(|known| known.started_ms).unwrap_or(0);
         match self.partitions[partition].write(me, open) {
@@ -394,7 +403,7 @@ impl World {
         {
             let ongoing = |shard: &TransactionShard| -> BTreeSet<_> {
                 let open = shard.transactions.iter();
-                let open = open.filter(|(_, known)| known.status == Status::Ongoing);
+                let open = open.filter(|(_, known)| known.status == TransactionStatus::Ongoing);
                 open.map(|(id, _)| id.clone()).collect()
             };
             let before = ongoing(&self.shard);
@@ -425,7 +434,7 @@ impl World {
         self.now.instant_ms += 1;
         self.answers.clear();
         self.commands.clear();
-        self.asked.clear();
+        self.requested.clear();
         self.load();
         self.committed = self.log.len();
         let commands = self.commands.len();
@@ -465,8 +474,9 @@ impl World {
                 self.report()?;
             }
         }
-        let at_rest =
-            |known: &Transaction| known.status != Status::Ongoing && known.status.ending().is_none();
+        let at_rest = |known: &TransactionMetadata| {
+            known.status != TransactionStatus::Ongoing && known.status.ending().is_none()
+        };
         let is_open = self.partitions.iter().any(|partition| partition.open() > 0);
         if is_open || !self.shard.transactions.values().all(at_rest) {
             return Err(Violation::Hangs);
@@ -475,7 +485,7 @@ impl World {
     }
 
     /// Checks that each transaction has one result, and that its client received the same result.
-    fn judge(&self) -> Result<(), Violation> {
+    fn validate(&self) -> Result<(), Violation> {
         for transaction in &self.transactions {
             let end = |partition| transaction.ended.get(partition).copied();
             let first = transaction.touched.first().and_then(end);

@@ -11,18 +11,18 @@ use uuid::Uuid;
 
 use super::super::leader::READ_BYTES;
 use super::super::{
-    FollowerReadRequest, FollowerStream, FollowerView, Lane, LeaderAction, LeaderStream, LeaderView,
-    LogOperation, StreamMessage,
+    FollowerReadRequest, FollowerStream, FollowerView, LeaderAction, LeaderStream, LeaderView, LogOperation,
+    ReplicationLane, StreamMessage,
 };
-use crate::Now;
-use crate::exchange::{FetchVerdict, FollowerFetch, FollowerSnapshot, LeaderOffsets};
-use crate::streams::model::{Model, ReadGuard};
+use crate::MonotonicTime;
+use crate::exchange::{FollowerFetch, FollowerFetchDecision, FollowerSnapshot, LeaderOffsets};
+use crate::streams::model::{PartitionModel, ReadGuard};
 use crate::streams::wire::PartitionUpdate;
 
 pub(super) const LEADER: BrokerId = BrokerId(1);
 pub(super) const WINDOW: u64 = 400;
 
-const LANES: [Lane; 2] = [Lane::InSync, Lane::CatchingUp];
+const LANES: [ReplicationLane; 2] = [ReplicationLane::InSync, ReplicationLane::CatchingUp];
 
 /// The delay before a throttled partition is checked again.
 const LOOK: Duration = Duration::from_millis(100);
@@ -35,10 +35,14 @@ pub(super) fn partition(index: usize) -> TopicPartition {
 }
 
 /// The partitions, as both brokers see them.
-pub(super) type Models = RefCell<BTreeMap<TopicPartition, Model>>;
+pub(super) type Models = RefCell<BTreeMap<TopicPartition, PartitionModel>>;
 
 impl LeaderView for Models {
-    fn fetch(&self, partition: TopicPartition, fetch: &FollowerFetch) -> Result<FetchVerdict, ErrorCode> {
+    fn fetch(
+        &self,
+        partition: TopicPartition,
+        fetch: &FollowerFetch,
+    ) -> Result<FollowerFetchDecision, ErrorCode> {
         let mut models = self.borrow_mut();
         let model = models.get_mut(&partition).ok_or(ErrorCode::UnknownTopicId)?;
         model.fetch(fetch)
@@ -95,7 +99,7 @@ pub(super) enum Act {
     /// A log performs the next operation.
     LogOperation,
     /// The next log operation fails, for example on a full disk.
-    Refuse,
+    Reject,
     /// The lane receives the result of an operation.
     Done,
     Reconnect,
@@ -133,8 +137,8 @@ pub(super) enum Step {
     Throttle(usize, bool, bool),
     Flush(usize),
     /// The metadata assigns the replica to a lane again, in the same leader epoch.
-    Reassign(usize, Lane),
-    On(Lane, Act),
+    Reassign(usize, ReplicationLane),
+    On(ReplicationLane, Act),
     /// Milliseconds.
     Pass(u16),
 }
@@ -180,9 +184,9 @@ pub(super) struct Stream {
 }
 
 impl Stream {
-    fn new(lane: Lane) -> Self {
-        let mut follower = FollowerStream::new(LEADER, lane, WINDOW, Now(0));
-        follower.connected(Now(0));
+    fn new(lane: ReplicationLane) -> Self {
+        let mut follower = FollowerStream::new(LEADER, lane, WINDOW, MonotonicTime(0));
+        follower.connected(MonotonicTime(0));
         Self {
             leader: LeaderStream::new(),
             follower,
@@ -224,14 +228,14 @@ impl Stream {
                 let model = models.get_mut(&work.partition).expect("known");
                 Done::Repaired {
                     partition: work.partition,
-                    repaired: !refused && model.mend(&work),
+                    repaired: !refused && model.repair(&work),
                 }
             }
         };
         self.done.push_back(done);
     }
 
-    fn hear_done(&mut self, now: Now) {
+    fn hear_done(&mut self, now: MonotonicTime) {
         match self.done.pop_front() {
             Some(Done::Appended {
                 partition,
@@ -248,7 +252,7 @@ impl Stream {
         }
     }
 
-    fn reconnect(&mut self, now: Now) {
+    fn reconnect(&mut self, now: MonotonicTime) {
         self.to_leader.clear();
         self.to_follower.clear();
         self.reads.clear();
@@ -286,46 +290,46 @@ pub(super) struct World {
     in_sync: Stream,
     catching_up: Stream,
     /// The lane of each partition, and the serial number of that assignment.
-    places: BTreeMap<TopicPartition, (Lane, Serial)>,
-    pub(super) now: Now,
+    places: BTreeMap<TopicPartition, (ReplicationLane, Serial)>,
+    pub(super) now: MonotonicTime,
     serial: u64,
     values: i64,
 }
 
 impl World {
     /// Empty partitions, all of them assigned to `lane`.
-    pub(super) fn new(partitions: usize, lane: Lane) -> Self {
+    pub(super) fn new(partitions: usize, lane: ReplicationLane) -> Self {
         let mut world = Self {
             models: RefCell::default(),
-            in_sync: Stream::new(Lane::InSync),
-            catching_up: Stream::new(Lane::CatchingUp),
+            in_sync: Stream::new(ReplicationLane::InSync),
+            catching_up: Stream::new(ReplicationLane::CatchingUp),
             places: BTreeMap::new(),
-            now: Now(0),
+            now: MonotonicTime(0),
             serial: 0,
             values: 0,
         };
         for index in 0..partitions {
             let added = partition(index);
-            world.models.borrow_mut().insert(added, Model::default());
+            world.models.borrow_mut().insert(added, PartitionModel::default());
             world.assign(added, lane);
             world.step(&Step::On(lane, Act::Command));
         }
         world
     }
 
-    pub(super) fn stream(&mut self, lane: Lane) -> &mut Stream {
+    pub(super) fn stream(&mut self, lane: ReplicationLane) -> &mut Stream {
         self.stream_and_models(lane).0
     }
 
-    pub(super) fn stream_and_models(&mut self, lane: Lane) -> (&mut Stream, &Models) {
+    pub(super) fn stream_and_models(&mut self, lane: ReplicationLane) -> (&mut Stream, &Models) {
         let stream = match lane {
-            Lane::InSync => &mut self.in_sync,
-            Lane::CatchingUp => &mut self.catching_up,
+            ReplicationLane::InSync => &mut self.in_sync,
+            ReplicationLane::CatchingUp => &mut self.catching_up,
         };
         (stream, &self.models)
     }
 
-    pub(super) fn with<T>(&self, index: usize, act: impl FnOnce(&mut Model) -> T) -> T {
+    pub(super) fn with<T>(&self, index: usize, act: impl FnOnce(&mut PartitionModel) -> T) -> T {
         let mut models = self.models.borrow_mut();
         act(models
             .get_mut(&partition(index))
@@ -350,7 +354,7 @@ impl World {
                 partition: index,
                 lost,
             } => self.elect_unheard(index, lost),
-            Step::Hear(index) => self.hear(index),
+            Step::Hear(index) => self.on_message(index),
             Step::AdvanceStart(index) => {
                 self.with(index, |model| model.leader_start = model.high_watermark);
                 self.leader_progressed(partition(index));
@@ -372,7 +376,7 @@ impl World {
             }
             Step::On(lane, act) => self.act(lane, act),
             Step::Pass(millis) => {
-                self.now = Now(self.now.0 + u64::from(millis));
+                self.now = MonotonicTime(self.now.0 + u64::from(millis));
                 let now = self.now;
                 for lane in LANES {
                     self.stream(lane).follower.on_tick(now);
@@ -389,7 +393,7 @@ impl World {
     }
 
     /// Runs these actions on one lane, in order.
-    pub(super) fn on(&mut self, lane: Lane, acts: &[Act]) {
+    pub(super) fn on(&mut self, lane: ReplicationLane, acts: &[Act]) {
         for &act in acts {
             self.step(&Step::On(lane, act));
         }
@@ -397,7 +401,7 @@ impl World {
 
     fn elect(&mut self, index: usize, lost: u8) {
         self.elect_unheard(index, lost);
-        self.hear(index);
+        self.on_message(index);
     }
 
     fn elect_unheard(&mut self, index: usize, lost: u8) {
@@ -407,14 +411,14 @@ impl World {
         self.leader_progressed(partition(index));
     }
 
-    fn hear(&mut self, index: usize) {
-        self.with(index, Model::hear);
+    fn on_message(&mut self, index: usize) {
+        self.with(index, PartitionModel::on_message);
         let (lane, _) = self.places[&partition(index)];
         self.assign(partition(index), lane);
     }
 
     /// Queues an assignment, which the lane sees with its next command. The lanes are independent.
-    fn assign(&mut self, partition: TopicPartition, lane: Lane) {
+    fn assign(&mut self, partition: TopicPartition, lane: ReplicationLane) {
         self.serial += 1;
         let serial = Serial(self.serial);
         self.places.insert(partition, (lane, serial));
@@ -430,7 +434,7 @@ impl World {
         }
     }
 
-    fn act(&mut self, lane: Lane, act: Act) {
+    fn act(&mut self, lane: ReplicationLane, act: Act) {
         let now = self.now;
         let (stream, models) = self.stream_and_models(lane);
         match act {
@@ -457,7 +461,7 @@ impl World {
                 Some(LeaderAction::SendUpdate(update)) => stream.to_follower.push_back(update),
                 Some(LeaderAction::Read(order)) => {
                     assert!(order.max_bytes <= READ_BYTES);
-                    let validated = models.borrow()[&order.partition].judge(&order);
+                    let validated = models.borrow()[&order.partition].validate(&order);
                     stream.reads.push_back((order, validated));
                 }
                 None => {}
@@ -471,13 +475,13 @@ impl World {
                 }
             }
             Act::LogOperation => stream.work(models, false),
-            Act::Refuse => stream.work(models, true),
+            Act::Reject => stream.work(models, true),
             Act::Done => stream.hear_done(now),
             Act::Reconnect => stream.reconnect(now),
         }
     }
 
-    fn hear_follower(&mut self, lane: Lane) {
+    fn hear_follower(&mut self, lane: ReplicationLane) {
         let (stream, _) = self.stream_and_models(lane);
         let Some(message) = stream.to_leader.pop_front() else {
             return;
@@ -501,7 +505,7 @@ impl World {
     }
 
     /// Collects the log operations and lane changes that a lane's follower requests.
-    fn take_wishes(&mut self, lane: Lane) {
+    fn take_wishes(&mut self, lane: ReplicationLane) {
         let stream = self.stream(lane);
         while let Some(work) = stream.follower.take_work() {
             stream.work.push_back(work);
@@ -548,7 +552,7 @@ impl World {
             self.step(&Step::Throttle(index, false, false));
         }
         for _ in 0..SETTLING_ROUNDS {
-            if self.models.borrow().values().all(Model::is_settled) {
+            if self.models.borrow().values().all(PartitionModel::is_settled) {
                 break;
             }
             for index in 0..partitions {

@@ -4,7 +4,7 @@ use rustix::io::Errno;
 
 use super::*;
 use crate::fs::disk::faults;
-use crate::fs::disk::power_loss::{Journal, Order};
+use crate::fs::disk::power_loss::{DirectoryWriteOrdering, PowerLossRecorder};
 use crate::log::crash_tests::{copy, images, images_of};
 
 const END: i64 = 24;
@@ -94,7 +94,7 @@ fn a_power_loss_anywhere_in_a_cleaning_leaves_the_log_before_or_after() {
     const SEEDS: u64 = 12;
     let log = three_segments();
     let before = records(&log);
-    let journal = Journal::of(&log.dir());
+    let journal = PowerLossRecorder::of(&log.dir());
     let moments = journal.moments(|| {
         faults::with(journal.hook(), || {
             try_compact(&log, 100, 0, 1 << 20).expect("compacts");
@@ -107,7 +107,7 @@ fn a_power_loss_anywhere_in_a_cleaning_leaves_the_log_before_or_after() {
         for seed in 0..SEEDS {
             let spare = tempfile::tempdir().expect("temp dir");
             let dir = spare.path().join("t-0");
-            moment.leave(Order::Files, seed * 1000 + at as u64, &dir);
+            moment.leave(DirectoryWriteOrdering::Files, seed * 1000 + at as u64, &dir);
             let found = recovered(&dir, Some(Offset(END)));
             // A checkpoint may tell of a cleaning that is done: it stays done.
             let allowed = found == after || found == before && at < last;
@@ -143,8 +143,8 @@ fn a_failure_anywhere_in_a_cleaning_is_one_of_the_cleaning_or_of_the_log() {
             assert_sound_files(&log.dir());
             continue;
         }
-        let was_refused = outcome.is_err();
-        if was_refused {
+        let was_rejected = outcome.is_err();
+        if was_rejected {
             refused += 1;
             assert_eq!(records(&log), before, "operation {nth}");
             assert_sound_files(&log.dir());
@@ -152,7 +152,7 @@ fn a_failure_anywhere_in_a_cleaning_is_one_of_the_cleaning_or_of_the_log() {
         put(&log, "later", Some("value"));
         compact(&log, 0);
         assert!(records(&log).len() < before.len(), "operation {nth}");
-        if !was_refused {
+        if !was_rejected {
             break;
         }
     }

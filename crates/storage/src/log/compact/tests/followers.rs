@@ -4,7 +4,7 @@ use super::*;
 use crate::format::{CLEANER_CHECKPOINT_VOID_FILE, EPOCH_CHECKPOINT_FILE};
 
 #[test]
-fn a_follower_that_begins_anew_takes_a_compacted_log_with_its_holes() {
+fn a_follower_that_begins_again_takes_a_compacted_log_with_its_holes() {
     let log = TestLog::new(config());
     for i in 0..40 {
         put(&log, &format!("k{}", i % 7), Some("x"));

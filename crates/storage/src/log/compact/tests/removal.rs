@@ -20,7 +20,7 @@ fn clean_while_due(log: &Log, removal: RemovalBounds, now_ms: i64) -> usize {
         map_bytes: 1 << 20,
         load_factor: 0.9,
         io_buffer: 100,
-        throttle: &Throttle::new(f64::MAX),
+        throttle: &IoThrottler::new(f64::MAX),
         tombstones_from_ms: now_ms,
         stopping: &AtomicBool::new(false),
     };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::format::AbortedEntry;
+use crate::format::TransactionIndexEntry;
 
 #[test]
 fn a_marker_stays_as_long_as_its_transaction_and_a_delete_retention_longer() {
@@ -72,7 +72,7 @@ fn an_aborted_record_replaces_nothing_wherever_its_transaction_ended() {
     try_compact(&log, 3, 0, 1 << 20).expect("compacts");
     assert_eq!(offsets(&log), [0, 2]);
     log.roll(0).expect("roll");
-    let aborted = AbortedEntry {
+    let aborted = TransactionIndexEntry {
         producer_id: ProducerId(9),
         first_offset: Offset(1),
         last_offset: Offset(2),

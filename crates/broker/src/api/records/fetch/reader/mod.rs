@@ -22,7 +22,7 @@ use protocol::grpc::v1::FetchResponse;
 use protocol::{
     BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition,
 };
-use replication::{FetchedRecords, Isolation};
+use replication::{FetchIsolation, FetchedRecords};
 use security::acl::Operation;
 use security::quota::QuotaKey;
 use tokio::sync::{mpsc, watch};
@@ -31,11 +31,11 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
-use super::prefetch::{Held, ReadAhead};
+use super::prefetch::{PrefetchReservation, ReadAhead};
 use super::status;
-use crate::partitions::read::Limits;
+use crate::partitions::read::FetchLimits;
 use crate::relay::PartitionRead;
-use crate::service::{Grant, Service};
+use crate::service::{AuthorizationGrant, ClientService};
 
 /// How long a leader waits for the first record.
 const WAIT: Duration = Duration::from_secs(1);
@@ -51,15 +51,15 @@ const DAMAGED_FOR: Duration = Duration::from_secs(10);
 
 /// The parameters of a stream.
 #[derive(Debug)]
-pub(super) struct Reading {
+pub(super) struct FetchStreamOptions {
     pub(super) topic: TopicId,
     pub(super) name: TopicName,
     /// The authorization to read the topic. It is checked again on every metadata change.
-    pub(super) grant: Grant,
+    pub(super) grant: AuthorizationGrant,
     /// Whether to also read partitions that are added later.
     pub(super) new_partitions: bool,
     pub(super) stop_at_end: bool,
-    pub(super) isolation: Isolation,
+    pub(super) isolation: FetchIsolation,
     /// Bytes that are read ahead of the client at each leader.
     pub(super) max_bytes: usize,
     /// The length at which keys and values are truncated.
@@ -71,7 +71,7 @@ pub(super) struct Reading {
 
 /// The stream's position in one partition.
 #[derive(Debug)]
-struct Cursor {
+struct PartitionCursor {
     next: Offset,
     /// The epoch of the last record that was sent.
     epoch: Option<LeaderEpoch>,
@@ -83,26 +83,26 @@ struct Cursor {
 }
 
 /// The result of one poll.
-struct Polled {
+struct PollResult {
     leader: BrokerId,
     partitions: Vec<PartitionIndex>,
     found: Vec<Result<FetchedRecords, ErrorCode>>,
     /// The memory reservation for the records, held until they are sent.
-    held: Held,
+    held: PrefetchReservation,
     /// The size of the records in bytes.
     bytes: usize,
 }
 
 /// The task behind one stream.
-pub(super) struct Reader {
-    service: Service,
-    reading: Reading,
+pub(super) struct FetchStreamReader {
+    service: ClientService,
+    reading: FetchStreamOptions,
     /// The positions of the partitions that have not reached their end.
-    cursors: BTreeMap<PartitionIndex, Cursor>,
+    cursors: BTreeMap<PartitionIndex, PartitionCursor>,
     /// The partitions that are not being polled. Those that returned no records come first.
     idle: VecDeque<PartitionIndex>,
     /// Each poll is its own task, so that a slow client cannot leave data unread on a shared peer connection.
-    polls: FuturesUnordered<AbortOnDropHandle<Polled>>,
+    polls: FuturesUnordered<AbortOnDropHandle<PollResult>>,
     polls_at: HashMap<BrokerId, usize>,
     /// The largest poll result expected so far. A single batch may exceed the requested size.
     largest_poll: usize,
@@ -111,10 +111,10 @@ pub(super) struct Reader {
     out: mpsc::Sender<Result<FetchResponse, Status>>,
 }
 
-impl Reader {
+impl FetchStreamReader {
     pub(super) fn new(
-        service: Service,
-        reading: Reading,
+        service: ClientService,
+        reading: FetchStreamOptions,
         offsets: Vec<(PartitionIndex, Offset)>,
         out: mpsc::Sender<Result<FetchResponse, Status>>,
     ) -> Self {
@@ -137,7 +137,7 @@ impl Reader {
     }
 
     fn add(&mut self, partition: PartitionIndex, next: Offset) {
-        let cursor = Cursor {
+        let cursor = PartitionCursor {
             next,
             epoch: None,
             end: None,
@@ -156,7 +156,7 @@ impl Reader {
             ended = self.read() => ended,
             () = out.closed() => return,
             () = stop.cancelled() => Err(Status::unavailable("the broker is shutting down")),
-            () = reached(deadline) => Err(Status::deadline_exceeded("the call's deadline has passed")),
+            () = reached(deadline) => Err(Status::deadline_exceeded("the request timed out")),
         };
         if let Err(status) = ended {
             // The client may already have disconnected.
@@ -180,7 +180,7 @@ impl Reader {
                         self.let_go(stalled);
                         // Wait until the client has taken the queued message.
                         let room = self.out.reserve().await;
-                        room.map_err(|_| Status::cancelled("the client is gone"))?;
+                        room.map_err(|_| Status::cancelled("the client disconnected"))?;
                     },
                     Err(error) => return Err(Status::internal(format!("a read failed: {error}"))),
                 },
@@ -211,10 +211,7 @@ impl Reader {
                 self.reading.grant = grant;
                 Ok(())
             }
-            Err(error) => Err(status::refused(
-                error,
-                "not authorized to read the topic any more",
-            )),
+            Err(error) => Err(status::refused(error, "no longer authorized to read the topic")),
         }
     }
 
@@ -223,7 +220,7 @@ impl Reader {
         let Some(topic) = image.topics.get(&self.reading.topic) else {
             let name = &self.reading.name;
             let why = if image.topic(name.as_str()).is_some() {
-                format!("topic {name} was deleted; one that was created since has its name")
+                format!("topic {name} was deleted and created again")
             } else {
                 format!("topic {name} was deleted")
             };
@@ -272,7 +269,7 @@ impl Reader {
         &self,
         leader: BrokerId,
         partitions: Vec<(PartitionIndex, LeaderEpoch)>,
-    ) -> AbortOnDropHandle<Polled> {
+    ) -> AbortOnDropHandle<PollResult> {
         let reads: Vec<PartitionRead> = partitions
             .iter()
             .filter_map(|(partition, _)| {
@@ -284,7 +281,7 @@ impl Reader {
                 })
             })
             .collect();
-        let mut limits = Limits {
+        let mut limits = FetchLimits {
             isolation: self.reading.isolation,
             min_bytes: 1,
             max_bytes: (self.reading.max_bytes / POLLS_PER_LEADER).max(1),
@@ -307,7 +304,7 @@ impl Reader {
             };
             let bytes = found.iter().flatten().map(|found| found.records.len()).sum();
             held.shrink_to(bytes);
-            Polled {
+            PollResult {
                 leader,
                 partitions: partitions.into_iter().map(|(partition, _)| partition).collect(),
                 found,
@@ -319,7 +316,7 @@ impl Reader {
     }
 
     /// Sends a poll's records. If the client stops reading, returns the partition at which it stopped.
-    async fn take(&mut self, polled: Polled) -> Result<Option<PartitionIndex>, Status> {
+    async fn take(&mut self, polled: PollResult) -> Result<Option<PartitionIndex>, Status> {
         self.largest_poll = self.largest_poll.max(polled.bytes);
         if let Some(polls) = self.polls_at.get_mut(&polled.leader) {
             *polls -= 1;
@@ -357,15 +354,20 @@ impl Reader {
     }
 
     /// Schedules a retry after a read error, or fails the stream.
-    fn failed(&self, partition: PartitionIndex, cursor: &mut Cursor, error: ErrorCode) -> Result<(), Status> {
+    fn failed(
+        &self,
+        partition: PartitionIndex,
+        cursor: &mut PartitionCursor,
+        error: ErrorCode,
+    ) -> Result<(), Status> {
         let now = Instant::now();
         let damaged = error == ErrorCode::CorruptMessage
             && now.duration_since(*cursor.damaged_since.get_or_insert(now)) >= DAMAGED_FOR;
         if damaged || !error.is_retriable() {
             let why = match error {
-                ErrorCode::OffsetOutOfRange => "it is not in the log",
-                ErrorCode::CorruptMessage => "the log is damaged",
-                _ => "it cannot be read",
+                ErrorCode::OffsetOutOfRange => "the offset is out of range",
+                ErrorCode::CorruptMessage => "the log is corrupt",
+                _ => "the log cannot be read",
             };
             let why = format!("partition {partition} at offset {}: {why}", cursor.next);
             return Err(status::refused(error, why));

@@ -4,41 +4,42 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use protocol::batch::Batches;
+use protocol::batch::BatchIterator;
 use protocol::grpc::v1::FetchResponse;
 use protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex};
-use replication::{FetchedRecords, Isolation};
+use replication::{FetchIsolation, FetchedRecords};
 use tokio::time::timeout;
 use tonic::Status;
 
 use super::super::aborted::Aborted;
-use super::super::decode::{self, OpenBatch, Part, Undecodable};
+use super::super::decode::{self, PartiallyReadBatch, RecordChunk, Undecodable};
 use super::super::status;
-use super::{Cursor, Reader};
+use super::{FetchStreamReader, PartitionCursor};
 
 /// Bytes of records that go into one message, unless a single record is larger.
 const MESSAGE_BYTES: usize = 1 << 20;
 /// How long to wait for the client to accept a message before the buffered records are dropped.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
-impl Reader {
+impl FetchStreamReader {
     /// Sends a partition's fetched records. Returns false if the client did not accept all of them.
     pub(super) async fn send(
         &self,
         partition: PartitionIndex,
-        cursor: &mut Cursor,
+        cursor: &mut PartitionCursor,
         found: FetchedRecords,
     ) -> Result<bool, Status> {
         if let Some(end) = found.diverging_epoch {
             let why = format!(
-                "an unclean election has taken back what was sent of partition {partition} from offset {} on",
+                "an unclean leader election truncated partition {partition} at offset {}; records already sent \
+                 from that offset on are lost",
                 end.end_offset
             );
             return Err(status::refused(ErrorCode::FencedLeaderEpoch, why));
         }
         let end = match self.reading.isolation {
-            Isolation::ReadUncommitted => found.high_watermark,
-            Isolation::ReadCommitted => found.last_stable_offset,
+            FetchIsolation::ReadUncommitted => found.high_watermark,
+            FetchIsolation::ReadCommitted => found.last_stable_offset,
         };
         if self.reading.stop_at_end && cursor.end.is_none() {
             cursor.end = end;
@@ -47,7 +48,7 @@ impl Reader {
         let mut told = (cursor.next, cursor.epoch);
         let mut fault = None;
         let mut aborted = Aborted::new(found.aborted);
-        'batches: for batch in Batches::new(found.records) {
+        'batches: for batch in BatchIterator::new(found.records) {
             let (header, batch) = match batch {
                 Ok(batch) => batch,
                 Err(error) => {
@@ -108,17 +109,17 @@ impl Reader {
     async fn decode(
         &self,
         batch: &Bytes,
-        open: Option<OpenBatch>,
+        open: Option<PartiallyReadBatch>,
         from: Offset,
         room: usize,
         alone: bool,
-    ) -> Result<(OpenBatch, Part), Undecodable> {
+    ) -> Result<(PartiallyReadBatch, RecordChunk), Undecodable> {
         let (brief, cut_to) = (decode::is_brief(batch), self.reading.cut_to);
         let batch = batch.clone();
         let work = move || {
             let mut open = match open {
                 Some(open) => open,
-                None => OpenBatch::new(&batch, from, cut_to)?,
+                None => PartiallyReadBatch::new(&batch, from, cut_to)?,
             };
             let part = open.part(room, alone)?;
             Ok((open, part))
@@ -133,7 +134,7 @@ impl Reader {
     async fn hand_out(
         &self,
         partition: PartitionIndex,
-        cursor: &Cursor,
+        cursor: &PartitionCursor,
         end: Option<Offset>,
         message: FetchResponse,
     ) -> Result<bool, Status> {
@@ -144,12 +145,12 @@ impl Reader {
             high_watermark: end.map_or(-1, Offset::get),
             ..message
         };
-        match timeout(PATIENCE, self.out.reserve()).await {
+        match timeout(TIMEOUT, self.out.reserve()).await {
             Ok(Ok(room)) => {
                 room.send(Ok(message));
                 Ok(true)
             }
-            Ok(Err(_)) => Err(Status::cancelled("the client is gone")),
+            Ok(Err(_)) => Err(Status::cancelled("the client disconnected")),
             Err(_) => Ok(false),
         }
     }

@@ -90,7 +90,7 @@ pub(super) struct Client {
     /// Its subscription, as an index into [`SUBSCRIPTIONS`].
     pub(super) wants: usize,
     /// Whether it has sent that subscription to the coordinator.
-    pub(super) said: bool,
+    pub(super) output: bool,
     /// Whether a response was lost. It then sends a full request to get a full response.
     repeats: bool,
     /// The last assignment that it received.
@@ -104,7 +104,7 @@ pub(super) struct Client {
 
 impl World {
     fn ask(&mut self, client: usize, token: ReplyToken) {
-        self.asked.insert(token, client);
+        self.requested.insert(token, client);
         self.clients[client].waits_for = Some(token);
     }
 
@@ -117,7 +117,7 @@ impl World {
         let full = full || me.repeats;
         me.repeats = false;
         let mut body = beats(&me.member_id, me.epoch).with_instance_id(KINDS[n].instance().map(text));
-        if full || !me.said {
+        if full || !me.output {
             let topics = SUBSCRIPTIONS[me.wants];
             body = if KINDS[n] == Kind::Pattern {
                 body.with_subscribed_topic_regex(Some(text(&topics.join("|"))))
@@ -136,7 +136,7 @@ impl World {
         if full || reports {
             body = owning(body, &me.owns);
         }
-        me.said = true;
+        me.output = true;
         let token = self.bench.send_beat(1, body);
         self.ask(n, token);
     }
@@ -196,7 +196,7 @@ impl World {
         if KINDS[n].is_classic() {
             match me.phase {
                 Phase::Out => self.send_join(n),
-                Phase::In if !me.said => self.send_join(n),
+                Phase::In if !me.output => self.send_join(n),
                 Phase::Joined => self.send_sync(n),
                 Phase::In => {
                     let body = heartbeat(&me.member_id, me.epoch)
@@ -205,7 +205,7 @@ impl World {
                     self.ask(n, token);
                 }
             }
-            self.clients[n].said = true;
+            self.clients[n].output = true;
             return;
         }
         let joins = me.phase == Phase::Out;
@@ -259,7 +259,7 @@ impl World {
     }
 
     /// Drops a response. The client retries with a full request.
-    pub(super) fn lose_answer(&mut self, n: usize, token: ReplyToken) {
+    pub(super) fn lose_response(&mut self, n: usize, token: ReplyToken) {
         let me = &mut self.clients[n];
         if me.waits_for == Some(token) {
             me.waits_for = None;
@@ -287,8 +287,8 @@ impl World {
                         .members
                         .iter()
                         .map(|member| {
-                            let said = Subscription::read(&member.metadata).expect("a subscription");
-                            (member.member_id.to_string(), places(&said.owned))
+                            let output = Subscription::read(&member.metadata).expect("a subscription");
+                            (member.member_id.to_string(), places(&output.owned))
                         })
                         .collect()
                 });
@@ -302,7 +302,7 @@ impl World {
                 let me = &mut self.clients[n];
                 me.phase = Phase::In;
                 // A member reports a revocation by rejoining.
-                me.said &= me.owns.is_subset(&share);
+                me.output &= me.owns.is_subset(&share);
                 me.told.clone_from(&share);
                 me.owns = share;
             }
@@ -369,7 +369,7 @@ impl World {
         let me = &mut self.clients[n];
         me.epoch = 0;
         me.phase = Phase::Out;
-        me.said = false;
+        me.output = false;
         me.owns.clear();
         me.told.clear();
     }

@@ -9,8 +9,8 @@ use proptest::prelude::*;
 
 use self::clients::{Client, KINDS, Phase, SUBSCRIPTIONS, name_of};
 use crate::group::{
-    Barrier, CoordinatorRecord, GroupConfig, GroupReply, GroupRequest, ReplyToken,
-    records::{Change, ConsumerChange},
+    CoordinatorRecord, GroupConfig, GroupReply, GroupRequest, ReleaseCondition, ReplyToken,
+    records::{ConsumerGroupChange, GroupStateChange},
     tests::{
         bench::{Bench, text},
         replica::Replica,
@@ -68,8 +68,8 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-fn change(record: &CoordinatorRecord) -> Change {
-    Change::decode(&record.key, record.value.as_deref()).expect("what was written can be read")
+fn change(record: &CoordinatorRecord) -> GroupStateChange {
+    GroupStateChange::decode(&record.key, record.value.as_deref()).expect("what was written can be read")
 }
 
 struct World {
@@ -80,7 +80,7 @@ struct World {
     announced: Vec<(usize, BTreeMap<&'static str, usize>)>,
     /// Whether the partitions have left their initial racks.
     relocated: bool,
-    asked: HashMap<ReplyToken, usize>,
+    requested: HashMap<ReplyToken, usize>,
     /// How much of the log is committed.
     committed: usize,
     delivered: BTreeSet<ReplyToken>,
@@ -105,7 +105,7 @@ impl World {
             partitions: [("t", 4), ("u", 2)].into(),
             announced: Vec::new(),
             relocated: false,
-            asked: HashMap::new(),
+            requested: HashMap::new(),
             committed: 0,
             delivered: BTreeSet::new(),
             replica: Replica::new(),
@@ -161,7 +161,7 @@ impl World {
                 let me = &mut self.clients[n];
                 if me.wants != to {
                     me.wants = to;
-                    me.said = false;
+                    me.output = false;
                 }
             }
             Step::Commit(n) => self.commit(n),
@@ -194,9 +194,9 @@ impl World {
             .bench
             .answers
             .iter()
-            .filter(|(token, (answer, upto))| {
+            .filter(|(token, (response, upto))| {
                 !self.delivered.contains(token)
-                    && answer.after == Barrier::Committed
+                    && response.after == ReleaseCondition::Committed
                     && *upto > self.committed
             })
             .map(|(token, _)| *token)
@@ -212,8 +212,8 @@ impl World {
         assert_eq!(self.bench.open(), 0, "every request is answered");
         for token in lost {
             self.delivered.insert(token);
-            if let Some(&n) = self.asked.get(&token) {
-                self.lose_answer(n, token);
+            if let Some(&n) = self.requested.get(&token) {
+                self.lose_response(n, token);
             }
         }
     }
@@ -226,14 +226,15 @@ impl World {
             .bench
             .answers
             .iter()
-            .filter(|(token, (answer, upto))| {
-                !self.delivered.contains(token) && (answer.after == Barrier::Now || *upto <= self.committed)
+            .filter(|(token, (response, upto))| {
+                !self.delivered.contains(token)
+                    && (response.after == ReleaseCondition::Now || *upto <= self.committed)
             })
-            .map(|(token, (answer, upto))| (*token, answer.reply.clone(), *upto))
+            .map(|(token, (response, upto))| (*token, response.reply.clone(), *upto))
             .collect();
         for (token, reply, upto) in ready {
             self.delivered.insert(token);
-            if let Some(&n) = self.asked.get(&token)
+            if let Some(&n) = self.requested.get(&token)
                 && self.clients[n].waits_for == Some(token)
             {
                 self.clients[n].waits_for = None;
@@ -271,7 +272,7 @@ impl World {
             record.key.starts_with(&[0, 3])
                 && matches!(
                     change(record),
-                    Change::Consumer(_, ConsumerChange::Group(Some(_)))
+                    GroupStateChange::Consumer(_, ConsumerGroupChange::Group(Some(_)))
                 )
         };
         let began = self
@@ -284,12 +285,17 @@ impl World {
         let (_, known) = known.expect("announced before everything");
         let (mut expected, mut assigned) = (Places::new(), Places::new());
         for member in group.members.values() {
-            let Some(said) = &member.subscription else {
+            let Some(output) = &member.subscription else {
                 continue;
             };
-            let resolved = said.pattern.as_ref().map(|pattern| &group.patterns[pattern]);
+            let resolved = output.pattern.as_ref().map(|pattern| &group.patterns[pattern]);
             let matched = resolved.iter().flat_map(|resolved| &resolved.topics);
-            let topics: BTreeSet<&str> = said.topics.iter().chain(matched).map(|topic| &**topic).collect();
+            let topics: BTreeSet<&str> = output
+                .topics
+                .iter()
+                .chain(matched)
+                .map(|topic| &**topic)
+                .collect();
             let wanted = known.iter().filter(|(topic, _)| topics.contains(*topic));
             expected.extend(wanted.flat_map(|(topic, count)| (0..).take(*count).map(|n| (*topic, n))));
             let current = member.current.iter().flat_map(|current| &current.assigned);
@@ -354,7 +360,7 @@ impl World {
             return;
         };
         let mut later = self.bench.log[upto..].iter();
-        let is_deleted = later.any(|record| matches!(change(record), Change::Offset(_, None)));
+        let is_deleted = later.any(|record| matches!(change(record), GroupStateChange::Offset(_, None)));
         let expected = if is_deleted { -1 } else { offset };
         assert_eq!(self.bench.committed("t"), expected);
     }

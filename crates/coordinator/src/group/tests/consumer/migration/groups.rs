@@ -122,7 +122,7 @@ fn a_rebalance_that_is_under_way_ends_with_the_upgrade() {
 }
 
 #[test]
-fn what_members_own_while_they_share_anew_is_given_up_before_others_get_it() {
+fn what_members_own_while_they_share_again_is_given_up_before_others_get_it() {
     let mut bench = bench();
     let [a, b] = classic_group(&mut bench);
     let begins_generation = |bench: &mut Bench| {

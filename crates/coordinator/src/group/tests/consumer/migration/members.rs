@@ -40,7 +40,7 @@ fn classic_members_join_a_consumer_group() {
 }
 
 #[test]
-fn what_a_classic_member_may_not_do_in_a_consumer_group_is_refused() {
+fn what_a_classic_member_may_not_do_in_a_consumer_group_is_rejected() {
     let mut bench = bench();
     bench.beat(joins("c", &["t"]));
     let id = joined(&mut bench, 3, joins_classic("", &[]))
@@ -120,7 +120,7 @@ fn a_classic_member_that_does_not_join_again_in_time_is_removed() {
 }
 
 #[test]
-fn a_removed_member_that_still_owns_something_is_told_to_begin_anew() {
+fn a_removed_member_that_still_owns_something_is_told_to_begin_again() {
     let mut bench = bench();
     let (id, generation) = with_classic_member(&mut bench);
     synced(&mut bench, &id, generation);

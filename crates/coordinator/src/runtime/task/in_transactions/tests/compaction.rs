@@ -2,10 +2,10 @@
 
 use std::sync::atomic::AtomicBool;
 
-use storage::{CompactionResources, Throttle};
+use storage::{CompactionResources, IoThrottler};
 
 use super::*;
-use crate::random::Random;
+use crate::random::SplitMix64;
 
 const PRODUCERS: usize = 3;
 const STEPS: usize = 150;
@@ -21,7 +21,7 @@ impl Bench {
             map_bytes: 1 << 20,
             load_factor: 0.9,
             io_buffer: 4096,
-            throttle: &Throttle::new(f64::MAX),
+            throttle: &IoThrottler::new(f64::MAX),
             tombstones_from_ms: now_ms,
             stopping: &AtomicBool::new(false),
         };
@@ -38,7 +38,7 @@ impl Bench {
 async fn a_compacted_log_loads_the_same() {
     for seed in 0..4 {
         let bench = Bench::with(&SETTINGS).await;
-        let mut random = Random(seed);
+        let mut random = SplitMix64(seed);
         let mut epochs = [0; PRODUCERS];
         let mut gone = 0;
         for step in 0..STEPS {

@@ -39,7 +39,7 @@ fn dropped_by_consumer(log: &Log, stable: i64) -> Vec<RangeInclusive<i64>> {
         }
         assert!(aborted.is_sorted_by_key(|transaction| transaction.first_offset));
         let mut under_way = BTreeSet::new();
-        for batch in Batches::new(read.bytes) {
+        for batch in BatchIterator::new(read.bytes) {
             let (header, _) = batch.expect("whole");
             let begun =
                 aborted.extract_if(.., |transaction| transaction.first_offset <= header.last_offset());
@@ -201,7 +201,7 @@ impl World {
 
     /// What a cleaning that came to its end has made of what was there before: of the records below where it
     /// ended, exactly the last of each key, without tombstones whose time is over.
-    pub(super) fn check_cleaned(&self, before: &Holding, done: &Compacted) {
+    pub(super) fn check_cleaned(&self, before: &Holding, done: &CompactionStats) {
         let (cleaned_to, aborted) = (done.cleaned_to.0, self.aborted());
         let counts = |record: &&Read| {
             !record.control && record.offset < cleaned_to && !aborted.contains(&record.offset)

@@ -9,7 +9,7 @@ use protocol::{
 
 use super::*;
 use crate::OpenOptions;
-use crate::fs::disk::power_loss::{Journal, Moment, Order};
+use crate::fs::disk::power_loss::{CrashPoint, DirectoryWriteOrdering, PowerLossRecorder};
 
 pub(super) const HOUR: i64 = 3_600_000;
 /// How long records stay in topics that delete them.
@@ -46,7 +46,7 @@ pub(super) struct Produced {
 
 pub(super) struct World {
     pub(super) log: TestLog,
-    pub(super) journal: Journal,
+    pub(super) journal: PowerLossRecorder,
     pub(super) written: Vec<Written>,
     pub(super) produced: Vec<Produced>,
     pub(super) now: i64,
@@ -96,7 +96,7 @@ impl World {
             retention_ms: Some(RETENTION),
             ..config()
         });
-        let journal = Journal::of(&log.dir());
+        let journal = PowerLossRecorder::of(&log.dir());
         let checkpoint = Checkpoint::of(&log);
         Self {
             log,
@@ -140,9 +140,11 @@ impl World {
                 self.append(crash, builder, Compression::None, &records, Some(producer));
             }
             Step::EndTransaction { producer, commits } => self.end_transaction(producer, commits, crash),
-            Step::Roll => self.perform(crash, Order::Files, |log| log.roll(0).expect("roll")),
+            Step::Roll => self.perform(crash, DirectoryWriteOrdering::Files, |log| {
+                log.roll(0).expect("roll")
+            }),
             Step::Flush => {
-                self.perform(crash, Order::Files, |log| {
+                self.perform(crash, DirectoryWriteOrdering::Files, |log| {
                     log.flush().expect("flush");
                 });
             }
@@ -152,7 +154,7 @@ impl World {
             }
             Step::Retain => {
                 let (now, upper) = (self.now, Offset(self.durable));
-                self.perform(crash, Order::Files, |log| {
+                self.perform(crash, DirectoryWriteOrdering::Files, |log| {
                     log.delete_expired(Some(now), upper).expect("retention");
                     log.remove_deleted();
                 });
@@ -160,7 +162,7 @@ impl World {
             Step::DeleteRecords { at } => {
                 let start = self.log.log_start_offset().0;
                 let to = start + at.index((self.durable - start) as usize + 1) as i64;
-                self.perform(crash, Order::Files, |log| {
+                self.perform(crash, DirectoryWriteOrdering::Files, |log| {
                     log.advance_log_start(Offset(to)).expect("advance");
                     log.remove_deleted();
                 });
@@ -168,7 +170,7 @@ impl World {
             Step::Truncate { at } => self.truncate(at, crash),
             Step::Reopen { properly } => {
                 let (closes, closed) = (properly, properly && crash.is_none());
-                self.perform(crash, Order::Files, |log| {
+                self.perform(crash, DirectoryWriteOrdering::Files, |log| {
                     if closes {
                         log.close(true).expect("close");
                     }
@@ -230,7 +232,7 @@ impl World {
 
     fn append_batch(&mut self, crash: Option<Crash>, batch: Bytes, transaction: Option<i64>, commits: bool) {
         let (end, epoch) = (self.log.log_end_offset().0, self.epoch);
-        self.perform_writing(crash, Order::Files, |log| {
+        self.perform_writing(crash, DirectoryWriteOrdering::Files, |log| {
             lead(log, batch, epoch);
             let appended = records_from(log, end).into_iter();
             let written = appended.map(|read| Written {
@@ -302,7 +304,7 @@ impl World {
         let (stable, now) = (self.stable, self.now);
         let crashes = crash.is_some();
         let mut done = None;
-        self.perform(crash, Order::Files, |log| {
+        self.perform(crash, DirectoryWriteOrdering::Files, |log| {
             done = Some(try_compact(log, stable, now, 24 * map_slots).expect("compacts"));
         });
         if !crashes {
@@ -334,7 +336,7 @@ impl World {
         let to = lowest + at.index((end - lowest) as usize + 1) as i64;
         let mut kept = to;
         // The newest segments go first, and what a file system may lose of that is the end of it.
-        self.perform(crash, Order::Directory, |log| {
+        self.perform(crash, DirectoryWriteOrdering::Directory, |log| {
             log.truncate_to(Offset(to)).expect("truncate");
             kept = log.log_end_offset().0;
         });
@@ -348,7 +350,7 @@ impl World {
         self.produced.retain(|batch| batch.last_offset < end);
     }
 
-    fn perform(&mut self, crash: Option<Crash>, order: Order, action: impl FnOnce(&Log)) {
+    fn perform(&mut self, crash: Option<Crash>, order: DirectoryWriteOrdering, action: impl FnOnce(&Log)) {
         self.perform_writing(crash, order, |log| {
             action(log);
             Vec::new()
@@ -360,7 +362,7 @@ impl World {
     fn perform_writing(
         &mut self,
         crash: Option<Crash>,
-        order: Order,
+        order: DirectoryWriteOrdering,
         action: impl FnOnce(&Log) -> Vec<Written>,
     ) {
         let Some(crash) = crash else {
@@ -384,8 +386,8 @@ impl World {
     fn recover(
         &mut self,
         crash: &Crash,
-        order: Order,
-        mut moments: Vec<Moment>,
+        order: DirectoryWriteOrdering,
+        mut moments: Vec<CrashPoint>,
         ends: std::ops::RangeInclusive<i64>,
     ) {
         let (mut order, mut highest) = (order, *ends.end());
@@ -426,7 +428,7 @@ impl World {
             if seed % 4 != 0 {
                 break;
             }
-            (order, highest) = (Order::Files, end);
+            (order, highest) = (DirectoryWriteOrdering::Files, end);
         }
         self.checkpoint = Checkpoint::of(&self.log);
     }

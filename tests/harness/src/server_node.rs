@@ -13,10 +13,10 @@ use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 
 use super::{Client, dev_node::http_get};
 
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A properties file: `key=value` lines.
-pub(crate) fn properties(entries: &[(&str, String)]) -> String {
+pub fn properties(entries: &[(&str, String)]) -> String {
     let lines: Vec<String> = entries
         .iter()
         .map(|(key, value)| format!("{key}={value}"))
@@ -25,7 +25,7 @@ pub(crate) fn properties(entries: &[(&str, String)]) -> String {
 }
 
 /// A broker's properties, with its data in `dir`; its internal port lies 10,000 above `port`.
-pub(crate) fn broker_properties(id: i32, port: u16, voters: &str, dir: &Path) -> Vec<(&'static str, String)> {
+pub fn broker_properties(id: i32, port: u16, voters: &str, dir: &Path) -> Vec<(&'static str, String)> {
     let internal = port + 10_000;
     vec![
         ("node.id", id.to_string()),
@@ -41,12 +41,7 @@ pub(crate) fn broker_properties(id: i32, port: u16, voters: &str, dir: &Path) ->
 }
 
 /// A controller's properties, with its data in `dir`.
-pub(crate) fn controller_properties(
-    id: i32,
-    port: u16,
-    voters: &str,
-    dir: &Path,
-) -> Vec<(&'static str, String)> {
+pub fn controller_properties(id: i32, port: u16, voters: &str, dir: &Path) -> Vec<(&'static str, String)> {
     vec![
         ("node.id", id.to_string()),
         ("process.roles", "controller".to_owned()),
@@ -57,29 +52,33 @@ pub(crate) fn controller_properties(
 }
 
 /// The binary with these arguments, cut off from this process's input and configuration.
-pub(crate) fn ottla<S: AsRef<std::ffi::OsStr>>(arguments: &[S]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+pub fn ottla<S: AsRef<std::ffi::OsStr>>(arguments: &[S]) -> Command {
+    let mut command = Command::new(crate::commands::binary());
     command.args(arguments).stdin(Stdio::null());
     command
 }
 
 /// How many files a process may open.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Descriptors {
+pub enum Descriptors {
+    /// No file can be opened.
     NoMore,
+    /// This many in total.
     AtMost(u64),
+    /// The hard limit.
     Plenty,
 }
 
 /// A process of the binary, whose output goes to a file.
-pub(crate) struct ServerNode {
+#[derive(Debug)]
+pub struct ServerNode {
     process: Child,
     log: PathBuf,
 }
 
 impl ServerNode {
     /// Starts `ottla server` on these properties. Its files are `NAME.properties` and `NAME.log` in `dir`.
-    pub(crate) fn start(dir: &Path, name: &str, entries: &[(&str, String)]) -> Self {
+    pub fn start(dir: &Path, name: &str, entries: &[(&str, String)]) -> Self {
         let config = dir.join(format!("{name}.properties"));
         fs::write(&config, properties(entries)).unwrap();
         let mut command = ottla(&["server", "--config"]);
@@ -88,7 +87,7 @@ impl ServerNode {
     }
 
     /// Starts any command of the binary.
-    pub(crate) fn spawn(command: Command, log: PathBuf) -> Self {
+    pub fn spawn(command: Command, log: PathBuf) -> Self {
         let file = File::create(&log).unwrap();
         let both = file.try_clone().unwrap();
         Self::spawn_into(command, log, file, both)
@@ -96,8 +95,8 @@ impl ServerNode {
 
     /// Starts any command of the binary whose output is to be whole lines: what it says on standard error goes
     /// to a file of its own.
-    pub(crate) fn spawn_apart(command: Command, log: PathBuf, complaints: &Path) -> Self {
-        let (out, err) = (File::create(&log).unwrap(), File::create(complaints).unwrap());
+    pub fn spawn_apart(command: Command, log: PathBuf, log_limiter: &Path) -> Self {
+        let (out, err) = (File::create(&log).unwrap(), File::create(log_limiter).unwrap());
         Self::spawn_into(command, log, out, err)
     }
 
@@ -111,19 +110,19 @@ impl ServerNode {
     }
 
     /// What the process has written so far.
-    pub(crate) fn log(&self) -> String {
+    pub fn log(&self) -> String {
         fs::read_to_string(&self.log).unwrap_or_default()
     }
 
     /// Waits until `holds` is true of the log.
-    pub(crate) fn expect_log(&mut self, within: Duration, what: &str, holds: impl Fn(&str) -> bool) {
+    pub fn expect_log(&mut self, within: Duration, what: &str, holds: impl Fn(&str) -> bool) {
         self.expect(within, what, |node| holds(&node.log()));
     }
 
     /// Waits until the node behind the client port is ready.
-    pub(crate) fn expect_ready(&mut self, address: SocketAddr, within: Duration) {
+    pub fn expect_ready(&mut self, address: SocketAddr, within: Duration) {
         self.expect(within, "ready", |_| {
-            http_get(address, "/readyz").is_some_and(|answer| answer.starts_with("HTTP/1.1 200"))
+            http_get(address, "/readyz").is_some_and(|response| response.starts_with("HTTP/1.1 200"))
         });
     }
 
@@ -133,24 +132,24 @@ impl ServerNode {
             let ended = self.process.try_wait().unwrap();
             assert!(ended.is_none(), "{what}: it ended:\n{}", self.log());
             assert!(Instant::now() < deadline, "{what}: not in time:\n{}", self.log());
-            thread::sleep(LOOK_AGAIN);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 
     /// Waits for the process to end by itself; what it wrote.
-    pub(crate) fn expect_end(&mut self, within: Duration, what: &str) -> (ExitStatus, String) {
+    pub fn wait_for_exit(&mut self, within: Duration, what: &str) -> (ExitStatus, String) {
         let deadline = Instant::now() + within;
         loop {
             if let Some(status) = self.process.try_wait().unwrap() {
                 return (status, self.log());
             }
             assert!(Instant::now() < deadline, "{what}: it runs on:\n{}", self.log());
-            thread::sleep(LOOK_AGAIN);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 
     /// Sends a signal by its name, such as STOP.
-    pub(crate) fn signal(&self, name: &str) {
+    pub fn signal(&self, name: &str) {
         let sent = Command::new("kill")
             .arg(format!("-{name}"))
             .arg(self.process.id().to_string())
@@ -159,7 +158,7 @@ impl ServerNode {
     }
 
     /// Lets the process open no more files than it has, or again as many as it likes.
-    pub(crate) fn limit_descriptors(&self, descriptors: Descriptors) {
+    pub fn limit_descriptors(&self, descriptors: Descriptors) {
         let maximum = getrlimit(Resource::Nofile).maximum;
         let current = match descriptors {
             Descriptors::NoMore => Some(1),
@@ -171,7 +170,7 @@ impl ServerNode {
     }
 
     /// Ends the process as a crash would.
-    pub(crate) fn kill(&mut self) {
+    pub fn kill(&mut self) {
         // A stopped process dies too. One that has ended by itself cannot be killed.
         let _ = self.process.kill();
         let _ = self.process.wait();
@@ -188,11 +187,11 @@ impl Drop for ServerNode {
 }
 
 /// A client port on the loopback interface.
-pub(crate) fn loopback(port: u16) -> SocketAddr {
+pub fn loopback(port: u16) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::LOCALHOST, port))
 }
 
 /// A connection to a client port on the loopback interface.
-pub(crate) fn client(port: u16) -> Client {
+pub fn client(port: u16) -> Client {
     Client::connect(loopback(port))
 }

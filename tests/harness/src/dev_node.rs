@@ -17,7 +17,7 @@ use super::Client;
 
 /// How long a node may take to be ready; generous, for machines with more to do.
 const READY_WITHIN: Duration = Duration::from_secs(60);
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The unit of the times in /proc, on every machine.
 const TICK: Duration = Duration::from_millis(10);
@@ -36,7 +36,8 @@ const FIRST_PORT: usize = 12_000;
 const BLOCKS: usize = 50;
 
 /// A running `ottla dev`. Dropping it ends the process and removes its data.
-pub(crate) struct DevNode {
+#[derive(Debug)]
+pub struct DevNode {
     process: Child,
     settings: Vec<String>,
     address: SocketAddr,
@@ -46,7 +47,7 @@ pub(crate) struct DevNode {
 impl DevNode {
     /// The node that all tests of a binary share, started by whoever comes first and ended by whoever
     /// leaves last.
-    pub(crate) fn shared() -> Arc<Self> {
+    pub fn shared() -> Arc<Self> {
         static NODE: Mutex<Weak<DevNode>> = Mutex::new(Weak::new());
         let mut node = NODE.lock().unwrap_or_else(PoisonError::into_inner);
         node.upgrade().unwrap_or_else(|| {
@@ -57,7 +58,7 @@ impl DevNode {
     }
 
     /// Starts a node with these `--set` configurations and waits until it is ready.
-    pub(crate) fn start(settings: &[&str]) -> Self {
+    pub fn start(settings: &[&str]) -> Self {
         // Between the look for a free port and its use somebody else may take it.
         (0..PORTS_TO_TRY)
             .find_map(|_| Self::try_start(settings))
@@ -79,7 +80,7 @@ impl DevNode {
     }
 
     /// Ends the process without a word (SIGKILL) and starts it again over the same data.
-    pub(crate) fn kill_and_restart(&mut self) {
+    pub fn kill_and_restart(&mut self) {
         self.process.kill().expect("the process runs");
         self.process.wait().expect("the process ends");
         self.process = spawn(self.dir.path(), self.address.port(), &self.settings);
@@ -100,49 +101,49 @@ impl DevNode {
                 "the node is not ready:\n{}",
                 self.log()
             );
-            thread::sleep(LOOK_AGAIN);
+            thread::sleep(POLL_INTERVAL);
         }
         true
     }
 
     /// Where clients connect.
-    pub(crate) fn address(&self) -> SocketAddr {
+    pub fn address(&self) -> SocketAddr {
         self.address
     }
 
     /// A new connection.
-    pub(crate) fn client(&self) -> Client {
+    pub fn client(&self) -> Client {
         Client::connect(self.address)
     }
 
     /// What the process has written so far.
-    pub(crate) fn log(&self) -> String {
+    pub fn log(&self) -> String {
         fs::read_to_string(self.dir.path().join("log")).unwrap_or_default()
     }
 
     /// Where its data is.
-    pub(crate) fn data(&self) -> std::path::PathBuf {
+    pub fn data(&self) -> std::path::PathBuf {
         self.dir.path().join("data")
     }
 
     /// The answer to an HTTP GET, head included; nothing while nobody listens.
-    pub(crate) fn http_get(&self, path: &str) -> Option<String> {
+    pub fn http_get(&self, path: &str) -> Option<String> {
         http_get(self.address, path)
     }
 
     /// The most memory the process has ever had resident, in bytes; `None` where the system does not say.
-    pub(crate) fn peak_memory(&self) -> Option<u64> {
+    pub fn peak_memory(&self) -> Option<u64> {
         self.memory("VmHWM:")
     }
 
     /// The memory that the process has resident now, in bytes; `None` where the system does not say.
-    pub(crate) fn resident_memory(&self) -> Option<u64> {
+    pub fn resident_memory(&self) -> Option<u64> {
         self.memory("VmRSS:")
     }
 
     /// The processor time that the process has had, in user and in system mode; `None` where the system
     /// does not say.
-    pub(crate) fn cpu_time(&self) -> Option<Duration> {
+    pub fn cpu_time(&self) -> Option<Duration> {
         let stat = Path::new("/proc")
             .join(self.process.id().to_string())
             .join("stat");
@@ -159,7 +160,7 @@ impl DevNode {
     }
 
     /// What the process has read so far, from files and sockets, in bytes; `None` where the system does not say.
-    pub(crate) fn bytes_read(&self) -> Option<u64> {
+    pub fn bytes_read(&self) -> Option<u64> {
         let io = Path::new("/proc").join(self.process.id().to_string()).join("io");
         let io = fs::read_to_string(io).ok()?;
         let read = io.lines().find_map(|line| line.strip_prefix("rchar:"))?;
@@ -178,7 +179,7 @@ impl DevNode {
 
     fn is_ready(&self) -> bool {
         self.http_get("/readyz")
-            .is_some_and(|answer| answer.starts_with("HTTP/1.1 200"))
+            .is_some_and(|response| response.starts_with("HTTP/1.1 200"))
     }
 
     fn is_running(&mut self) -> bool {
@@ -203,7 +204,7 @@ impl Drop for DevNode {
 fn spawn(dir: &Path, port: u16, settings: &[String]) -> Child {
     let log = File::options().create(true).append(true).open(dir.join("log"));
     let log = log.expect("the log can be written");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+    let mut command = Command::new(crate::commands::binary());
     command
         .arg("dev")
         .arg("--data")
@@ -219,20 +220,20 @@ fn spawn(dir: &Path, port: u16, settings: &[String]) -> Child {
 }
 
 /// The answer to an HTTP GET, head included; nothing while nobody listens.
-pub(crate) fn http_get(address: SocketAddr, path: &str) -> Option<String> {
+pub fn http_get(address: SocketAddr, path: &str) -> Option<String> {
     let mut stream = TcpStream::connect(address).ok()?;
     stream.set_read_timeout(Some(READY_WITHIN)).ok()?;
     let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).ok()?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).ok()?;
-    Some(answer)
+    let mut response = String::new();
+    stream.read_to_string(&mut response).ok()?;
+    Some(response)
 }
 
 /// A client port that was free a moment ago, with the internal ports that belong to it, and that no other
 /// test is given, of this process or of another one. All lie below those that the kernel hands out by
 /// itself.
-pub(crate) fn free_port() -> u16 {
+pub fn free_port() -> u16 {
     /// The UDP port of the same number, held to the end of the process, is the claim.
     static CLAIMS: Mutex<Vec<UdpSocket>> = Mutex::new(Vec::new());
     let is_free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();

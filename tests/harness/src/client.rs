@@ -15,31 +15,33 @@ use kafka_protocol::{
 use socket2::{Domain, Socket, Type};
 
 /// No answer of a healthy server takes longer, however busy the machine is.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A string as the codec crate takes it.
-pub(crate) fn text(text: &str) -> StrBytes {
+pub fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
 /// A topic's name as the codec crate takes it.
-pub(crate) fn topic_name(name: &str) -> TopicName {
+pub fn topic_name(name: &str) -> TopicName {
     TopicName(text(name))
 }
 
 /// One connection.
-pub(crate) struct Client {
+#[derive(Debug)]
+pub struct Client {
     stream: TcpStream,
     sent: i32,
 }
 
 impl Client {
-    pub(crate) fn connect(address: SocketAddr) -> Self {
+    /// Connects to a broker.
+    pub fn connect(address: SocketAddr) -> Self {
         Self::over(TcpStream::connect(address).expect("the node listens"))
     }
 
     /// Connects from an address of this machine's own: every 127.x.y.z is one.
-    pub(crate) fn connect_from(source: Ipv4Addr, address: SocketAddr) -> Self {
+    pub fn connect_from(source: Ipv4Addr, address: SocketAddr) -> Self {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
         socket.bind(&SocketAddr::from((source, 0)).into()).unwrap();
         socket.connect(&address.into()).expect("the node listens");
@@ -47,20 +49,20 @@ impl Client {
     }
 
     fn over(stream: TcpStream) -> Self {
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        stream.set_write_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        stream.set_write_timeout(Some(TIMEOUT)).unwrap();
         stream.set_nodelay(true).unwrap();
         Self { stream, sent: 0 }
     }
 
     /// Sends a request and returns the answer, which must be whole and nothing but the answer.
-    pub(crate) fn call<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
+    pub fn call<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
         let correlation_id = self.send(version, request);
         self.receive::<R>(version, correlation_id)
     }
 
     /// Sends a request without waiting; returns its correlation id.
-    pub(crate) fn send<R: Request>(&mut self, version: i16, request: &R) -> i32 {
+    pub fn send<R: Request>(&mut self, version: i16, request: &R) -> i32 {
         self.sent += 1;
         let frame = frame(version, self.sent, request);
         self.send_bytes(&frame);
@@ -68,7 +70,7 @@ impl Client {
     }
 
     /// Takes the next answer, which must be the one to `correlation_id`.
-    pub(crate) fn receive<R: Request>(&mut self, version: i16, correlation_id: i32) -> R::Response {
+    pub fn receive<R: Request>(&mut self, version: i16, correlation_id: i32) -> R::Response {
         let mut bytes = self.receive_frame().expect("an answer");
         let header = ResponseHeader::decode(&mut bytes, R::Response::header_version(version)).unwrap();
         assert_eq!(header.correlation_id, correlation_id, "answers come in order");
@@ -78,7 +80,7 @@ impl Client {
     }
 
     /// The next frame without its length.
-    pub(crate) fn receive_frame(&mut self) -> io::Result<Bytes> {
+    pub fn receive_frame(&mut self) -> io::Result<Bytes> {
         let mut length = [0; 4];
         self.stream.read_exact(&mut length)?;
         let length = u32::from_be_bytes(length) as usize;
@@ -89,7 +91,7 @@ impl Client {
     }
 
     /// The next bytes, whatever they are; `None` once the server has closed the connection.
-    pub(crate) fn receive_exact(&mut self, count: usize) -> Option<Bytes> {
+    pub fn receive_exact(&mut self, count: usize) -> Option<Bytes> {
         let mut bytes = vec![0; count];
         match self.stream.read_exact(&mut bytes) {
             Ok(()) => Some(bytes.into()),
@@ -102,7 +104,7 @@ impl Client {
     }
 
     /// Whether the server has not closed the connection yet. What it has sent is skipped.
-    pub(crate) fn is_open(&mut self) -> bool {
+    pub fn is_open(&mut self) -> bool {
         self.stream.set_nonblocking(true).unwrap();
         let read = self.stream.read(&mut [0; 1024]);
         self.stream.set_nonblocking(false).unwrap();
@@ -113,13 +115,13 @@ impl Client {
     }
 
     /// Sends bytes as they are. A server that has already closed is no failure here.
-    pub(crate) fn send_bytes(&mut self, bytes: &[u8]) {
+    pub fn send_bytes(&mut self, bytes: &[u8]) {
         // What matters is what can be read afterwards.
         let _ = self.stream.write_all(bytes);
     }
 
     /// Sends `body` behind a length prefix of its own.
-    pub(crate) fn send_frame(&mut self, body: &[u8]) {
+    pub fn send_frame(&mut self, body: &[u8]) {
         let mut frame = BytesMut::with_capacity(body.len() + 4);
         frame.put_i32(body.len() as i32);
         frame.put_slice(body);
@@ -127,7 +129,7 @@ impl Client {
     }
 
     /// Everything until the server closes; an error where it does not.
-    pub(crate) fn read_to_end(mut self) -> io::Result<Vec<u8>> {
+    pub fn read_to_end(mut self) -> io::Result<Vec<u8>> {
         let mut rest = Vec::new();
         match self.stream.read_to_end(&mut rest) {
             Ok(_) => Ok(rest),
@@ -138,7 +140,7 @@ impl Client {
     }
 
     /// Asserts that the server closes the connection without a word.
-    pub(crate) fn expect_silent_close(self, what: &str) {
+    pub fn expect_silent_close(self, what: &str) {
         match self.read_to_end() {
             Ok(rest) => assert!(
                 rest.is_empty(),
@@ -151,7 +153,7 @@ impl Client {
 }
 
 /// A request as it goes to the wire, length included.
-pub(crate) fn frame<R: Request>(version: i16, correlation_id: i32, request: &R) -> Bytes {
+pub fn frame<R: Request>(version: i16, correlation_id: i32, request: &R) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_i32(0);
     RequestHeader::default()

@@ -1,0 +1,361 @@
+//! `kafka-configs`: describes and alters configurations, quotas and SCRAM credentials.
+
+use std::{path::PathBuf, process::ExitCode};
+
+use anyhow::{Context, bail, ensure};
+use protocol::grpc::v1::{
+    AdminAlterConfigsRequest, AdminConfigScope, AlterQuotasRequest, DescribeConfigsRequest,
+    ListGroupsRequest, ListQuotasRequest, ListTopicsRequest, ListUsersRequest, QuotaEntity,
+    RemoveUserRequest, ScramKeys, SetPasswordRequest,
+};
+use security::{Secret, scram::ITERATIONS};
+
+use super::config_list::parse_config_list;
+use super::connection::{Connection, Session};
+use super::entities::{EntityFlags, QuotaSelection, Selection};
+use crate::admin::{AuthenticatedAdminClient, check, response_of};
+use crate::client_file::read_client_properties;
+use crate::{passwords, printable::print_line};
+
+/// Describe and alter configurations, quotas and SCRAM credentials.
+#[derive(Debug, clap::Parser)]
+#[command(name = "kafka-configs", group = clap::ArgGroup::new("action").required(true))]
+pub(super) struct KafkaConfigs {
+    /// Show the dynamic configuration.
+    #[arg(long, group = "action")]
+    describe: bool,
+    /// Change the configuration.
+    #[arg(long, group = "action")]
+    alter: bool,
+    /// Also show static and default values.
+    #[arg(long, conflicts_with = "alter")]
+    all: bool,
+    /// The keys to set, as `key=value,key=[value,value]`.
+    #[arg(long, value_name = "LIST", conflicts_with = "describe")]
+    add_config: Vec<String>,
+    /// A properties file with the keys to set.
+    #[arg(long, value_name = "FILE", conflicts_with = "describe")]
+    add_config_file: Option<PathBuf>,
+    /// The keys to delete, as key,key.
+    #[arg(long, value_name = "LIST", value_delimiter = ',', conflicts_with = "describe")]
+    delete_config: Vec<String>,
+    #[command(flatten)]
+    entity: EntityFlags,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+/// The keys that `--alter` sets and deletes.
+struct Changes {
+    set: Vec<(String, String)>,
+    delete: Vec<String>,
+}
+
+impl KafkaConfigs {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        let selection = self.entity.selection()?;
+        let mut set = Vec::new();
+        if let Some(file) = &self.add_config_file {
+            set.extend(read_client_properties(file)?);
+        }
+        for list in &self.add_config {
+            set.extend(parse_config_list(list).context("--add-config")?);
+        }
+        let delete: Vec<_> = self
+            .delete_config
+            .iter()
+            .map(|key| key.trim().to_owned())
+            .collect();
+        ensure!(
+            self.describe || !set.is_empty() || !delete.is_empty(),
+            "--alter needs --add-config, --add-config-file or --delete-config"
+        );
+        let changes = Changes { set, delete };
+        self.connection.run(async |mut session| match selection {
+            Selection::Resource(scope, name) if self.alter => {
+                let name = name.context("--alter needs --entity-name or --entity-default")?;
+                alter_resource(&mut session.admin, scope, name, changes).await
+            }
+            Selection::Resource(scope, name) => describe_resources(&mut session, scope, name, self.all).await,
+            Selection::Quotas(selection) if self.alter => {
+                alter_entity(&mut session.admin, selection, changes).await
+            }
+            Selection::Quotas(selection) => describe_entities(&mut session.admin, selection).await,
+        })?;
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+/// Kafka's name for a scope, and the source of the values that are set in it.
+fn scope_names(scope: AdminConfigScope) -> (&'static str, &'static str) {
+    match scope {
+        AdminConfigScope::Topic => ("topic", "DYNAMIC_TOPIC_CONFIG"),
+        AdminConfigScope::Group => ("group", "GROUP_CONFIG"),
+        AdminConfigScope::Broker => ("broker", "DYNAMIC_BROKER_CONFIG"),
+        AdminConfigScope::Cluster | AdminConfigScope::Unspecified => {
+            ("brokers", "DYNAMIC_DEFAULT_BROKER_CONFIG")
+        }
+    }
+}
+
+async fn alter_resource(
+    admin: &mut AuthenticatedAdminClient,
+    scope: AdminConfigScope,
+    name: String,
+    changes: Changes,
+) -> anyhow::Result<()> {
+    let request = AdminAlterConfigsRequest {
+        scope: scope.into(),
+        name: name.clone(),
+        set: changes.set.into_iter().collect(),
+        delete: changes.delete,
+        validate_only: false,
+    };
+    check(
+        response_of(admin.admin_alter_configs(request).await)?
+            .error
+            .as_ref(),
+    )?;
+    if scope == AdminConfigScope::Cluster {
+        print_line!("Completed updating default config for brokers in the cluster.");
+    } else {
+        print_line!("Completed updating config for {} {name}.", scope_names(scope).0);
+    }
+    Ok(())
+}
+
+async fn describe_resources(
+    session: &mut Session,
+    scope: AdminConfigScope,
+    name: Option<String>,
+    all: bool,
+) -> anyhow::Result<()> {
+    let admin = &mut session.admin;
+    let mut names: Vec<String> = match (name, scope) {
+        (Some(name), _) => vec![name],
+        (None, AdminConfigScope::Topic) => {
+            let request = ListTopicsRequest {
+                include_internal: true,
+                include_figures: false,
+            };
+            response_of(admin.list_topics(request).await)?
+                .topics
+                .into_iter()
+                .map(|topic| topic.name)
+                .collect()
+        }
+        (None, AdminConfigScope::Group) => {
+            let groups = response_of(admin.list_groups(ListGroupsRequest::default()).await)?.groups;
+            groups.into_iter().map(|group| group.group_id).collect()
+        }
+        (None, _) => session
+            .listener
+            .brokers
+            .iter()
+            .map(|broker| broker.broker_id.to_string())
+            .collect(),
+    };
+    names.sort_unstable();
+    let (kind, own_source) = scope_names(scope);
+    for name in names {
+        let request = DescribeConfigsRequest {
+            scope: scope.into(),
+            name: name.clone(),
+        };
+        let response = response_of(admin.describe_configs(request).await)?;
+        check(response.error.as_ref())?;
+        if scope == AdminConfigScope::Cluster {
+            print_line!("Default configs for brokers in the cluster are:");
+        } else {
+            print_line!(
+                "{} configs for {kind} {name} are:",
+                if all { "All" } else { "Dynamic" }
+            );
+        }
+        for config in response
+            .configs
+            .iter()
+            .filter(|config| all || config.source == own_source)
+        {
+            let entry = format!("{}={}", config.name, config.value);
+            print_line!("  {entry} sensitive=false synonyms={{{}:{entry}}}", config.source);
+        }
+    }
+    Ok(())
+}
+
+async fn alter_entity(
+    admin: &mut AuthenticatedAdminClient,
+    selection: QuotaSelection,
+    changes: Changes,
+) -> anyhow::Result<()> {
+    let entity = &selection.named;
+    ensure!(
+        selection.has_types_of(entity),
+        "--alter needs --entity-name or --entity-default for each --entity-type"
+    );
+    let is_scram = |key: &String| key.to_ascii_uppercase().starts_with("SCRAM-");
+    let keys = || changes.set.iter().map(|(key, _)| key).chain(&changes.delete);
+    if keys().any(is_scram) {
+        ensure!(
+            keys().all(is_scram),
+            "SCRAM credentials and quotas cannot be altered in one call"
+        );
+        let user = entity
+            .user
+            .as_deref()
+            .filter(|user| !user.is_empty() && selection.is_only_users());
+        alter_credentials(
+            admin,
+            user.context("SCRAM credentials need a user name and no other entity")?,
+            changes,
+        )
+        .await?;
+    } else {
+        let set = changes.set.into_iter().map(|(key, value)| {
+            let number = value
+                .parse()
+                .with_context(|| format!("the value of {key} is not a number"))?;
+            Ok((key, number))
+        });
+        let request = AlterQuotasRequest {
+            entity: Some(entity.clone()),
+            set: set.collect::<anyhow::Result<_>>()?,
+            remove: changes.delete,
+            validate_only: false,
+        };
+        check(response_of(admin.alter_quotas(request).await)?.error.as_ref())?;
+    }
+    let components = [
+        ("user", &entity.user),
+        ("client", &entity.client_id),
+        ("ip", &entity.ip),
+    ];
+    match components
+        .into_iter()
+        .find_map(|(kind, name)| Some((kind, name.as_deref()?)))
+    {
+        Some((kind, "")) => print_line!("Completed updating default config for {kind}s in the cluster."),
+        Some((kind, name)) => print_line!("Completed updating config for {kind} {name}."),
+        None => {}
+    }
+    Ok(())
+}
+
+async fn alter_credentials(
+    admin: &mut AuthenticatedAdminClient,
+    user: &str,
+    changes: Changes,
+) -> anyhow::Result<()> {
+    let keys = changes
+        .set
+        .iter()
+        .map(|(mechanism, value)| scram_keys(mechanism, value));
+    let keys = keys.collect::<anyhow::Result<Vec<_>>>()?;
+    if !changes.delete.is_empty() {
+        let request = RemoveUserRequest {
+            user: user.to_owned(),
+            mechanisms: changes.delete,
+        };
+        check(response_of(admin.remove_user(request).await)?.error.as_ref())?;
+    }
+    if !keys.is_empty() {
+        let request = SetPasswordRequest {
+            user: user.to_owned(),
+            keys,
+            keep_other_mechanisms: true,
+        };
+        check(response_of(admin.set_password(request).await)?.error.as_ref())?;
+    }
+    Ok(())
+}
+
+/// Derives a credential from `iterations=N,password=P`. The password comes last and may contain commas.
+fn scram_keys(mechanism: &str, value: &str) -> anyhow::Result<ScramKeys> {
+    let mechanism = passwords::mechanism(mechanism).map_err(anyhow::Error::msg)?;
+    let (iterations, rest) = match value
+        .strip_prefix("iterations=")
+        .and_then(|rest| rest.split_once(','))
+    {
+        Some((count, rest)) => (count.parse().context("iterations is not a number")?, rest),
+        None => (*ITERATIONS.start(), value),
+    };
+    let Some(password) = rest
+        .strip_prefix("password=")
+        .filter(|password| !password.is_empty())
+    else {
+        bail!(
+            "{} needs [password=…] or [iterations=…,password=…]",
+            mechanism.name()
+        );
+    };
+    let credential = passwords::credential(mechanism, iterations, &Secret::new(password))?;
+    Ok(ScramKeys {
+        mechanism: mechanism.name().to_owned(),
+        salt: credential.salt.into(),
+        iterations,
+        stored_key: credential.stored_key.into(),
+        server_key: credential.server_key.into(),
+    })
+}
+
+async fn describe_entities(
+    admin: &mut AuthenticatedAdminClient,
+    selection: QuotaSelection,
+) -> anyhow::Result<()> {
+    let request = ListQuotasRequest {
+        entity: Some(selection.named.clone()),
+    };
+    for quotas in response_of(admin.list_quotas(request).await)?.quotas {
+        let entity = quotas.entity.unwrap_or_default();
+        if selection.has_types_of(&entity) {
+            let mut values: Vec<_> = quotas
+                .values
+                .iter()
+                .map(|(key, value)| format!("{key}={value:?}"))
+                .collect();
+            values.sort_unstable();
+            print_line!(
+                "Quota configs for {} are {}",
+                entity_name(&entity),
+                values.join(", ")
+            );
+        }
+    }
+    if selection.is_only_users() {
+        for user in response_of(admin.list_users(ListUsersRequest {}).await)?.users {
+            if selection
+                .named
+                .user
+                .as_ref()
+                .is_none_or(|name| *name == user.name)
+            {
+                let logins = user.logins.iter();
+                let logins: Vec<_> = logins
+                    .map(|login| format!("{}=iterations={}", login.mechanism, login.iterations))
+                    .collect();
+                print_line!(
+                    "SCRAM credential configs for user-principal '{}' are {}",
+                    user.name,
+                    logins.join(", ")
+                );
+            }
+        }
+    }
+    Ok(())
+}
+
+fn entity_name(entity: &QuotaEntity) -> String {
+    let components = [
+        ("user-principal", &entity.user),
+        ("client-id", &entity.client_id),
+        ("ip", &entity.ip),
+    ];
+    let names = components
+        .into_iter()
+        .filter_map(|(kind, name)| match name.as_deref()? {
+            "" => Some(format!("the default {kind}")),
+            name => Some(format!("{kind} '{name}'")),
+        });
+    names.collect::<Vec<_>>().join(", ")
+}

@@ -1,0 +1,133 @@
+//! Turns the Java client properties of Kafka's console producer and consumer into options of `ottla produce` and `ottla consume`.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    fs::File,
+    os::fd::AsRawFd,
+    path::PathBuf,
+};
+
+use anyhow::{Context, bail};
+use rustix::fs::{MemfdFlags, memfd_create};
+
+use super::connection::{Connection, without_schemes};
+use crate::{admin::pairs, client_file::read_client_properties, data::KafkaClientArgs};
+
+/// Keys that librdkafka has under the same name and with the same values.
+const SHARED_KEYS: [&str; 22] = [
+    "acks",
+    "auto.commit.interval.ms",
+    "auto.offset.reset",
+    "batch.size",
+    "client.id",
+    "client.rack",
+    "compression.type",
+    "delivery.timeout.ms",
+    "enable.auto.commit",
+    "enable.idempotence",
+    "fetch.max.bytes",
+    "fetch.min.bytes",
+    "group.id",
+    "group.instance.id",
+    "group.protocol",
+    "isolation.level",
+    "linger.ms",
+    "max.in.flight.requests.per.connection",
+    "max.partition.fetch.bytes",
+    "request.timeout.ms",
+    "retries",
+    "session.timeout.ms",
+];
+
+/// The connection and the librdkafka settings of a console tool.
+pub(super) struct ConsoleClient {
+    connection: Connection,
+    pub(super) settings: BTreeMap<String, String>,
+    /// Keeps the file of `connection` open.
+    _merged: Option<File>,
+}
+
+impl ConsoleClient {
+    /// `overrides` are `key=value` arguments, which take precedence over `file`. A key without an equivalent is an error there.
+    /// In the file it is ignored, because one file often serves several programs.
+    pub(super) fn new(
+        servers: Option<&str>,
+        file: Option<PathBuf>,
+        overrides: &[String],
+    ) -> anyhow::Result<Self> {
+        let mut properties = file
+            .as_deref()
+            .map(read_client_properties)
+            .transpose()?
+            .unwrap_or_default();
+        let mut changes_connection = false;
+        for (key, value) in pairs(overrides)? {
+            if ["security.", "ssl.", "sasl.", "bootstrap."]
+                .iter()
+                .any(|prefix| key.starts_with(prefix))
+            {
+                changes_connection = true;
+            } else if librdkafka_key(&key).is_none() {
+                bail!("the client property {key} is not supported");
+            }
+            properties.insert(key, value);
+        }
+        let merged = changes_connection
+            .then(|| in_memory_file(&properties))
+            .transpose();
+        let merged = merged.context("cannot merge the client properties")?;
+        let merged_path = merged
+            .as_ref()
+            .map(|file| format!("/proc/self/fd/{}", file.as_raw_fd()).into());
+        let settings = properties
+            .into_iter()
+            .filter_map(|(key, value)| Some((librdkafka_key(&key)?.to_owned(), value)));
+        Ok(Self {
+            connection: Connection {
+                bootstrap_server: servers.map(without_schemes),
+                command_config: merged_path.or(file),
+            },
+            settings: settings.collect(),
+            _merged: merged,
+        })
+    }
+
+    pub(super) fn set(&mut self, key: &str, value: &str) {
+        self.settings.insert(key.to_owned(), value.to_owned());
+    }
+
+    pub(super) fn set_default(&mut self, key: &str, value: &str) {
+        self.settings
+            .entry(key.to_owned())
+            .or_insert_with(|| value.to_owned());
+    }
+
+    /// Waits for the cluster. The result is valid as long as `self` is.
+    pub(super) fn connect(&self) -> anyhow::Result<KafkaClientArgs> {
+        self.connection.run(async |_| Ok(()))?;
+        Ok(KafkaClientArgs {
+            bootstrap_server: self.connection.bootstrap_server.clone(),
+            command_config: self.connection.command_config.clone(),
+            properties: self
+                .settings
+                .iter()
+                .map(|(key, value)| format!("{key}={value}"))
+                .collect(),
+        })
+    }
+}
+
+fn librdkafka_key(key: &str) -> Option<&str> {
+    match key {
+        "max.request.size" => Some("message.max.bytes"),
+        "fetch.max.wait.ms" => Some("fetch.wait.max.ms"),
+        _ => SHARED_KEYS.contains(&key).then_some(key),
+    }
+}
+
+/// The clients read their security settings from a file. This one is never on a disk, because it may hold passwords.
+fn in_memory_file(properties: &HashMap<String, String>) -> anyhow::Result<File> {
+    let file = File::from(memfd_create("client.properties", MemfdFlags::CLOEXEC)?);
+    java_properties::write(&file, properties)?;
+    Ok(file)
+}

@@ -1,0 +1,127 @@
+//! Kafka's command line tools, for the init containers and health checks that call them.
+//!
+//! The program acts as a tool when it is started under that tool's name, with or without `.sh`. Each tool takes Kafka's common
+//! flags, prints the lines that scripts search for, and exits with 1 on any error, including an unsupported flag.
+
+mod api_versions;
+mod cluster;
+mod config_list;
+mod configs;
+mod connection;
+#[cfg(feature = "librdkafka")]
+mod console_client;
+#[cfg(feature = "librdkafka")]
+mod console_consumer;
+#[cfg(feature = "librdkafka")]
+mod console_producer;
+mod cub;
+mod entities;
+mod topics;
+
+use std::{ffi::OsString, io::Write, path::Path, process::ExitCode};
+
+use anyhow::bail;
+use clap::{Parser, error::ErrorKind};
+
+use crate::printable::{eprint_line, eprint_report, printable};
+
+/// What the program does with its command line.
+#[derive(Debug)]
+pub enum Invocation {
+    /// Parse these arguments as `ottla`.
+    Ottla(Vec<OsString>),
+    /// A Kafka tool has run, and ended with this exit code.
+    Finished(ExitCode),
+}
+
+/// Runs the Kafka tool that the first of `arguments` names, if it names one.
+pub fn dispatch(arguments: Vec<OsString>) -> Invocation {
+    let program = arguments.first().and_then(|path| Path::new(path).file_name());
+    let program = program.unwrap_or_default().to_string_lossy().into_owned();
+    let name = program.strip_suffix(".sh").unwrap_or(&program);
+    let result = match name {
+        "kafka-topics" => run(name, arguments, topics::KafkaTopics::run),
+        "kafka-configs" => run(
+            name,
+            entities::name_defaults(arguments),
+            configs::KafkaConfigs::run,
+        ),
+        "kafka-broker-api-versions" => run(name, arguments, api_versions::ApiVersions::run),
+        "kafka-cluster" => run(name, arguments, cluster::KafkaCluster::run),
+        "cub" => run(name, arguments, cub::Cub::run),
+        #[cfg(feature = "librdkafka")]
+        "kafka-console-producer" => run(name, arguments, console_producer::ConsoleProducer::run),
+        #[cfg(feature = "librdkafka")]
+        "kafka-console-consumer" => run(name, arguments, console_consumer::ConsoleConsumer::run),
+        #[cfg(not(feature = "librdkafka"))]
+        "kafka-console-producer" | "kafka-console-consumer" => {
+            Err(anyhow::anyhow!("this build lacks the Cargo feature librdkafka"))
+        }
+        "kafka-storage" => match storage_arguments(&arguments) {
+            Ok(arguments) => return Invocation::Ottla(arguments),
+            Err(error) => Err(error),
+        },
+        _ => return Invocation::Ottla(arguments),
+    };
+    Invocation::Finished(result.unwrap_or_else(|error| {
+        eprint_report(&format!("{name}: {}", crate::error_message(&error)));
+        ExitCode::FAILURE
+    }))
+}
+
+/// Parses a tool's arguments and runs it. As in Kafka, an unambiguous prefix of a flag is enough.
+fn run<T: Parser>(
+    name: &str,
+    arguments: Vec<OsString>,
+    tool: impl FnOnce(T) -> anyhow::Result<ExitCode>,
+) -> anyhow::Result<ExitCode> {
+    if arguments
+        .iter()
+        .any(|argument| argument.to_string_lossy().split('=').next() == Some("--zookeeper"))
+    {
+        bail!("--zookeeper is not supported, because Ottla has no ZooKeeper; use --bootstrap-server");
+    }
+    let command = T::command()
+        .infer_long_args(true)
+        .version(env!("CARGO_PKG_VERSION"));
+    match command.try_get_matches_from(arguments) {
+        Ok(matches) => tool(T::from_arg_matches(&matches)?),
+        Err(error) => {
+            let _ = error.print();
+            if matches!(
+                error.kind(),
+                ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand
+            ) {
+                eprint_line!("This is Ottla's {name}. It supports only the options that --help lists.");
+            }
+            Ok(if error.use_stderr() {
+                ExitCode::FAILURE
+            } else {
+                ExitCode::SUCCESS
+            })
+        }
+    }
+}
+
+/// The `ottla` command line that does the work of a `kafka-storage` one.
+fn storage_arguments(arguments: &[OsString]) -> anyhow::Result<Vec<OsString>> {
+    let action = arguments.get(1).map(|action| action.to_string_lossy());
+    let command = match action.as_deref().unwrap_or_default() {
+        "format" => "format",
+        "random-uuid" => "random-cluster-id",
+        other => bail!("the command {other:?} is not supported; use format or random-uuid"),
+    };
+    let rest = arguments.iter().skip(2).cloned();
+    Ok(["ottla", command]
+        .map(OsString::from)
+        .into_iter()
+        .chain(rest)
+        .collect())
+}
+
+/// Prints one line of tab-separated fields. `print_line!` would escape the tabs.
+fn print_fields(fields: &[String]) {
+    let fields: Vec<String> = fields.iter().map(|field| printable(field)).collect();
+    // A reader that has stopped reading, such as `grep -q`, is not an error.
+    let _ = writeln!(std::io::stdout(), "{}", fields.join("\t"));
+}
