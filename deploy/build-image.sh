@@ -2,14 +2,16 @@
 # Builds the static binary and the image that deploy/docker-compose.yml runs. Nothing is pulled.
 #
 #   deploy/build-image.sh [IMAGE]
-#   deploy/build-image.sh --binary       only the binary; prints its path
+#   deploy/build-image.sh --kafka [IMAGE]   the replacement for Kafka's images: IMAGE (user 1000) and IMAGE-bitnami (user 1001)
+#   deploy/build-image.sh --binary          only the binary; prints its path
 #
-# IMAGE defaults to localhost/ottla, the name that docker-compose.yml looks for. DEPLOY_BINARY names a
-# static binary to use instead of building one.
+# IMAGE defaults to localhost/ottla, the name that docker-compose.yml looks for, or to localhost/ottla-kafka. DEPLOY_BINARY names a
+# binary to use instead of building one. If it is dynamically linked, as a debug build is, the image also gets its libraries.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 . "$root/scripts/requirements.sh"
 image=${1:-localhost/ottla}
+[ "${1:-}" != --kafka ] || image=${2:-localhost/ottla-kafka}
 require readelf
 
 # works OPTION: whether a static program links with this option of the linker, and runs.
@@ -36,8 +38,8 @@ else
   binary="${CARGO_TARGET_DIR:-$root/target}/$triple/release/ottla"
 fi
 # "static-pie linked" or "statically linked", from the program headers: no interpreter is asked for.
-if LC_ALL=C readelf --program-headers "$binary" | grep -q INTERP; then
-  echo "build-image: $binary needs a dynamic loader, which an image from scratch does not have" >&2
+if [[ -z ${DEPLOY_BINARY:-} || $image == --binary ]] && LC_ALL=C readelf --program-headers "$binary" | grep -q INTERP; then
+  echo "build-image: $binary is not statically linked" >&2
   exit 1
 fi
 if [ "$image" = --binary ]; then
@@ -48,8 +50,16 @@ fi
 require docker
 context=$(mktemp -d)
 trap 'rm -rf "$context"' EXIT
-mkdir -p "$context/directories/var/lib/ottla" "$context/directories/quorum/"{1,2,3,4,5}
+mkdir "$context/system"
 cp "$binary" "$context/ottla"
-cp "$root/deploy/node.properties" "$root/deploy/Dockerfile" "$context"
+"$root/deploy/copy-libraries.sh" "$binary" "$context/system"
+if [ "${1:-}" = --kafka ]; then
+  "$root/deploy/kafka-image/root-file-system.sh" "$context"
+  cp "$root/deploy/kafka-image/Dockerfile" "$context"
+  docker build --quiet --build-arg USER_ID=1001 --tag "$image-bitnami" "$context" >/dev/null
+else
+  mkdir -p "$context/directories/var/lib/ottla" "$context/directories/quorum/"{1,2,3,4,5}
+  cp "$root/deploy/node.properties" "$root/deploy/Dockerfile" "$context"
+fi
 docker build --quiet --tag "$image" "$context" >/dev/null
 echo "$image: $(docker image inspect --format '{{.Size}}' "$image") bytes"

@@ -6,16 +6,21 @@
 # controller must refuse to start. Prints the image's size and the time from `up` to the first
 # acknowledged record, and leaves nothing behind.
 #
-#   deploy/test.sh
+#   deploy/test.sh           both images
+#   deploy/test.sh kafka     only the replacement for Kafka's images, with Compose and Testcontainers (tests/deploy/kafka-image)
 #
 # Nothing is pulled: the client's image is made of this machine's kcat. Where no engine answers and this is
 # root, one is started for the test, in a network namespace of its own, and stopped at the end. DEPLOY_BINARY
-# names a static binary to use instead of building one. Exit codes: 0 all held, 1 something did not, 2 the
+# names a binary to use instead of building one. Exit codes: 0 all held, 1 something did not, 2 the
 # test could not run here.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 cd "$root"
 . scripts/requirements.sh
+if [[ $# -gt 1 || ${1:-kafka} != kafka ]]; then
+  echo "usage: deploy/test.sh [kafka]" >&2
+  exit 2
+fi
 require kcat curl docker
 if docker compose version >/dev/null 2>&1; then
   compose=(docker compose)
@@ -23,6 +28,9 @@ else
   require docker-compose
   compose=(docker-compose)
 fi
+
+testcontainers=${CARGO_TARGET_DIR:-$root/target}/test-kafka-image
+[ "${DEPLOY_OWN_ENGINE:-}" = true ] || tests/deploy/kafka-image/prepare.sh "$testcontainers"
 
 # An engine of our own lives in a network namespace, and all of this test with it: bridges, firewall rules
 # and published ports end when it does. What needs the network comes before.
@@ -33,9 +41,9 @@ if ! docker info >/dev/null 2>&1; then
   fi
   if [ "${DEPLOY_OWN_ENGINE:-}" != true ]; then
     require ip iptables
-    DEPLOY_BINARY=$(deploy/build-image.sh --binary)
+    DEPLOY_BINARY=${DEPLOY_BINARY:-$(deploy/build-image.sh --binary)}
     export DEPLOY_BINARY DEPLOY_OWN_ENGINE=true
-    exec unshare --net "$root/deploy/test.sh"
+    exec unshare --net "$root/deploy/test.sh" "$@"
   fi
   ip link set lo up
 fi
@@ -110,14 +118,19 @@ if [ "${DEPLOY_OWN_ENGINE:-}" = true ]; then
 fi
 echo "engine $(docker version --format '{{.Server.Version}}'), $("${compose[@]}" version --short 2>/dev/null | sed 's/^/Compose /')"
 
-say "1. The image, and one for the clients"
-deploy/build-image.sh "$DEPLOY_IMAGE"
 # kcat and the libraries that it is linked to, at their paths.
 mkdir "$work/client"
-{ command -v kcat; ldd "$(command -v kcat)" | grep -o '/[^ ]*'; } | sort -u |
-  while read -r file; do cp --parents --dereference "$file" "$work/client"; done
+cp --parents --dereference "$(command -v kcat)" "$work/client"
+deploy/copy-libraries.sh "$(command -v kcat)" "$work/client"
 printf 'FROM scratch\nCOPY . /\nUSER 65532\nENTRYPOINT ["%s"]\n' "$(command -v kcat)" |
   docker build --quiet --tag "$client_image" --file - "$work/client" >/dev/null
+
+say "The replacement for Kafka's images"
+tests/deploy/kafka-image/run.sh "$testcontainers" "$client_image" "${compose[@]}"
+[ $# -eq 0 ] || exit 0
+
+say "1. The minimal image"
+deploy/build-image.sh "$DEPLOY_IMAGE"
 inside_kcat() { docker run --rm --interactive --network "${project}_default" "$client_image" "$@"; }
 # A container of the image is the CLI too.
 inside_ottla() { docker run --rm --network "${project}_default" "$DEPLOY_IMAGE" "$@" --bootstrap-server "$inside"; }
@@ -257,7 +270,15 @@ inside_ottla topics create afterwards --partitions 1 --replication-factor 3 >/de
 echo "one more" | kcat -P -b "$outside" -t afterwards -X acks=all
 read_back
 
-say "9. down"
+say "9. The commands in README.md make that controller a voter again"
+cluster_id=$(inside_ottla cluster describe --output json | sed -n 's/.*"cluster": "\(.*\)".*/\1/p' | sort -u)
+cluster run -T --rm --no-deps controller-103 format "--cluster-id=$cluster_id" --no-initial-controllers --config /etc/ottla/node.properties
+cluster up --detach controller-103 >>"$work/up" 2>&1 || { tail -n 20 "$work/up" >&2; fail "up"; }
+replace() { cluster exec -T broker-1 ottla quorum replace 103 controller-103:19092; }
+until_true 120 "replacing controller-103" replace
+until_true 60 "six healthy containers" healthy
+
+say "10. down"
 began=$(now_ms)
 cluster down --volumes >/dev/null 2>&1
 echo "down --volumes took $(($(now_ms) - began)) ms"

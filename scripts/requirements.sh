@@ -16,6 +16,7 @@ package_of() {
     docker) echo docker.io ;;
     perf) echo linux-perf ;;
     ip) echo iproute2 ;;
+    nc.openbsd) echo netcat-openbsd ;;
     kill) echo procps ;;
     readelf | strip) echo binutils ;;
     dpkg-deb) echo dpkg ;;
