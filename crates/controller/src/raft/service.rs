@@ -55,7 +55,16 @@ impl RaftService {
     }
 
     fn check(&self, hello: Option<&InternalHello>) -> Result<(), Status> {
-        let caller = self.identity.check_other(hello)?;
+        let caller = self.identity.check_other(hello).inspect_err(|error| {
+            if let (
+                HandshakeError::Mismatch(protocol::hello::HandshakeMismatch::WrongDirectory { .. }),
+                Some(hello),
+            ) = (error, hello)
+            {
+                self.voters
+                    .on_call_for_predecessor(protocol::BrokerId(hello.node_id));
+            }
+        })?;
         if let Some(hello) = hello {
             check_levels(&self.images.borrow(), &hello.features).map_err(|why| {
                 HandshakeError::FeatureLevel {

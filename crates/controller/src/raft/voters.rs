@@ -25,7 +25,7 @@ pub(crate) struct VoterRegistry {
     own_directory: DirectoryId,
     /// This controller's Raft id.
     own_raft_id: u64,
-    /// Where others reach this controller.
+    /// The address at which other nodes reach this controller.
     own_address: String,
     /// `controller.quorum.voters` of this node.
     configured: BTreeMap<BrokerId, String>,
@@ -128,13 +128,19 @@ impl VoterRegistry {
         &self.configured
     }
 
-    /// The voters of the quorum that this controller would found: the configured ones, or else the discovered ones.
+    /// The voters with which this controller would bootstrap a quorum: the configured ones, or else the discovered
+    /// ones.
     pub(crate) fn initial(&self) -> BTreeSet<BrokerId> {
         if self.configured.is_empty() {
             self.known.lock().discovered.clone()
         } else {
             self.configured.keys().copied().collect()
         }
+    }
+
+    /// Records that `caller` sent a Raft message to an earlier disk of this controller.
+    pub(crate) fn on_call_for_predecessor(&self, caller: BrokerId) {
+        self.known.lock().predecessor_caller = Some(caller);
     }
 
     /// A controller whose quorum has an earlier disk of this controller as a member, if one has called.
@@ -220,7 +226,7 @@ impl VoterRegistry {
         // Commit b4c8e7f knows members by their node ids alone.
         let meant = hello.expected_raft_id.unwrap_or_else(|| self.own.get() as u64);
         if meant != self.own_raft_id {
-            self.known.lock().predecessor_caller = Some(caller.node_id);
+            self.on_call_for_predecessor(caller.node_id);
             return Err(HandshakeError::OtherMember {
                 caller: caller.node_id,
                 own: self.own,
