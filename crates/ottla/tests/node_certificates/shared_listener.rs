@@ -172,7 +172,11 @@ fn probe(dialer: &Dialer, port: u16) -> Code {
             return Code::Unavailable;
         };
         let response = NodeClient::new(channel).probe(ProbeRequest::default()).await;
-        response.map_or_else(|status| status.code(), |_| Code::Ok)
+        match response.map_err(|status| status.code()) {
+            // A controller's service rejects the missing hello, so the call has passed the listener's checks.
+            Ok(_) | Err(Code::FailedPrecondition) => Code::Ok,
+            Err(code) => code,
+        }
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.unwrap().block_on(call)
