@@ -136,10 +136,12 @@ fn the_console_tools_partition_and_print_as_kafka_does() {
     // Kafka's murmur2 of "foobar" is -790332482, which selects partition 0 of 7.
     let consume = "kafka-console-consumer --topic tools-records --from-beginning --max-messages 2 --property print.key=true \
                    --property print.partition=true --property print.headers=true";
+    let output = run(&on(&node, consume), "");
     assert_eq!(
-        text(&run(&on(&node, consume), "")),
-        "Partition:0\th:1\tfoobar\tfirst\nPartition:0\tNO_HEADERS\tfoobar\tsecond\nProcessed a total of 2 messages\n"
+        String::from_utf8_lossy(&output.stdout),
+        "Partition:0\th:1\tfoobar\tfirst\nPartition:0\tNO_HEADERS\tfoobar\tsecond\n"
     );
+    assert!(text(&output).ends_with("Processed a total of 2 messages\n"));
     let partition = "kafka-console-consumer --topic tools-records --partition 0";
     assert_eq!(
         succeeds(&node, &format!("{partition} --offset 1 --max-messages 1")),
