@@ -13,6 +13,8 @@ package_of() {
     go) echo golang-go ;;
     node) echo nodejs ;;
     mvn) echo maven ;;
+    krb5kdc) echo krb5-kdc ;;
+    kadmin.local) echo krb5-admin-server ;;
     docker) echo docker.io ;;
     perf) echo linux-perf ;;
     ip) echo iproute2 ;;
@@ -39,6 +41,10 @@ java_version() {
 has() {
   if [ "$1" = libssl-dev ]; then
     pkg-config --exists openssl 2>/dev/null
+    return
+  fi
+  if [ "$1" = libsasl2-modules-gssapi-mit ]; then
+    compgen -G '/usr/lib*/sasl2/libgssapiv2.so*' >/dev/null || compgen -G '/usr/lib/*/sasl2/libgssapiv2.so*' >/dev/null
     return
   fi
   type -P "$1" >/dev/null || return 1

@@ -13,6 +13,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes};
 use protocol::guard;
+use security::kerberos::KerberosError;
 use security::sasl::{
     ApiVersionsSupport, CredentialLookup, CredentialLookupResult, LoginAction, LoginFailureReason,
     LoginRequest, LoginStateMachine, SaslFraming, SaslMechanism, SaslSettings, Token, TokenError,
@@ -40,6 +41,7 @@ fn settings() -> SaslSettings {
         mechanisms: SaslMechanism::ALL.to_vec(),
         plain_users: Some(BTreeMap::from([(USER.to_owned(), Secret::new(PASSWORD))])),
         oauth: None,
+        kerberos: None,
         max_receive_bytes: 512 << 10,
         max_reauth: Some(Duration::from_secs(60)),
         failure_delay: Duration::ZERO,
@@ -90,7 +92,7 @@ fn read(frame: &[u8], framing: SaslFraming) -> Option<Heard> {
     })
 }
 
-fn find_out(question: CredentialLookup) -> CredentialLookupResult {
+fn resolve_lookup(question: CredentialLookup) -> CredentialLookupResult {
     match question {
         CredentialLookup::Credential { user, mechanism } => CredentialLookupResult::Credential {
             credential: credential_for(&CREDENTIALS, &user, mechanism),
@@ -106,6 +108,7 @@ fn find_out(question: CredentialLookup) -> CredentialLookupResult {
             }))
         }
         CredentialLookup::Token(_) => CredentialLookupResult::Token(Err(TokenError::Signature)),
+        CredentialLookup::Ticket(_) => CredentialLookupResult::Ticket(Err(KerberosError::OtherMechanism)),
     }
 }
 
@@ -116,7 +119,7 @@ fn step(
 ) -> Result<LoginAction, LoginFailureReason> {
     let mut step = login.on_message(message, now)?;
     while let LoginAction::Ask(question) = step {
-        step = login.learn(find_out(question), now)?;
+        step = login.learn(resolve_lookup(question), now)?;
     }
     Ok(step)
 }
@@ -191,6 +194,7 @@ fn login(mechanism: SaslMechanism, tokens: &[Vec<u8>], version: Option<i16>) -> 
 fn tokens(mechanism: SaslMechanism, secret: &str) -> Vec<Vec<u8>> {
     match mechanism {
         SaslMechanism::Plain => vec![format!("\0{USER}\0{secret}").into_bytes()],
+        SaslMechanism::Gssapi => unreachable!("the target `kerberos` covers tickets"),
         SaslMechanism::OAuthBearer => vec![
             format!("n,,\x01auth=Bearer {secret}\x01\x01").into_bytes(),
             // What follows a refusal; after a good token it is a stray message.
@@ -218,7 +222,10 @@ fn row(frames: &[Vec<u8>]) -> Vec<u8> {
 /// Each mechanism, with what is right and what is wrong, in every framing; and logins one after the other.
 pub fn seeds() -> Vec<(String, Vec<u8>)> {
     let mut seeds = Vec::new();
-    for mechanism in SaslMechanism::ALL {
+    for mechanism in SaslMechanism::ALL
+        .into_iter()
+        .filter(|&known| known != SaslMechanism::Gssapi)
+    {
         let name = mechanism.name().to_lowercase();
         let right = if mechanism == SaslMechanism::OAuthBearer {
             TOKEN

@@ -16,7 +16,9 @@ set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 cd "$root"
 . scripts/requirements.sh
-require cargo cc make kcat java javac mvn go
+# Debian keeps the KDC's programs there.
+PATH="$PATH:/usr/sbin"
+require cargo cc make kcat java javac mvn go krb5kdc kadmin.local libsasl2-modules-gssapi-mit
 . tests/clients/venv.sh
 clients=$venv
 target="${CARGO_TARGET_DIR:-$root/target}"

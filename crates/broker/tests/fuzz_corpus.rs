@@ -56,6 +56,11 @@ fn group_records() {
 }
 
 #[test]
+fn kerberos_messages() {
+    replay("kerberos", targets::kerberos::run);
+}
+
+#[test]
 fn key_stores() {
     replay("key_store", targets::key_store::run);
 }

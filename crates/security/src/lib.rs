@@ -1,6 +1,6 @@
 //! Authentication, authorization and quotas.
 //!
-//! **Owns** principals ([`Principal`]), ACLs and their evaluation ([`acl`]), authentication ([`sasl`], [`scram`]) and
+//! **Owns** principals ([`Principal`]), ACLs and their evaluation ([`acl`]), authentication ([`sasl`], [`scram`], [`kerberos`]) and
 //! client quotas ([`quota`]). Names and semantics follow Kafka.
 //!
 //! **Never** opens a socket, reads a clock, or depends on the broker: it takes messages and the time, and returns
@@ -8,6 +8,7 @@
 
 pub mod acl;
 pub mod jaas;
+pub mod kerberos;
 pub mod node;
 mod principal;
 pub mod quota;

@@ -59,7 +59,7 @@ pub enum NodeMechanism {
 }
 
 impl NodeMechanism {
-    /// All of them.
+    /// All mechanisms.
     pub const ALL: [Self; 3] = [
         Self::Plain,
         Self::Scram(ScramMechanism::Sha256),
@@ -121,6 +121,7 @@ pub fn listener_settings(
         mechanisms,
         plain_users,
         oauth: None,
+        kerberos: None,
         max_receive_bytes: u16::MAX.into(),
         max_reauth: None,
         failure_delay,

@@ -77,7 +77,7 @@ pub(super) fn not_yet() -> Routes {
 }
 
 fn login(listener: &ListenerConfig) -> ConsoleLoginMethod {
-    let passwords = |mechanism: &SaslMechanism| *mechanism != SaslMechanism::OAuthBearer;
+    let passwords = |mechanism: &SaslMechanism| mechanism.uses_password();
     match &listener.sasl {
         Some(sasl) if sasl.mechanisms.iter().any(passwords) => ConsoleLoginMethod::Password,
         Some(_) => ConsoleLoginMethod::Token,

@@ -31,6 +31,7 @@ pub(crate) fn settings() -> SaslSettings {
         ],
         plain_users: None,
         oauth: None,
+        kerberos: None,
         max_receive_bytes: 10_000,
         max_reauth: None,
         failure_delay: DELAY,

@@ -10,7 +10,7 @@ use transport::{ClientTls, Dialer};
 use super::login::{ALLOW_CLEARTEXT, BasicAuthFallback, LoginCredentials, ScramLogin, authorization, basic};
 use crate::client_file::tls_settings;
 
-/// What a connection needs.
+/// The TLS and login settings of a CLI connection.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClientConfig {
     /// `bootstrap.servers`.
@@ -122,9 +122,9 @@ fn login(
             let token = fs::read_to_string(file).with_context(|| format!("cannot read {file}"))?;
             authorization(&format!("Bearer {}", token.trim())).map(LoginCredentials::Header)
         }
-        None => bail!(
-            "sasl.mechanism={name} is none of {}",
-            SaslMechanism::ALL.map(SaslMechanism::name).join(", ")
+        Some(SaslMechanism::Gssapi) | None => bail!(
+            "sasl.mechanism={name} is none of PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER; ottla cannot log in \
+             with Kerberos (GSSAPI)"
         ),
     }
 }

@@ -192,18 +192,6 @@ pub static IGNORED_CONFIGS: &[ConfigDef] = &[
         ValidValues::Any,
     ),
     ignored(
-        "sasl.kerberos.principal.to.local.rules",
-        ConfigType::List,
-        "DEFAULT",
-        ValidValues::Any,
-    ),
-    ignored(
-        "sasl.kerberos.service.name",
-        ConfigType::String,
-        "",
-        ValidValues::Any,
-    ),
-    ignored(
         "sasl.kerberos.ticket.renew.jitter",
         ConfigType::Double,
         "0.05",

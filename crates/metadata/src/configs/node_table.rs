@@ -950,8 +950,8 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ConfigType::List,
         Some("GSSAPI"),
         ValidValues::Any,
-        "The mechanisms that a SASL listener offers: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER. Kafka's \
-         default, GSSAPI, is not supported, so a SASL listener requires this key.",
+        "The mechanisms that a SASL listener offers: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or \
+         GSSAPI (Kerberos).",
     ),
     fixed(
         "sasl.jaas.config",
@@ -961,7 +961,24 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         "The users and passwords for SASL/PLAIN. Set it as `listener.name.NAME.plain.sasl.jaas.config`, in the form \
          `org.apache.kafka.common.security.plain.PlainLoginModule required user_NAME=\"PASSWORD\";`. If it is not \
          set, PLAIN authenticates against the cluster's SCRAM users. On the inter-broker and controller listeners, \
-         `username` and `password` are the node's own login, for PLAIN or SCRAM.",
+         `username` and `password` are the node's own login, for PLAIN or SCRAM. For GSSAPI, \
+         `listener.name.NAME.gssapi.sasl.jaas.config` is a `Krb5LoginModule` with `keyTab` and `principal`.",
+    ),
+    fixed(
+        "sasl.kerberos.principal.to.local.rules",
+        ConfigType::List,
+        Some("DEFAULT"),
+        ValidValues::Any,
+        "The rules that map a Kerberos principal to a user name. The first match applies. `DEFAULT` maps a principal \
+         of the default realm to its first component.",
+    ),
+    fixed(
+        "sasl.kerberos.service.name",
+        ConfigType::String,
+        None,
+        ValidValues::Any,
+        "The first component of the broker's Kerberos principal, usually `kafka`. If the login module's `principal` \
+         is `*` or not set, the listener accepts tickets for all of the keytab's principals with this service name.",
     ),
     fixed(
         "sasl.mechanism.controller.protocol",

@@ -7,6 +7,7 @@ mod draft;
 mod inter_broker;
 mod jaas_file;
 mod kafka_variables;
+mod kerberos;
 mod layers;
 mod listeners;
 mod load;

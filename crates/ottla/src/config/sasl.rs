@@ -10,7 +10,10 @@ use security::{
     sasl::{OAuthBearerSettings, SaslMechanism, SaslSettings},
 };
 
-use super::reader::ConfigReader;
+use super::{
+    kerberos::{KerberosDefaults, kerberos},
+    reader::ConfigReader,
+};
 
 /// Reads the SASL settings of `reader`'s listener.
 pub(super) fn sasl(reader: &ConfigReader<'_>) -> anyhow::Result<SaslSettings> {
@@ -25,9 +28,13 @@ pub(super) fn sasl(reader: &ConfigReader<'_>) -> anyhow::Result<SaslSettings> {
     } else {
         None
     };
+    let kerberos = mechanisms
+        .contains(&SaslMechanism::Gssapi)
+        .then(|| kerberos(reader, KerberosDefaults::from_environment()));
     Ok(SaslSettings {
         plain_users,
         oauth,
+        kerberos: kerberos.transpose()?,
         max_receive_bytes: reader.number("sasl.server.max.receive.size")?,
         max_reauth: max_reauth(reader, &mechanisms)?,
         failure_delay: reader.millis("connection.failed.authentication.delay.ms")?,
@@ -185,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn kafka_s_default_is_rejected_by_name() {
+    fn kafka_s_default_needs_a_login_module() {
         let error = read(&[]).expect_err("GSSAPI").to_string();
         assert!(
             error.contains("GSSAPI") && error.contains("SCRAM-SHA-256"),

@@ -10,9 +10,9 @@ pub struct PrincipalMapping(Vec<MappingRule>);
 
 #[derive(Clone, Debug)]
 enum MappingRule {
-    /// The name as it is.
+    /// Use the distinguished name unchanged.
     Default,
-    /// What the pattern makes of it.
+    /// Replaces the name according to a pattern.
     Replace {
         pattern: Regex,
         replacement: String,
@@ -30,7 +30,7 @@ enum CaseConversion {
 /// Why mapping rules cannot be parsed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidMapping {
-    /// Not a rule.
+    /// The text is not a valid rule.
     #[error(
         "invalid rule at {0:?}: expected DEFAULT, or RULE:PATTERN/REPLACEMENT/ optionally followed by L or U, with commas between rules"
     )]
@@ -38,9 +38,9 @@ pub enum InvalidMapping {
     /// A pattern that does not compile. Unlike Java's, ours have neither look-around nor back-references.
     #[error("the pattern {pattern:?} is not a valid regular expression: {why}")]
     Pattern {
-        /// As written.
+        /// The replacement as configured.
         pattern: String,
-        /// What the compiler said.
+        /// The regular expression compiler's error message.
         why: String,
     },
     /// A replacement that names a group which its pattern does not have. Every certificate would become the same user.
@@ -48,7 +48,7 @@ pub enum InvalidMapping {
         "the replacement {replacement:?} refers to a group that the pattern does not name; write (?<name>…) in the pattern"
     )]
     UnknownGroup {
-        /// As written.
+        /// The replacement as configured.
         replacement: String,
     },
 }
@@ -90,7 +90,7 @@ impl PrincipalMapping {
 }
 
 impl MappingRule {
-    /// The rule that `text` begins with, and what follows.
+    /// Parses the rule at the start of `text`, and returns it with the remaining text.
     fn read(text: &str) -> Result<Option<(Self, &str)>, InvalidMapping> {
         if let Some(rest) = text.strip_prefix("DEFAULT") {
             return Ok(Some((Self::Default, rest)));
@@ -131,7 +131,7 @@ impl MappingRule {
                 replacement,
                 letters,
             } => {
-                let expanded = expand(replacement, &pattern.captures(name)?);
+                let expanded = expand_groups(replacement, &pattern.captures(name)?);
                 Some(match letters {
                     CaseConversion::AsTheyAre => expanded,
                     CaseConversion::Lower => expanded.to_lowercase(),
@@ -156,7 +156,7 @@ fn to_slash(text: &str) -> Option<(&str, &str)> {
 }
 
 /// Whether the pattern has every group that the replacement refers to as `${name}`.
-fn has_named_groups(pattern: &Regex, replacement: &str) -> bool {
+pub(crate) fn has_named_groups(pattern: &Regex, replacement: &str) -> bool {
     let mut rest = replacement.chars();
     while let Some(character) = rest.next() {
         if character == '\\' {
@@ -173,7 +173,7 @@ fn has_named_groups(pattern: &Regex, replacement: &str) -> bool {
 
 /// Expands group references as Java does. A reference takes as many digits as still form a valid group number, and a
 /// backslash escapes the next character. A number that names no group is left as it is.
-fn expand(replacement: &str, groups: &Captures<'_>) -> String {
+pub(crate) fn expand_groups(replacement: &str, groups: &Captures<'_>) -> String {
     let mut expanded = String::new();
     let mut rest = replacement.chars().peekable();
     while let Some(character) = rest.next() {

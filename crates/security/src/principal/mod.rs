@@ -7,6 +7,7 @@ use std::fmt;
 use std::sync::Arc;
 
 pub use mapping::{InvalidMapping, PrincipalMapping};
+pub(crate) use mapping::{expand_groups, has_named_groups};
 
 /// A principal type and name in Kafka's notation, such as `User:alice`. In an ACL, `User:*` matches every principal.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -43,7 +44,7 @@ impl Principal {
         }
     }
 
-    /// `Kind:name`.
+    /// The principal as `Type:name`.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -54,7 +55,7 @@ impl Principal {
     }
 }
 
-/// Equal and ordered as its text is.
+/// Principals compare and sort like their text.
 impl Borrow<str> for Principal {
     fn borrow(&self) -> &str {
         &self.0

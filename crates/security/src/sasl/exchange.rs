@@ -7,6 +7,7 @@ use super::plain::PlainMessage;
 use super::token::{Token, TokenError};
 use super::{LoginFailureReason, SaslMechanism};
 use crate::Secret;
+use crate::kerberos::{KerberosError, SecurityContext};
 use crate::scram::{ScramChallenge, ScramCredential, ScramMechanism, ScramServer};
 
 /// A lookup that the exchange needs before it can continue. It may be slow.
@@ -28,22 +29,26 @@ pub enum CredentialLookup {
     },
     /// Validate this token.
     Token(Secret),
+    /// Verify the ticket in this GSS-API token ([`kerberos::accept`](crate::kerberos::accept)).
+    Ticket(Vec<u8>),
 }
 
-/// The answer to a [`CredentialLookup`].
+/// The result of a [`CredentialLookup`].
 #[derive(Clone, Debug)]
 pub enum CredentialLookupResult {
-    /// To [`CredentialLookup::Credential`].
+    /// The result of [`CredentialLookup::Credential`].
     Credential {
-        /// The user's, or a decoy.
+        /// The user's credential, or a decoy if the user does not exist.
         credential: ScramCredential,
         /// Printable ASCII without commas, never used before.
         nonce: String,
     },
-    /// To [`CredentialLookup::Password`].
+    /// The result of [`CredentialLookup::Password`].
     Password(PasswordCheck),
-    /// To [`CredentialLookup::Token`].
+    /// The result of [`CredentialLookup::Token`].
     Token(Result<Token, TokenError>),
+    /// To [`CredentialLookup::Ticket`].
+    Ticket(Result<Box<SecurityContext>, KerberosError>),
 }
 
 /// Whether a password is the user's.
@@ -70,9 +75,15 @@ pub(super) enum SaslExchange {
     Presented { acts_for: String },
     /// The client was notified that its token is rejected, and must acknowledge that.
     Declined(TokenError),
+    /// A Kerberos ticket is being verified.
+    VerifyingTicket,
+    /// The broker has authenticated itself, and the client must acknowledge that with an empty message.
+    MutualResponseSent(Box<SecurityContext>),
+    /// The client has to choose a security layer.
+    LayersOffered(Box<SecurityContext>),
 }
 
-/// What comes next.
+/// The next step of a SASL exchange.
 #[derive(Debug)]
 pub(super) enum ExchangeStep {
     /// Send this challenge and wait for the client's response.
@@ -120,6 +131,20 @@ impl SaslExchange {
                     CredentialLookup::Token(token),
                 ))
             }
+            Self::Begun(SaslMechanism::Gssapi) => Ok(ExchangeStep::Ask(
+                Self::VerifyingTicket,
+                CredentialLookup::Ticket(message.to_vec()),
+            )),
+            Self::MutualResponseSent(context) if message.is_empty() => Ok(Self::continue_kerberos(context)),
+            Self::MutualResponseSent(_) => Err(LoginFailureReason::Malformed(
+                "after mutual authentication, the client must send an empty message",
+            )),
+            Self::LayersOffered(context) => Ok(ExchangeStep::Proved(AuthenticatedUser {
+                user: context.finish(message)?,
+                last: Vec::new(),
+                // As in Kafka, a connection outlives its ticket.
+                valid_for: None,
+            })),
             Self::Challenged(challenge) => {
                 let last = challenge
                     .prove(message)
@@ -137,10 +162,20 @@ impl SaslExchange {
             Self::Declined(_) => Err(LoginFailureReason::Malformed(
                 "after a rejected token, the client must send a single byte",
             )),
-            Self::Asked(_) | Self::Named(_) | Self::Presented { .. } => Err(LoginFailureReason::OutOfTurn(
-                "the client sent a message before the response to its previous one",
-            )),
+            Self::Asked(_) | Self::Named(_) | Self::Presented { .. } | Self::VerifyingTicket => {
+                Err(LoginFailureReason::OutOfTurn(
+                    "the client sent a message before the response to its previous one",
+                ))
+            }
         }
+    }
+
+    fn continue_kerberos(mut context: Box<SecurityContext>) -> ExchangeStep {
+        if let Some(response) = context.take_mutual_response() {
+            return ExchangeStep::Say(Self::MutualResponseSent(context), response);
+        }
+        let offer = context.offer();
+        ExchangeStep::Say(Self::LayersOffered(context), offer)
     }
 
     /// Continues with the result of the lookup.
@@ -175,6 +210,9 @@ impl SaslExchange {
                 Self::Declined(error),
                 bearer::REJECTION.to_vec(),
             )),
+            (Self::VerifyingTicket, CredentialLookupResult::Ticket(context)) => {
+                Ok(Self::continue_kerberos(context?))
+            }
             (state, finding) => unreachable!("{finding:?} answers nothing that was asked in {state:?}"),
         }
     }

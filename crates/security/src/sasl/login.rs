@@ -10,7 +10,7 @@ use crate::Principal;
 /// The minimum interval between re-authentications.
 const AGAIN_EVERY: Duration = Duration::from_secs(1);
 
-/// What a client that is logging in has sent.
+/// A request from a client that is authenticating.
 #[derive(Clone, Copy, Debug)]
 pub enum LoginRequest<'a> {
     /// ApiVersions.
@@ -40,9 +40,9 @@ pub enum ApiVersionsSupport {
 /// How SASL tokens are framed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SaslFraming {
-    /// In SaslAuthenticate requests.
+    /// Tokens are wrapped in SaslAuthenticate requests.
     Requests,
-    /// With only a length prefix, because the client used SaslHandshake version 0.
+    /// Tokens have only a length prefix, because the client used SaslHandshake version 0.
     Bare,
 }
 
@@ -91,7 +91,7 @@ pub struct LoginStateMachine {
 enum LoginState {
     /// The client may send ApiVersions or SaslHandshake.
     Begun,
-    /// It has asked for versions.
+    /// The client has sent ApiVersions.
     Versioned,
     /// SASL tokens are being exchanged.
     Exchange {
@@ -278,6 +278,11 @@ impl LoginStateMachine {
 }
 
 impl AuthenticatedSession {
+    /// The mechanism with which the client logged in.
+    pub fn mechanism(&self) -> SaslMechanism {
+        self.mechanism
+    }
+
     /// Whether the session has expired. If so, the client may only re-authenticate.
     pub fn is_expired(&self, now: Instant) -> bool {
         self.expires.is_some_and(|expires| expires <= now)

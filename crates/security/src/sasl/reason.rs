@@ -2,6 +2,7 @@
 
 use super::token::TokenError;
 use crate::Principal;
+use crate::kerberos::KerberosError;
 use crate::scram::ScramError;
 
 /// Why a login failed.
@@ -30,12 +31,15 @@ pub enum LoginFailureReason {
     Scram {
         /// The claimed user name, if the client sent one.
         user: Option<String>,
-        /// What was wrong.
+        /// The SCRAM error.
         why: ScramError,
     },
     /// OAUTHBEARER.
     #[error("token refused: {0}")]
     Token(TokenError),
+    /// GSSAPI.
+    #[error("Kerberos: {0}")]
+    Kerberos(#[from] KerberosError),
     /// Re-authentication must use the same mechanism.
     #[error("a connection of {0} cannot change its SASL mechanism")]
     OtherMechanism(Principal),

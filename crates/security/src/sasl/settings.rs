@@ -7,6 +7,7 @@ use subtle::ConstantTimeEq;
 
 use super::PasswordCheck;
 use crate::Secret;
+use crate::kerberos::KerberosSettings;
 use crate::scram::{self, ScramCredentials, ScramMechanism};
 
 /// How a client may log in.
@@ -18,15 +19,18 @@ pub enum SaslMechanism {
     Scram(ScramMechanism),
     /// A signed token of an identity provider.
     OAuthBearer,
+    /// A Kerberos ticket.
+    Gssapi,
 }
 
 impl SaslMechanism {
-    /// All of them.
-    pub const ALL: [Self; 4] = [
+    /// All mechanisms.
+    pub const ALL: [Self; 5] = [
         Self::Plain,
         Self::Scram(ScramMechanism::Sha256),
         Self::Scram(ScramMechanism::Sha512),
         Self::OAuthBearer,
+        Self::Gssapi,
     ];
 
     /// The SASL mechanism name.
@@ -35,7 +39,13 @@ impl SaslMechanism {
             Self::Plain => "PLAIN",
             Self::Scram(mechanism) => mechanism.name(),
             Self::OAuthBearer => "OAUTHBEARER",
+            Self::Gssapi => "GSSAPI",
         }
+    }
+
+    /// Whether its users have passwords.
+    pub const fn uses_password(self) -> bool {
+        matches!(self, Self::Plain | Self::Scram(_))
     }
 
     /// The mechanism of this name, exactly as SASL writes it.
@@ -53,6 +63,8 @@ pub struct SaslSettings {
     pub plain_users: Option<BTreeMap<String, Secret>>,
     /// The token validation settings. Present if OAUTHBEARER is enabled.
     pub oauth: Option<OAuthBearerSettings>,
+    /// Present if GSSAPI is enabled.
+    pub kerberos: Option<KerberosSettings>,
     /// `sasl.server.max.receive.size`: the largest message of a client that has not logged in.
     pub max_receive_bytes: usize,
     /// `connections.max.reauth.ms`; `None`: a login holds as long as its connection.
@@ -131,7 +143,7 @@ impl SaslSettings {
     fn scram_mechanisms(&self) -> impl Iterator<Item = ScramMechanism> {
         self.mechanisms.iter().filter_map(|mechanism| match mechanism {
             SaslMechanism::Scram(scram) => Some(*scram),
-            SaslMechanism::Plain | SaslMechanism::OAuthBearer => None,
+            SaslMechanism::Plain | SaslMechanism::OAuthBearer | SaslMechanism::Gssapi => None,
         })
     }
 }
@@ -165,6 +177,7 @@ mod tests {
                 mechanisms,
                 plain_users,
                 oauth: None,
+                kerberos: None,
                 max_receive_bytes: 1,
                 max_reauth: None,
                 failure_delay: Duration::ZERO,

@@ -19,6 +19,7 @@ fn settings(max_reauth: Option<Duration>) -> SaslSettings {
         mechanisms: vec![SaslMechanism::Plain, SHA_256, SaslMechanism::OAuthBearer],
         plain_users: Some(BTreeMap::from([("alice".to_owned(), Secret::new("secret"))])),
         oauth: None,
+        kerberos: None,
         max_receive_bytes: 512 << 10,
         max_reauth,
         failure_delay: Duration::from_millis(100),
@@ -47,14 +48,14 @@ impl Talk {
     fn on_message(&mut self, message: LoginRequest<'_>) -> Result<LoginAction, LoginFailureReason> {
         match self.login.on_message(message, self.now)? {
             LoginAction::Ask(question) => {
-                let finding = self.find_out(question);
+                let finding = self.resolve_lookup(question);
                 self.login.learn(finding, self.now)
             }
             step => Ok(step),
         }
     }
 
-    fn find_out(&self, question: CredentialLookup) -> CredentialLookupResult {
+    fn resolve_lookup(&self, question: CredentialLookup) -> CredentialLookupResult {
         match question {
             CredentialLookup::Credential { user, mechanism } => CredentialLookupResult::Credential {
                 credential: scram::credential_for(&self.credentials, &user, mechanism),
@@ -70,6 +71,7 @@ impl Talk {
                 }),
                 _ => Err(TokenError::Signature),
             }),
+            CredentialLookup::Ticket(_) => unreachable!("GSSAPI is not enabled"),
         }
     }
 

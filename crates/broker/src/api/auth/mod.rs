@@ -5,6 +5,7 @@
 mod expiry;
 mod https;
 mod interrupt;
+mod kerberos;
 mod provider_keys;
 mod scram_exchanges;
 mod stale;

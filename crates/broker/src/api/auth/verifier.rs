@@ -1,11 +1,13 @@
-//! Verifies the passwords and tokens that logins present.
+//! Verifies the passwords, tokens and Kerberos tickets that logins present.
 
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use rand::RngExt;
 use rand::distr::Alphanumeric;
+use security::kerberos::{KerberosError, SecurityContext};
 use security::sasl::{
     CredentialLookup, CredentialLookupResult, PasswordCheck, SaslSettings, Token, TokenError, verify_token,
 };
@@ -14,11 +16,21 @@ use server::login_failures::LoginFailures;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
+use super::kerberos::{KerberosAcceptor, KeytabFileError};
 use super::provider_keys::{JwksCache, JwksUnavailable};
 use crate::control_plane::session::ImageStore;
 
 /// The length of a nonce in characters, which gives more than 128 random bits.
 const NONCE: usize = 24;
+
+/// Why a listener cannot verify logins.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum VerifierSetupError {
+    #[error(transparent)]
+    Jwks(#[from] JwksUnavailable),
+    #[error("cannot use the keytab {}: {}", .0.display(), .1)]
+    Keytab(PathBuf, KeytabFileError),
+}
 
 /// Verifies credentials for one listener.
 #[derive(Debug)]
@@ -26,6 +38,7 @@ pub(crate) struct CredentialVerifier {
     settings: Arc<SaslSettings>,
     images: ImageStore,
     keys: Option<JwksCache>,
+    kerberos: Option<Arc<KerberosAcceptor>>,
     failures: LoginFailures,
     /// Limits concurrent password hashing to half of the cores. A hash takes milliseconds, and a burst of logins must
     /// not starve other clients.
@@ -33,14 +46,20 @@ pub(crate) struct CredentialVerifier {
 }
 
 impl CredentialVerifier {
-    /// Fails if OAUTHBEARER is configured and its key URL is invalid or its key file is unusable.
-    pub(crate) fn new(settings: SaslSettings, images: ImageStore) -> Result<Self, JwksUnavailable> {
+    /// Fails if OAUTHBEARER is configured and its key URL is invalid or its key file is unusable, or if the keytab is.
+    pub(crate) fn new(settings: SaslSettings, images: ImageStore) -> Result<Self, VerifierSetupError> {
         let keys = settings.oauth.as_ref().map(JwksCache::new).transpose()?;
+        let kerberos = settings.kerberos.as_ref().map(|kerberos| {
+            KerberosAcceptor::new(kerberos.clone())
+                .map_err(|error| VerifierSetupError::Keytab(kerberos.keytab.clone(), error))
+        });
+        let kerberos = kerberos.transpose()?.map(Arc::new);
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Ok(Self {
             settings: Arc::new(settings),
             images,
             keys,
+            kerberos,
             failures: LoginFailures::default(),
             hashing: Semaphore::new((cores / 2).max(1)),
         })
@@ -60,7 +79,7 @@ impl CredentialVerifier {
         sleep(self.failures.note(address, delay, Instant::now())).await;
     }
 
-    pub(crate) async fn find_out(&self, question: CredentialLookup) -> CredentialLookupResult {
+    pub(crate) async fn resolve_lookup(&self, question: CredentialLookup) -> CredentialLookupResult {
         match question {
             CredentialLookup::Credential { user, mechanism } => CredentialLookupResult::Credential {
                 credential: scram::credential_for(&self.images.current().scram_credentials, &user, mechanism),
@@ -71,7 +90,22 @@ impl CredentialVerifier {
                     .await,
             ),
             CredentialLookup::Token(token) => CredentialLookupResult::Token(self.check_token(&token).await),
+            CredentialLookup::Ticket(token) => {
+                CredentialLookupResult::Ticket(self.check_ticket(token).await.map(Box::new))
+            }
         }
+    }
+
+    async fn check_ticket(&self, token: Vec<u8>) -> Result<SecurityContext, KerberosError> {
+        let acceptor = self.kerberos.clone().ok_or(KerberosError::OtherMechanism)?;
+        let _permit = self
+            .hashing
+            .acquire()
+            .await
+            .expect("the semaphore is never closed");
+        tokio::task::spawn_blocking(move || acceptor.accept(&token, since_epoch()))
+            .await
+            .expect("checking a ticket does not panic")
     }
 
     /// Whether any mechanism of the listener would accept this password.

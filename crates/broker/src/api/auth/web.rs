@@ -303,9 +303,7 @@ fn add_header(response: &mut Response, name: &'static str, value: &str) {
 
 /// Browsers and most HTTP clients have no SCRAM, so a SCRAM user may send its password too.
 fn takes_passwords(mechanisms: &[SaslMechanism]) -> bool {
-    mechanisms
-        .iter()
-        .any(|mechanism| *mechanism != SaslMechanism::OAuthBearer)
+    mechanisms.iter().any(|mechanism| mechanism.uses_password())
 }
 
 /// Caches verified passwords until the cluster's credentials change, because every request carries its password and a

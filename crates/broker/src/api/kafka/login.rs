@@ -187,13 +187,21 @@ impl SaslAuthenticator {
             if step.is_err() {
                 self.verifier.delay_rejection(self.address).await;
             }
+            let is_bare = matches!(received, LoginMessage::Bare(_));
             let response = match (received, &step) {
                 (LoginMessage::Versions(checked), Ok(_)) => versions(checked).await?,
                 (received, step) => received
                     .response(self.verifier.settings(), step)
                     .map_err(FatalRequestError::from)?,
             };
-            if let Some(response) = response {
+            // Without SaslAuthenticate, a GSSAPI client expects nothing after its last token.
+            let is_silent = is_bare
+                && matches!(step, Ok(LoginAction::Done { .. }))
+                && self
+                    .login
+                    .session()
+                    .is_some_and(|session| session.mechanism() == SaslMechanism::Gssapi);
+            if let Some(response) = response.filter(|_| !is_silent) {
                 for mut chunk in response.chunks {
                     metrics::counter!(metric_names::BYTES_OUT).increment(chunk.len() as u64);
                     frames.stream().write_all_buf(&mut chunk).await?;
@@ -216,7 +224,7 @@ impl SaslAuthenticator {
     async fn step(&mut self, message: LoginRequest<'_>) -> Result<LoginAction, LoginFailureReason> {
         let mut step = self.login.on_message(message, std::time::Instant::now())?;
         while let LoginAction::Ask(question) = step {
-            let finding = self.verifier.find_out(question).await;
+            let finding = self.verifier.resolve_lookup(question).await;
             step = self.login.learn(finding, std::time::Instant::now())?;
         }
         Ok(step)

@@ -53,9 +53,9 @@ impl ClientService {
                     (SaslMechanism::Plain, Some(users)) => {
                         others.extend(users.keys().map(|user| Principal::user(user)));
                     }
-                    (SaslMechanism::OAuthBearer, _) => {
+                    (SaslMechanism::OAuthBearer | SaslMechanism::Gssapi, _) => {
                         policy.accepts_tokens = true;
-                        // A caller without a password has logged in with a token.
+                        // A caller without a password has logged in with a token or a Kerberos ticket.
                         let credentials = &broker.images.current().scram_credentials;
                         let has_password = |user: &Principal| {
                             let stored = |scram| credentials.contains_key(&(user.name().to_owned(), scram));

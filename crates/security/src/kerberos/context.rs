@@ -1,0 +1,125 @@
+//! The security layer negotiation (RFC 4752, section 3.2), in Wrap tokens without confidentiality (RFC 4121, section 4.2).
+
+use subtle::ConstantTimeEq;
+
+use super::crypto::{KerberosKey, KeyUsage};
+use super::messages::{ACCEPTOR_SEQUENCE_NUMBER, Authenticator, TicketContents};
+use super::{KerberosError, KerberosName};
+
+const SENT_BY_ACCEPTOR: u8 = 1;
+const SEALED: u8 = 2;
+const ACCEPTOR_SUBKEY: u8 = 4;
+/// The only layer offered. Kafka's protocol never wraps requests.
+const NO_SECURITY_LAYER: u8 = 1;
+const MAX_WRAP_BYTES: usize = 4096;
+
+/// A client whose ticket was accepted. It is logged in once [`SecurityContext::finish`] succeeds.
+#[derive(Clone, Debug)]
+pub struct SecurityContext {
+    client: KerberosName,
+    user: String,
+    key: KerberosKey,
+    /// [`ACCEPTOR_SUBKEY`] if the broker chose the key, or else 0.
+    key_flag: u8,
+    sequence_number: u32,
+    mutual_response: Option<Vec<u8>>,
+}
+
+impl SecurityContext {
+    pub(super) fn new(ticket: TicketContents, authenticator: Authenticator<'_>, user: String) -> Self {
+        let key = authenticator.subkey.as_ref().unwrap_or(&ticket.session_key);
+        let mut context = Self {
+            client: ticket.client,
+            user,
+            key: key.clone(),
+            key_flag: 0,
+            // Without a response, both directions start with the client's number.
+            sequence_number: authenticator.sequence_number,
+            mutual_response: None,
+        };
+        if authenticator.wants_mutual_authentication {
+            // A new key makes a recorded exchange useless, even against a broker that has not seen it.
+            context.key = key.random_like();
+            context.key_flag = ACCEPTOR_SUBKEY;
+            context.sequence_number = ACCEPTOR_SEQUENCE_NUMBER;
+            context.mutual_response = Some(authenticator.response(&ticket.session_key, &context.key));
+        }
+        context
+    }
+
+    /// The token that authenticates the broker, if the client asked for one. It precedes the offer.
+    pub fn take_mutual_response(&mut self) -> Option<Vec<u8>> {
+        self.mutual_response.take()
+    }
+
+    /// The token that offers the security layers.
+    pub fn offer(&self) -> Vec<u8> {
+        let flags = SENT_BY_ACCEPTOR | self.key_flag;
+        wrap(
+            &self.key,
+            KeyUsage::AcceptorWrap,
+            flags,
+            self.sequence_number,
+            &[NO_SECURITY_LAYER, 0, 0, 0],
+        )
+    }
+
+    /// Verifies the client's response to the offer, and returns its user name.
+    pub fn finish(self, token: &[u8]) -> Result<String, KerberosError> {
+        let payload = self.verify_wrap(token)?;
+        // The three bytes after the layer are a buffer size, which has no meaning without a layer.
+        let Some(([NO_SECURITY_LAYER, ..], id)) = payload.split_first_chunk::<4>() else {
+            return Err(KerberosError::SecurityLayer);
+        };
+        let client = self.client.to_string();
+        let own_names = ["", &client, &self.client.components.join("/"), &self.user];
+        if !own_names.iter().any(|name| name.as_bytes() == id) {
+            let authorization_id = String::from_utf8_lossy(id).into_owned();
+            return Err(KerberosError::AuthorizationId {
+                client,
+                authorization_id,
+            });
+        }
+        Ok(self.user)
+    }
+
+    /// Returns the payload. The sequence number is not compared: a context has only this one token, and Go clients send
+    /// a constant.
+    fn verify_wrap(&self, token: &[u8]) -> Result<Vec<u8>, KerberosError> {
+        let malformed = || KerberosError::Malformed("security layer response");
+        let (&(mut header), body) = token.split_first_chunk::<16>().ok_or_else(malformed)?;
+        let checksum_len = self.key.checksum_len();
+        let is_well_formed = matches!(header, [5, 4, _, 0xff, 0, ..])
+            && header[2] & (SENT_BY_ACCEPTOR | SEALED | ACCEPTOR_SUBKEY) == self.key_flag
+            && usize::from(header[5]) == checksum_len
+            && (checksum_len..=MAX_WRAP_BYTES).contains(&body.len());
+        if !is_well_formed {
+            return Err(malformed());
+        }
+        let mut payload = body.to_vec();
+        payload.rotate_left(usize::from(u16::from_be_bytes([header[6], header[7]])) % body.len());
+        let checksum = payload.split_off(body.len() - checksum_len);
+        header[4..8].fill(0);
+        let expected = self.key.checksum(KeyUsage::InitiatorWrap, &[&payload, &header]);
+        bool::from(expected.ct_eq(&checksum))
+            .then_some(payload)
+            .ok_or(KerberosError::Integrity("security layer response"))
+    }
+}
+
+pub(super) fn wrap(
+    key: &KerberosKey,
+    usage: KeyUsage,
+    flags: u8,
+    sequence_number: u32,
+    payload: &[u8],
+) -> Vec<u8> {
+    let mut header = [
+        [5, 4, flags, 0xff, 0, 0, 0, 0],
+        u64::from(sequence_number).to_be_bytes(),
+    ]
+    .concat();
+    let checksum = key.checksum(usage, &[payload, &header]);
+    header[5] = checksum.len() as u8;
+    [&header, payload, &checksum].concat()
+}

@@ -1,0 +1,225 @@
+//! The Kerberos messages that an acceptor reads and writes (RFC 4120, section 5), and their GSS-API framing.
+
+use super::crypto::{KerberosKey, KeyUsage};
+use super::der::{self, DerFields};
+use super::{KerberosError, KerberosName};
+
+/// The object identifier of the Kerberos 5 mechanism, 1.2.840.113554.1.2.2.
+const MECHANISM: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x02";
+/// Twice the largest token that Active Directory issues.
+const MAX_TOKEN_BYTES: usize = 128 << 10;
+/// These two limits keep the names in log messages short.
+const MAX_NAME_COMPONENTS: usize = 8;
+const MAX_STRING_BYTES: usize = 512;
+/// The type of the authenticator's checksum that carries GSS-API's flags (RFC 4121, section 4.1.1).
+const GSS_CHECKSUM: i64 = 0x8003;
+
+/// A ciphertext with the type and version of its key.
+#[derive(Debug)]
+pub(super) struct EncryptedData<'a> {
+    pub(super) encryption_type: i64,
+    pub(super) key_version: Option<u32>,
+    pub(super) ciphertext: &'a [u8],
+}
+
+/// A client's first token (`KRB_AP_REQ`).
+#[derive(Debug)]
+pub struct ApRequest<'a> {
+    pub(super) service: KerberosName,
+    pub(super) ticket: EncryptedData<'a>,
+    pub(super) authenticator: EncryptedData<'a>,
+}
+
+/// The decrypted part of a ticket (`EncTicketPart`). Times are seconds since the Unix epoch.
+#[derive(Debug)]
+pub struct TicketContents {
+    pub(super) client: KerberosName,
+    pub(super) session_key: KerberosKey,
+    pub(super) start: i64,
+    pub(super) end: i64,
+    /// A postdated ticket that the KDC has not validated yet.
+    pub(super) is_invalid: bool,
+    pub(super) has_unchecked_transit: bool,
+}
+
+/// A decrypted authenticator.
+#[derive(Debug)]
+pub struct Authenticator<'a> {
+    pub(super) client: KerberosName,
+    /// Seconds since the Unix epoch.
+    pub(super) time: i64,
+    /// The time as it was sent, which the response repeats.
+    time_text: &'a [u8],
+    pub(super) microseconds: u32,
+    pub(super) subkey: Option<KerberosKey>,
+    pub(super) sequence_number: u32,
+    pub(super) wants_mutual_authentication: bool,
+}
+
+impl<'a> ApRequest<'a> {
+    /// Parses an initial context token.
+    pub fn parse(token: &'a [u8]) -> Result<Self, KerberosError> {
+        if token.len() > MAX_TOKEN_BYTES {
+            return Err(KerberosError::Malformed("token: it is larger than 128 KiB"));
+        }
+        let mut body = der::content(token, der::APPLICATION).ok_or(KerberosError::OtherMechanism)?;
+        if der::take(&mut body, der::OBJECT_IDENTIFIER) != Some(MECHANISM) {
+            return Err(KerberosError::OtherMechanism);
+        }
+        let read = || {
+            let request = DerFields::of_application(body.strip_prefix(&[1, 0])?, 14)?;
+            let ticket = DerFields::of_application(request.element(3)?, 1)?;
+            let versions_and_type = (request.integer(0)?, ticket.integer(0)?, request.integer(1)?);
+            (versions_and_type == (5, 5, 14)).then_some(Self {
+                service: name(&ticket, 1, 2)?,
+                ticket: encrypted_data(&ticket, 3)?,
+                authenticator: encrypted_data(&request, 4)?,
+            })
+        };
+        read().ok_or(KerberosError::Malformed("AP-REQ"))
+    }
+}
+
+impl TicketContents {
+    /// Parses the plaintext of a ticket.
+    pub fn parse(plaintext: &[u8]) -> Result<Self, KerberosError> {
+        let read = || {
+            let fields = DerFields::of_application(plaintext, 3)?;
+            let &[_unused_bits, first, second] = fields.content(0, der::BIT_STRING)?.first_chunk()?;
+            let (is_invalid, is_transit_checked) = (first & 0x01 != 0, second & 0x08 != 0);
+            let transited = fields.sequence(4)?.content(1, der::OCTET_STRING)?;
+            let (client, end) = (name(&fields, 2, 3)?, time(&fields, 7)?);
+            let start = fields.optional(6, time)?.unwrap_or(time(&fields, 5)?);
+            Some(key(&fields, 1)?.map(|session_key| Self {
+                client,
+                session_key,
+                start,
+                end,
+                is_invalid,
+                has_unchecked_transit: !transited.is_empty() && !is_transit_checked,
+            }))
+        };
+        read().ok_or(KerberosError::Malformed("ticket"))?
+    }
+}
+
+impl<'a> Authenticator<'a> {
+    /// Parses the plaintext of an authenticator.
+    pub fn parse(plaintext: &'a [u8]) -> Result<Self, KerberosError> {
+        let read = || {
+            let fields = DerFields::of_application(plaintext, 2)?;
+            let checksum = fields.sequence(3)?;
+            if (fields.integer(0)?, checksum.integer(0)?) != (5, GSS_CHECKSUM) {
+                return None;
+            }
+            // The flags follow 16 bytes of channel bindings, which SASL/GSSAPI does not use.
+            let gss = checksum
+                .content(1, der::OCTET_STRING)?
+                .strip_prefix(&[16, 0, 0, 0])?;
+            let flags = u32::from_le_bytes(*gss.get(16..)?.first_chunk()?);
+            let authenticator = Self {
+                client: name(&fields, 1, 2)?,
+                time: time(&fields, 5)?,
+                time_text: fields.content(5, der::GENERALIZED_TIME)?,
+                microseconds: u32::try_from(fields.integer(4)?).ok()?,
+                subkey: None,
+                // Some clients encode large numbers as negative ones.
+                sequence_number: fields.optional(7, DerFields::integer)?.unwrap_or(0) as u32,
+                wants_mutual_authentication: flags & 2 != 0,
+            };
+            let subkey = fields.optional(6, key)?.transpose();
+            Some(subkey.map(|subkey| Self {
+                subkey,
+                ..authenticator
+            }))
+        };
+        read().ok_or(KerberosError::Malformed("authenticator"))?
+    }
+
+    /// The token that proves the service's identity to the client (`KRB_AP_REP`).
+    pub(super) fn response(&self, session_key: &KerberosKey, subkey: &KerberosKey) -> Vec<u8> {
+        let contents = der::sequence(&[
+            (0, der::element(der::GENERALIZED_TIME, self.time_text)),
+            (1, der::integer(self.microseconds)),
+            (2, typed_bytes(subkey.encryption_type(), 1, subkey.expose())),
+            (3, der::integer(ACCEPTOR_SEQUENCE_NUMBER)),
+        ]);
+        let contents = der::element(der::application(27), &contents);
+        let ciphertext = session_key.encrypt(KeyUsage::ApResponse, &contents);
+        let response = der::sequence(&[
+            (0, der::integer(5)),
+            (1, der::integer(15)),
+            (2, typed_bytes(session_key.encryption_type(), 2, &ciphertext)),
+        ]);
+        context_token([2, 0], &der::element(der::application(15), &response))
+    }
+}
+
+/// The sequence number that a response announces. It need not be random, because the response's subkey is.
+pub(super) const ACCEPTOR_SEQUENCE_NUMBER: u32 = 1;
+
+/// Frames a message as a GSS-API context token.
+pub(super) fn context_token(id: [u8; 2], message: &[u8]) -> Vec<u8> {
+    let mechanism = der::element(der::OBJECT_IDENTIFIER, MECHANISM);
+    der::element(der::APPLICATION, &[&mechanism[..], &id, message].concat())
+}
+
+/// Encodes a type in field 0 and bytes in another field, the shape of keys, checksums and ciphertexts.
+pub(super) fn typed_bytes(kind: u32, field: u8, bytes: &[u8]) -> Vec<u8> {
+    der::sequence(&[
+        (0, der::integer(kind)),
+        (field, der::element(der::OCTET_STRING, bytes)),
+    ])
+}
+
+fn encrypted_data<'a>(fields: &DerFields<'a>, number: usize) -> Option<EncryptedData<'a>> {
+    let data = fields.sequence(number)?;
+    Some(EncryptedData {
+        encryption_type: data.integer(0)?,
+        key_version: data
+            .optional(1, DerFields::integer)?
+            .map(|version| version as u32),
+        ciphertext: data.content(2, der::OCTET_STRING)?,
+    })
+}
+
+fn key(fields: &DerFields<'_>, number: usize) -> Option<Result<KerberosKey, KerberosError>> {
+    let key = fields.sequence(number)?;
+    Some(KerberosKey::new(
+        key.integer(0)?,
+        key.content(1, der::OCTET_STRING)?,
+    ))
+}
+
+fn name(fields: &DerFields<'_>, realm: usize, name: usize) -> Option<KerberosName> {
+    let text = |bytes: &[u8]| {
+        let text = str::from_utf8(bytes).ok()?;
+        (text.len() <= MAX_STRING_BYTES && !text.contains(char::is_control)).then(|| text.to_owned())
+    };
+    let mut rest = fields.sequence(name)?.content(1, der::SEQUENCE)?;
+    let mut components = Vec::new();
+    while !rest.is_empty() && components.len() < MAX_NAME_COMPONENTS {
+        components.push(text(der::take(&mut rest, der::GENERAL_STRING)?)?);
+    }
+    let realm = text(fields.content(realm, der::GENERAL_STRING)?)?;
+    rest.is_empty().then_some(KerberosName { components, realm })
+}
+
+/// Converts `YYYYMMDDhhmmssZ` to seconds since the Unix epoch.
+fn time(fields: &DerFields<'_>, number: usize) -> Option<i64> {
+    let digits = fields
+        .content(number, der::GENERALIZED_TIME)?
+        .strip_suffix(b"Z")?;
+    if digits.len() != 14 || !digits.iter().all(u8::is_ascii_digit) {
+        return None;
+    }
+    let pair = |at: usize| i64::from((digits[at] - b'0') * 10 + (digits[at + 1] - b'0'));
+    let [century, year, month, day, hour, minute, second] = [0, 2, 4, 6, 8, 10, 12].map(pair);
+    // Counting years from March puts the leap day last.
+    let year = century * 100 + year - i64::from(month <= 2);
+    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
+    let days = year * 365 + year / 4 - year / 100 + year / 400 + day_of_year - 719_468;
+    let is_valid =
+        (1..=12).contains(&month) && (1..=31).contains(&day) && hour < 24 && minute < 60 && second <= 60;
+    is_valid.then_some(((days * 24 + hour) * 60 + minute) * 60 + second)
+}
