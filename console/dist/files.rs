@@ -1,16 +1,16 @@
 // Written by console/build.mjs: the pages' files, each with its path below the broker's address.
 &[
     ConsoleFile {
-        path: "console/app-52EA6RRH.js",
+        path: "console/app-MIGOKRLT.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("app-52EA6RRH.js"),
+        content: include_bytes!("app-MIGOKRLT.js"),
     },
     ConsoleFile {
-        path: "console/chunk-HWWYCJTM.js",
+        path: "console/chunk-OK3SY36I.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("chunk-HWWYCJTM.js"),
+        content: include_bytes!("chunk-OK3SY36I.js"),
     },
     ConsoleFile {
         path: "console/icon.svg",
@@ -25,10 +25,10 @@
         content: include_bytes!("index.html"),
     },
     ConsoleFile {
-        path: "console/lag_chart-D7S7BLXM.js",
+        path: "console/lag_chart-FP56SMZO.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("lag_chart-D7S7BLXM.js"),
+        content: include_bytes!("lag_chart-FP56SMZO.js"),
     },
     ConsoleFile {
         path: "console/licences.txt",

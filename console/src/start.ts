@@ -1,8 +1,8 @@
 // Runs before the first paint. During a rolling upgrade this page and its files may come from brokers of different
-// versions: what is missing then is there after a reload.
+// versions. A reload then fetches the missing files.
 declare const APP: string;
 
-/** Storage may be forbidden; the page works without. */
+/** Storage may be blocked, and the page works without it. */
 function stored(storage: () => Storage, key: string): string | null {
   try {
     return storage().getItem(key);
@@ -19,7 +19,7 @@ function startAgain(): void {
       location.reload();
       return;
     } catch {
-      // Without a note of it, reloading might never end.
+      // If the reload cannot be recorded, it might repeat forever.
     }
   }
   const say = (): void => {

@@ -78,14 +78,14 @@ test("a search that is gone on with counts on", () => {
 
 test("live keeps the newest thousand records", () => {
   const record = (offset: number) => ({ offset: String(offset), timestampMs: "0", headers: [], headersLeftOut: 0 });
-  const answer = (from: number) => ({
+  const response = (from: number) => ({
     partition: 0,
     records: Array.from({ length: 600 }, (_, at) => record(from + at)),
     nextOffset: "",
     leaderEpoch: 0,
     highWatermark: "",
   });
-  const rows = withNewest(withNewest([], answer(0)), answer(600));
+  const rows = withNewest(withNewest([], response(0)), response(600));
   assert.equal(rows.length, 1000);
   assert.equal(rows[0]?.record.offset, "1199");
 });

@@ -1,6 +1,6 @@
-// What several pages ask for, under one key each.
+// Queries that several pages share, each under one cache key.
 import { call, get } from "./client.ts";
-import { type Known, usePoll } from "./poll.ts";
+import { type PollState, usePoll } from "./poll.ts";
 import type {
   DescribeClusterResponse,
   DescribeHealthResponse,
@@ -9,7 +9,7 @@ import type {
   TopicDescription,
 } from "./proto.ts";
 
-/** Who one is here, and whether writing is allowed at all. */
+/** The current user, and whether the console may make changes. */
 export interface Session {
   user: string | null;
   access: "read" | "full";
@@ -19,22 +19,22 @@ export interface Session {
   clusterId: string;
 }
 
-export const useSession = (): Known<Session> => usePoll("session", (signal) => get("api/session", signal), 60_000);
+export const useSession = (): PollState<Session> => usePoll("session", (signal) => get("api/session", signal), 60_000);
 
-/** More often than all else: a leader that dies is to be named while one looks. */
-export const useHealth = (): Known<DescribeHealthResponse> =>
+/** Polled most often, so that a failed leader is shown within seconds. */
+export const useHealth = (): PollState<DescribeHealthResponse> =>
   usePoll("health", (signal) => call("DescribeHealth", {}, { signal }), 2_000);
 
-export const useCluster = (): Known<DescribeClusterResponse> =>
+export const useCluster = (): PollState<DescribeClusterResponse> =>
   usePoll("cluster", (signal) => call("DescribeCluster", {}, { signal }));
 
-export const useTopics = (): Known<ListTopicsResponse> =>
+export const useTopics = (): PollState<ListTopicsResponse> =>
   usePoll("topics", (signal) => call("ListTopics", { includeInternal: true, includeFigures: true }, { signal }));
 
-export const useGroups = (): Known<ListGroupsResponse> =>
+export const useGroups = (): PollState<ListGroupsResponse> =>
   usePoll("groups", (signal) => call("ListGroups", {}, { signal }));
 
-export function useTopic(name: string): Known<TopicDescription | undefined> {
+export function useTopic(name: string): PollState<TopicDescription | undefined> {
   return usePoll(`topic/${name}`, async (signal) => {
     const { topics } = await call("DescribeTopics", { names: [name] }, { signal });
     return topics[0];

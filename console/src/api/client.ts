@@ -1,13 +1,17 @@
-// Calls of the broker that serves the page, in JSON. Addresses are relative: a path in front of them does no harm.
+// JSON calls to the broker that serves the page. URLs are relative, so they work behind a path prefix.
 import type { AdminMethods, KafkaError, RecordsMethods } from "./proto.ts";
 
 type Methods = AdminMethods & RecordsMethods;
 export type Method = keyof Methods;
 type Kind<K> = { [Name in Method]: Methods[Name]["kind"] extends K ? Name : never }[Method];
-export type Answer<Name extends Method> = Methods[Name]["response"];
-/** What is left out of a request has its default. */
-type Some<T> = T extends (infer Item)[] ? Some<Item>[] : T extends object ? { [Key in keyof T]?: Some<T[Key]> } : T;
-export type Question<Name extends Method> = Some<Methods[Name]["request"]>;
+export type ApiResponse<Name extends Method> = Methods[Name]["response"];
+/** A request in which omitted fields take their defaults. */
+type DeepPartial<T> = T extends (infer Item)[]
+  ? DeepPartial<Item>[]
+  : T extends object
+    ? { [Key in keyof T]?: DeepPartial<T[Key]> }
+    : T;
+export type ApiRequest<Name extends Method> = DeepPartial<Methods[Name]["request"]>;
 
 const RECORDS: Partial<Record<Method, true>> = {
   Produce: true,
@@ -18,7 +22,7 @@ const RECORDS: Partial<Record<Method, true>> = {
   Committed: true,
 };
 
-/** A failure with a sentence for people. `status` is gRPC's word, or one of the two below. */
+/** A failed call with a readable message. `status` is a gRPC status name, or one of the two below. */
 export class Failure extends Error {
   constructor(
     readonly status: string,
@@ -27,7 +31,7 @@ export class Failure extends Error {
   ) {
     super(message);
   }
-  /** Nobody answered: what was asked for may have been done. */
+  /** No response arrived, so the request may or may not have been applied. */
   get isSilence(): boolean {
     return this.status === "UNREACHABLE" || this.status === "NO_ANSWER";
   }
@@ -46,8 +50,8 @@ export function isAbort(error: unknown): boolean {
   return error instanceof DOMException && error.name === "AbortError";
 }
 
-/** What one item of many failed with, if it did. */
-export function refusal(error: KafkaError | undefined): Failure | undefined {
+/** The error of one item in a batch response, if any. */
+export function rejection(error: KafkaError | undefined): Failure | undefined {
   if (!error || error.code === 0) return undefined;
   return new Failure("KAFKA", error.message || `Kafka error ${error.code}`, error);
 }
@@ -79,12 +83,12 @@ function within(ms: number, signal?: AbortSignal): AbortSignal {
   return signal ? AbortSignal.any([signal, timeout]) : timeout;
 }
 
-/** One question, one answer. Failures are `Failure`s; an abort stays one. */
+/** Makes a unary call. It throws `Failure`, except that an abort is rethrown unchanged. */
 export async function call<Name extends Kind<"single">>(
   method: Name,
-  request: Question<Name>,
+  request: ApiRequest<Name>,
   options: { signal?: AbortSignal; timeoutMs?: number } = {},
-): Promise<Answer<Name>> {
+): Promise<ApiResponse<Name>> {
   try {
     const response = await send(method, request, within(options.timeoutMs ?? 15_000, options.signal));
     return await response.json();
@@ -93,7 +97,7 @@ export async function call<Name extends Kind<"single">>(
   }
 }
 
-/** A GET of something that is no method. */
+/** Sends a GET request to a route that is not a gRPC method. */
 export async function get<T>(path: string, signal?: AbortSignal): Promise<T> {
   try {
     const response = await fetch(path, { headers: { "Ottla-Console": "1" }, signal: within(15_000, signal) });
@@ -104,17 +108,17 @@ export async function get<T>(path: string, signal?: AbortSignal): Promise<T> {
   }
 }
 
-/** The answers to one question, as they come. Aborting ends the work at the broker too. */
+/** Yields the responses of a streaming call. Aborting also cancels the work on the broker. */
 export async function* stream<Name extends Kind<"stream">>(
   method: Name,
-  request: Question<Name>,
+  request: ApiRequest<Name>,
   signal: AbortSignal,
-): AsyncGenerator<Answer<Name>> {
+): AsyncGenerator<ApiResponse<Name>> {
   try {
     const response = await send(method, request, signal);
     if (!response.body) return;
     for await (const line of lines(response.body)) {
-      const message: Answer<Name> & ErrorBody = JSON.parse(line);
+      const message: ApiResponse<Name> & ErrorBody = JSON.parse(line);
       if (message.error) throw failureOf(message, response.status);
       yield message;
     }
@@ -123,7 +127,7 @@ export async function* stream<Name extends Kind<"stream">>(
   }
 }
 
-/** The lines of a body. Pieces of a long one are put together once. */
+/** Splits a response body into lines. The chunks of a long line are joined only once. */
 export async function* lines(body: ReadableStream<Uint8Array>): AsyncGenerator<string> {
   const reader = body.getReader();
   const decoder = new TextDecoder();

@@ -1,37 +1,37 @@
-// Answers that are asked for again and again while somebody looks at them, and never while the tab is hidden.
-// Parts of a page that ask for the same share one answer.
+// Polls queries while a component displays them, and pauses while the tab is hidden.
+// Components that use the same key share one result.
 import { useEffect, useState } from "preact/hooks";
 import { asFailure, type Failure, isAbort } from "./client.ts";
 
-export interface Known<T> {
-  /** The last answer; it stays when a later question fails. */
+export interface PollState<T> {
+  /** The last result. It is kept if a later request fails. */
   data?: T;
-  /** When it came. */
+  /** The time at which the result arrived. */
   at: number;
-  /** Why the last question failed, if it did. */
+  /** The error of the last request, if it failed. */
   error?: Failure;
   again: () => void;
 }
 
-type Load<T> = (signal: AbortSignal) => Promise<T>;
+type Loader<T> = (signal: AbortSignal) => Promise<T>;
 
-/** How long an answer is kept that nobody looks at: long enough to go back to it. */
+/** How long an unused result is cached, so that going back to a page is instant. */
 const KEPT_MS = 60_000;
 
-class Question<T> {
-  known: Known<T>;
+class PolledQuery<T> {
+  known: PollState<T>;
   readonly watchers = new Set<() => void>();
   private running: AbortController | undefined;
   private timer: ReturnType<typeof setTimeout> | undefined;
 
   constructor(
-    public load: Load<T>,
+    public load: Loader<T>,
     public every: number,
   ) {
     this.known = { at: 0, again: () => void this.ask() };
   }
 
-  /** Asks now, in place of whatever is under way. */
+  /** Sends a request now, and cancels the one in flight. */
   async ask(): Promise<void> {
     this.rest();
     const running = new AbortController();
@@ -45,11 +45,11 @@ class Question<T> {
       this.known = { ...this.known, error: asFailure(error) };
     }
     this.running = undefined;
-    for (const tell of this.watchers) tell();
+    for (const notify of this.watchers) notify();
     this.wait(this.every);
   }
 
-  /** Asks when the answer is due, if anybody looks. */
+  /** Schedules the next request, if the query has subscribers. */
   wake(): void {
     if (this.running || this.watchers.size === 0 || document.hidden) return;
     if (this.known.at === 0) void this.ask();
@@ -70,7 +70,7 @@ class Question<T> {
   }
 }
 
-const questions = new Map<string, Question<unknown>>();
+const questions = new Map<string, PolledQuery<unknown>>();
 
 if (typeof document !== "undefined") {
   document.addEventListener("visibilitychange", () => {
@@ -81,27 +81,27 @@ if (typeof document !== "undefined") {
   });
 }
 
-function questionFor<T>(key: string, load: Load<T>, every: number): Question<T> {
-  const found = questions.get(key) as Question<T> | undefined;
-  const question = found ?? new Question(load, every);
-  if (!found) questions.set(key, question as Question<unknown>);
+function questionFor<T>(key: string, load: Loader<T>, every: number): PolledQuery<T> {
+  const found = questions.get(key) as PolledQuery<T> | undefined;
+  const question = found ?? new PolledQuery(load, every);
+  if (!found) questions.set(key, question as PolledQuery<unknown>);
   question.load = load;
   question.every = every;
   return question;
 }
 
-/** The answer of `load`, asked for every so many milliseconds (Infinity: once). Equal keys share it. */
-export function usePoll<T>(key: string, load: Load<T>, every = 5_000): Known<T> {
+/** Polls `load` at an interval in milliseconds (once for Infinity). Equal keys share the result. */
+export function usePoll<T>(key: string, load: Loader<T>, every = 5_000): PollState<T> {
   const [, again] = useState(0);
   const question = questionFor(key, load, every);
   useEffect(() => {
     const mine = questionFor(key, load, every);
-    const tell = (): void => again((times) => times + 1);
-    mine.watchers.add(tell);
+    const notify = (): void => again((times) => times + 1);
+    mine.watchers.add(notify);
     mine.wake();
-    tell();
+    notify();
     return () => {
-      mine.watchers.delete(tell);
+      mine.watchers.delete(notify);
       if (mine.watchers.size > 0) return;
       mine.rest();
       setTimeout(() => {
@@ -112,7 +112,7 @@ export function usePoll<T>(key: string, load: Load<T>, every = 5_000): Known<T> 
   return question.known;
 }
 
-/** Asks again at once what may have changed, for those who look. */
+/** Immediately refreshes the displayed queries that may have changed. */
 export function refresh(prefix = ""): void {
   for (const [key, question] of questions) {
     if (!key.startsWith(prefix)) continue;

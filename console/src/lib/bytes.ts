@@ -15,14 +15,14 @@ export function toHex(bytes: Uint8Array): string {
   return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join(" ");
 }
 
-/** Bytes written as hexadecimal digits, with or without spaces and `0x`; null where they are not. */
+/** Parses hexadecimal digits, with optional spaces and `0x`. Returns null if the text is invalid. */
 export function fromHex(text: string): Uint8Array | null {
   const digits = text.replace(/0x|[\s,:]/gi, "");
   if (digits.length % 2 !== 0 || /[^0-9a-f]/i.test(digits)) return null;
   return Uint8Array.from(digits.match(/../g) ?? [], (pair) => Number.parseInt(pair, 16));
 }
 
-/** Sixteen bytes a line: where they are, what they are, and their ASCII. */
+/** Formats a hex dump with sixteen bytes per line: offset, hex and ASCII. */
 export function hexDump(bytes: Uint8Array): string {
   const lines: string[] = [];
   for (let at = 0; at < bytes.length; at += 16) {
@@ -33,7 +33,7 @@ export function hexDump(bytes: Uint8Array): string {
   return lines.join("\n");
 }
 
-/** UTF-8, or null. The last character of what was cut may be incomplete: it is left out. */
+/** Decodes UTF-8, or returns null. An incomplete last character of truncated data is dropped. */
 export function fromUtf8(bytes: Uint8Array, isCut = false): string | null {
   const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
   try {

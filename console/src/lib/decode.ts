@@ -1,4 +1,4 @@
-// What the bytes of a key or a value may mean.
+// Detects the format of a record's key or value.
 import { fromUtf8, toHex } from "./bytes.ts";
 import { isJson } from "./json.ts";
 
@@ -9,7 +9,7 @@ export interface Decoded {
   text: string;
 }
 
-export interface Numbers {
+export interface NumericReadings {
   name: string;
   value: string;
 }
@@ -17,13 +17,13 @@ export interface Numbers {
 // biome-ignore lint/suspicious/noControlCharactersInRegex: they are what is counted
 const CONTROLS = /[\u0000-\u0008\u000e-\u001f\u007f]/g;
 
-/** Whether text is what somebody wrote, and not a number that happens to be UTF-8. */
+/** Whether the text looks readable, as opposed to a binary number that happens to be valid UTF-8. */
 function isWritten(text: string): boolean {
   const controls = text.match(CONTROLS)?.length ?? 0;
   return controls === 0 || (!text.includes("\0") && controls * 4 <= text.length);
 }
 
-/** The likeliest meaning. `isCut`: there is more behind these bytes. */
+/** Returns the most likely format. `isCut` means that the bytes are truncated. */
 export function decode(bytes: Uint8Array | null, isCut = false): Decoded {
   if (bytes === null) return { reading: "null", text: "null" };
   if (bytes.length === 0) return { reading: "empty", text: "" };
@@ -35,8 +35,8 @@ export function decode(bytes: Uint8Array | null, isCut = false): Decoded {
   return { reading: "bytes", text: toHex(bytes) };
 }
 
-/** What 1, 2, 4 or 8 bytes are as numbers, exactly. */
-export function numbers(bytes: Uint8Array): Numbers[] {
+/** Interprets 1, 2, 4 or 8 bytes as numbers, without rounding. */
+export function numbers(bytes: Uint8Array): NumericReadings[] {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   switch (bytes.length) {
     case 1:
@@ -60,7 +60,7 @@ export function numbers(bytes: Uint8Array): Numbers[] {
   }
 }
 
-/** The schema that Confluent's serializers name in front of a value. */
+/** The schema id that Confluent's serializers put before a value. */
 export function schemaId(bytes: Uint8Array): number | null {
   if (bytes.length < 6 || bytes[0] !== 0) return null;
   const id = new DataView(bytes.buffer, bytes.byteOffset).getInt32(1);

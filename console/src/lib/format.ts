@@ -1,13 +1,13 @@
 const grouped = new Intl.NumberFormat("en");
 
-export type Whole = number | string | bigint;
+export type Integer = number | string | bigint;
 
-/** With separators, and exact whatever its size. */
-export function count(value: Whole): string {
+/** Formats an integer of any size exactly, with separators. */
+export function count(value: Integer): string {
   return grouped.format(typeof value === "string" ? BigInt(value) : value);
 }
 
-export function counted(value: Whole, one: string, many = `${one}s`): string {
+export function counted(value: Integer, one: string, many = `${one}s`): string {
   return `${count(value)} ${String(value) === "1" ? one : many}`;
 }
 
@@ -23,7 +23,7 @@ export function bytes(value: number | string): string {
   return `${unit > 0 && left < 9.95 ? left.toFixed(1) : Math.round(left)} ${UNITS[unit]}`;
 }
 
-/** A figure of a second: absent until there are two measurements. */
+/** Formats a rate per second. It is absent until two samples exist. */
 export function perSecond(value: number | undefined, unit: "bytes" | "records"): string {
   if (value === undefined) return "…";
   if (unit === "bytes") return value < 0.5 ? "0" : `${bytes(value)}/s`;
@@ -40,7 +40,7 @@ export function duration(seconds: number): string {
 
 const two = (value: number): string => String(value).padStart(2, "0");
 
-/** Local time, as in `2026-12-24 18:30:00.125`. Times beyond what a calendar has are told as numbers. */
+/** Formats local time as `2026-12-24 18:30:00.125`. A timestamp out of range is shown as a number. */
 export function time(ms: number | string): string {
   const date = new Date(Number(ms));
   if (Number(ms) < 0) return "no timestamp";
@@ -62,7 +62,7 @@ export function list(items: (string | number)[]): string {
   return items.length < 2 ? items.join("") : `${items.slice(0, -1).join(", ")} and ${items.at(-1)}`;
 }
 
-/** Partitions as people write them: `0–3, 7`. */
+/** Formats partitions as ranges, such as `0–3, 7`. */
 export function ranges(numbers: number[]): string {
   const sorted = [...numbers].sort((a, b) => a - b);
   const parts: string[] = [];
@@ -75,7 +75,7 @@ export function ranges(numbers: number[]): string {
   return parts.join(", ");
 }
 
-/** The other way round; null where the text is no list of partitions. */
+/** Parses a list of partitions and ranges. Returns null if the text is invalid. */
 export function parseRanges(text: string): number[] | null {
   const found = new Set<number>();
   for (const part of text.split(/[\s,]+/).filter(Boolean)) {

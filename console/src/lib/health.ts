@@ -1,7 +1,7 @@
 import type { DescribeHealthResponse, HealthProblem } from "../api/proto.ts";
 import { counted, list } from "./format.ts";
 
-/** What is wrong with partitions, the worst alone. */
+/** The most severe partition problem. */
 function harm(health: DescribeHealthResponse): string {
   const { offlinePartitions, underMinIsrPartitions, underReplicatedPartitions } = health;
   if (offlinePartitions > 0) return `no leader for ${counted(offlinePartitions, "partition")}`;
@@ -19,7 +19,7 @@ export function headline(health: DescribeHealthResponse): string {
 
 const CAUSES = ["no-controller", "fenced-broker", "silent-broker", "offline-disk", "full-disk"];
 
-/** Causes before what follows from them. */
+/** Sorts problems so that causes come before their effects. */
 export function inOrder(problems: HealthProblem[]): HealthProblem[] {
   const isCause = ({ kind }: HealthProblem): boolean => CAUSES.includes(kind);
   return [...problems.filter(isCause), ...problems.filter((problem) => !isCause(problem))];

@@ -1,6 +1,6 @@
-// What the coordinators write: records of `__consumer_offsets` and `__transaction_state`, in Kafka's schemas.
+// Decodes the records of `__consumer_offsets` and `__transaction_state`, in Kafka's schemas.
 
-/** Reads Kafka's types. Past the end it throws a RangeError: then the record is none of these. */
+/** Reads Kafka's primitive types. It throws a RangeError at the end, which means an unknown record. */
 class Reader {
   private at = 0;
   private readonly view: DataView;
@@ -106,7 +106,7 @@ function attempt(read: () => string | null): string | null {
   }
 }
 
-/** A coordinator's record in words; null where it is none, or the topic is no coordinator's. */
+/** Describes a coordinator record. Returns null for other topics and for unknown records. */
 export function coordinatorRecord(
   topic: string,
   key: Uint8Array | null,

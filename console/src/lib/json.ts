@@ -1,6 +1,6 @@
-// JSON as it was written: numbers are never parsed, so none is rounded.
+// Formats JSON without parsing its numbers, so that none is rounded.
 
-export interface Piece {
+export interface JsonToken {
   kind: "key" | "string" | "number" | "word" | "mark";
   text: string;
 }
@@ -17,12 +17,12 @@ export function isJson(text: string): boolean {
   }
 }
 
-/** Deeper levels are not indented further: a record of brackets alone must stay small. */
+/** The maximum indentation depth, so that deeply nested JSON stays small. */
 const DEEPEST = 40;
 
-/** JSON that is valid, laid out with two spaces a level. */
-export function layOut(text: string): Piece[] {
-  const pieces: Piece[] = [];
+/** Pretty-prints valid JSON with two spaces per level. */
+export function layOut(text: string): JsonToken[] {
+  const pieces: JsonToken[] = [];
   let depth = 0;
   const line = (): void => {
     pieces.push({ kind: "mark", text: `\n${"  ".repeat(Math.min(depth, DEEPEST))}` });
@@ -46,7 +46,7 @@ export function layOut(text: string): Piece[] {
   return pieces;
 }
 
-function kindOf(token: string): Piece["kind"] {
+function kindOf(token: string): JsonToken["kind"] {
   if (token.startsWith('"')) return "string";
   if (/^[-0-9]/.test(token)) return "number";
   return /^[a-z]/.test(token) ? "word" : "mark";

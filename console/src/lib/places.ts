@@ -1,4 +1,4 @@
-/** The pages that one can go to from everywhere, and the key that follows `g`. */
+/** The top-level pages, each with the key that selects it after `g`. */
 export const PLACES = [
   { key: "o", name: "Overview", path: [] },
   { key: "t", name: "Topics", path: ["topics"] },

@@ -11,7 +11,7 @@ export interface Row {
 
 export const rowId = ({ partition, record }: Row): string => `${partition}/${record.offset}`;
 
-export interface Shown {
+export interface DecodedRecord {
   key: Decoded;
   value: Decoded;
 }
@@ -19,14 +19,14 @@ export interface Shown {
 export const bytesOf = (base64: string | undefined): Uint8Array | null =>
   base64 === undefined ? null : fromBase64(base64);
 
-const shown = new WeakMap<FetchedRecord, Shown>();
+const shown = new WeakMap<FetchedRecord, DecodedRecord>();
 
-/** A record's key and value as people read them. Done when a row is first seen, and once. */
-export function shownRecord(topic: string, record: FetchedRecord): Shown {
+/** A record's decoded key and value. They are computed once, when the row first becomes visible. */
+export function shownRecord(topic: string, record: FetchedRecord): DecodedRecord {
   const known = shown.get(record);
   if (known) return known;
   const [key, value] = [bytesOf(record.key), bytesOf(record.value)];
-  const result: Shown = {
+  const result: DecodedRecord = {
     key: decode(key, record.keyBytes !== undefined),
     value: decode(value, record.valueBytes !== undefined),
   };
@@ -39,7 +39,7 @@ export function shownRecord(topic: string, record: FetchedRecord): Shown {
   return result;
 }
 
-/** How many bytes a key or a value has, whether it was cut or not. */
+/** The full size of a key or value in bytes, even if it was truncated. */
 export function sizeOf(base64: string | undefined, whole: number | undefined): number {
   if (whole !== undefined) return whole;
   if (!base64) return 0;

@@ -1,20 +1,20 @@
-// What clients would be refused while a broker is away.
+// Computes which partitions would be unavailable while a broker is down.
 import type { TopicDescription } from "../api/proto.ts";
 
-export interface Loss {
+export interface AvailabilityLoss {
   topic: string;
   partitions: number[];
-  /** Nobody could lead them; else: records with acks=all are refused. */
+  /** True if the partitions would have no leader; otherwise they would reject acks=all. */
   isOffline: boolean;
 }
 
-/** How many replicas must be in sync, as the brokers judge it. `least`: the cluster's own default, if it has one. */
+/** The effective `min.insync.replicas`, as brokers compute it. `least` is the cluster default, if set. */
 function needed(topic: TopicDescription, replicas: number, least: number | undefined): number {
   const wanted = Number(topic.configs["min.insync.replicas"] ?? least ?? (replicas >= 3 ? 2 : 1));
   return Math.min(wanted, replicas);
 }
 
-export function afterStopOf(broker: number, topics: TopicDescription[], least?: number): Loss[] {
+export function afterStopOf(broker: number, topics: TopicDescription[], least?: number): AvailabilityLoss[] {
   return topics.flatMap((topic) => {
     const offline: number[] = [];
     const refused: number[] = [];

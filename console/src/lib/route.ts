@@ -1,4 +1,4 @@
-// The whole state of a page is in the address, behind the `#`: /topics/orders/records?from=oldest
+// A page's whole state is in the URL fragment, such as `#/topics/orders/records?from=oldest`.
 import { useEffect, useState } from "preact/hooks";
 
 export type Query = Record<string, string | undefined>;
@@ -24,7 +24,7 @@ export function parse(hash: string): Route {
   };
 }
 
-/** The address of a page. What is empty in `query` is left out. */
+/** Builds a page's URL. Empty values in `query` are omitted. */
 export function to(path: (string | number)[], query: Query = {}): string {
   const wanted = Object.entries(query).filter((pair): pair is [string, string] => Boolean(pair[1]));
   const search = new URLSearchParams(wanted).toString();
@@ -35,7 +35,7 @@ export function go(address: string): void {
   location.hash = address;
 }
 
-/** Changes the query and leaves no step to go back to, for what is being typed. */
+/** Changes the query without adding a history entry, for text that is being typed. */
 export function refine(change: Query): void {
   const { path, query } = parse(location.hash);
   const address = to(path, { ...query, ...change });

@@ -1,12 +1,12 @@
-// What a browser remembers of its user's wishes. Storage may be forbidden: then they last as long as the page.
+// User preferences in the browser's storage. If storage is blocked, they last until the page is closed.
 import { useEffect, useState } from "preact/hooks";
 
-export interface Wishes {
+export interface Preferences {
   theme: "system" | "light" | "dark";
   keys: "on" | "off";
 }
 
-const now: Wishes = { theme: "system", keys: "on" };
+const now: Preferences = { theme: "system", keys: "on" };
 const watchers = new Set<() => void>();
 
 function recall(): void {
@@ -15,33 +15,33 @@ function recall(): void {
     if (theme === "light" || theme === "dark") now.theme = theme;
     if (localStorage.getItem("ottla.keys") === "off") now.keys = "off";
   } catch {
-    // As it is.
+    // Keep the defaults.
   }
 }
 recall();
 
-export function wish<Name extends keyof Wishes>(name: Name, value: Wishes[Name]): void {
+export function setPreferences<Name extends keyof Preferences>(name: Name, value: Preferences[Name]): void {
   now[name] = value;
   try {
     localStorage.setItem(`ottla.${name}`, value);
   } catch {
-    // As long as the page.
+    // The preferences then last until the page is closed.
   }
   if (now.theme === "system") delete document.documentElement.dataset.theme;
   else document.documentElement.dataset.theme = now.theme;
-  for (const tell of watchers) tell();
+  for (const announce of watchers) announce();
 }
 
-export function wishes(): Readonly<Wishes> {
+export function preferences(): Readonly<Preferences> {
   return now;
 }
 
-export function useWishes(): Readonly<Wishes> {
+export function usePreferences(): Readonly<Preferences> {
   const [, again] = useState(0);
   useEffect(() => {
-    const tell = (): void => again((times) => times + 1);
-    watchers.add(tell);
-    return () => void watchers.delete(tell);
+    const announce = (): void => again((times) => times + 1);
+    watchers.add(announce);
+    return () => void watchers.delete(announce);
   }, []);
   return now;
 }

@@ -1,12 +1,12 @@
-// Strangers' text: what cannot be seen, or changes how its neighbours are read, is written out.
+// Escapes untrusted text: invisible characters and direction marks are made visible.
 
-export interface Mark {
-  /** As it is written in most languages: `\u202E`. */
+export interface EscapedCharacter {
+  /** The character as an escape sequence, such as `\u202E`. */
   escape: string;
 }
 
-// Control characters, marks of direction, characters without a width, and halves of pairs. Joiners are wanted between
-// letters of other scripts and in emoji, and are written out after ASCII alone.
+// Control characters, direction marks, zero-width characters and lone surrogates. Joiners are legitimate between
+// letters of other scripts and in emoji, so they are escaped only after ASCII.
 const UNSEEN =
   // biome-ignore lint/suspicious/noControlCharactersInRegex: they are what is looked for
   /[\u0000-\u0008\u000b-\u001f\u007f-\u009f\u00ad\u061c\u180e\u200b\u200e\u200f\u2028-\u202e\u2060-\u206f\ufeff\ufff9-\ufffb]|(?<=^|[\u0000-\u007f])[\u200c\u200d]|[\u{e0000}-\u{e007f}]|\p{Surrogate}/gu;
@@ -19,9 +19,9 @@ function escapeOf(character: string): string {
   return SHORT[character] ?? (code > 0xffff ? `\\u{${digits}}` : `\\u${digits.padStart(4, "0")}`);
 }
 
-/** The text in parts: as it is, and marks for what cannot be seen. Lines and tabs stay what they are. */
-export function parts(text: string): (string | Mark)[] {
-  const found: (string | Mark)[] = [];
+/** Splits text into plain parts and escapes for invisible characters. Newlines and tabs are kept. */
+export function parts(text: string): (string | EscapedCharacter)[] {
+  const found: (string | EscapedCharacter)[] = [];
   let from = 0;
   for (const match of text.matchAll(UNSEEN)) {
     if (match.index > from) found.push(text.slice(from, match.index));
@@ -32,14 +32,14 @@ export function parts(text: string): (string | Mark)[] {
   return found;
 }
 
-/** The same as one text, for titles and labels, which have no parts. */
+/** Escapes text into one string, for titles and labels. */
 export function plain(text: string): string {
   return parts(text)
     .map((part) => (typeof part === "string" ? part : part.escape))
     .join("");
 }
 
-/** On one line. */
+/** Escapes text and puts it on one line. */
 export function oneLine(text: string): string {
   return text.replace(/\s*[\r\n]\s*/g, " ");
 }

@@ -1,29 +1,29 @@
-// A search that can be stopped and gone on with. It rests while the tab is hidden.
+// A record search that can be stopped and resumed. It pauses while the tab is hidden.
 import { useEffect, useRef, useState } from "preact/hooks";
-import { asFailure, type Failure, isAbort, type Question, stream } from "../api/client.ts";
+import { type ApiRequest, asFailure, type Failure, isAbort, stream } from "../api/client.ts";
 import type { SearchProgress } from "../api/proto.ts";
 import type { Row } from "./record.ts";
 
-export interface Found {
+export interface SearchResults {
   rows: Row[];
-  /** Of the whole search, however often it was gone on with. */
+  /** The total for the whole search, across resumptions. */
   progress?: SearchProgress;
   isRunning: boolean;
   error?: Failure;
 }
 
-export interface Search extends Found {
+export interface Search extends SearchResults {
   stop: () => void;
   goOn: () => void;
 }
 
-const NOTHING: Found = { rows: [], isRunning: false };
+const NOTHING: SearchResults = { rows: [], isRunning: false };
 
-/** The last search is kept, for those who look at something else and come back. */
-let last: { key: string; found: Found } | undefined;
+/** The last search is cached for users who navigate away and come back. */
+let last: { key: string; found: SearchResults } | undefined;
 
-/** What a part has found, behind what the parts before it have. */
-export function joined(before: Found, progress: SearchProgress, rows: Row[]): Found {
+/** Appends the results of one response to the earlier ones. */
+export function joined(before: SearchResults, progress: SearchProgress, rows: Row[]): SearchResults {
   const start = before.progress;
   if (!start) return { rows, progress, isRunning: true };
   return {
@@ -40,18 +40,18 @@ export function joined(before: Found, progress: SearchProgress, rows: Row[]): Fo
   };
 }
 
-/** Runs `request` anew whenever `key` changes; null: there is nothing to look for. */
-export function useSearch(key: string, request: Question<"Search"> | null): Search {
-  const [found, set] = useState<Found>(NOTHING);
+/** Restarts `request` whenever `key` changes. A null key means no search. */
+export function useSearch(key: string, request: ApiRequest<"Search"> | null): Search {
+  const [found, set] = useState<SearchResults>(NOTHING);
   const running = useRef<AbortController | undefined>(undefined);
   const latest = useRef(found);
-  const keep = (next: Found): void => {
+  const keep = (next: SearchResults): void => {
     latest.current = next;
     last = { key, found: { ...next, isRunning: false } };
     set(next);
   };
 
-  const run = async (before: Found): Promise<void> => {
+  const run = async (before: SearchResults): Promise<void> => {
     if (!request) return;
     const mine = new AbortController();
     running.current?.abort();
@@ -60,10 +60,10 @@ export function useSearch(key: string, request: Question<"Search"> | null): Sear
     const ranges = before.progress?.remaining;
     const rows: Row[] = [];
     try {
-      for await (const answer of stream("Search", { ...request, ...(ranges && { ranges }) }, mine.signal)) {
+      for await (const response of stream("Search", { ...request, ...(ranges && { ranges }) }, mine.signal)) {
         if (running.current !== mine) return;
-        for (const { partition, record } of answer.records) if (record) rows.push({ partition, record });
-        if (answer.progress) keep(joined(before, answer.progress, [...rows]));
+        for (const { partition, record } of response.records) if (record) rows.push({ partition, record });
+        if (response.progress) keep(joined(before, response.progress, [...rows]));
       }
       if (running.current === mine) keep({ ...latest.current, isRunning: false });
     } catch (error) {

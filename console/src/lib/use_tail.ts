@@ -1,4 +1,4 @@
-// Records as they are written. What cannot be shown in time is counted, and left out.
+// Follows new records live. Records that arrive too fast to display are counted and skipped.
 import { useEffect, useState } from "preact/hooks";
 import { asFailure, type Failure, isAbort, stream } from "../api/client.ts";
 import type { FetchResponse } from "../api/proto.ts";
@@ -6,42 +6,42 @@ import type { Row } from "./record.ts";
 
 export interface Tail {
   rows: Row[];
-  /** Records that came, and those that were passed over because too many came. */
+  /** The number of received records, and of those skipped because they arrived too fast. */
   seen: number;
   passed: bigint;
   error?: Failure;
 }
 
-const MOST_ROWS = 1_000;
-const MOST_BEHIND = 5_000n;
+const MAX_ROWS = 1_000;
+const MAX_LAG = 5_000n;
 const REDRAWN_MS = 200;
 
-export function behind(answer: Pick<FetchResponse, "highWatermark" | "nextOffset">): bigint {
-  return BigInt(answer.highWatermark) - BigInt(answer.nextOffset);
+export function behind(response: Pick<FetchResponse, "highWatermark" | "nextOffset">): bigint {
+  return BigInt(response.highWatermark) - BigInt(response.nextOffset);
 }
 
-/** The newest first, and no more than can be looked at. */
-export function withNewest(rows: Row[], answer: FetchResponse): Row[] {
-  const news = answer.records.map((record) => ({ partition: answer.partition, record })).reverse();
-  return [...news, ...rows].slice(0, MOST_ROWS);
+/** Keeps the newest records first, up to the display limit. */
+export function withNewest(rows: Row[], response: FetchResponse): Row[] {
+  const news = response.records.map((record) => ({ partition: response.partition, record })).reverse();
+  return [...news, ...rows].slice(0, MAX_ROWS);
 }
 
 async function follow(topic: string, partitions: number[], signal: AbortSignal, tail: Tail): Promise<void> {
   const request = { topic, latest: {}, partitions: partitions.map((partition) => ({ partition })), cutToBytes: 4_096 };
   while (!signal.aborted) {
-    for await (const answer of stream("Fetch", request, signal)) {
-      tail.rows = withNewest(tail.rows, answer);
-      tail.seen += answer.records.length;
-      if (behind(answer) > MOST_BEHIND) {
-        // From the end again: what one looks at is to be now.
-        tail.passed += behind(answer);
+    for await (const response of stream("Fetch", request, signal)) {
+      tail.rows = withNewest(tail.rows, response);
+      tail.seen += response.records.length;
+      if (behind(response) > MAX_LAG) {
+        // Restart from the latest offset, so that the view stays current.
+        tail.passed += behind(response);
         break;
       }
     }
   }
 }
 
-/** Follows the end of partitions (none: all) while the tab is seen. `key` changes: anew; null: not at all. */
+/** Follows partitions (all, if none is given) while the tab is visible. A new `key` restarts it; null stops it. */
 export function useTail(key: string | null, topic: string, partitions: number[]): Tail {
   const [shown, show] = useState<Tail>({ rows: [], seen: 0, passed: 0n });
   useEffect(() => {

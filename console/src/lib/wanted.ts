@@ -1,24 +1,24 @@
-// Which records a page's address asks for.
-import type { Question } from "../api/client.ts";
+// Parses the record selection from a page's URL.
+import type { ApiRequest } from "../api/client.ts";
 import { parseRanges } from "./format.ts";
 import type { Query } from "./route.ts";
 
 export type From = "newest" | "oldest" | "offset" | "time" | "live";
 
-export interface Wanted {
+export interface RecordSelection {
   from: From;
-  request: Question<"Search">;
+  request: ApiRequest<"Search">;
 }
 
 const PAGE = 50;
 
-/** A local time as a field or a person writes it, or milliseconds since 1970. */
+/** Parses a local time, or milliseconds since 1970. */
 function toMs(text: string): number {
   return /^\d{11,}$/.test(text) ? Number(text) : new Date(text).getTime();
 }
 
-/** A request, or a sentence about what in the address is no such thing. */
-export function wanted(topic: string, partitions: number[], query: Query): Wanted | { fault: string } {
+/** Returns the request, or an error message if the URL is invalid. */
+export function wanted(topic: string, partitions: number[], query: Query): RecordSelection | { fault: string } {
   const from = (query.from ?? "newest") as From;
   const chosen = query.p ? parseRanges(query.p) : partitions;
   if (chosen === null) return { fault: `“${query.p}” is not a list of partitions. Use a format such as 0, 2-4` };
@@ -26,7 +26,7 @@ export function wanted(topic: string, partitions: number[], query: Query): Wante
   if (unknown.length > 0) {
     return { fault: `There is no partition ${unknown[0]}: ${topic} has partitions 0 to ${partitions.length - 1}` };
   }
-  const request: Question<"Search"> = {
+  const request: ApiRequest<"Search"> = {
     topic,
     order: from === "newest" || from === "live" ? "NEWEST_FIRST" : "OLDEST_FIRST",
     limit: PAGE,

@@ -1,11 +1,11 @@
-// Who may log in, do what, and use how much. Lists: `ottla` and Kafka's tools change them.
-import { call, refusal } from "../api/client.ts";
+// Read-only lists of users, ACLs and quotas. `ottla` and Kafka's tools change them.
+import { call, rejection } from "../api/client.ts";
 import { usePoll } from "../api/poll.ts";
 import type { AdminAcl, AdminQuotas, QuotaEntity, ScramUser } from "../api/proto.ts";
 import { count, counted } from "../lib/format.ts";
 import { type Query, refine } from "../lib/route.ts";
 import { Title } from "../parts/frame.tsx";
-import { Command, Empty, Shown } from "../parts/notice.tsx";
+import { Command, DecodedRecord, Empty } from "../parts/notice.tsx";
 import { State } from "../parts/state.tsx";
 import { type Column, Table } from "../parts/table.tsx";
 import { Tabs } from "../parts/tabs.tsx";
@@ -56,9 +56,9 @@ function Acls({ query }: { query: Query }) {
   const known = usePoll("acls", (signal) => call("ListAcls", {}, { signal }), 15_000);
   const wanted = (query.q ?? "").toLowerCase();
   return (
-    <Shown of={known} what="ACLs">
+    <DecodedRecord of={known} what="ACLs">
       {(data) => {
-        const error = refusal(data.error);
+        const error = rejection(data.error);
         if (error?.kafka?.code === SECURITY_DISABLED) return <Unjudged />;
         if (error) return <Empty title={error.message} />;
         const rows = data.acls.filter((acl) => Object.values(acl).join(" ").toLowerCase().includes(wanted));
@@ -89,7 +89,7 @@ function Acls({ query }: { query: Query }) {
           </>
         );
       }}
-    </Shown>
+    </DecodedRecord>
   );
 }
 
@@ -105,7 +105,7 @@ const USERS: Column<ScramUser>[] = [
 function Users() {
   const known = usePoll("users", (signal) => call("ListUsers", {}, { signal }), 15_000);
   return (
-    <Shown of={known} what="Users">
+    <DecodedRecord of={known} what="Users">
       {({ users }) =>
         users.length > 0 ? (
           <Table caption={counted(users.length, "user")} columns={USERS} rows={users} id={(user) => user.name} />
@@ -115,11 +115,11 @@ function Users() {
           </Empty>
         )
       }
-    </Shown>
+    </DecodedRecord>
   );
 }
 
-/** For whom a quota is; an empty name is everybody for whom nothing more exact is set. */
+/** The quota's entity. An empty name means the default entity. */
 function entity({ user, clientId, ip }: QuotaEntity): string {
   const parts: [string, string | undefined][] = [
     ["user", user],
@@ -149,7 +149,7 @@ const QUOTAS: Column<AdminQuotas>[] = [
 function Quotas() {
   const known = usePoll("quotas", (signal) => call("ListQuotas", {}, { signal }), 15_000);
   return (
-    <Shown of={known} what="Quotas">
+    <DecodedRecord of={known} what="Quotas">
       {({ quotas }) =>
         quotas.length > 0 ? (
           <Table
@@ -164,7 +164,7 @@ function Quotas() {
           </Empty>
         )
       }
-    </Shown>
+    </DecodedRecord>
   );
 }
 

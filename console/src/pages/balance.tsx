@@ -1,4 +1,4 @@
-// What the cluster moves by itself, where it does.
+// The replica moves that the balancer is making.
 import { call } from "../api/client.ts";
 import { usePoll } from "../api/poll.ts";
 import type { Balance, BalanceMove, StuckReplica } from "../api/proto.ts";
@@ -8,12 +8,12 @@ import { State } from "../parts/state.tsx";
 import { type Column, Table } from "../parts/table.tsx";
 import { Prose, Text } from "../parts/text.tsx";
 
-interface Place {
+interface PartitionRef {
   topic: string;
   partition: number;
 }
 
-const where = ({ topic, partition }: Place) => (
+const where = ({ topic, partition }: PartitionRef) => (
   <a href={to(["topics", topic, "partitions"])}>
     {topic} {partition}
   </a>

@@ -1,7 +1,7 @@
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { useSession } from "../api/asked.ts";
-import { call, refusal } from "../api/client.ts";
+import { call, rejection } from "../api/client.ts";
 import { refresh, usePoll } from "../api/poll.ts";
 import type {
   AssignedTopic,
@@ -17,7 +17,7 @@ import { go, type Query, to } from "../lib/route.ts";
 import { Configs } from "../parts/configs.tsx";
 import { Dialog, Form } from "../parts/dialog.tsx";
 import { Title } from "../parts/frame.tsx";
-import { Empty, Shown } from "../parts/notice.tsx";
+import { DecodedRecord, Empty } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
 import { Trend } from "../parts/state.tsx";
 import { type Column, Table } from "../parts/table.tsx";
@@ -42,18 +42,18 @@ export function Group({ path, query }: { path: string[]; query: Query }) {
   return (
     <>
       <Title of={id} up={{ name: "Groups", path: ["groups"] }}>
-        {known.data && !refusal(known.data.error) && <GroupState of={known.data.state} />}
+        {known.data && !rejection(known.data.error) && <GroupState of={known.data.state} />}
         <button type="button" disabled={isReadOnly} onClick={() => startDeleting(true)}>
           Delete…
         </button>
       </Title>
       <Tabs names={TABS} open={part in TABS ? part : "lag"} path={["groups", id]} />
-      <Shown of={known} what="The group">
+      <DecodedRecord of={known} what="The group">
         {(group) => {
-          const error = refusal(group.error);
+          const error = rejection(group.error);
           return error ? <Empty title={error.message} /> : page(group);
         }}
-      </Shown>
+      </DecodedRecord>
       {isDeleting && <Delete group={id} members={known.data?.members.length ?? 0} close={() => startDeleting(false)} />}
     </>
   );
@@ -62,7 +62,7 @@ export function Group({ path, query }: { path: string[]; query: Query }) {
 function Delete({ group, members, close }: { group: string; members: number; close: () => void }) {
   const run = async (): Promise<void> => {
     const { groups } = await call("AdminDeleteGroups", { groupIds: [group] }, { timeoutMs: 35_000 });
-    const error = refusal(groups[0]?.error);
+    const error = rejection(groups[0]?.error);
     if (error) throw error;
     refresh("group");
     say(`Deleted group ${group}`);
@@ -155,9 +155,9 @@ function Lag({ group, query }: { group: DescribeGroupResponse; query: Query }) {
   }));
   return (
     <>
-      <Shown of={lag} what="The lag history">
+      <DecodedRecord of={lag} what="The lag history">
         {(data) => <Hour of={data} />}
-      </Shown>
+      </DecodedRecord>
       {rows.length === 0 ? (
         <Empty title="The group has no committed offsets" />
       ) : (
@@ -202,7 +202,7 @@ function Hour({ of }: { of: DescribeGroupLagResponse }) {
   );
 }
 
-/** The chart's code comes with the first chart. */
+/** The chart library is loaded when the first chart is shown. */
 function Chart({ samples }: { samples: LagSample[] }) {
   const [Drawn, set] = useState<(props: { samples: LagSample[] }) => JSX.Element>();
   useEffect(() => {

@@ -6,7 +6,7 @@ import { count, counted, duration } from "../lib/format.ts";
 import { type Query, refine, to } from "../lib/route.ts";
 import { plain } from "../lib/text.ts";
 import { Title } from "../parts/frame.tsx";
-import { Command, Empty, Missing, Shown } from "../parts/notice.tsx";
+import { Command, DecodedRecord, Empty, Missing } from "../parts/notice.tsx";
 import { State, type Tone, Trend } from "../parts/state.tsx";
 import { type Column, Table } from "../parts/table.tsx";
 import { Text } from "../parts/text.tsx";
@@ -20,7 +20,7 @@ export function GroupState({ of }: { of: string }) {
 export const useLag = (group: string) =>
   usePoll(`lag/${group}`, (signal) => call("DescribeGroupLag", { groupId: group }, { signal }), 10_000);
 
-/** Asked for when the row is seen: there may be thousands of groups. */
+/** Loaded when the row becomes visible, because there may be thousands of groups. */
 function Lag({ group }: { group: string }) {
   const { data, error } = useLag(group);
   const now = data?.samples.at(-1);
@@ -87,7 +87,7 @@ export function Groups({ query }: { query: Query }) {
           onInput={(event) => refine({ q: event.currentTarget.value })}
         />
       </div>
-      <Shown of={known} what="Groups">
+      <DecodedRecord of={known} what="Groups">
         {(data) => {
           const rows = data.groups.filter(({ groupId }) => groupId.toLowerCase().includes(wanted));
           return (
@@ -107,7 +107,7 @@ export function Groups({ query }: { query: Query }) {
             </>
           );
         }}
-      </Shown>
+      </DecodedRecord>
     </>
   );
 }

@@ -4,10 +4,10 @@ import { asFailure, call, type Failure } from "../api/client.ts";
 import { usePoll } from "../api/poll.ts";
 import type { BrokerLogDirectory, BrokerNode, ControllerNode } from "../api/proto.ts";
 import { bytes, count, counted, ranges } from "../lib/format.ts";
-import { afterStopOf, type Loss } from "../lib/restart.ts";
+import { type AvailabilityLoss, afterStopOf } from "../lib/restart.ts";
 import { to } from "../lib/route.ts";
 import { clientAddress, Title } from "../parts/frame.tsx";
-import { Shown, Trouble } from "../parts/notice.tsx";
+import { DecodedRecord, Trouble } from "../parts/notice.tsx";
 import { State } from "../parts/state.tsx";
 import { type Column, Table } from "../parts/table.tsx";
 import { Text } from "../parts/text.tsx";
@@ -90,7 +90,7 @@ export function Nodes() {
   return (
     <>
       <Title of="Nodes" />
-      <Shown of={known} what="Nodes">
+      <DecodedRecord of={known} what="Nodes">
         {(data) => (
           <>
             <Table
@@ -109,14 +109,14 @@ export function Nodes() {
             />
           </>
         )}
-      </Shown>
+      </DecodedRecord>
     </>
   );
 }
 
-/** Asked for by a button: the answer needs every partition of the cluster. */
+/** Loaded on request, because it needs every partition of the cluster. */
 function MayRestart({ brokers }: { brokers: BrokerNode[] }) {
-  const [asked, ask] = useState<{ id: number; losses?: Loss[]; error?: Failure }>();
+  const [asked, ask] = useState<{ id: number; losses?: AvailabilityLoss[]; error?: Failure }>();
   const find = async (id: number): Promise<void> => {
     ask({ id });
     try {
@@ -146,7 +146,7 @@ function MayRestart({ brokers }: { brokers: BrokerNode[] }) {
   );
 }
 
-function Verdict({ id, losses }: { id: number; losses: Loss[] }) {
+function Verdict({ id, losses }: { id: number; losses: AvailabilityLoss[] }) {
   if (losses.length === 0) {
     return (
       <p role="status">

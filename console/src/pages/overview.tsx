@@ -4,7 +4,7 @@ import { bytes, count, counted, perSecond } from "../lib/format.ts";
 import { headline, inOrder } from "../lib/health.ts";
 import { to } from "../lib/route.ts";
 import { Title } from "../parts/frame.tsx";
-import { Command, Empty, Missing, Shown } from "../parts/notice.tsx";
+import { Command, DecodedRecord, Empty, Missing } from "../parts/notice.tsx";
 import { PartitionMap } from "../parts/partition_map.tsx";
 import { Icon, toneOf } from "../parts/state.tsx";
 import { Prose } from "../parts/text.tsx";
@@ -19,7 +19,7 @@ export function Overview() {
         <Icon tone={tone} />
         <Title of={health.data ? headline(health.data) : "Overview"} />
       </div>
-      <Shown of={health} what="The cluster's health">
+      <DecodedRecord of={health} what="The cluster's health">
         {(data) => (
           <>
             <Problems of={[...data.problems, ...data.notes]} />
@@ -27,13 +27,13 @@ export function Overview() {
             <Missing of={data.unavailable} what="Statistics" />
           </>
         )}
-      </Shown>
-      <Shown of={topics} what="Topics">
+      </DecodedRecord>
+      <DecodedRecord of={topics} what="Topics">
         {({ topics: all }) => {
           const own = all.filter(({ name }) => !name.startsWith("__"));
           return own.length === 0 ? <FirstTopic /> : <TopicsAtWork all={all} own={own} />;
         }}
-      </Shown>
+      </DecodedRecord>
     </>
   );
 }
@@ -115,16 +115,16 @@ function about(problem: HealthProblem): { address: string; words: string } | und
   return undefined;
 }
 
-/** More are behind a click: one broker that is away concerns every topic. */
-const MOST_PROBLEMS = 5;
+/** The number of problems shown at first. One broker that is down affects every topic. */
+const MAX_PROBLEMS = 5;
 
 function Problems({ of }: { of: HealthProblem[] }) {
   if (of.length === 0) return null;
   const ordered = inOrder(of);
-  const others = ordered.slice(MOST_PROBLEMS);
+  const others = ordered.slice(MAX_PROBLEMS);
   return (
     <div class="problems">
-      <ProblemList of={ordered.slice(0, MOST_PROBLEMS)} />
+      <ProblemList of={ordered.slice(0, MAX_PROBLEMS)} />
       {others.length > 0 && (
         <details>
           <summary>{counted(others.length, "more problem")}</summary>

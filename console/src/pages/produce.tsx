@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import { useSession } from "../api/asked.ts";
-import { call, refusal } from "../api/client.ts";
+import { call, rejection } from "../api/client.ts";
 import type { ProducedRecord, TopicDescription } from "../api/proto.ts";
 import { fromHex, toBase64 } from "../lib/bytes.ts";
 import { isJson } from "../lib/json.ts";
@@ -9,24 +9,24 @@ import { Field, Form } from "../parts/dialog.tsx";
 
 type Kind = "text" | "hex" | "null";
 
-/** A key or a value as it is typed. Nothing typed as text is empty; null is a choice of its own. */
-interface Typed {
+/** A key or value as entered. No text means empty; null is a separate choice. */
+interface TypedValue {
   kind: Kind;
   text: string;
 }
 
-interface Header extends Typed {
+interface Header extends TypedValue {
   key: string;
 }
 
-/** As the API takes it: absent for null; a sentence where it cannot be sent. */
-export function encoded({ kind, text }: Typed): { bytes?: string; fault?: string } {
+/** Converts input for the API: absent for null, or an error message if it is invalid. */
+export function encoded({ kind, text }: TypedValue): { bytes?: string; fault?: string } {
   if (kind === "null") return {};
   const bytes = kind === "text" ? new TextEncoder().encode(text) : fromHex(text);
   return bytes ? { bytes: toBase64(bytes) } : { fault: "Enter pairs of hexadecimal digits (0–9, a–f)" };
 }
 
-function about(typed: Typed, ifNull: string): string {
+function about(typed: TypedValue, ifNull: string): string {
   if (typed.kind === "null") return ifNull;
   const { bytes, fault } = encoded(typed);
   if (fault) return fault;
@@ -37,8 +37,8 @@ function about(typed: Typed, ifNull: string): string {
 
 interface InputProps {
   name: string;
-  typed: Typed;
-  change: (typed: Typed) => void;
+  typed: TypedValue;
+  change: (typed: TypedValue) => void;
   rows: number;
   ifNull: string;
 }
@@ -119,13 +119,13 @@ function Headers({ all, change }: { all: Header[]; change: (all: Header[]) => vo
 
 export function Produce({ topic }: { topic: TopicDescription }) {
   const isReadOnly = useSession().data?.access === "read";
-  const [key, setKey] = useState<Typed>({ kind: "null", text: "" });
-  const [value, setValue] = useState<Typed>({ kind: "text", text: "" });
+  const [key, setKey] = useState<TypedValue>({ kind: "null", text: "" });
+  const [value, setValue] = useState<TypedValue>({ kind: "text", text: "" });
   const [headers, setHeaders] = useState<Header[]>([]);
   const [partition, setPartition] = useState("");
   const [written, note] = useState<ProducedRecord[]>([]);
   const fault = [key, value, ...headers].map((each) => encoded(each).fault).find(Boolean);
-  const field = (name: string, typed: Typed) => {
+  const field = (name: string, typed: TypedValue) => {
     const { bytes } = encoded(typed);
     return bytes === undefined ? {} : { [name]: bytes };
   };
@@ -137,7 +137,7 @@ export function Produce({ topic }: { topic: TopicDescription }) {
       ...(partition && { partition: Number(partition) }),
     };
     const { records } = await call("Produce", { topic: topic.name, records: [record] }, { timeoutMs: 35_000 });
-    const error = refusal(records[0]?.error);
+    const error = rejection(records[0]?.error);
     if (error) throw error;
     note([...records, ...written].slice(0, 10));
   };

@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import { useSession, useTopics } from "../api/asked.ts";
-import { call, type Question, stream } from "../api/client.ts";
+import { type ApiRequest, call, stream } from "../api/client.ts";
 import { usePoll } from "../api/poll.ts";
 import type { FetchedRecord, RecordHeader } from "../api/proto.ts";
 import { decode } from "../lib/decode.ts";
@@ -9,12 +9,12 @@ import { coordinatorRecord } from "../lib/internal_topics.ts";
 import { bytesOf } from "../lib/record.ts";
 import { go, type Query, to } from "../lib/route.ts";
 import { Dialog, Field, Form } from "../parts/dialog.tsx";
-import { copy, Shown } from "../parts/notice.tsx";
+import { copy, DecodedRecord } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
 import { Text } from "../parts/text.tsx";
 import { Brief, Value } from "../parts/value.tsx";
 
-interface Place {
+interface PartitionRef {
   topic: string;
   partition: number;
   offset: string;
@@ -23,15 +23,18 @@ interface Place {
 const WHOLE = 1024 * 1024;
 
 /** The first record that a search finds. */
-async function first(request: Question<"Search">, signal: AbortSignal): Promise<FetchedRecord | undefined> {
-  for await (const answer of stream("Search", { ...request, limit: 1 }, signal)) {
-    if (answer.records[0]?.record) return answer.records[0].record;
+async function first(request: ApiRequest<"Search">, signal: AbortSignal): Promise<FetchedRecord | undefined> {
+  for await (const response of stream("Search", { ...request, limit: 1 }, signal)) {
+    if (response.records[0]?.record) return response.records[0].record;
   }
   return undefined;
 }
 
-/** The nearest record before or after a place: offsets may have gaps. */
-async function neighbour({ topic, partition, offset }: Place, step: "before" | "after"): Promise<string | undefined> {
+/** The nearest record before or after an offset. Offsets may have gaps. */
+async function neighbour(
+  { topic, partition, offset }: PartitionRef,
+  step: "before" | "after",
+): Promise<string | undefined> {
   const range =
     step === "before" ? { partition, untilOffset: offset } : { partition, fromOffset: String(BigInt(offset) + 1n) };
   const order = step === "before" ? "NEWEST_FIRST" : "OLDEST_FIRST";
@@ -39,7 +42,7 @@ async function neighbour({ topic, partition, offset }: Place, step: "before" | "
   return found?.offset;
 }
 
-export function OneRecord({ topic, partition, offset, query }: Place & { query: Query }) {
+export function OneRecord({ topic, partition, offset, query }: PartitionRef & { query: Query }) {
   const place = { topic, partition, offset };
   const known = usePoll(
     `record/${topic}/${partition}/${offset}`,
@@ -70,9 +73,9 @@ export function OneRecord({ topic, partition, offset, query }: Place & { query: 
           ✕
         </a>
       </header>
-      <Shown of={known} what="The record">
+      <DecodedRecord of={known} what="The record">
         {({ record }) => (record ? <Opened place={place} record={record} /> : <Absent move={move} />)}
-      </Shown>
+      </DecodedRecord>
     </aside>
   );
 }
@@ -94,11 +97,11 @@ function Absent({ move }: { move: (step: "before" | "after") => void }) {
   );
 }
 
-function downloadOf({ topic, partition, offset }: Place, part: "key" | "value"): string {
+function downloadOf({ topic, partition, offset }: PartitionRef, part: "key" | "value"): string {
   return `api/record?${new URLSearchParams({ topic, partition: String(partition), offset, part })}`;
 }
 
-function Opened({ place, record }: { place: Place; record: FetchedRecord }) {
+function Opened({ place, record }: { place: PartitionRef; record: FetchedRecord }) {
   const isReadOnly = useSession().data?.access === "read";
   const [isSending, send] = useState(false);
   const isInternal = place.topic.startsWith("__");
@@ -163,7 +166,7 @@ function Headers({ of, leftOut }: { of: RecordHeader[]; leftOut: number }) {
   );
 }
 
-function Resend({ place, record, close }: { place: Place; record: FetchedRecord; close: () => void }) {
+function Resend({ place, record, close }: { place: PartitionRef; record: FetchedRecord; close: () => void }) {
   const topics = useTopics().data?.topics ?? [];
   const [target, setTarget] = useState(place.topic);
   const [without, leave] = useState<string[]>([]);

@@ -15,7 +15,7 @@ import { OneRecord } from "./record.tsx";
 
 interface RecordsProps {
   topic: TopicDescription;
-  /** Partition and offset of a record that is open. */
+  /** The partition and offset of the open record. */
   path: string[];
   query: Query;
 }
@@ -110,13 +110,13 @@ const STARTS: Record<From, string> = {
   live: "Live",
 };
 
-/** What one wants to see. Choices count at once, what is typed when Enter is pressed. */
+/** The record selection form. Choices apply immediately, and typed text on Enter. */
 function Wish({ query, partitions, again }: { query: Query; partitions: number; again: () => void }) {
   const from = (query.from ?? "newest") as From;
   const [filter, setFilter] = useState(query.q ?? "");
   const [at, setAt] = useState(query.at ?? "");
   const [chosen, setChosen] = useState(query.p ?? "");
-  // The address may change behind the fields: back, a link.
+  // The URL may change without the fields, through the back button or a link.
   useEffect(() => {
     setFilter(query.q ?? "");
     setAt(query.at ?? "");
@@ -255,7 +255,7 @@ function Progress({ of, isFiltered }: { of: Search; isFiltered: boolean }) {
   );
 }
 
-/** What stands below the list: how to go on, or why there is nothing. */
+/** The list's footer: a button to continue, or the reason why the list is empty. */
 function End({ of, topic, query }: { of: Search; topic: string; query: Query }) {
   if (of.isRunning || !of.progress) return null;
   if (of.progress.remaining.length > 0) {

@@ -1,7 +1,7 @@
-// What a group has committed, set anew: first what would happen, then that.
+// Resets a group's committed offsets, with a preview first.
 import { useState } from "preact/hooks";
 import { useSession } from "../api/asked.ts";
-import { asFailure, call, type Failure, type Question, refusal } from "../api/client.ts";
+import { type ApiRequest, asFailure, call, type Failure, rejection } from "../api/client.ts";
 import { refresh } from "../api/poll.ts";
 import type { DescribeGroupResponse, GroupMember, ResetOffset } from "../api/proto.ts";
 import { count, localInput } from "../lib/format.ts";
@@ -23,9 +23,9 @@ const TARGETS: Record<Target, string> = {
 
 const TIMED_OUT = 7;
 
-type Where = Pick<Question<"ResetGroupOffsets">, "earliest" | "latest" | "timestampMs" | "offset" | "shiftBy">;
+type Where = Pick<ApiRequest<"ResetGroupOffsets">, "earliest" | "latest" | "timestampMs" | "offset" | "shiftBy">;
 
-/** Where to, as the API takes it, or what is missing. */
+/** The reset target for the API, or a message about the missing input. */
 export function whereTo(target: Target, typed: string): Where | { fault: string } {
   switch (target) {
     case "earliest":
@@ -58,7 +58,7 @@ const COLUMNS: Column<ResetOffset>[] = [
     title: "New",
     kind: "number",
     cell: (row) => {
-      const error = refusal(row.error);
+      const error = rejection(row.error);
       return error ? <Text of={error.message} /> : (row.after ?? "none");
     },
   },
@@ -67,7 +67,7 @@ const COLUMNS: Column<ResetOffset>[] = [
 
 interface Plan {
   offsets: ResetOffset[];
-  request: Question<"ResetGroupOffsets">;
+  request: ApiRequest<"ResetGroupOffsets">;
 }
 
 export function Reset({ group }: { group: DescribeGroupResponse }) {
@@ -91,25 +91,25 @@ export function Reset({ group }: { group: DescribeGroupResponse }) {
     if ("fault" in where) return;
     const partitions = group.offsets.filter((each) => each.topic === topic).map(({ partition }) => partition);
     const request = { groupId: group.groupId, ...where, ...(topic && { topics: [{ topic, partitions }] }) };
-    const answer = await call("ResetGroupOffsets", { ...request, execute: false }, { timeoutMs: 35_000 });
-    const error = refusal(answer.error);
+    const response = await call("ResetGroupOffsets", { ...request, execute: false }, { timeoutMs: 35_000 });
+    const error = rejection(response.error);
     if (error) throw error;
     setOutcome(undefined);
-    setPlan({ offsets: answer.offsets, request });
+    setPlan({ offsets: response.offsets, request });
   };
 
   const execute = async (): Promise<void> => {
     if (!plan) return;
     try {
-      const answer = await call("ResetGroupOffsets", { ...plan.request, execute: true }, { timeoutMs: 65_000 });
-      const error = refusal(answer.error);
+      const response = await call("ResetGroupOffsets", { ...plan.request, execute: true }, { timeoutMs: 65_000 });
+      const error = rejection(response.error);
       if (error) throw error;
       setPlan(undefined);
-      setOutcome(answer.offsets);
+      setOutcome(response.offsets);
       say("The offsets were reset");
     } catch (cause) {
       const error = asFailure(cause);
-      // It may have been done. A shift that is repeated would go further: the offsets tell.
+      // The reset may have been applied, and repeating a shift would move further, so reload the offsets.
       if (!error.isSilence && error.kafka?.code !== TIMED_OUT && error.status !== "DEADLINE_EXCEEDED") throw error;
       setPlan(undefined);
       setDoubt(error);

@@ -3,7 +3,7 @@ import { type Query, to } from "../lib/route.ts";
 import { Configs } from "../parts/configs.tsx";
 import { Title } from "../parts/frame.tsx";
 
-/** What holds at the broker that one is at. A change is made for all of them; each broker's own are on its page. */
+/** The configuration of the serving broker. Changes set the cluster default; per-broker values are on its page. */
 export function Settings({ query }: { query: Query }) {
   const brokers = useCluster().data?.brokers ?? [];
   const session = useSession().data;

@@ -1,7 +1,7 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { useSession, useTopic } from "../api/asked.ts";
-import { call, Failure, refusal } from "../api/client.ts";
+import { call, Failure, rejection } from "../api/client.ts";
 import { refresh } from "../api/poll.ts";
 import type { TopicDescription } from "../api/proto.ts";
 import { counted } from "../lib/format.ts";
@@ -9,7 +9,7 @@ import { go, type Query, to } from "../lib/route.ts";
 import { Configs } from "../parts/configs.tsx";
 import { Dialog, Field, Form } from "../parts/dialog.tsx";
 import { Title } from "../parts/frame.tsx";
-import { Empty, Shown } from "../parts/notice.tsx";
+import { DecodedRecord, Empty } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
 import { Tabs } from "../parts/tabs.tsx";
 import { Produce } from "./produce.tsx";
@@ -37,13 +37,13 @@ export function Topic({ path, query }: { path: string[]; query: Query }) {
         </button>
       </Title>
       <Tabs names={TABS} open={tab in TABS ? tab : "records"} path={["topics", name]} />
-      <Shown of={known} what={`Topic ${name}`}>
+      <DecodedRecord of={known} what={`Topic ${name}`}>
         {(topic) => {
-          const error = refusal(topic?.error);
+          const error = rejection(topic?.error);
           if (!topic || error?.kafka?.code === 3) return <Gone name={name} />;
           return error ? <Empty title={error.message} /> : page(topic);
         }}
-      </Shown>
+      </DecodedRecord>
       {isDeleting && (
         <Delete topic={name} partitions={known.data?.partitions.length} close={() => startDeleting(false)} />
       )}
@@ -65,7 +65,7 @@ function Delete({ topic, partitions, close }: { topic: string; partitions: numbe
   const [typed, type] = useState("");
   const run = async (): Promise<void> => {
     const { topics } = await call("AdminDeleteTopics", { names: [topic] }, { timeoutMs: 35_000 });
-    const error = refusal(topics[0]?.error);
+    const error = rejection(topics[0]?.error);
     if (error) throw error;
     if (topics.length === 0) throw new Failure("UNKNOWN", "The broker's response has no result for this topic");
     refresh("topics");

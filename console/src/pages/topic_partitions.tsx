@@ -1,12 +1,12 @@
 import { useState } from "preact/hooks";
 import { useSession } from "../api/asked.ts";
-import { call, refusal } from "../api/client.ts";
+import { call, rejection } from "../api/client.ts";
 import { refresh, usePoll } from "../api/poll.ts";
 import type { OffsetAnswer, PartitionDescription, TopicDescription } from "../api/proto.ts";
 import { count, counted } from "../lib/format.ts";
 import { type Query, to } from "../lib/route.ts";
 import { Dialog, Field, Form } from "../parts/dialog.tsx";
-import { Shown } from "../parts/notice.tsx";
+import { DecodedRecord } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
 import { State } from "../parts/state.tsx";
 import { type Column, Table } from "../parts/table.tsx";
@@ -77,7 +77,7 @@ const columns = (topic: string): Column<Row>[] => [
 
 function offsetsOf(answers: OffsetAnswer[]): Map<number, { first?: string; end?: string }> {
   const found = new Map<number, { first?: string; end?: string }>();
-  // Two answers for each partition, in the order of the questions.
+  // There are two results per partition, in the order of the queries.
   for (let at = 0; at + 1 < answers.length; at += 2) {
     const [first, end] = [answers[at], answers[at + 1]];
     if (first) found.set(first.partition, { first: first.offset ?? "?", end: end?.offset ?? "?" });
@@ -108,9 +108,9 @@ export function Partitions({ topic, query }: { topic: TopicDescription; query: Q
         </button>
       </div>
       {offsets.error && (
-        <Shown of={offsets} what="Offsets">
+        <DecodedRecord of={offsets} what="Offsets">
           {() => null}
-        </Shown>
+        </DecodedRecord>
       )}
       <Table
         caption={counted(rows.length, "partition")}
@@ -138,8 +138,12 @@ function Add({ topic, close }: { topic: TopicDescription; close: () => void }) {
   const now = topic.partitions.length;
   const [total, set] = useState(String(now + 1));
   const run = async (): Promise<void> => {
-    const answer = await call("AddPartitions", { topic: topic.name, totalCount: Number(total) }, { timeoutMs: 35_000 });
-    const error = refusal(answer.error);
+    const response = await call(
+      "AddPartitions",
+      { topic: topic.name, totalCount: Number(total) },
+      { timeoutMs: 35_000 },
+    );
+    const error = rejection(response.error);
     if (error) throw error;
     refresh("topic");
     say(`${topic.name} now has ${total} partitions`);

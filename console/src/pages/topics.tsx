@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import { useSession, useTopics } from "../api/asked.ts";
-import { call, refusal } from "../api/client.ts";
+import { call, rejection } from "../api/client.ts";
 import { refresh } from "../api/poll.ts";
 import type { TopicSummary } from "../api/proto.ts";
 import { bytes, count, counted, perSecond } from "../lib/format.ts";
@@ -8,7 +8,7 @@ import { go, type Query, refine, to } from "../lib/route.ts";
 import { plain } from "../lib/text.ts";
 import { Dialog, Field, Form } from "../parts/dialog.tsx";
 import { Title } from "../parts/frame.tsx";
-import { Command, Empty, Missing, Shown } from "../parts/notice.tsx";
+import { Command, DecodedRecord, Empty, Missing } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
 import { State, type Tone } from "../parts/state.tsx";
 import { type Column, Table } from "../parts/table.tsx";
@@ -38,7 +38,7 @@ const COLUMNS: Column<TopicSummary>[] = [
   {
     name: "state",
     title: "State",
-    // The worst last, so that the first click on a column of words orders by them and the second shows faults.
+    // Worst last, so that the second click on the column header shows the problems first.
     by: (topic) => topic.offline * 1e6 + topic.underReplicated,
     cell: (topic) => <Condition of={topic} />,
   },
@@ -121,7 +121,7 @@ export function Topics({ query }: { query: Query }) {
           Internal topics
         </label>
       </div>
-      <Shown of={known} what="Topics">
+      <DecodedRecord of={known} what="Topics">
         {(data) => {
           const rows = data.topics.filter(fits);
           if (rows.length === 0) return <None typed={query.q} />;
@@ -138,7 +138,7 @@ export function Topics({ query }: { query: Query }) {
             </>
           );
         }}
-      </Shown>
+      </DecodedRecord>
       {query.new && !isReadOnly && <Create close={() => refine({ new: "" })} />}
     </>
   );
@@ -154,7 +154,7 @@ function None({ typed }: { typed: string | undefined }) {
   );
 }
 
-/** `key=value` lines, as people paste them; null where a line is none. */
+/** Parses pasted `key=value` lines. Returns null if a line is malformed. */
 export function parseSettings(text: string): Record<string, string> | null {
   const settings: Record<string, string> = {};
   for (const line of text.split("\n").map((each) => each.trim())) {
@@ -180,7 +180,7 @@ function Create({ close }: { close: () => void }) {
       ...(replicas && { replicationFactor: Number(replicas) }),
     };
     const { topics } = await call("AdminCreateTopics", { topics: [topic] }, { timeoutMs: 35_000 });
-    const error = refusal(topics[0]?.error);
+    const error = rejection(topics[0]?.error);
     if (error) throw error;
     refresh("topics");
     say(`Created topic ${name}`);

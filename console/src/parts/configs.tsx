@@ -1,13 +1,13 @@
-// Settings of a topic, a group, a broker or the cluster: what counts, where it comes from, what it means.
+// The configuration of a topic, group, broker or the cluster, with each key's value, source and description.
 import { useEffect, useState } from "preact/hooks";
 import { useSession } from "../api/asked.ts";
-import { asFailure, call, isAbort, refusal } from "../api/client.ts";
+import { asFailure, call, isAbort, rejection } from "../api/client.ts";
 import { refresh, usePoll } from "../api/poll.ts";
 import type { AdminConfigScope, ConfigDescription } from "../api/proto.ts";
 import { counted } from "../lib/format.ts";
 import { type Query, refine } from "../lib/route.ts";
 import { Dialog, Field, Form } from "./dialog.tsx";
-import { Empty, Shown } from "./notice.tsx";
+import { DecodedRecord, Empty } from "./notice.tsx";
 import { say } from "./said.tsx";
 import { Prose, Text } from "./text.tsx";
 
@@ -28,16 +28,16 @@ const OWN: Record<AdminConfigScope, string> = {
   ADMIN_CONFIG_SCOPE_GROUP: "GROUP_CONFIG",
 };
 
-interface Subject {
+interface ConfigResource {
   scope: AdminConfigScope;
   /** A topic's or a group's name, or a broker's id; empty for the cluster. */
   name: string;
 }
 
-interface ConfigsProps extends Subject {
+interface ConfigsProps extends ConfigResource {
   query: Query;
-  /** Whose values are changed, where it is somebody else's. */
-  changes?: Subject;
+  /** The resource that changes apply to, if it differs from the one displayed. */
+  changes?: ConfigResource;
 }
 
 export function Configs({ scope, name, query, changes = { scope, name } }: ConfigsProps) {
@@ -68,15 +68,15 @@ export function Configs({ scope, name, query, changes = { scope, name } }: Confi
           Hide defaults
         </label>
       </div>
-      <Shown of={known} what="Settings">
+      <DecodedRecord of={known} what="Settings">
         {(data) => {
-          const error = refusal(data.error);
+          const error = rejection(data.error);
           if (error) return <Empty title={error.message} />;
           const rows = data.configs.filter(fits);
           if (rows.length === 0) return <Empty title="No matching settings" />;
           return <List rows={rows} edit={isReadOnly ? undefined : edit} />;
         }}
-      </Shown>
+      </DecodedRecord>
       {edited && <Edit {...changes} config={edited} close={() => edit(undefined)} />}
     </>
   );
@@ -122,8 +122,8 @@ function List({ rows, edit }: { rows: ConfigDescription[]; edit: ((config: Confi
   );
 }
 
-/** What the broker says to a value while it is typed; empty: it takes it. */
-function useJudgement({ scope, name }: Subject, key: string, value: string, isChanged: boolean): string {
+/** The broker's validation error for a value as it is typed; empty if the value is valid. */
+function useValidation({ scope, name }: ConfigResource, key: string, value: string, isChanged: boolean): string {
   const [said, say] = useState("");
   useEffect(() => {
     if (!isChanged) {
@@ -134,7 +134,7 @@ function useJudgement({ scope, name }: Subject, key: string, value: string, isCh
     const timer = setTimeout(async () => {
       try {
         const request = { scope, name, set: { [key]: value }, validateOnly: true };
-        say(refusal((await call("AdminAlterConfigs", request, { signal: asking.signal })).error)?.message ?? "");
+        say(rejection((await call("AdminAlterConfigs", request, { signal: asking.signal })).error)?.message ?? "");
       } catch (error) {
         if (!isAbort(error)) say(asFailure(error).message);
       }
@@ -147,11 +147,11 @@ function useJudgement({ scope, name }: Subject, key: string, value: string, isCh
   return said;
 }
 
-function Edit({ scope, name, config, close }: Subject & { config: ConfigDescription; close: () => void }) {
+function Edit({ scope, name, config, close }: ConfigResource & { config: ConfigDescription; close: () => void }) {
   const [value, type] = useState(config.value);
-  const judgement = useJudgement({ scope, name }, config.name, value, value !== config.value);
+  const validation = useValidation({ scope, name }, config.name, value, value !== config.value);
   const alter = async (change: { set?: Record<string, string>; delete?: string[] }): Promise<void> => {
-    const error = refusal((await call("AdminAlterConfigs", { scope, name, ...change })).error);
+    const error = rejection((await call("AdminAlterConfigs", { scope, name, ...change })).error);
     if (error) throw error;
     refresh("configs/");
     say(change.set ? `Set ${config.name} to ${value}` : `Removed the override of ${config.name}`);
@@ -162,7 +162,7 @@ function Edit({ scope, name, config, close }: Subject & { config: ConfigDescript
       <p>
         <Prose of={config.documentation} />
       </p>
-      <Form does="Save" waits={judgement} run={() => alter({ set: { [config.name]: value } })} close={close}>
+      <Form does="Save" waits={validation} run={() => alter({ set: { [config.name]: value } })} close={close}>
         <Field name="Value" hint={`Current source: ${SOURCES[config.source] ?? config.source}`}>
           <input type="text" value={value} spellcheck={false} onInput={(event) => type(event.currentTarget.value)} />
         </Field>

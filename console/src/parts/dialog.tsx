@@ -10,7 +10,7 @@ interface DialogProps {
   class?: string;
 }
 
-/** The browser's own: it keeps the focus, gives it back, and closes with Escape. */
+/** A native dialog, which traps the focus, restores it and closes on Escape. */
 export function Dialog({ title, close, children, class: name }: DialogProps) {
   const element = useRef<HTMLDialogElement>(null);
   useEffect(() => {
@@ -33,9 +33,9 @@ export function Dialog({ title, close, children, class: name }: DialogProps) {
 }
 
 interface FormProps {
-  /** The button's word. */
+  /** The submit button's label. */
   does: string;
-  /** Why it cannot be done yet; empty: it can. */
+  /** The reason why the form cannot be submitted yet; empty if it can. */
   waits?: string;
   kind?: "primary" | "danger" | "plain";
   run: () => Promise<void>;
@@ -43,7 +43,7 @@ interface FormProps {
   children: ComponentChildren;
 }
 
-/** Fields and a button that does one thing, once at a time, and says why it could not. */
+/** A form that submits one request at a time and shows its error. */
 export function Form({ does, waits, kind = "primary", run, close, children }: FormProps) {
   const [error, fail] = useState<Failure>();
   const [isBusy, busy] = useState(false);

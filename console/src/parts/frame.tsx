@@ -1,4 +1,4 @@
-// What stands around every page: where one can go, whether the cluster is well, who one is.
+// The frame around every page: navigation, cluster health and the current user.
 import type { ComponentChildren } from "preact";
 import { useEffect, useRef } from "preact/hooks";
 import { useHealth, useSession } from "../api/asked.ts";
@@ -9,7 +9,7 @@ import { PLACES } from "../lib/places.ts";
 import { to } from "../lib/route.ts";
 import { plain } from "../lib/text.ts";
 import { Keys, openDialog } from "./keys.tsx";
-import { Said } from "./said.tsx";
+import { StatusLine } from "./said.tsx";
 import { Icon, toneOf } from "./state.tsx";
 import { Text } from "./text.tsx";
 
@@ -51,12 +51,12 @@ function Bar({ here }: { here: string }) {
   );
 }
 
-/** A button: addresses behind `#` are pages here. */
+/** A button instead of a link, because URL fragments are used for routing. */
 function skip(): void {
   document.querySelector<HTMLElement>("main h1")?.focus();
 }
 
-/** One line wherever the overview does not say it already, and only while something is wrong. */
+/** A health banner for pages other than the overview, shown only while there is a problem. */
 function Health({ isOverview }: { isOverview: boolean }) {
   const { data, error } = useHealth();
   const others = useOthers();
@@ -79,7 +79,7 @@ interface Other {
   address: string | undefined;
 }
 
-/** Where else the page can be had. Known beforehand: the broker behind this page may be the next to go. */
+/** The other brokers that serve the console. They are loaded early, because this broker may go down. */
 function useOthers(): Other[] {
   const known = usePoll("others", (signal) => call("DescribeCluster", {}, { signal }), 60_000);
   return (known.data?.brokers ?? [])
@@ -117,21 +117,21 @@ export function Frame({ here, children }: { here: string; children: ComponentChi
       <Bar here={here} />
       <Health isOverview={here === ""} />
       <main id="main">{children}</main>
-      <Said />
+      <StatusLine />
       <Keys />
     </>
   );
 }
 
 interface TitleProps {
-  /** Of strangers, too. */
+  /** The title, which may contain untrusted text. */
   of: string;
-  /** What a page is a part of. */
+  /** The parent page. */
   up?: { name: string; path: string[] };
   children?: ComponentChildren;
 }
 
-/** The page's heading. It takes the focus when one comes from another page: screen readers go on from there. */
+/** The page's heading. It takes the focus after navigation, so that screen readers start there. */
 export function Title({ of, up, children }: TitleProps) {
   const heading = useRef<HTMLHeadingElement>(null);
   useEffect(() => {

@@ -1,13 +1,13 @@
-// Keys for those who know them. Single letters can be switched off; they never count while one types.
+// Keyboard shortcuts. Single-letter shortcuts can be disabled, and never apply in text fields.
 import { useEffect, useState } from "preact/hooks";
 import { PLACES } from "../lib/places.ts";
 import { go, to } from "../lib/route.ts";
-import { useWishes, wish, wishes } from "../lib/settings.ts";
+import { preferences, setPreferences, usePreferences } from "../lib/settings.ts";
 import { Dialog } from "./dialog.tsx";
 import { Palette } from "./palette.tsx";
 
-/** Two keys are one command when they come within so long. */
-const PATIENCE_MS = 1_500;
+/** The maximum time between the two keys of one shortcut. */
+const TIMEOUT_MS = 1_500;
 
 function isTyping(event: KeyboardEvent): boolean {
   const target = event.target as HTMLElement;
@@ -21,7 +21,7 @@ function focusSearch(): boolean {
   return field !== null;
 }
 
-/** What Ctrl-K and `?` open, and the keys themselves. */
+/** The shortcut handler, and the dialogs that Ctrl-K and `?` open. */
 export function Keys() {
   const [open, set] = useState<"palette" | "help">();
   useEffect(() => {
@@ -32,9 +32,9 @@ export function Keys() {
         set((now) => (now === "palette" ? undefined : "palette"));
         return;
       }
-      if (event.ctrlKey || event.metaKey || event.altKey || isTyping(event) || wishes().keys === "off") return;
+      if (event.ctrlKey || event.metaKey || event.altKey || isTyping(event) || preferences().keys === "off") return;
       if (document.querySelector("dialog[open]")) return;
-      const place = event.timeStamp - goes < PATIENCE_MS && PLACES.find(({ key }) => key === event.key);
+      const place = event.timeStamp - goes < TIMEOUT_MS && PLACES.find(({ key }) => key === event.key);
       goes = 0;
       if (place) go(to(place.path));
       else if (event.key === "g") goes = event.timeStamp;
@@ -60,7 +60,7 @@ export function openDialog(which: "palette" | "help"): void {
 }
 
 function Help({ close }: { close: () => void }) {
-  const { keys, theme } = useWishes();
+  const { keys, theme } = usePreferences();
   return (
     <Dialog title="Shortcuts and appearance" close={close}>
       <dl class="keys">
@@ -89,7 +89,7 @@ function Help({ close }: { close: () => void }) {
         <input
           type="checkbox"
           checked={keys === "on"}
-          onChange={(event) => wish("keys", event.currentTarget.checked ? "on" : "off")}
+          onChange={(event) => setPreferences("keys", event.currentTarget.checked ? "on" : "off")}
         />
         Enable single-key shortcuts
       </label>
@@ -97,7 +97,7 @@ function Help({ close }: { close: () => void }) {
         <legend>Appearance</legend>
         {(["system", "light", "dark"] as const).map((name) => (
           <label key={name}>
-            <input type="radio" name="theme" checked={theme === name} onChange={() => wish("theme", name)} />
+            <input type="radio" name="theme" checked={theme === name} onChange={() => setPreferences("theme", name)} />
             {name === "system" ? "System" : name === "light" ? "Light" : "Dark"}
           </label>
         ))}

@@ -1,9 +1,9 @@
-// A group's last hour: how long ago what it reads next was written, and how many records that are.
+// A chart of a group's lag over the last hour, in seconds and in records.
 import { useEffect, useRef } from "preact/hooks";
 import uPlot from "uplot";
 import type { LagSample } from "../api/proto.ts";
 import { clock, count, duration } from "../lib/format.ts";
-import { useWishes } from "../lib/settings.ts";
+import { usePreferences } from "../lib/settings.ts";
 
 const HEIGHT = 140;
 
@@ -37,7 +37,7 @@ function draw(place: HTMLElement, times: number[], line: Line): uPlot {
 function Chart({ times, line }: { times: number[]; line: Line }) {
   const place = useRef<HTMLDivElement>(null);
   const chart = useRef<uPlot | undefined>(undefined);
-  const { theme } = useWishes();
+  const { theme } = usePreferences();
   useEffect(() => {
     const element = place.current;
     if (!element) return;

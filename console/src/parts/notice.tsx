@@ -1,12 +1,12 @@
 import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import type { Failure } from "../api/client.ts";
-import type { Known } from "../api/poll.ts";
+import type { PollState } from "../api/poll.ts";
 import { duration } from "../lib/format.ts";
 import { Icon } from "./state.tsx";
 import { Text } from "./text.tsx";
 
-/** What failed, by name, and another try where there is one. */
+/** An error message, with a retry button if one applies. */
 export function Trouble({ what, error, again }: { what: string; error: Failure; again?: () => void }) {
   return (
     <div class="trouble" role="alert">
@@ -23,7 +23,7 @@ export function Trouble({ what, error, again }: { what: string; error: Failure; 
   );
 }
 
-/** For how long something has been true, kept up to date. */
+/** The time elapsed since a moment, updated live. */
 function useAge(since: number): number {
   const [now, tick] = useState(Date.now());
   useEffect(() => {
@@ -45,13 +45,13 @@ function Stale({ since, error }: { since: number; error: Failure }) {
   );
 }
 
-/** An answer: the last one where the next fails, with its age; the failure alone where there is none. */
-export function Shown<T>({
+/** Shows a query's result. After a failure it shows the last result with its age, or else only the error. */
+export function DecodedRecord<T>({
   of,
   what,
   children,
 }: {
-  of: Known<T>;
+  of: PollState<T>;
   what: string;
   children: (data: T) => ComponentChildren;
 }) {
@@ -67,7 +67,7 @@ export function Shown<T>({
   );
 }
 
-/** Brokers that did not take part in an answer. */
+/** Lists the brokers that are missing from a partial result. */
 export function Missing({ of, what }: { of: string[]; what: string }) {
   if (of.length === 0) return null;
   return (
@@ -86,7 +86,7 @@ export function Missing({ of, what }: { of: string[]; what: string }) {
   );
 }
 
-/** Nothing is there yet: what to do next. */
+/** An empty state that suggests the next step. */
 export function Empty({ title, children }: { title: string; children?: ComponentChildren }) {
   return (
     <div class="empty">
@@ -109,7 +109,7 @@ export function Command({ children }: { children: string }) {
   );
 }
 
-/** Browsers lend the clipboard to pages by HTTPS and of this machine alone. */
+/** Browsers allow clipboard access only over HTTPS or on localhost. */
 export async function copy(text: string): Promise<boolean> {
   try {
     await navigator.clipboard.writeText(text);

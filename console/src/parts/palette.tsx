@@ -14,7 +14,7 @@ interface Target {
 
 const SHOWN = 12;
 
-/** How well a name fits what was typed: at its start, at the start of a word, anywhere; or not at all. */
+/** Ranks a match: at the start of the name, at the start of a word, anywhere, or none. */
 export function rank(name: string, typed: string): number {
   const at = name.toLowerCase().indexOf(typed.toLowerCase());
   if (at < 0) return 0;

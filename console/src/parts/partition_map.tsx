@@ -1,15 +1,15 @@
-// Each partition as a cell with the id of the broker that leads it: one sees leaders move.
+// A grid with one cell per partition that shows its leader, so that leader changes are visible.
 import { call } from "../api/client.ts";
 import { usePoll } from "../api/poll.ts";
 import type { PartitionDescription, TopicSummary } from "../api/proto.ts";
 import { count, counted, list, ranges } from "../lib/format.ts";
 import { to } from "../lib/route.ts";
-import { Shown } from "./notice.tsx";
+import { DecodedRecord } from "./notice.tsx";
 
-const MOST_PARTITIONS = 800;
-const MOST_TOPICS = 80;
+const MAX_PARTITIONS = 800;
+const MAX_TOPICS = 80;
 
-/** Topics with a fault first, then as they come, as many as can be seen at a glance. */
+/** Selects the topics to show: those with problems first, up to a limit. */
 export function worthShowing(topics: TopicSummary[]): string[] {
   const rank = (topic: TopicSummary): number =>
     (topic.offline > 0 ? 0 : topic.underReplicated > 0 ? 2 : 4) + (topic.name.startsWith("__") ? 1 : 0);
@@ -17,7 +17,7 @@ export function worthShowing(topics: TopicSummary[]): string[] {
   let partitions = 0;
   for (const topic of [...topics].sort((one, other) => rank(one) - rank(other))) {
     partitions += topic.partitions;
-    if (chosen.length > 0 && (partitions > MOST_PARTITIONS || chosen.length >= MOST_TOPICS)) break;
+    if (chosen.length > 0 && (partitions > MAX_PARTITIONS || chosen.length >= MAX_TOPICS)) break;
     chosen.push(topic.name);
   }
   return chosen;
@@ -28,7 +28,7 @@ function stateOf(partition: PartitionDescription): "offline" | "behind" | "" {
   return partition.isr.length < partition.replicas.length ? "behind" : "";
 }
 
-/** A partition in words, for those who point at it. */
+/** A partition's tooltip text. */
 export function inWords(partition: PartitionDescription): string {
   const missing = partition.replicas.filter((id) => !partition.isr.includes(id));
   const leader = partition.leader < 0 ? "no leader" : `led by broker ${partition.leader}`;
@@ -70,13 +70,13 @@ function Tile({ name, partitions }: { name: string; partitions: PartitionDescrip
 
 export function PartitionMap({ topics }: { topics: TopicSummary[] }) {
   const names = worthShowing(topics);
-  // By the names, so that a topic that comes or goes changes the question.
+  // The key includes the names, so that a created or deleted topic starts a new query.
   const known = usePoll(`map/${names.join(" ")}`, (signal) => call("DescribeTopics", { names }, { signal }));
   const left = topics.length - names.length;
   return (
     <section class="map">
       <h2>Partition leaders</h2>
-      <Shown of={known} what="Partitions">
+      <DecodedRecord of={known} what="Partitions">
         {(data) => (
           <ul>
             {data.topics
@@ -86,7 +86,7 @@ export function PartitionMap({ topics }: { topics: TopicSummary[] }) {
               ))}
           </ul>
         )}
-      </Shown>
+      </DecodedRecord>
       <p class="legend">
         Each cell is a partition and shows its leader's broker id. <span class="cell behind">1</span> under-replicated{" "}
         <span class="cell offline">×</span> offline

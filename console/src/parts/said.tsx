@@ -1,18 +1,18 @@
-// One line at the foot of the page that says what was done, to eyes and screen readers.
+// A status line at the bottom of the page that announces completed actions, also to screen readers.
 import { useEffect, useState } from "preact/hooks";
 import { Icon } from "./state.tsx";
 import { Text } from "./text.tsx";
 
-let tell: (text: string) => void = () => undefined;
+let announce: (text: string) => void = () => undefined;
 
 export function say(text: string): void {
-  tell(text);
+  announce(text);
 }
 
-export function Said() {
+export function StatusLine() {
   const [text, set] = useState("");
   useEffect(() => {
-    tell = set;
+    announce = set;
   }, []);
   useEffect(() => {
     if (!text) return;

@@ -3,7 +3,7 @@ import type { HealthLevel, LagTrend } from "../api/proto.ts";
 
 export type Tone = "ok" | "warn" | "bad" | "none";
 
-// A shape for each tone: colour alone tells nothing to many people.
+// Each tone has its own shape, because colour alone is not accessible.
 const SHAPES: Record<Tone, string> = {
   ok: "M3 8.5l3.2 3.2L13 4.8",
   warn: "M8 2.5l6 11H2zM8 7v3M8 11.7v.3",

@@ -1,34 +1,34 @@
-// A real table, also of 10,000 rows: only those that can be seen are there, and screen readers are told of the rest.
+// A virtualized HTML table. Only visible rows are rendered, and screen readers get the total row count.
 import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { refine } from "../lib/route.ts";
 
 export interface Column<Row> {
   name: string;
-  /** Where it is not the name that stands above. */
+  /** The header text, if it differs from the column's name. */
   title?: ComponentChildren;
   cell: (row: Row) => ComponentChildren;
-  /** What rows are ordered by; absent: they are not, by this column. */
+  /** The sort key. Without it, the column is not sortable. */
   by?: (row: Row) => number | string;
-  /** `number`: to the right. `wide`: takes what is left. */
+  /** `number` aligns right. `wide` takes the remaining width. */
   kind?: "number" | "wide";
-  /** The column is there in tables of this width and more; absent: in all. */
+  /** The minimum table width at which the column is shown. Without it, the column is always shown. */
   from?: "small" | "middle" | "large";
 }
 
 interface TableProps<Row> {
-  /** What it is a table of. */
+  /** The table's accessible name. */
   caption: string;
   columns: Column<Row>[];
   rows: Row[];
   id: (row: Row) => string;
-  /** A column's name, with a minus for the other direction. Absent: as the rows come. */
+  /** The initial sort column, with a minus for descending order. Without it, rows keep their order. */
   sort?: string | undefined;
   marks?: (row: Row) => string | undefined;
 }
 
 const ROW = 34;
-/** Fewer rows are all there: one can search in the page. */
+/** Smaller tables are rendered completely, so that the browser's search works. */
 const FEW = 150;
 
 export function sorted<Row>(rows: Row[], columns: Column<Row>[], sort: string | undefined): Row[] {
@@ -87,7 +87,7 @@ function Heading<Row>({ column, sort }: { column: Column<Row>; sort?: string | u
   }
   const isUp = sort === column.name;
   const isDown = sort === `-${column.name}`;
-  // The largest first: that is what one looks for.
+  // Numbers sort in descending order first, because the largest values matter most.
   const next =
     column.kind === "number" ? (isDown ? column.name : `-${column.name}`) : isUp ? `-${column.name}` : column.name;
   return (

@@ -1,13 +1,13 @@
 import { to } from "../lib/route.ts";
 
 interface TabsProps {
-  /** Their words, by the last part of their address. */
+  /** The tab labels, by the last segment of their URL. */
   names: Record<string, string>;
   open: string;
   path: string[];
 }
 
-/** Parts of a page, each with its own address. */
+/** The tabs of a page, each with its own URL. */
 export function Tabs({ names, open, path }: TabsProps) {
   return (
     <nav class="tabs" aria-label="Parts of this page">

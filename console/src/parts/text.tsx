@@ -1,6 +1,6 @@
 import { parts } from "../lib/text.ts";
 
-/** Sentences of the product, with code between backticks. */
+/** Renders the product's own text, with code between backticks. */
 export function Prose({ of }: { of: string }) {
   return (
     <>
@@ -11,7 +11,7 @@ export function Prose({ of }: { of: string }) {
   );
 }
 
-/** Text of strangers: topics' keys, groups' names, hosts, settings. It stays apart from what stands beside it. */
+/** Renders untrusted text, such as keys, group ids and hosts, isolated from the surrounding text. */
 export function Text({ of, class: name }: { of: string; class?: string | undefined }) {
   return (
     <bdi class={name}>

@@ -1,4 +1,4 @@
-// Keys and values: a few words in a list, everything when a record is open.
+// Renders keys and values: a preview in lists, and the full content in an open record.
 import { useState } from "preact/hooks";
 import { fromBase64, fromUtf8, hexDump } from "../lib/bytes.ts";
 import { type Decoded, decode, numbers, schemaId } from "../lib/decode.ts";
@@ -8,7 +8,7 @@ import { copy } from "./notice.tsx";
 import { say } from "./said.tsx";
 import { Text } from "./text.tsx";
 
-/** In a list. Null, empty, and bytes do not look like text that says so. */
+/** A preview for lists. Null, empty and binary values are styled differently from text. */
 export function Brief({ of }: { of: Decoded }) {
   if (of.reading === "null" || of.reading === "empty") return <span class="badge">{of.reading}</span>;
   if (of.reading === "bytes" || of.reading === "integer") {
@@ -24,15 +24,15 @@ export function Brief({ of }: { of: Decoded }) {
 type View = "json" | "text" | "hex" | "integer";
 const NAMES: Record<View, string> = { json: "JSON", text: "Text", hex: "Bytes", integer: "Number" };
 
-/** More pieces, or more text, are shown without colours: each is an element of the page. */
-const MOST_PIECES = 20_000;
-const MOST_LAID_OUT = 256 * 1024;
-const MOST_DUMPED = 64 * 1024;
+/** The limits for syntax highlighting, which needs one DOM element per token. */
+const MAX_TOKENS = 20_000;
+const MAX_HIGHLIGHTED = 256 * 1024;
+const MAX_DUMP_BYTES = 64 * 1024;
 
 function Json({ text }: { text: string }) {
-  if (text.length > MOST_LAID_OUT) return <Text of={text} />;
+  if (text.length > MAX_HIGHLIGHTED) return <Text of={text} />;
   const pieces = layOut(text);
-  if (pieces.length > MOST_PIECES) return <Text of={pieces.map((piece) => piece.text).join("")} />;
+  if (pieces.length > MAX_TOKENS) return <Text of={pieces.map((piece) => piece.text).join("")} />;
   return (
     <>
       {pieces.map(({ kind, text: piece }, at) =>
@@ -75,8 +75,8 @@ function In({ view, bytes, text }: { view: View; bytes: Uint8Array; text: string
     case "hex":
       return (
         <>
-          {hexDump(bytes.subarray(0, MOST_DUMPED))}
-          {bytes.length > MOST_DUMPED && "\n…"}
+          {hexDump(bytes.subarray(0, MAX_DUMP_BYTES))}
+          {bytes.length > MAX_DUMP_BYTES && "\n…"}
         </>
       );
   }
@@ -84,13 +84,13 @@ function In({ view, bytes, text }: { view: View; bytes: Uint8Array; text: string
 
 interface ValueProps {
   name: string;
-  /** Absent: null. */
+  /** The bytes; absent for null. */
   base64: string | undefined;
-  /** How long it is where it was cut. */
+  /** The full length, if the bytes are truncated. */
   whole: number | undefined;
-  /** Where all of it can be had. */
+  /** The download URL of the full value. */
   download: string;
-  /** What a coordinator means by it. */
+  /** The decoded form, for a coordinator record. */
   words?: string | null | undefined;
 }
 

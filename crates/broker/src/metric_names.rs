@@ -1,5 +1,4 @@
-//! Names of everything this crate measures. What partitions, logs and controllers measure is named in
-//! their own crates.
+//! The names of the broker crate's metrics. Partition, log and controller metrics are defined in their own crates.
 
 use metrics::{Unit, describe_counter, describe_gauge, describe_histogram};
 
@@ -19,7 +18,7 @@ pub const TOPIC_BYTES_IN: &str = "ottla_bytes_in_total";
 pub const TOPIC_BYTES_OUT: &str = "ottla_bytes_out_total";
 /// Records accepted from producers.
 pub const RECORDS_IN: &str = "ottla_messages_in_total";
-/// [`TOPIC_BYTES_IN`] by `topic`. These series come and go with topics, so no recorder has them.
+/// [`TOPIC_BYTES_IN`] by `topic`. These series disappear with their topics, so they bypass the metrics recorder.
 pub const BYTES_IN_BY_TOPIC: &str = "ottla_topic_bytes_in_total";
 /// [`TOPIC_BYTES_OUT`] by `topic`, as above.
 pub const BYTES_OUT_BY_TOPIC: &str = "ottla_topic_bytes_out_total";
@@ -40,33 +39,33 @@ pub const STRAY_BYTES: &str = "ottla_aside_bytes";
 /// The metric's `# HELP` text.
 pub const STRAY_BYTES_HELP: &str =
     "Size of a stray replica in bytes; ottla brokers describe shows the reason and how to remove it";
-/// By how many seconds this machine's clock is ahead of most of the cluster's; below 0 where it is behind.
+/// How many seconds this machine's clock is ahead of the cluster time; negative if it is behind.
 pub const CLOCK_AHEAD: &str = "ottla_clock_ahead_seconds";
-/// Whether this broker knows the cluster's time: 1 or 0. Without it nothing is deleted by age.
+/// 1 if this broker knows the cluster time, otherwise 0. While it is 0, time-based retention is paused.
 pub const DELETION_CLOCK_KNOWN: &str = "ottla_deletion_clock_known";
 /// Groups that this broker coordinates, by `state`.
 pub const GROUPS: &str = "ottla_groups";
 /// Members of the groups that this broker coordinates.
 pub const GROUP_MEMBERS: &str = "ottla_group_members";
-/// Records between a group's committed offset and its partition's end, by `group`, `topic` and `partition`.
-/// These series come and go with groups and their offsets, so no recorder has them.
+/// Records between a group's committed offset and the partition's end offset, by `group`, `topic` and `partition`.
+/// These series disappear with their groups and offsets, so they bypass the metrics recorder.
 pub const GROUP_LAG: &str = "ottla_group_lag";
 /// The metric's `# HELP` text.
 pub const GROUP_LAG_HELP: &str = "Records between a group's committed offset and the partition's end offset";
-/// How long ago the first record was written that a group has not committed, as above.
+/// The age of the oldest record that a group has not committed, by `group`, `topic` and `partition`.
 pub const GROUP_LAG_SECONDS: &str = "ottla_group_lag_seconds";
 /// The metric's `# HELP` text.
 pub const GROUP_LAG_SECONDS_HELP: &str = "Age of the oldest record that a group has not yet committed";
-/// For how long the oldest transaction has been open in a partition that this broker leads; 0 where none is.
+/// The age of the oldest open transaction in a partition that this broker leads, or 0 if there is none.
 pub const OLDEST_TRANSACTION: &str = "ottla_partition_oldest_transaction_seconds";
 /// Transactions in partitions that this broker leads which no coordinator will end.
 pub const HANGING_TRANSACTIONS: &str = "ottla_partition_hanging_transactions";
 /// Transactional ids that this broker coordinates, by the `state` of their transaction.
 pub const TRANSACTIONAL_IDS: &str = "ottla_transactional_ids";
-/// How old the oldest transaction is that this broker coordinates and that has not ended in every partition.
+/// The age of the oldest transaction that this broker coordinates and that is not complete in every partition.
 pub const OLDEST_COORDINATED_TRANSACTION: &str = "ottla_transaction_oldest_open_seconds";
 
-/// Describes them to the recorder, for `# HELP` lines.
+/// Registers the help texts with the metrics recorder.
 pub fn describe() {
     server::metric_names::describe();
     coordinator::metric_names::describe();

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use broker::control_plane::session;
 use broker::control_plane::session::{
-    BrokerRegistrationInfo, ImageConsumer, ImageStore, RegistrationRejected, SessionDependencies,
+    BrokerRegistrationInfo, ImageStore, MetadataImageListener, RegistrationRejected, SessionDependencies,
     SessionHandle, SessionStatus, SessionTimings,
 };
 use fake_controller::{FakeController, SOON, SessionPeer, broker};
@@ -40,7 +40,7 @@ struct Recorder {
     failures: watch::Sender<u64>,
 }
 
-impl ImageConsumer for Recorder {
+impl MetadataImageListener for Recorder {
     fn apply_image<'a>(
         &'a self,
         older: &'a ClusterImage,

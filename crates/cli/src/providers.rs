@@ -30,7 +30,7 @@ enum ConfigProvider {
     Directory(AllowedPaths),
     /// `${name:key}` is an environment variable, whose whole name must match the pattern.
     Environment(Option<Regex>),
-    /// A Java class of somebody else's. It is an error only if a placeholder uses it.
+    /// A third-party Java class. It is an error only if a placeholder uses it.
     Unsupported(String),
 }
 

@@ -106,7 +106,7 @@ impl From<HandshakeError> for tonic::Status {
 pub struct VerifiedPeer {
     /// Its `node.id`.
     pub node_id: BrokerId,
-    /// Its directory.
+    /// The peer's directory id.
     pub directory_id: DirectoryId,
     /// The id of its current process.
     pub incarnation: IncarnationId,

@@ -15,7 +15,7 @@ pub struct QuorumRecoveryMark {
     pub base: Offset,
     /// The controller epoch of that entry.
     pub base_epoch: LeaderEpoch,
-    /// Where the log continues. It identifies the recovery.
+    /// The offset at which the recovered log continues. It identifies the recovery.
     pub start: Offset,
     /// When the command ran, in milliseconds since 1970.
     pub time_ms: i64,
@@ -99,7 +99,7 @@ impl MetadataPosition {
     pub fn is_in_log_of(&self, image: &ClusterImage) -> bool {
         let same_log = match (self.lineage, image.lineage) {
             (None, None) => true,
-            // The log got its lineage after this entry. A newly founded log has one from the start.
+            // The log got its lineage after this entry. A newly bootstrapped log has one from the start.
             (None, Some(lineage)) => lineage.since > self.offset,
             (Some(known), found) => found.is_some_and(|found| found.id == known),
         };

@@ -39,7 +39,7 @@ pub struct BrokerRegistration {
     pub epoch: BrokerEpoch,
     /// Identity of the registered process.
     pub incarnation: IncarnationId,
-    /// What clients connect to.
+    /// The advertised client listeners.
     pub endpoints: Vec<Endpoint>,
     /// `host:port` of the internal gRPC port.
     pub internal_address: String,
@@ -235,7 +235,7 @@ pub struct ClusterImage {
     pub topics: OrdMap<TopicId, Arc<Topic>>,
     /// Topic ids by name.
     pub topic_ids: OrdMap<TopicName, TopicId>,
-    /// Partitions that name a broker as a replica, by broker: what a change of that broker touches.
+    /// The partitions that have a replica on each broker. A change of that broker affects exactly these.
     pub partitions_by_broker: OrdMap<BrokerId, OrdSet<TopicPartition>>,
     /// Partitions whose replicas are being exchanged.
     pub reassigned: OrdSet<TopicPartition>,
@@ -250,11 +250,11 @@ pub struct ClusterImage {
     pub leader_counts: LeaderCounts,
     /// Configuration set at runtime, by resource.
     pub configs: OrdMap<ConfigResource, OrdMap<String, String>>,
-    /// Who may do what.
+    /// The cluster's ACLs.
     pub acls: AclSet,
-    /// What users prove their passwords against, by name and mechanism.
+    /// The SCRAM credentials, by user name and mechanism.
     pub scram_credentials: OrdMap<(String, ScramMechanism), ScramCredential>,
-    /// Who may use how much.
+    /// The client quotas.
     pub client_quotas: QuotaSet,
     /// First producer id that no broker has been given.
     pub next_producer_id: ProducerId,
@@ -281,7 +281,7 @@ impl ClusterImage {
         self.topics.get(&tp.topic_id)?.partitions.get(&tp.partition)
     }
 
-    /// Brokers that clients may be told of: registered and not fenced.
+    /// The brokers that are advertised to clients: those that are registered and not fenced.
     pub fn live_brokers(&self) -> impl Iterator<Item = &Arc<BrokerRegistration>> {
         self.brokers.values().filter(|broker| !broker.fenced)
     }

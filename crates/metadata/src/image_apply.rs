@@ -40,7 +40,7 @@ pub enum ApplyError {
     Damaged {
         /// The entry's offset.
         offset: Offset,
-        /// What is wrong, with the value.
+        /// A description of the problem, including the invalid value.
         what: String,
     },
     /// The cluster has finalized a feature level that this binary does not support (`protocol::features`).
@@ -106,7 +106,7 @@ fn contradiction<T>(what: String) -> Result<T, RecordApplyError> {
 
 type RecordApplyResult = Result<(), RecordApplyError>;
 
-/// Where records come from.
+/// The origin of the metadata records that are being applied.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum RecordSource {
     /// The log's entry at this offset.

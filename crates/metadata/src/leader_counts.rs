@@ -6,11 +6,11 @@ use crate::PartitionRegistration;
 /// Counts over all partitions of an image.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LeaderCounts {
-    /// All partitions.
+    /// The number of partitions.
     pub partitions: usize,
-    /// Those without a leader.
+    /// The number of partitions without a leader.
     pub offline: usize,
-    /// Those that their preferred leader does not lead, offline ones included.
+    /// The number of partitions whose leader is not the preferred leader, including offline ones.
     pub not_preferred: usize,
 }
 

@@ -30,8 +30,8 @@ pub fn entry(claim: ClaimId, records: Vec<MetadataRecord>) -> MetadataEntry {
     }
 }
 
-/// The no-op by which a new active controller makes `claim` the current one. Entries of every earlier
-/// claim that are committed after it have no effect, and a transaction that was open is dropped.
+/// The no-op entry with which a new active controller makes `claim` the current leadership claim. Entries of earlier
+/// claims that are committed after it have no effect, and an open metadata transaction is dropped.
 pub fn claim_entry(claim: ClaimId) -> MetadataEntry {
     MetadataEntry {
         makes_claim: true,

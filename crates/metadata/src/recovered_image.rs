@@ -63,8 +63,8 @@ pub fn recovered_image(
     Ok(image)
 }
 
-/// `base` with every partition's epochs and the next producer id at least as high as in `other`. A recovery starts from this if it
-/// gives up `other`, whose records may still be on a broker that rejoins later.
+/// Returns `base` with every partition's epochs and the next producer id at least as high as in `other`. A recovery
+/// starts from this if it discards `other`, whose records may still be on a broker that rejoins later.
 pub fn with_epochs_of(mut base: ClusterImage, other: &ClusterImage) -> ClusterImage {
     base.next_producer_id = base.next_producer_id.max(other.next_producer_id);
     for theirs in other.topics.values() {

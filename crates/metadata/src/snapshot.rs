@@ -19,8 +19,8 @@ use crate::{
 /// The version of [`SnapshotHeader`] that this binary writes, and the newest it reads.
 pub const SNAPSHOT_FORMAT_VERSION: u32 = 1;
 
-/// An entry of a snapshot is closed once its records reach this many bytes: far below what a gRPC
-/// message may hold (4 MiB), far above what a single record needs.
+/// The size at which a snapshot entry is closed. It is far below gRPC's message limit of 4 MiB, and far above the size
+/// of a single record.
 const ENTRY_BYTES: usize = 128 * 1024;
 
 /// Why a snapshot could not be read.
@@ -42,7 +42,7 @@ pub enum SnapshotError {
     Apply(#[from] ApplyError),
 }
 
-/// The header and the entries (each well below 1 MiB) that rebuild `image`, made as they are asked for.
+/// The header and the entries (each well below 1 MiB) that rebuild `image`. The entries are encoded lazily.
 ///
 /// A metadata transaction that is open in the image stays open in the rebuilt one: its records come
 /// last, after a begin marker.

@@ -34,18 +34,18 @@ const BURST: Duration = Duration::from_secs(10);
 
 /// The rate limiter that decides which changes are logged at info level.
 #[derive(Debug, Default)]
-pub(crate) struct PartitionChangeLogLimiter(Mutex<LogBurst>);
+pub(crate) struct PartitionChangeLogLimiter(Mutex<LogRateWindow>);
 
 #[derive(Debug, Default)]
-struct LogBurst {
+struct LogRateWindow {
     since: Option<Instant>,
     lines: u32,
-    suppressed: SuppressedCounts,
+    suppressed: SuppressedLogCounts,
 }
 
 /// Counts of the changes that were not logged at info level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct SuppressedCounts {
+struct SuppressedLogCounts {
     lead: u64,
     follow: u64,
     in_sync_sets: u64,
@@ -62,7 +62,7 @@ impl PartitionChangeLogLimiter {
         let Some(suppressed) = self.0.lock().end(Instant::now()) else {
             return;
         };
-        let SuppressedCounts {
+        let SuppressedLogCounts {
             lead,
             follow,
             in_sync_sets,
@@ -76,7 +76,7 @@ impl PartitionChangeLogLimiter {
     }
 }
 
-impl LogBurst {
+impl LogRateWindow {
     fn take(&mut self, change: PartitionChange, now: Instant) -> bool {
         self.since.get_or_insert(now);
         if self.lines < LINES {
@@ -92,12 +92,12 @@ impl LogBurst {
         false
     }
 
-    fn end(&mut self, now: Instant) -> Option<SuppressedCounts> {
+    fn end(&mut self, now: Instant) -> Option<SuppressedLogCounts> {
         if now.duration_since(self.since?) < BURST {
             return None;
         }
         let suppressed = std::mem::take(self).suppressed;
-        (suppressed != SuppressedCounts::default()).then_some(suppressed)
+        (suppressed != SuppressedLogCounts::default()).then_some(suppressed)
     }
 }
 
@@ -107,12 +107,12 @@ mod tests {
 
     #[test]
     fn a_burst_is_counted_and_the_next_change_has_a_line_again() {
-        let (mut burst, began) = (LogBurst::default(), Instant::now());
+        let (mut burst, began) = (LogRateWindow::default(), Instant::now());
         let told = (0..1000).filter(|_| burst.take(PartitionChange::Leads, began));
         assert_eq!(told.count(), LINES as usize);
         assert!(!burst.take(PartitionChange::Follows, began));
         assert_eq!(burst.end(began), None, "more may come");
-        let suppressed = SuppressedCounts {
+        let suppressed = SuppressedLogCounts {
             lead: 1000 - u64::from(LINES),
             follow: 1,
             in_sync_sets: 0,

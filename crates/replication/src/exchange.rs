@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use protocol::{
     BrokerEpoch, BrokerId, DirectoryId, ErrorCode, LeaderEpoch, Offset, PartitionEpoch, TopicPartition,
 };
-use storage::{CompactionProgress, RemovalBounds};
+use storage::{CompactionProgress, TombstoneRemovalBounds};
 
 /// The state of a follower's log.
 ///
@@ -98,7 +98,7 @@ pub struct LeaderOffsets {
     /// The log start offset.
     pub log_start: Offset,
     /// Which markers and tombstones its followers may remove.
-    pub removal: RemovalBounds,
+    pub removal: TombstoneRemovalBounds,
 }
 
 /// Batches read for a follower.

@@ -20,9 +20,9 @@ mod disk;
 mod error;
 mod exchange;
 mod listeners;
+mod log_dir_move;
 mod manager;
 pub mod metric_names;
-mod moving;
 mod partition;
 pub mod replica_removal;
 mod shared;
@@ -53,8 +53,8 @@ pub use state::{
     PartitionAssignment, PartitionEffects, PartitionState, PendingIsrChange, Role, RoleTransition,
 };
 pub use storage::{
-    AbortedTransaction, AppendOrigin, CompactionProgress, OpenTransaction, ProducerEntry, RemovalBounds,
-    TimestampedOffset, TransactionPermit, TransactionVerification, VerificationGuard,
+    AbortedTransaction, AppendOrigin, CompactionProgress, OpenTransaction, ProducerEntry, TimestampedOffset,
+    TombstoneRemovalBounds, TransactionPermit, TransactionVerification, VerificationGuard,
 };
 pub use time::MonotonicTime;
 pub use waiters::AppendResult;

@@ -18,7 +18,7 @@ pub struct LocalReplicaCopy {
     pub last_epoch: Option<LeaderEpoch>,
 }
 
-/// What a broker does with a copy.
+/// Whether a broker keeps or deletes a replica that is no longer assigned to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicaRemovalDecision {
     /// The metadata assigns the partition to this broker.

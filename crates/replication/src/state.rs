@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use metadata::PartitionRegistration;
 use protocol::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch};
-use storage::{CompactionProgress, RemovalBounds};
+use storage::{CompactionProgress, TombstoneRemovalBounds};
 
 pub use facts::{BrokerLookup, EpochLookup, EventContext, LogView};
 pub use isr::{IsrState, PendingIsrChange};
@@ -126,7 +126,7 @@ pub struct PartitionState {
     role: Role,
     high_watermark: Offset,
     compaction: CompactionProgress,
-    removal: RemovalBounds,
+    removal: TombstoneRemovalBounds,
 }
 
 pub(crate) fn check_epoch(requested: Option<LeaderEpoch>, current: LeaderEpoch) -> Result<(), RoleError> {
@@ -147,7 +147,7 @@ impl PartitionState {
             role: Role::Unassigned,
             high_watermark: remembered.unwrap_or(log.start).max(log.start).min(log.end),
             compaction: CompactionProgress::default(),
-            removal: RemovalBounds::default(),
+            removal: TombstoneRemovalBounds::default(),
         }
     }
 

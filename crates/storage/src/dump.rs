@@ -64,7 +64,7 @@ pub enum DumpError {
     NoLogBeside {
         /// The index.
         index: PathBuf,
-        /// Where its log would be.
+        /// The expected path of the index's segment file.
         log: PathBuf,
     },
     /// The file could not be read.
@@ -75,7 +75,7 @@ pub enum DumpError {
     Snapshot {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The error from parsing the snapshot.
         source: SnapshotError,
     },
     /// The output was closed, or its disk is full.

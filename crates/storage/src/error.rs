@@ -24,9 +24,9 @@ pub enum CorruptionKind {
     /// There is a gap between two segments. Compaction never leaves such a gap.
     #[error("batches from offset {end} on are missing: the next segment begins at {next}")]
     Missing {
-        /// Where the segment ends.
+        /// The segment's end offset.
         end: Offset,
-        /// Where the next one begins.
+        /// The base offset of the next segment.
         next: Offset,
     },
     /// A batch has a lower leader epoch than the previous batch.
@@ -100,9 +100,9 @@ pub enum StorageError {
     Corrupt {
         /// The segment file.
         path: PathBuf,
-        /// Where the damaged batch begins.
+        /// The byte position of the damaged batch.
         position: u64,
-        /// What is wrong with it.
+        /// The kind of corruption.
         damage: CorruptionKind,
     },
     /// An earlier fsync failed, so the contents of the disk are unknown. The log stays failed until a restart recovers

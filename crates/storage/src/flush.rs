@@ -1,8 +1,8 @@
 //! Group commit: a few threads that flush logs, so that many appends share one fdatasync.
 //!
-//! While a log's flush runs, requests for it gather; the next flush answers all of them. A log has at
-//! most one flush running and one queued, however many ask. The interface is dirty files in, durable
-//! offsets out, so that one journal for all logs could take the files' place.
+//! Requests that arrive while a log is being flushed are collected, and the next flush completes all of them. A log has
+//! at most one flush running and one queued, regardless of the number of requests. The interface takes dirty files and
+//! returns durable offsets, so that a journal for all logs could replace the files.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -160,8 +160,7 @@ impl Flusher {
         }
     }
 
-    /// Runs what was requested before, ends the threads, and answers later requests with
-    /// [`FlushFailed::ShutDown`].
+    /// Completes the pending requests and stops the threads. Later requests fail with [`FlushFailed::ShutDown`].
     pub fn shutdown(&self) {
         self.shared.state.lock().shut_down = true;
         self.shared.wake.notify_all();
@@ -208,7 +207,7 @@ impl FlusherInner {
         if result.is_err() {
             metrics::counter!(metric_names::FLUSH_FAILURES_TOTAL).increment(1);
         }
-        // Before the listeners run: what they append and request goes into the next flush at once.
+        // Do this before the listeners run, so that their appends and requests go into the next flush immediately.
         self.ended(key);
         for listener in listeners {
             listener.flushed(result.clone());

@@ -109,7 +109,7 @@ impl FileKind {
 pub struct OffsetIndexEntry {
     /// The last offset of a batch, relative to the segment's base offset.
     pub relative: u32,
-    /// Where that batch begins in the segment.
+    /// The batch's byte position in the segment.
     pub position: u32,
 }
 
@@ -171,9 +171,9 @@ impl TimeIndexEntry {
 pub struct TransactionIndexEntry {
     /// The transaction's producer.
     pub producer_id: ProducerId,
-    /// Its first record.
+    /// The offset of the transaction's first record.
     pub first_offset: Offset,
-    /// Its marker.
+    /// The offset of the transaction's abort marker.
     pub last_offset: Offset,
     /// The last stable offset when it was aborted.
     pub last_stable_offset: Offset,

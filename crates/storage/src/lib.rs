@@ -66,7 +66,7 @@ mod scan;
 mod segment;
 mod space;
 
-pub use compaction::{CompactionProgress, DirtyStats, FilterError, IoThrottler, RemovalBounds};
+pub use compaction::{CompactionProgress, DirtyStats, FilterError, IoThrottler, TombstoneRemovalBounds};
 pub use error::{CorruptionKind, StorageError};
 pub use flush::{FlushFailed, FlushListener, Flusher};
 pub use format::clean_shutdown::boot_id;

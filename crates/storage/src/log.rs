@@ -11,6 +11,7 @@
 
 mod append;
 mod cached_read;
+mod checkpoint_override;
 mod compact;
 #[cfg(test)]
 mod crash_tests;
@@ -18,7 +19,6 @@ mod damage;
 mod file_range;
 pub(crate) mod loss;
 mod open;
-mod own_checkpoint;
 pub(crate) mod page_cache;
 mod pending;
 #[cfg(test)]
@@ -56,7 +56,7 @@ pub use read::{ReadOutcome, ReadRequest};
 pub use timestamps::TimestampedOffset;
 pub use transactions::{AbortedTransaction, CommittedRead};
 
-use self::own_checkpoint::{CheckpointOffsets, PerLogCheckpoint};
+use self::checkpoint_override::{CheckpointOffsets, LogOffsetsCheckpoint};
 use crate::error::StorageError;
 use crate::format::epochs::EpochCache;
 use crate::fs::disk;
@@ -79,12 +79,12 @@ pub struct Log {
     end: AtomicI64,
     durable: AtomicI64,
     recovery_point: AtomicI64,
-    own_checkpoint: PerLogCheckpoint,
+    own_checkpoint: LogOffsetsCheckpoint,
     /// Whether the log's recovery point is absent from all directory checkpoint files.
     is_alone: bool,
     /// The offset at which compaction resumes.
-    first_dirty: compact::FirstDirty,
-    removals: compact::RemovalCheckpoint,
+    first_dirty: compact::FirstDirtyOffset,
+    removals: compact::TombstoneRemovalCheckpoint,
     generation: AtomicU64,
     epochs: RwLock<EpochCache>,
     /// Modified under the writer lock, except for expiration. This lock is held briefly and never during disk I/O, so
@@ -177,7 +177,7 @@ impl Log {
     }
 
     /// Makes the log start offset durable without relying on a directory checkpoint.
-    pub(crate) fn tell_start(&self) -> Result<(), StorageError> {
+    pub(crate) fn checkpoint_log_start(&self) -> Result<(), StorageError> {
         let _structure = self.structure.lock();
         let bounds = self.bounds();
         self.own_checkpoint.notify(&self.files.dir(), bounds, bounds)
@@ -229,7 +229,7 @@ impl Log {
         self.files.dir().as_ref().clone()
     }
 
-    /// Renames the log's directory, which stays open: a log on its way to deletion.
+    /// Renames the log's directory before its deletion. The log stays open.
     pub fn rename_dir(&self, to: &Path) -> Result<(), StorageError> {
         let _structure = self.structure.lock();
         let _writer = self.writer.lock();
@@ -244,7 +244,7 @@ impl Log {
         self.epochs.read().latest()
     }
 
-    /// Where a leader epoch began.
+    /// The start offset of a leader epoch.
     pub fn epoch_start(&self, epoch: LeaderEpoch) -> Option<Offset> {
         self.epochs.read().start_of(epoch)
     }

@@ -83,8 +83,8 @@ impl LogConfig {
         self.flush_messages <= 1
     }
 
-    /// After how long a segment is rolled. `max.compaction.lag.ms` holds for the active segment's
-    /// records too, which are compacted only once it is sealed.
+    /// The age at which a segment is rolled. `max.compaction.lag.ms` also limits it, because the active segment is not
+    /// compacted.
     pub(crate) fn segment_ms(&self) -> i64 {
         let lag = self.max_compaction_lag.filter(|_| self.compact);
         millis(lag.map_or(self.segment_ms, |lag| lag.min(self.segment_ms)))

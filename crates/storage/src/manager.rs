@@ -28,7 +28,6 @@ use crate::log::Log;
 use crate::log_config::LogConfig;
 
 mod background;
-mod claims;
 mod cleaner;
 mod closed_segments;
 mod create;
@@ -36,15 +35,16 @@ mod delete;
 mod deletion_clock;
 mod describe;
 mod directory;
+mod disk_space;
+mod duplicate_replicas;
 mod error;
 mod hosted_logs;
+mod log_dir_move;
 mod missing;
-mod moving;
 mod names;
 mod new_logs;
 mod remover;
 mod retry;
-mod room;
 mod startup;
 mod strays;
 
@@ -53,15 +53,15 @@ pub use cleaner::CleanerConfig;
 pub use deletion_clock::{DeletionClock, WallClock};
 pub use describe::{DirectorySpace, DirectoryStatus, ReplicaSize};
 pub use error::OpenError;
-pub use moving::LogDirLookup;
+pub use log_dir_move::LogDirLookup;
 pub use new_logs::NewLog;
 pub use startup::StartupReport;
 pub use strays::{RemoveStrayError, StrayLog, StrayReason};
 
 use background::BackgroundThread;
-use claims::{ReplicaCopy, offsets_of};
 use cleaner::CleanerThreads;
 use directory::DataDirectory;
+use duplicate_replicas::{ReplicaCopy, offsets_of};
 
 /// The clock for timers that must not be affected by wall-clock jumps.
 type MonotonicClock = Instant;
@@ -135,7 +135,7 @@ struct HostedLog {
 struct OfflineReplica {
     name: PartitionName,
     directory: usize,
-    /// Where its files are.
+    /// The replica's directory.
     dir: PathBuf,
     reason: String,
     /// Whether the failure may be transient. If so, opening is retried when the replica is requested.
@@ -166,7 +166,7 @@ pub struct LogManager {
     notifier: Arc<DirectoryChangeNotifier>,
     replicas: RwLock<ReplicaRegistry>,
     names: PartitionNameLocks,
-    requested_changes: moving::PreferredLogDirs,
+    preferred_dirs: log_dir_move::PreferredLogDirs,
     remover: remover::DirectoryRemover,
     aside: Mutex<Vec<StrayLog>>,
     retries: retry::OpenRetryQueue,

@@ -1,10 +1,9 @@
-//! Idempotent producers: what each of them appended last, whether the next batch follows, and which of their
-//! transactions are open (KIP-98).
+//! The state of idempotent producers: their last batches, sequence validation and open transactions (KIP-98).
 //!
-//! [`ProducerState`] is pure: it takes batch headers in log order and holds, for each producer, its
-//! epoch and its last five batches with the offsets they got. Five is what a client may have in
-//! flight, so that any batch it can still repeat is recognised and answered with its first offset.
-//! Leaders check before they append ([`ProducerState::admit`]); leaders, followers and replay update after.
+//! [`ProducerState`] is pure. It takes batch headers in log order, and keeps each producer's epoch and its last five
+//! batches with their offsets. A client may have five batches in flight, so every possible retry is recognised as a
+//! duplicate and gets its original offset. Leaders validate before they append ([`ProducerState::admit`]). Leaders,
+//! followers and replay update the state afterwards.
 
 mod admission;
 mod undecided;
@@ -31,7 +30,7 @@ pub const BATCHES_KEPT: usize = 5;
 /// The result of validating a batch's sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SequenceCheck {
-    /// It is the next one, or its producer is not idempotent: append it.
+    /// The batch has the next sequence number, or its producer is not idempotent, so it is appended.
     New,
     /// The batch is a duplicate. Respond with its original offsets.
     Duplicate {
@@ -102,7 +101,8 @@ pub struct ProducerEntry {
     batches: Vec<ProducerBatch>,
     coordinator_epoch: Option<CoordinatorEpoch>,
     transaction_start: Option<Offset>,
-    /// Where the epoch has no data yet: the timestamp of the marker that began it, ms since 1970, −1 for none.
+    /// The timestamp of the marker that began this epoch, in ms since 1970, or −1. It is used while the epoch has no
+    /// data.
     marker_timestamp: i64,
 }
 
@@ -157,7 +157,7 @@ impl ProducerEntry {
         self.transaction_start = start;
     }
 
-    /// Notes when a marker was written, unless data of the same epoch say when the producer wrote.
+    /// Records a marker's timestamp, unless the producer has written data in the same epoch.
     pub(crate) fn note_marker(&mut self, timestamp: i64) {
         if self.batches.is_empty() {
             self.marker_timestamp = timestamp;
@@ -198,7 +198,7 @@ struct TrackedProducer {
     open_since_ms: Option<i64>,
     /// Guards of this epoch that were taken at or below this offset are invalid.
     guards_void_at: Option<Offset>,
-    /// Where its last marker lies, if one was taken in since the state was loaded.
+    /// The offset of the producer's last marker, if one was applied since the state was loaded.
     last_marker: Option<Offset>,
 }
 
@@ -221,7 +221,7 @@ pub struct OpenTransaction {
     pub producer_id: ProducerId,
     /// The epoch that wrote last.
     pub epoch: ProducerEpoch,
-    /// Its first record. Records below the log's start are deleted.
+    /// The offset of the transaction's first record, which may already have been deleted.
     pub first_offset: Offset,
     /// Timestamp of its last batch, ms since 1970, −1 for none: the client's clock.
     pub last_timestamp: i64,
@@ -235,7 +235,7 @@ pub struct OpenTransaction {
 pub struct ProducerState {
     producers: HashMap<ProducerId, TrackedProducer>,
     undecided: UndecidedTransactions,
-    /// The offset after the last batch that was taken in.
+    /// The offset after the last batch that was applied.
     end: Offset,
     /// The time of the last sweep.
     swept_ms: i64,
@@ -252,7 +252,7 @@ impl PartialEq for ProducerState {
 }
 
 impl ProducerState {
-    /// No producer has written.
+    /// Creates an empty state.
     pub fn new() -> Self {
         Self::default()
     }
@@ -305,9 +305,9 @@ impl ProducerState {
         }
     }
 
-    /// Applies an appended batch that is not a marker. See [`ProducerState::take_in`].
+    /// Applies an appended batch that is not a marker. See [`ProducerState::apply_batch`].
     pub fn update(&mut self, header: &BatchHeader) {
-        self.take_in(header, None);
+        self.apply_batch(header, None);
     }
 
     /// Applies a batch that is in the log, after a leader or follower append or during replay. Batches must come in log
@@ -315,7 +315,7 @@ impl ProducerState {
     /// compaction has emptied still ends a transaction.
     ///
     /// Returns the transaction index entry if the batch aborts a transaction that had data here.
-    pub fn take_in(
+    pub fn apply_batch(
         &mut self,
         header: &BatchHeader,
         marker: Option<EndMarker>,
@@ -363,7 +363,7 @@ impl ProducerState {
         None
     }
 
-    /// Forgets every producer: before a snapshot is loaded and the log replayed behind it.
+    /// Removes all producers, before a snapshot is loaded and the log is replayed after it.
     pub fn clear(&mut self) {
         *self = Self::new();
     }
@@ -417,8 +417,7 @@ impl ProducerState {
         self.producers.iter().map(|(&id, producer)| (id, &producer.entry))
     }
 
-    /// Each producer's epoch and the last offset of its data, where that epoch has any: the batch
-    /// that tells them must not be forgotten.
+    /// Each producer's epoch and the last offset of its data in that epoch, if any. Compaction must retain that batch.
     pub fn last_batches(&self) -> HashMap<ProducerId, (ProducerEpoch, Option<Offset>)> {
         let last = |(id, entry): (ProducerId, &ProducerEntry)| {
             let offset = entry.batches.last().map(|batch| batch.last_offset);

@@ -26,12 +26,12 @@ use crate::producers::ProducerState;
 use crate::scan::{BatchScanner, ScanError};
 use crate::segment::Segment;
 
-/// What the recovery of a log found.
+/// The result of a log's recovery.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryReport {
     /// Bytes cut from the end of the log.
     pub bytes_cut: u64,
-    /// Bytes walked through, checksums verified.
+    /// The number of bytes that were scanned and verified.
     pub scanned_bytes: u64,
     /// Bytes rewritten because they were not known to be on disk.
     pub rewritten_bytes: u64,
@@ -42,13 +42,13 @@ pub struct RecoveryReport {
 /// A scan of a log's segments that rebuilds the state derived from its batches.
 #[derive(Debug)]
 pub(crate) struct LogRecovery {
-    /// Everything below was synced; `None`: not known.
+    /// The offset below which all data was synced, if known.
     pub(crate) synced_below: Option<Offset>,
     /// Batches from here on are replayed into the producers.
     pub(crate) replay_from: Offset,
     pub(crate) producers: ProducerState,
     pub(crate) epochs: EpochCache,
-    /// Where snapshots of them were written; not synced.
+    /// The offsets at which producer snapshots were written. They are not synced yet.
     pub(crate) snapshots: Vec<Offset>,
     /// Whether the log was in a directory checkpoint. Its own checkpoint may be much older, so above that, only crash
     /// damage is truncated, except in the last segment.
@@ -59,12 +59,12 @@ pub(crate) struct LogRecovery {
     pub(crate) index_interval: u32,
     /// Whether to write the data-loss marker. A standalone log has no controller to report to.
     pub(crate) notes_losses: bool,
-    /// Segments, and from which byte on they are not known to be on the disk.
+    /// The segments with data that may not be on disk, each with the position at which that data starts.
     pub(crate) unproven: Vec<(Arc<Segment>, u64)>,
     pub(crate) report: RecoveryReport,
 }
 
-/// What is known of the last segment after a walk.
+/// The state of the last segment after the recovery scan.
 #[derive(Debug)]
 pub(crate) struct ActiveSegmentState {
     /// The offset after the last batch.
@@ -73,29 +73,29 @@ pub(crate) struct ActiveSegmentState {
     pub(crate) first_timestamp: Option<i64>,
 }
 
-/// How a walk over one segment ended.
+/// The way in which the recovery scan of one segment ended.
 enum SegmentScanEnd {
     Whole,
     Damaged(CorruptionKind),
 }
 
-/// One segment as it was walked.
+/// The result of scanning one segment.
 struct SegmentScan {
     end: SegmentScanEnd,
     /// Bytes of valid batches.
     valid: u64,
-    /// Bytes of those of them that are known to be synced.
+    /// The number of the segment's valid bytes that are known to be synced.
     synced: u64,
     next: Offset,
     indexes: SegmentIndexes,
-    /// Transactions that were aborted in what was replayed of it.
+    /// The transactions that were aborted in the replayed part of the segment.
     aborted: Vec<TransactionIndexEntry>,
     first_timestamp: Option<i64>,
 }
 
 impl LogRecovery {
-    /// Walks the segments from `begin` on and cuts what a crash has torn: `segments` then holds what is
-    /// left, the last of them with its indexes in memory, the others with theirs in files.
+    /// Scans the segments from `begin` on and truncates torn writes. Afterwards `segments` holds the remaining
+    /// segments. The last one has its indexes in memory, and the others in files.
     pub(crate) fn run(
         &mut self,
         segments: &mut Vec<Arc<Segment>>,
@@ -116,7 +116,7 @@ impl LogRecovery {
             let mut walk = self.walk(&segment, &mut latest)?;
             if let Some(next) = segments.get(at + 1)
                 && matches!(walk.end, SegmentScanEnd::Whole)
-                && let Some(damage) = self.apply_error(&walk, next)
+                && let Some(damage) = self.classify_gap(&walk, next)
             {
                 walk.end = SegmentScanEnd::Damaged(damage);
             }
@@ -132,7 +132,7 @@ impl LogRecovery {
                 self.unproven.push((Arc::clone(&segment), walk.synced));
             }
             segment.set_indexes(walk.indexes);
-            self.print_aborted(segments, at, walk.aborted)?;
+            self.set_replayed_aborted(segments, at, walk.aborted)?;
             if !is_last && !cut {
                 segment.write_indexes()?;
                 segment.drop_indexes();
@@ -147,7 +147,7 @@ impl LogRecovery {
 
     /// Sets the transactions that were aborted in segment `at`, by what was replayed. A sealed segment that begins below
     /// the replay keeps its index.
-    fn print_aborted(
+    fn set_replayed_aborted(
         &self,
         segments: &[Arc<Segment>],
         at: usize,
@@ -204,7 +204,7 @@ impl LogRecovery {
     /// A segment that begins earlier was truncated away, and its removal was lost. If one begins later, the batches in
     /// between may have been unsynced. Below the recovery point, such a gap comes from interrupted retention and is not
     /// a loss.
-    fn apply_error(&self, walk: &SegmentScan, next: &Segment) -> Option<CorruptionKind> {
+    fn classify_gap(&self, walk: &SegmentScan, next: &Segment) -> Option<CorruptionKind> {
         if next.base() < walk.next {
             return Some(CorruptionKind::OffsetWentBack {
                 expected: walk.next,
@@ -272,7 +272,7 @@ impl LogRecovery {
             if header.base_offset >= self.replay_from {
                 let marker = scanner.marker(&header, position);
                 let marker = marker.map_err(|error| segment.scan_error(error, position))?;
-                walk.aborted.extend(self.producers.take_in(&header, marker));
+                walk.aborted.extend(self.producers.apply_batch(&header, marker));
                 if header.is_control() {
                     // Drop decided transactions now, so that millions do not accumulate. A repeated marker cannot
                     // change them.
@@ -283,7 +283,7 @@ impl LogRecovery {
         Ok(walk)
     }
 
-    /// Cuts segment `at` to its valid bytes and removes the segments after it, if that is allowed.
+    /// Truncates segment `at` to its valid bytes and removes the segments after it, if that is allowed.
     fn cut(
         &mut self,
         segments: &mut Vec<Arc<Segment>>,
@@ -326,7 +326,7 @@ impl LogRecovery {
             // Bytes that were never a whole batch were never sent.
             disk::set_len(&*segment.hold_for_write()?, &path, valid)?;
         } else {
-            segment.prepare_shortening(valid)?.apply()?;
+            segment.prepare_truncation(valid)?.apply()?;
         }
         segment.set_size(valid);
         self.report.bytes_cut += cut;
@@ -383,7 +383,7 @@ fn follows(
     Ok(())
 }
 
-/// Whether a whole valid batch at or after offset `next` lies anywhere in `bytes`.
+/// Whether `bytes` contains a complete valid batch at or after offset `next`, at any position.
 fn holds_a_batch(bytes: &[u8], next: Offset) -> bool {
     let magic_at = LENGTH_OVERHEAD + 4;
     (1..bytes.len().saturating_sub(HEADER_LEN - 1)).any(|at| {

@@ -24,7 +24,7 @@ pub(crate) enum ScanError {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ScannedBatch<'a> {
     pub(crate) header: BatchHeader,
-    /// Where it begins in the file.
+    /// The batch's byte position in the file.
     pub(crate) position: u64,
     pub(crate) bytes: &'a [u8],
 }
@@ -65,7 +65,7 @@ impl<'a> BatchScanner<'a> {
         self
     }
 
-    /// Where the next batch begins; after an error, where the damage begins.
+    /// The byte position of the next batch, or of the damage after an error.
     pub(crate) fn position(&self) -> u64 {
         self.position
     }

@@ -5,10 +5,10 @@
 //! partitions are ten thousand descriptors.
 
 mod aborted;
-mod newest;
+mod max_timestamp;
 mod replay;
-mod shortening;
 mod summary;
+mod truncation;
 
 use std::{
     fs::File,
@@ -24,11 +24,11 @@ use parking_lot::{Mutex, RwLock};
 use protocol::{Offset, batch::BatchHeader};
 
 use self::aborted::AbortedTransactionIndex;
-use self::newest::CachedMaxTimestamp;
+use self::max_timestamp::CachedMaxTimestamp;
 pub(crate) use self::replay::close_compacted_transactions;
-use self::shortening::SendfileWatermark;
 use self::summary::SegmentSummary;
 pub(crate) use self::summary::summary_base;
+use self::truncation::HighestSentPosition;
 use crate::error::{CorruptionKind, StorageError};
 use crate::format::{FileKind, TransactionIndexEntry};
 use crate::fs::disk;
@@ -111,14 +111,14 @@ impl LogFiles {
     }
 }
 
-/// A run of batches in one file.
+/// One segment of a log: a file of consecutive record batches, with its indexes.
 #[derive(Debug)]
 pub(crate) struct Segment {
     id: SegmentId,
     base: Offset,
     files: Arc<LogFiles>,
-    /// Open for writing while the segment is active, and until what was written is synced: a
-    /// descriptor opened later might not be told of a failed write-back.
+    /// The file stays open while the segment is active and until its writes are synced, because a descriptor opened
+    /// later might not report a failed write-back.
     file: ArcSwapOption<File>,
     /// Bytes of whole batches that readers may see.
     size: AtomicU64,
@@ -129,15 +129,15 @@ pub(crate) struct Segment {
     stable_at_base: OnceLock<Offset>,
     /// Held while the indexes of a sealed segment are rebuilt.
     rebuilding: Mutex<()>,
-    /// Its files are gone, or are about to go; their names may belong to another segment.
+    /// Whether the segment's files are removed or about to be. Their names may then belong to another segment.
     gone: AtomicBool,
     /// The number of times that its batches were rewritten. Indexes built from an earlier version are stale.
     rewritten: AtomicU64,
     /// Its largest timestamp, cached on first use.
     newest: Mutex<Option<CachedMaxTimestamp>>,
-    /// Set when the segment is replaced: its files lose their names.
+    /// Set when compaction replaces the segment, so that remaining readers can still use its unlinked files.
     pinned: ArcSwapOption<PinnedSegmentResources>,
-    sent: SendfileWatermark,
+    sent: HighestSentPosition,
 }
 
 /// The resources that a replaced segment keeps for its remaining readers.
@@ -158,7 +158,7 @@ impl Segment {
             files: Arc::clone(files),
             file: ArcSwapOption::from_pointee(file),
             size: AtomicU64::new(0),
-            sent: SendfileWatermark::new(0),
+            sent: HighestSentPosition::new(0),
             indexes: RwLock::new(Some(SegmentIndexes::new(base, interval))),
             aborted: RwLock::new(AbortedTransactionIndex::InMemory(Vec::new())),
             stable_at_base: OnceLock::new(),
@@ -178,7 +178,7 @@ impl Segment {
             files: Arc::clone(files),
             file: ArcSwapOption::empty(),
             size: AtomicU64::new(size),
-            sent: SendfileWatermark::new(size),
+            sent: HighestSentPosition::new(size),
             indexes: RwLock::new(None),
             aborted: RwLock::new(AbortedTransactionIndex::InFile),
             stable_at_base: OnceLock::new(),
@@ -225,7 +225,7 @@ impl Segment {
         }
         let path = self.path(FileKind::Log);
         let opened = disk::open(&path);
-        // What was opened (or not found) may have been its successor's file.
+        // The file that was opened, or not found, may belong to the segment that replaced this one.
         if let Some(pinned) = self.pinned.load_full() {
             return Ok(Arc::clone(&pinned.file));
         }
@@ -299,14 +299,14 @@ impl Segment {
         Ok(i64::try_from(since_1970.as_millis()).unwrap_or(i64::MAX))
     }
 
-    /// Takes in a batch that was just written (or read back) at `position`.
+    /// Adds the batch that was just written or read back at `position` to the indexes.
     pub(crate) fn add_to_indexes(&self, header: &BatchHeader, position: u64) {
         if let Some(indexes) = &mut *self.indexes.write() {
             indexes.add(header, position);
         }
     }
 
-    /// Indexes of its batches as they are from now on.
+    /// Replaces the segment's indexes.
     pub(crate) fn set_indexes(&self, indexes: SegmentIndexes) {
         self.rewritten.fetch_add(1, Ordering::AcqRel);
         *self.indexes.write() = Some(indexes);
@@ -354,7 +354,7 @@ impl Segment {
             return Ok(look(&pinned.indexes));
         }
         let loaded = self.load_indexes();
-        // What was loaded may have been its successor's.
+        // The loaded data may belong to the segment that replaced this one.
         match self.pinned.load_full() {
             Some(pinned) => Ok(look(&pinned.indexes)),
             None => Ok(look(&loaded?)),

@@ -138,7 +138,7 @@ impl Model {
     fn producers(&self) -> ProducerState {
         let mut state = ProducerState::new();
         for batch in &self.batches {
-            state.take_in(&batch.header, EndMarker::of(&batch.header, &batch.bytes));
+            state.apply_batch(&batch.header, EndMarker::of(&batch.header, &batch.bytes));
         }
         state
     }

@@ -37,7 +37,7 @@ pub struct CertificateSubject {
 pub struct IssuedCertificate {
     /// The certificate, as PEM.
     pub certificate: String,
-    /// Its key, as PEM.
+    /// The private key, as PEM.
     pub key: Secret,
 }
 
@@ -52,11 +52,11 @@ pub enum AuthorityError {
     Name {
         /// The name.
         name: String,
-        /// What is wrong with it.
+        /// The error from parsing the name.
         #[source]
         source: rcgen::Error,
     },
-    /// It could not be signed.
+    /// The certificate could not be signed.
     #[error("failed to create the certificate: {0}")]
     Issue(#[from] rcgen::Error),
 }
@@ -131,7 +131,7 @@ impl CertificateAuthority {
 }
 
 impl IssuedCertificate {
-    /// Key and certificate in one text, as `ssl.keystore.location` takes it.
+    /// The key and certificate in one PEM text, for `ssl.keystore.location`.
     pub fn key_store(&self) -> Secret {
         Secret::new(format!("{}{}", self.key.expose(), self.certificate))
     }

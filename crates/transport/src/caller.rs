@@ -16,16 +16,16 @@ pub enum VerifiedMembership {
     NoCertificate,
     /// The peer has a certificate without a node id, for example a monitoring tool.
     Guest,
-    /// It has the certificate of this node.
+    /// The peer has presented the certificate of this node id.
     Node(BrokerId),
 }
 
 /// The caller claims a node id that differs from the one in its certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the caller claims to be node {output}, but its certificate belongs to node {shown}")]
+#[error("the caller claims to be node {claimed}, but its certificate belongs to node {shown}")]
 pub struct NodeIdMismatch {
     /// The node id that the caller claims.
-    pub output: BrokerId,
+    pub claimed: BrokerId,
     /// The node id in its certificate.
     pub shown: BrokerId,
 }
@@ -50,7 +50,7 @@ impl VerifiedMembership {
     }
 
     /// Runs a request handler with this peer as the caller. Tasks that the handler spawns do not inherit the caller.
-    pub async fn response<F: Future>(self, responding: F) -> F::Output {
+    pub async fn scope<F: Future>(self, responding: F) -> F::Output {
         CALLER.scope(self, responding).await
     }
 }
@@ -59,7 +59,7 @@ impl VerifiedMembership {
 /// it.
 pub fn check_caller(node: BrokerId) -> Result<(), NodeIdMismatch> {
     match VerifiedMembership::of_caller() {
-        VerifiedMembership::Node(shown) if shown != node => Err(NodeIdMismatch { output: node, shown }),
+        VerifiedMembership::Node(shown) if shown != node => Err(NodeIdMismatch { claimed: node, shown }),
         _ => Ok(()),
     }
 }
@@ -80,13 +80,13 @@ mod tests {
     #[test]
     fn a_node_is_who_its_certificate_says() {
         let says = |caller: VerifiedMembership, node: i32| {
-            let checked = caller.response(async move { check_caller(BrokerId(node)) });
+            let checked = caller.scope(async move { check_caller(BrokerId(node)) });
             checked.now_or_never().expect("nothing to wait for")
         };
         let two = VerifiedMembership::Node(BrokerId(2));
         assert_eq!(says(two, 2), Ok(()));
-        let (output, shown) = (BrokerId(1), BrokerId(2));
-        assert_eq!(says(two, 1), Err(NodeIdMismatch { output, shown }));
+        let (claimed, shown) = (BrokerId(1), BrokerId(2));
+        assert_eq!(says(two, 1), Err(NodeIdMismatch { claimed, shown }));
         assert_eq!(
             says(VerifiedMembership::Plain, 1),
             Ok(()),

@@ -15,17 +15,17 @@ pub const NODE_URI: &str = "ottla://node/";
 /// A parsed certificate. Parsing does not verify trust; that is done beforehand.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
-    /// Its distinguished name, as Java writes it: the last part first, without blanks.
+    /// The subject's distinguished name in Java's notation: the last component first, without spaces.
     pub subject: String,
     /// The distinguished name of its issuer.
     pub issuer: String,
-    /// DNS names, addresses and URIs that it is for.
+    /// The certificate's subject alternative names: DNS names, addresses and URIs.
     pub alternative_names: BTreeSet<String>,
     /// When it expires, in seconds since 1970.
     pub not_after: i64,
 }
 
-/// Bytes that are no certificate.
+/// The error for bytes that are not a valid certificate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the certificate cannot be read: {0}")]
 pub struct UnreadableCertificate(String);

@@ -7,10 +7,10 @@ use rustls::{AlertDescription, CertificateError};
 /// Why a port could not be used. It is displayed as a clause that follows the address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConnectFailure {
-    /// The host's name has no address, or the resolver does not answer.
+    /// The host name does not resolve, or the resolver does not respond.
     #[error("the name does not resolve")]
     Unresolved,
-    /// The machine is there, and the port is closed.
+    /// The host is reachable, but the port is closed.
     #[error("the connection is refused")]
     Refused,
     /// Packets are dropped, or the process hangs.
@@ -19,13 +19,13 @@ pub enum ConnectFailure {
     /// The peer closes the connection, both with and without TLS.
     #[error("the connection is closed at once")]
     Closed,
-    /// It was tried without TLS.
+    /// The port requires TLS, but the connection was plaintext.
     #[error("the port requires TLS")]
     RequiresTls,
-    /// It was tried with TLS.
+    /// The port is plaintext, but the connection used TLS.
     #[error("the port has no TLS")]
     LacksTls,
-    /// The answer is not HTTP/2, which every port of a node speaks.
+    /// The server does not speak HTTP/2, as every Ottla port does.
     #[error("the server at that address is not Ottla")]
     OtherService,
     /// Both sides speak TLS, and the handshake failed.
@@ -50,16 +50,16 @@ pub enum TlsFailure {
     /// The server's chain leads to no CA of the trust store.
     #[error("the certificate is not signed by a trusted CA")]
     UnknownIssuer,
-    /// By this machine's clock.
+    /// The certificate is not valid yet according to this machine's clock.
     #[error("the certificate has expired")]
     Expired,
-    /// By this machine's clock.
+    /// The certificate is not valid yet according to this machine's clock.
     #[error("the certificate is not valid yet")]
     NotValidYet,
-    /// None was presented.
+    /// The server requires a client certificate, and none was presented.
     #[error("the port requires a client certificate")]
     ClientCertificateRequired,
-    /// With the name of the server's alert.
+    /// The server rejected the client certificate, with this TLS alert.
     #[error("the port rejects the client certificate ({0})")]
     ClientCertificateRejected(String),
     /// Any other failure, with rustls' message.

@@ -15,15 +15,15 @@ use crate::dialer::Login;
 use crate::material::{provider, versions};
 use crate::{Certificate, ClientTls, ConnectFailure, Dialer};
 
-/// HTTP/2's client preface with an empty SETTINGS frame; a server answers with its own (RFC 9113, 3.4).
+/// HTTP/2's client preface with an empty SETTINGS frame. A server responds with its own (RFC 9113, 3.4).
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 const SETTINGS: u8 = 4;
 
 impl Dialer {
     /// Whether a new connection to `address` (`host:port`) works; with TLS, the certificate that the port presents.
     ///
-    /// A node hangs up without a word where only one side has TLS, so such a port is tried the other way too. Nothing but
-    /// the handshakes is sent.
+    /// If only one side uses TLS, a node closes the connection without a message, so such a port is also tried in the
+    /// other mode. Only handshakes are sent.
     pub async fn check(
         &self,
         address: &str,
@@ -36,7 +36,7 @@ impl Dialer {
         }
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let steps = async {
-            // All at once: an address that drops packets must not use up the time of one that works.
+            // Try all addresses concurrently, so that one that drops packets does not use up the timeout.
             let attempts = resolved.into_iter().map(|to| Box::pin(TcpStream::connect(to)));
             let (stream, _) = select_ok(attempts).await?;
             let login = self.route.login.as_deref();
@@ -107,7 +107,8 @@ async fn speaks_plaintext(peer: SocketAddr) -> bool {
     }
 }
 
-/// Nobody is trusted here, so the handshake fails in any case: what counts is that it fails as TLS does.
+/// Whether the port speaks TLS. No certificate is trusted here, so the handshake always fails, and only the kind of
+/// failure matters.
 async fn speaks_tls(peer: SocketAddr) -> bool {
     let failure = async {
         let config = ClientConfig::builder_with_provider(provider(&[]).ok()?)

@@ -83,7 +83,7 @@ fn encoded(attribute: &AttributeTypeAndValue<'_>) -> String {
     })
 }
 
-/// With a backslash before what has a meaning, and before blanks at either end.
+/// Escapes special characters, and leading and trailing spaces, with a backslash.
 fn escaped(text: &str) -> String {
     let (first, last) = (text.trim_start_matches(' '), text.trim_end_matches(' '));
     let (begins, ends) = (text.len() - first.len(), last.len());

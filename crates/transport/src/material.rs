@@ -40,7 +40,7 @@ pub enum TlsError {
     Store {
         /// The file, or the configuration key.
         place: String,
-        /// What is wrong, and the remedy.
+        /// The problem and its remedy.
         problem: StoreError,
     },
     /// A certificate in a store is damaged.
@@ -48,7 +48,7 @@ pub enum TlsError {
     Damaged {
         /// The file, or the configuration key.
         place: String,
-        /// What is wrong with it.
+        /// A description of the damage.
         why: String,
     },
     /// A certificate that cannot be used.
@@ -58,7 +58,7 @@ pub enum TlsError {
         place: Box<str>,
         /// Its subject and serial number.
         certificate: Box<str>,
-        /// What is wrong, and the remedy.
+        /// The problem and its remedy.
         problem: CertificateProblem,
     },
     /// `ssl.principal.mapping.rules` cannot be read.
@@ -77,7 +77,7 @@ pub enum TlsError {
     Refused {
         /// The file, or the configuration key.
         place: String,
-        /// What rustls said.
+        /// The error from rustls.
         #[source]
         source: rustls::Error,
     },

@@ -49,12 +49,12 @@ impl NodeTls {
         })))
     }
 
-    /// For the internal port; it serves connections without TLS too.
+    /// The TLS configuration of the internal port, which also accepts plaintext connections.
     pub fn server(&self) -> Option<&Arc<ServerTls>> {
         self.0.as_ref().map(|both| &both.server)
     }
 
-    /// For connections to other nodes.
+    /// The dialer for connections to other nodes.
     pub fn dialer(&self) -> Dialer {
         match &self.0 {
             Some(both) if both.step != TlsMigrationStage::Accept => Dialer::tls(Arc::clone(&both.client)),

@@ -36,10 +36,11 @@ pub struct NodeListener {
 /// How a listener authenticates nodes.
 #[derive(Clone, Debug, Default)]
 pub enum NodeAuthentication {
-    /// It does not: the listener is PLAINTEXT, or SSL without `ssl.client.auth`.
+    /// Nodes are not authenticated: the listener is PLAINTEXT, or SSL without `ssl.client.auth`.
     #[default]
     None,
-    /// It does not yet: it has a node certificate, and still accepts plaintext (`ottla.internal.tls`).
+    /// Nodes are not authenticated yet: the listener has a node certificate, but still accepts plaintext
+    /// (`ottla.internal.tls`).
     Migrating,
     /// By a certificate with a node URI.
     NodeCertificate,

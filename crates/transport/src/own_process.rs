@@ -1,4 +1,4 @@
-//! What a node tells other nodes about its process: version, clock and open files.
+//! The process details that a node reports to other nodes: version, clock and open files.
 
 use std::fs;
 use std::time::{SystemTime, UNIX_EPOCH};

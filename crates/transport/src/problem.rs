@@ -1,4 +1,4 @@
-//! What can be wrong with a certificate, each with its remedy.
+//! The problems that a certificate can have, each with its remedy.
 
 use protocol::BrokerId;
 use rustls::CertificateError;
@@ -8,10 +8,10 @@ use crate::NODE_URI;
 /// Why a certificate cannot be used. It is displayed as a clause that follows the certificate's name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CertificateProblem {
-    /// By this machine's clock.
+    /// The certificate is not valid yet according to this machine's clock.
     #[error("expired on {0}: replace it with a renewed certificate, or correct this machine's clock")]
     Expired(String),
-    /// By this machine's clock.
+    /// The certificate is not valid yet according to this machine's clock.
     #[error("is not valid before {0}: wait until then, or correct this machine's clock")]
     NotValidYet(String),
     /// Usually SHA-1, the default of old versions of OpenSSL and keytool.

@@ -27,9 +27,9 @@ pub(crate) struct Reloadable<T> {
 }
 
 struct ReloadHistory {
-    /// What `current` was made from.
+    /// The file contents from which `current` was built.
     accepted: TlsFileContents,
-    /// What was read last and why it was rejected, so that it is reported once.
+    /// The last rejected contents and the reason, so that the rejection is reported only once.
     rejected: Option<(Option<TlsFileContents>, String)>,
 }
 

@@ -36,7 +36,7 @@ pub struct ServerTls {
 
 struct CurrentServerTls {
     config: Arc<ServerConfig>,
-    /// For a node's outgoing connections.
+    /// The TLS configuration for a node's outgoing connections.
     client: Option<Arc<ClientConfig>>,
     stores: StoreCertificates,
 }
@@ -81,7 +81,7 @@ impl ServerTls {
         })
     }
 
-    /// The user that a client's certificate stands for. `None`: `ssl.principal.mapping.rules` have none for it.
+    /// The principal of a client's certificate, or `None` if no rule in `ssl.principal.mapping.rules` matches.
     pub fn principal(&self, certificate: &Certificate) -> Option<Principal> {
         self.mapping.principal(&certificate.subject)
     }
@@ -92,7 +92,7 @@ impl ServerTls {
         explained(acceptor.accept(stream)).await
     }
 
-    /// What the listener's own certificate says.
+    /// The listener's own parsed certificate.
     pub fn certificate(&self) -> Certificate {
         self.material.current().stores.certificate.clone()
     }

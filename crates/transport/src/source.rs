@@ -7,7 +7,7 @@ use security::tls::{ClientTlsSettings, KeyStore, StorePasswords, TrustStore};
 
 use crate::TlsError;
 
-/// Where a node's key, its certificates and those of its CAs come from.
+/// The locations of a node's private key, its certificates and its trusted CAs.
 #[derive(Clone, Debug)]
 pub(crate) struct TlsMaterialSource {
     pub(crate) keys: Option<KeyStore>,
@@ -91,7 +91,7 @@ fn in_lines(text: &str) -> String {
     let mut lines = String::with_capacity(text.len() + 2);
     for (at, part) in text.split(DASHES).enumerate() {
         if at % 2 == 1 {
-            // Between dashes: BEGIN or END, with what it is.
+            // The text between dashes is BEGIN or END, followed by the block's label.
             lines.extend([DASHES, part, DASHES, "\n"]);
         } else {
             for line in part.split_whitespace() {

@@ -24,7 +24,7 @@ pub(crate) struct ExpectedNode {
 pub(crate) struct StoreCertificates {
     /// Begins with the certificate of the private key.
     pub(crate) chain: Vec<CertificateDer<'static>>,
-    /// What the first one says.
+    /// The parsed leaf certificate.
     pub(crate) certificate: Certificate,
     pub(crate) trust: Option<Arc<TrustAnchors>>,
 }

@@ -11,10 +11,8 @@ use std::{
 
 use anyhow::{Context, bail};
 use chaos_checker::{KeyRecord, Partition};
-use protocol::{
-    batch::{BatchHeader, HEADER_LEN, verify_crc},
-    records::{DecompressionLimits, OffsetDeltaOrder, RecordIterator, open},
-};
+use protocol::batch::{BatchHeader, HEADER_LEN, verify_crc};
+use protocol::records::{DecompressionLimits, OffsetDeltaOrder, RecordIterator, open};
 use storage::format::{FileKind, SWAP_SUFFIX};
 
 use crate::reader::key_record;

@@ -3,8 +3,8 @@
 
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use replication::streams::stream_state::{
-    FollowerAppendJob, FollowerReadRequest, FollowerStream, FollowerView, LeaderAction, LeaderStream,
-    LeaderView, LogOperation, LogRepair, LogRepairJob, ReplicationLane,
+    FollowerAppendJob, FollowerReadRequest, FollowerStream, FollowerPartitionLookup, LeaderAction, LeaderStream,
+    LeaderPartitionLookup, LogOperation, LogRepair, LogRepairJob, ReplicationLane,
 };
 use replication::streams::{HEARTBEAT, IDLE_TIMEOUT};
 use replication::{
@@ -45,7 +45,7 @@ struct Leader<'a> {
     epoch: BrokerEpoch,
 }
 
-impl LeaderView for Leader<'_> {
+impl LeaderPartitionLookup for Leader<'_> {
     fn fetch(&self, tp: TopicPartition, fetch: &FollowerFetch) -> Result<FollowerFetchDecision, ErrorCode> {
         let mut both = self.broker.borrow_mut();
         let (broker, context) = &mut *both;
@@ -89,7 +89,7 @@ impl LeaderView for Leader<'_> {
     }
 }
 
-impl FollowerView for Broker {
+impl FollowerPartitionLookup for Broker {
     fn following(&self, tp: TopicPartition) -> Option<FollowerSnapshot> {
         let replica = self.process.as_ref()?.replicas.get(&tp)?;
         let state = &replica.state;

@@ -17,14 +17,14 @@ pub struct ClientQuotas {
     usage: Mutex<QuotaUsage>,
 }
 
-/// What one request has used.
+/// The resources that one request consumed, for quota accounting.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RequestQuotaUsage {
     pub(crate) api: ApiKey,
     pub(crate) request_bytes: usize,
     /// The response size, or `None` if there is no response (acks=0).
     pub(crate) response_bytes: Option<usize>,
-    /// For how long it kept threads busy.
+    /// The thread time spent on the request.
     pub(crate) busy: Duration,
     /// The result of [`ClientQuotas::change_debt`] when the request arrived.
     pub(crate) change_debt: Duration,

@@ -51,11 +51,11 @@ pub struct SharedListener {
 /// The clients that an inter-broker listener with a node certificate admits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CertifiedClients {
-    /// Those that `ssl.client.auth` admits.
+    /// Clients are admitted according to `ssl.client.auth`.
     AsConfigured,
-    /// Those with a certificate from the cluster's CA.
+    /// Clients need a certificate from the cluster's CA.
     CertificateRequired,
-    /// None. The listener is not advertised.
+    /// No client is admitted, and the listener is not advertised.
     Rejected,
 }
 
@@ -91,7 +91,7 @@ impl BrokerConfig {
 pub struct ControllerVoter {
     /// The controller's `node.id`.
     pub id: BrokerId,
-    /// Its internal port.
+    /// The controller's internal address.
     pub address: HostPort,
 }
 

@@ -64,7 +64,9 @@ impl AppliedMetadata for AppliedMetadataService {
                 .await
                 .unwrap_or_else(|error| Err(error.into()))
                 .map_err(|error| {
-                    Status::unavailable(format!("failed to store the quorum recovery: {error}"))
+                    Status::unavailable(format!(
+                        "failed to store this broker's acceptance of the quorum recovery: {error}"
+                    ))
                 })?;
         Ok(Response::new(AcceptRecoveryResponse { accepted }))
     }

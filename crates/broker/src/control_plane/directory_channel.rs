@@ -24,7 +24,7 @@ pub(crate) struct ControllerDirectoryChannel {
 }
 
 impl ControllerDirectoryChannel {
-    /// For the replicas of this broker.
+    /// Creates the channel for this broker's replicas.
     pub(crate) fn new(
         broker_id: BrokerId,
         broker_epoch: watch::Receiver<Option<BrokerEpoch>>,

@@ -121,7 +121,7 @@ async fn serve(blocks: Arc<ProducerIdBlockFetcher>, mut requests: mpsc::Receiver
         let id = current
             .next()
             .expect("the block was just checked to be non-empty");
-        // A caller that went away wastes the id: nobody else may get it.
+        // If the caller has gone, the id is wasted. It must never be issued again.
         let _ = response.send(Ok(ProducerId(id)));
         if current.end - current.start < PREFETCH_BELOW && following.is_none() {
             let blocks = Arc::clone(&blocks);

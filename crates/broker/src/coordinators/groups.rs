@@ -174,7 +174,7 @@ pub(crate) fn coordinator_of(image: &ClusterImage, group: &str) -> Option<Broker
     placement::coordinator_of(image, CONSUMER_OFFSETS, group)
 }
 
-/// Where a group is coordinated, as the image has it.
+/// Finds a group's coordinator in the metadata image.
 pub(crate) fn located_in(image: &ClusterImage, group: &str) -> CoordinatorLookupResult {
     coordinator_of(image, group).ok_or_else(|| {
         let why = format!("the __consumer_offsets partition of group {group} has no leader");

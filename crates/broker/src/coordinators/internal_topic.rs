@@ -48,7 +48,7 @@ impl InternalTopic {
         self.images.current().topic(self.plan.name).is_some()
     }
 
-    /// For a broker that started at `started`.
+    /// Creates the handle for a broker that started at `started`.
     pub(super) fn new(
         images: ImageStore,
         controller: ControllerClient,

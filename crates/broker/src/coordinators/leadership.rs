@@ -11,12 +11,12 @@ use protocol::{BrokerId, ErrorCode, LeaderEpoch};
 use crate::control_plane::controller_client::ControllerClient;
 use crate::control_plane::session::ImageStore;
 
-/// What a stale response would cost its client.
+/// The consequence for a client if a deposed coordinator sends it a stale response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum StaleResponseImpact {
     /// The client gives up, aborts or leaves its group.
     FinalError,
-    /// The client goes on.
+    /// The client retries or continues normally.
     Ordinary,
 }
 

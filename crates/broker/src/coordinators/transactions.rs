@@ -143,7 +143,7 @@ pub(crate) fn coordinator_of(image: &ClusterImage, transactional_id: &str) -> Op
     placement::coordinator_of(image, TRANSACTION_STATE, transactional_id)
 }
 
-/// Where a transactional id is coordinated, as the image has it.
+/// Finds a transactional id's coordinator in the metadata image.
 pub(crate) fn located_in(image: &ClusterImage, transactional_id: &str) -> CoordinatorLookupResult {
     coordinator_of(image, transactional_id).ok_or_else(|| {
         let why =

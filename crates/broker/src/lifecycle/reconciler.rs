@@ -22,7 +22,7 @@ use super::recovered::FailedReplicas;
 use crate::control_plane::clock;
 use crate::control_plane::clock::ClusterClock;
 use crate::control_plane::identity::NodeIdentity;
-use crate::control_plane::session::ImageConsumer;
+use crate::control_plane::session::MetadataImageListener;
 
 /// The maximum number of stray replicas that a heartbeat reports per log directory. The controller counts the others as
 /// used space.
@@ -59,7 +59,7 @@ impl ReplicaReconciler {
     }
 }
 
-impl ImageConsumer for ReplicaReconciler {
+impl MetadataImageListener for ReplicaReconciler {
     fn apply_image<'a>(
         &'a self,
         older: &'a ClusterImage,

@@ -76,7 +76,7 @@ pub enum StartError {
     Login {
         /// The listener's name.
         listener: String,
-        /// What is missing.
+        /// The condition that was not met.
         why: String,
     },
     /// The log directories could not be opened, or are not this broker's.

@@ -24,7 +24,7 @@ use crate::partitions::validation::{RecordError, RecordValidationRules};
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct AppendOptions {
     pub(crate) acks: Acks,
-    /// Whether the client knows of Zstandard (KIP-110).
+    /// Whether the request version supports Zstandard (KIP-110).
     pub(crate) zstd: bool,
     /// Whether it may write to internal topics.
     pub(crate) internal_topics: bool,
@@ -132,8 +132,8 @@ impl ProduceAppender {
         }
     }
 
-    /// Validates `batches`, of which there must be one, and queues it. Appends are made in the order in which
-    /// these calls end. A transactional batch is refused: see [`Self::validate`].
+    /// Validates `batches`, which must be exactly one batch, and queues it. Batches are appended in the order in which
+    /// these calls complete. A transactional batch is rejected; use [`Self::validate`] for it.
     pub(crate) async fn begin(
         &self,
         image: &ClusterImage,

@@ -1,4 +1,4 @@
-//! What clients do to partitions that this broker leads, whichever protocol they speak.
+//! Produce and fetch operations on local partitions, shared by all client protocols.
 
 pub(crate) mod append;
 pub(crate) mod read;

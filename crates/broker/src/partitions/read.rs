@@ -35,13 +35,13 @@ pub(crate) struct PartitionFetchParams {
     pub(crate) transfer: TransferMode,
 }
 
-/// From which replicas a consumer may read.
+/// The replicas from which a consumer may read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum ReadableReplicas {
-    /// The leader alone.
+    /// Only the leader.
     #[default]
     Leader,
-    /// Any that follows its leader (KIP-392).
+    /// The leader, or any follower that is connected to it (KIP-392).
     AnyReplica,
     /// The consumer is redirected to this preferred read replica and gets no records from this broker.
     Elsewhere(BrokerId),
@@ -53,7 +53,7 @@ pub(crate) struct FetchLimits {
     pub(crate) isolation: FetchIsolation,
     /// The fetch waits for this many bytes, until `wait_until`.
     pub(crate) min_bytes: usize,
-    /// Bytes in all; a first batch is returned however large it is.
+    /// The maximum total size in bytes. The first batch is returned even if it is larger.
     pub(crate) max_bytes: usize,
     /// The deadline, or `None` to respond immediately.
     pub(crate) wait_until: Option<Instant>,
@@ -89,10 +89,10 @@ pub(crate) async fn read(
     gathering.read_all().await;
     if let Some(until) = wait_until {
         while !gathering.urgent && gathering.ready() < min_bytes {
-            let look_again = gathering.look_again(until);
-            let moved = tokio::time::timeout_at(look_again, wake.moved()).await;
+            let next_check = gathering.next_check(until);
+            let moved = tokio::time::timeout_at(next_check, wake.moved()).await;
             let Ok(moved) = moved else {
-                if look_again < until && !memory.is_short() {
+                if next_check < until && !memory.is_short() {
                     continue;
                 }
                 // Read again to report the latest state, such as a new log start offset.
@@ -126,7 +126,7 @@ struct FetchWaker {
 }
 
 impl FetchWaker {
-    /// The partitions that have moved since this was asked last, once there are any.
+    /// Waits until a partition has advanced, and returns all that have advanced since the last call.
     async fn moved(&self) -> HashSet<TopicPartition> {
         loop {
             self.told.notified().await;
@@ -141,7 +141,7 @@ impl FetchWaker {
 impl ProgressListener for FetchWaker {
     fn progressed(&self, partition: TopicPartition) {
         self.moved.lock().insert(partition);
-        // Stores a permit where nobody waits yet.
+        // Stores a permit if no task is waiting yet.
         self.told.notify_one();
     }
 }
@@ -153,7 +153,7 @@ struct FetchAccumulator<'a> {
     max_bytes: usize,
     isolation: FetchIsolation,
     memory: &'a ClientMemoryPool,
-    /// Bytes that were counted, of all partitions.
+    /// The bytes counted so far, over all partitions.
     total: usize,
     /// Whether a partition's result requires an immediate response.
     urgent: bool,
@@ -161,14 +161,14 @@ struct FetchAccumulator<'a> {
     stale: bool,
 }
 
-/// What was found of one partition.
+/// The records and offsets that a fetch has read from one partition.
 struct PartitionFetchResult {
     found: Result<FetchedRecords<Records>, ErrorCode>,
-    /// Bytes that were counted, those in `found` included.
+    /// The bytes counted towards `min_bytes`, including those in `found`.
     bytes: usize,
-    /// Where the records begin that were not counted yet.
+    /// The offset of the first record that has not been counted yet.
     next: Offset,
-    /// Whether there are more records than the partition's limit lets through.
+    /// Whether the partition has more records than its size limit allows.
     full: bool,
 }
 
@@ -191,8 +191,8 @@ impl<'a> FetchAccumulator<'a> {
         }
     }
 
-    /// Bytes that are there for the answer. A partition that has more than its limit counts with the limit,
-    /// though whole batches stay below it: waiting would not bring more.
+    /// The bytes available for the response. A partition with more data than its limit counts as its limit, even if its
+    /// whole batches add up to less, because waiting would not add more.
     fn ready(&self) -> usize {
         let count = |(part, wanted): (&PartitionFetchResult, &PartitionFetchParams)| {
             if part.full {
@@ -206,7 +206,7 @@ impl<'a> FetchAccumulator<'a> {
     }
 
     /// When a waiting fetch next checks for memory pressure, at `until` at the latest.
-    fn look_again(&self, until: Instant) -> Instant {
+    fn next_check(&self, until: Instant) -> Instant {
         if self.total < PAGE {
             until
         } else {
@@ -292,11 +292,11 @@ fn is_urgent(found: &Result<FetchedRecords<Records>, ErrorCode>) -> bool {
     found.as_ref().map_or(true, |read| read.diverging_epoch.is_some())
 }
 
-/// How much is read of a partition.
+/// The size limit for reading one partition.
 #[derive(Clone, Copy)]
 struct ReadSize {
     max_bytes: usize,
-    /// A first batch comes however large it is.
+    /// Whether the first batch is returned even if it exceeds the size limit.
     min_one_batch: bool,
 }
 
@@ -325,7 +325,7 @@ async fn read_part(
         min_one_batch: amount.min_one_batch && !elsewhere,
         isolation,
         current_leader_epoch: wanted.current_leader_epoch,
-        // It belongs to the offset that the client is at.
+        // This applies to the client's current fetch offset.
         last_fetched_epoch: wanted.last_fetched_epoch.filter(|_| from == wanted.from),
         from_follower_ok: wanted.replicas == ReadableReplicas::AnyReplica,
     };

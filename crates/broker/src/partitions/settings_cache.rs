@@ -1,4 +1,4 @@
-//! Topics' settings, resolved once for each change of any configuration and not for each batch.
+//! Caches resolved topic settings, so that they are recomputed after a configuration change instead of for each batch.
 
 use std::collections::HashMap;
 
@@ -10,19 +10,20 @@ use imbl::OrdMap;
 use parking_lot::RwLock;
 use protocol::TopicName;
 
-/// For one node, whose defaults stay as they are.
+/// Caches the resolved settings of each topic. The node's static defaults must not change.
 #[derive(Debug, Default)]
 pub(crate) struct TopicSettingsCache(RwLock<ResolvedTopicSettings>);
 
 #[derive(Debug, Default)]
 struct ResolvedTopicSettings {
-    /// What they were resolved from. While it is held here, any change to it makes a copy, at another address.
+    /// The dynamic configuration from which the settings were resolved. While this clone exists, any change copies the
+    /// map, so comparing pointers detects changes.
     configs: OrdMap<ConfigResource, OrdMap<String, String>>,
     topics: HashMap<TopicName, TopicSettings>,
 }
 
 impl TopicSettingsCache {
-    /// What [`TopicSettings::resolve`] says.
+    /// Returns the cached result of [`TopicSettings::resolve`].
     pub(crate) fn get(&self, image: &ClusterImage, topic: &TopicName, node: &NodeDefaults) -> TopicSettings {
         let known = self.0.read();
         if known.configs.ptr_eq(&image.configs)

@@ -22,7 +22,7 @@ pub struct NodeShutdown {
 }
 
 impl NodeShutdown {
-    /// For broker `me`, which ends when `requested` is cancelled.
+    /// Creates the handle for broker `me`, which shuts down when `requested` is cancelled.
     pub(crate) fn new(me: BrokerId, peers: PeerConnections, requested: CancellationToken) -> Self {
         Self { me, peers, requested }
     }

@@ -17,7 +17,7 @@ pub(crate) use access::{
     AuthorizationGrant, AuthorizedMetadataView, AuthorizedTopic, ClientService, ClusterNodesView,
 };
 pub(crate) use authorization::credentials::ScramCredentialInfo;
-pub(crate) use authorization::missing_right::MissingPermission;
+pub(crate) use authorization::missing_permission::MissingPermission;
 pub(crate) use authorization::quotas::{QuotaFilter, QuotaFilterComponent, QuotaFilterStrictness};
 pub(crate) use cluster::NoMetadataYet;
 use cluster::changes::not_allowed;
@@ -28,7 +28,9 @@ pub(crate) use groups::mismatch;
 pub(crate) use records::fetch::{FetchOptions, FetchPartition, FetchTopic, PartitionReadResult};
 pub(crate) use records::offset_search::{FoundOffset, OffsetSpec};
 pub(crate) use records::partition_offsets::LeaderOffsetLookup;
-pub(crate) use records::produce::{ProduceOptions, ProducedPartitionData, ProducerTransaction, YieldBudget};
+pub(crate) use records::produce::{
+    CooperativeYieldBudget, ProduceOptions, ProducedPartitionData, ProducerTransaction,
+};
 pub(crate) use topics::configs::DescribeConfigsError;
 pub(crate) use topics::topic_ref::TopicRef;
 pub(crate) use transaction_admin::{MetadataConfirmationMode, TransactionAdmin};

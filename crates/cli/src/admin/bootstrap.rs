@@ -11,7 +11,7 @@ use super::login::{AuthenticatedChannel, is_unsupported};
 use super::{AuthenticatedAdminClient, ClientConfig};
 use crate::address::parse_address;
 
-/// For DNS, TCP and TLS together.
+/// The timeout for DNS resolution, the TCP connection and the TLS handshake together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longer than a broker's own timeout for the requests that it sends to other nodes.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);

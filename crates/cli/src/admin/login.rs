@@ -20,7 +20,7 @@ use tonic::{Code, Status};
 
 /// The client property that allows a SCRAM password in clear text, for brokers that have no SCRAM over HTTP.
 pub(super) const ALLOW_CLEARTEXT: &str = "ottla.sasl.allow.cleartext.password";
-/// Where the first message goes. No such method exists, so a listener without SASL does nothing.
+/// The request path for the first SCRAM message. No such gRPC method exists, so a listener without SASL ignores it.
 const CHALLENGE_PATH: &str = "/ottla.v1.Login/Challenge";
 /// Marks the status of a call that was not made because the broker lacks the mechanism.
 const UNSUPPORTED: &str = "ottla-unsupported-mechanism";

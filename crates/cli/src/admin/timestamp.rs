@@ -82,8 +82,8 @@ fn with_units(text: &str) -> Option<i64> {
     (!text.is_empty()).then_some(total)
 }
 
-/// What follows the `P`: days, and behind a `T` hours, minutes and seconds, as Java's `Duration` has it. The
-/// units come in this order; years and months have no length of their own.
+/// Parses the part of an ISO 8601 duration after the `P`: days, then `T` with hours, minutes and seconds, as in Java's
+/// `Duration`. Years and months are rejected because their length varies.
 fn iso_8601(parts: &str) -> Option<i64> {
     let (days, clock) = match parts.split_once('T') {
         Some((_, "")) => return None,

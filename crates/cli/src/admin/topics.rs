@@ -218,7 +218,7 @@ impl TopicsArgs {
     }
 }
 
-/// Prints what succeeded; what failed goes to standard error and into the exit code.
+/// Prints the successful results. Failures go to standard error and set the exit code.
 fn print_results(results: Vec<AdminTopicResult>, format: super::OutputFormat) -> ExitCode {
     let mut rows = OutputTable::new(["topic", "id", "partitions", "replication factor"]);
     let mut code = ExitCode::SUCCESS;

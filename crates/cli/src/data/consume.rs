@@ -23,7 +23,7 @@ use crate::signals;
 
 /// The poll timeout, which bounds the delay in noticing a signal.
 const POLL_TIMEOUT: Duration = Duration::from_millis(200);
-/// How often a group's offsets are committed, as Kafka's `auto.commit.interval.ms` has it by default.
+/// The default interval between offset commits, as in Kafka's `auto.commit.interval.ms`.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long the final commit may take during a rebalance.
@@ -92,7 +92,7 @@ impl ConsumeArgs {
             !self.exit || (self.topics.len() == 1 && !self.topics[0].starts_with('^')),
             "--exit needs a single topic: end-of-partition events do not identify the topic"
         );
-        // For the signals alone: the consumer has threads of its own.
+        // This runtime only handles signals. The consumer has its own threads.
         let signals = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
@@ -277,7 +277,7 @@ impl ConsumeArgs {
                     }
                 }
                 Some(Err(error)) => {
-                    // What was read until now counts.
+                    // The records that were read so far are still printed and committed.
                     commit_at_last(consumer)?;
                     return Err(error).context("reading failed");
                 }
@@ -335,7 +335,7 @@ fn passes(error: &KafkaError) -> bool {
     }
 }
 
-/// When to commit: the library's own settings, with the values that it takes for them.
+/// Derives the commit policy from librdkafka's `enable.auto.commit` and `auto.commit.interval.ms`.
 fn commits(config: &ClientConfig) -> anyhow::Result<CommitPolicy> {
     let wanted = match config.get("enable.auto.commit") {
         None => true,

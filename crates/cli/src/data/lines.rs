@@ -1,4 +1,4 @@
-//! A record as one line of text: `header=value,…<tab>key<separator>value`, as the options say.
+//! The line format of a record: `header=value,…<tab>key<separator>value`, depending on the options.
 
 use anyhow::{Context, bail};
 

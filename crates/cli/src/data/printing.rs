@@ -1,7 +1,7 @@
-//! What `ottla consume` has printed, and what a group may therefore commit.
+//! Tracks the records that `ottla consume` has printed, whose offsets a group may therefore commit.
 //!
-//! Offsets are committed only of records whose lines have left this process: at intervals, before
-//! partitions are given up, and at the end.
+//! Offsets are committed only for records whose lines have been flushed: periodically, before partitions are revoked,
+//! and at exit.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -32,9 +32,9 @@ use crate::printable::{eprint_line, printable_record};
 pub(super) enum CommitPolicy {
     /// Never.
     None,
-    /// Before partitions are given up, and at the end.
+    /// Commit before partitions are revoked, and at exit.
     AtTheEnd,
-    /// So often, before partitions are given up, and at the end.
+    /// Commit at this interval, before partitions are revoked, and at exit.
     Every(Duration),
 }
 
@@ -132,7 +132,7 @@ impl PrintingContext {
         Ok(())
     }
 
-    /// The end of a partition of the one topic is reached.
+    /// Records that a partition has been read to its end.
     pub(super) fn reached_end(&self, partition: i32) {
         self.printed().reached.at_end.insert(partition);
     }
@@ -151,7 +151,7 @@ impl PrintingContext {
         self.printed().flush()
     }
 
-    /// Commits what was printed since the last time; after a failure it is part of the next.
+    /// Commits the offsets printed since the last commit. After a failure, they are included in the next commit.
     pub(super) fn commit(&self, consumer: &BaseConsumer<Self>) -> anyhow::Result<()> {
         let mut printed = self.printed();
         printed.flush()?;

@@ -38,7 +38,7 @@ pub struct ProduceArgs {
     pub(crate) client: KafkaClientArgs,
 }
 
-/// Counts what was sent, what was acknowledged and what was not.
+/// Counts the sent, acknowledged and failed records.
 #[derive(Default)]
 pub(super) struct DeliveryCounts {
     sent: AtomicU64,

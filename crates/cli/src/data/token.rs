@@ -22,7 +22,7 @@ pub(super) fn read(file: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> {
     let until = SystemTime::now().duration_since(UNIX_EPOCH)? + TOKEN_LIFETIME;
     Ok(OAuthToken {
         token: token.trim().to_owned(),
-        // For the library's own log: the broker takes the name from the token.
+        // Only librdkafka's log uses this name. The broker takes the principal from the token.
         principal_name: "ottla".to_owned(),
         lifetime_ms: until.as_millis() as i64,
     })

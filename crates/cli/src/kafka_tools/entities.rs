@@ -70,7 +70,7 @@ pub(super) struct EntityFlags {
     ip_defaults: bool,
 }
 
-/// What the flags select.
+/// The entities that the command's flags select.
 #[derive(Debug, PartialEq)]
 pub(super) enum Selection {
     /// A resource with configuration keys. Without a name, all resources of the scope.

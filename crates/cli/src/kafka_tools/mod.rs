@@ -25,7 +25,7 @@ use clap::{Parser, error::ErrorKind};
 
 use crate::printable::{eprint_line, eprint_report, printable};
 
-/// What the program does with its command line.
+/// The program that the command line selects: `ottla` itself or one of Kafka's tools.
 #[derive(Debug)]
 pub enum Invocation {
     /// Parse these arguments as `ottla`.

@@ -77,9 +77,8 @@ pub fn rebalance_leaders(view: DecisionContext<'_>, max: usize) -> ControllerRes
     }
 }
 
-/// Elects replicas that may lack records, for partitions that nobody leads and that are still as they were when an
-/// operator compared their replicas' logs. If every replica's broker is unregistered, another broker may lead with an
-/// empty log.
+/// Elects replicas that may lack records, for leaderless partitions that have not changed since an operator compared
+/// their replicas' logs. If every replica's broker is unregistered, another broker may lead with an empty log.
 pub fn recover_partitions(
     view: DecisionContext<'_>,
     request: &RecoverPartitionsRequest,

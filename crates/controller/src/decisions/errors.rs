@@ -203,7 +203,7 @@ pub enum DrainError {
     /// No broker has this id.
     #[error("broker {0} is not registered")]
     NotRegistered(BrokerId),
-    /// Its replicas would have nowhere to go.
+    /// Too few brokers would remain for the broker's replicas.
     #[error(
         "without broker {broker} there are {left} live brokers, and these topics have more replicas than that: {topics}. Add \
          a broker, or give them fewer replicas (ottla topics set-replication-factor)"
@@ -289,7 +289,7 @@ pub enum TopicError {
     Internal {
         /// The topic.
         topic: TopicName,
-        /// What would be lost.
+        /// The state that the deletion would lose.
         consequence: &'static str,
     },
     /// The request names a topic twice.

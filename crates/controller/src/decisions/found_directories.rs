@@ -17,7 +17,7 @@ use super::absent::{absent, is_absent, last_epoch, stands_for, unusable};
 /// The version suffix, in build metadata form, of a broker that records its epoch in every log directory.
 const NOTES_EPOCHS: &str = "+dir-epochs";
 
-/// Where a replica's log can be.
+/// The log directory in which a replica's log may be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReplicaLocation {
     /// In this directory, which is present and up to date.

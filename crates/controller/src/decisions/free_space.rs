@@ -18,7 +18,7 @@ const SIZE_ERROR_DIVISOR: u64 = 20;
 
 /// How well a new replica fits on a disk; the best sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum DiskFit {
+pub(super) enum DiskSpaceFit {
     /// Plenty of space remains, or the broker does not report its space.
     Ample,
     Tight,
@@ -67,15 +67,15 @@ impl<'a> FreeSpace<'a> {
     }
 
     /// How well a replica of `size` bytes fits into the directory.
-    pub(super) fn fit_in(&self, broker: BrokerId, directory: DirectoryId, size: u64) -> DiskFit {
+    pub(super) fn fit_in(&self, broker: BrokerId, directory: DirectoryId, size: u64) -> DiskSpaceFit {
         if self.view.disks.full.contains(broker, directory) {
-            return DiskFit::TooLarge;
+            return DiskSpaceFit::TooLarge;
         }
         match self.left(broker, directory, size) {
-            None => DiskFit::Ample,
-            Some((left, total)) if left <= MAX_HEADROOM.min(total / HEADROOM_DIVISOR) => DiskFit::TooLarge,
-            Some((left, total)) if percent(left, total) < AMPLE_PERCENT => DiskFit::Tight,
-            Some(_) => DiskFit::Ample,
+            None => DiskSpaceFit::Ample,
+            Some((left, total)) if left <= MAX_HEADROOM.min(total / HEADROOM_DIVISOR) => DiskSpaceFit::TooLarge,
+            Some((left, total)) if percent(left, total) < AMPLE_PERCENT => DiskSpaceFit::Tight,
+            Some(_) => DiskSpaceFit::Ample,
         }
     }
 
@@ -88,20 +88,20 @@ impl<'a> FreeSpace<'a> {
     }
 
     /// How well a new replica of the partition fits into the best of the broker's online directories.
-    pub(super) fn fit(&self, broker: BrokerId, tp: TopicPartition) -> DiskFit {
+    pub(super) fn fit(&self, broker: BrokerId, tp: TopicPartition) -> DiskSpaceFit {
         self.best_fit(broker, |directory| self.needed(broker, directory, tp))
     }
 
     /// Whether none of the broker's directories has space for even an empty replica.
     pub(super) fn is_full(&self, broker: BrokerId) -> bool {
-        self.best_fit(broker, |_| 0) == DiskFit::TooLarge
+        self.best_fit(broker, |_| 0) == DiskSpaceFit::TooLarge
     }
 
-    fn best_fit(&self, broker: BrokerId, size: impl Fn(DirectoryId) -> u64) -> DiskFit {
+    fn best_fit(&self, broker: BrokerId, size: impl Fn(DirectoryId) -> u64) -> DiskSpaceFit {
         let fits = self
             .directories(broker)
             .map(|id| self.fit_in(broker, id, size(id)));
-        fits.min().unwrap_or(DiskFit::Ample)
+        fits.min().unwrap_or(DiskSpaceFit::Ample)
     }
 
     /// Whether a move that is not urgent may go to `to`. It must not leave that disk both tight and fuller than the
@@ -116,9 +116,9 @@ impl<'a> FreeSpace<'a> {
             Some(percent(left, total))
         };
         match self.fit(to, tp) {
-            DiskFit::Ample => true,
-            DiskFit::TooLarge => false,
-            DiskFit::Tight => {
+            DiskSpaceFit::Ample => true,
+            DiskSpaceFit::TooLarge => false,
+            DiskSpaceFit::Tight => {
                 let source = partition.directory_of(from);
                 let source = source.and_then(|directory| free_percent(from, directory, 0));
                 let after = self.directories(to).filter_map(|id| free_percent(to, id, size));

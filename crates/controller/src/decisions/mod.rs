@@ -103,7 +103,7 @@ pub struct DecisionContext<'a> {
 #[derive(Clone, Debug, PartialEq)]
 #[must_use = "the decision has no effect unless its records are committed"]
 pub struct ControllerResult<R> {
-    /// To be committed together; empty where nothing changes.
+    /// The records to commit atomically; empty if nothing changes.
     pub records: Vec<MetadataRecord>,
     /// Valid once the records are committed.
     pub reply: R,

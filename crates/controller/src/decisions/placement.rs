@@ -8,7 +8,7 @@ use protocol::{BrokerId, DirectoryId, TopicPartition};
 use super::{
     DecisionContext,
     directories::DirectoryReplicaCounts,
-    free_space::{DiskFit, FreeSpace},
+    free_space::{DiskSpaceFit, FreeSpace},
 };
 
 /// Why a partition cannot be placed on the available brokers.
@@ -170,7 +170,7 @@ impl<'a> ReplicaPlacer<'a> {
             let rack_taken = racks.contains(&broker.rack.as_deref());
             let chance = self.tie_break(broker.id);
             (
-                *fit == DiskFit::TooLarge,
+                *fit == DiskSpaceFit::TooLarge,
                 rack_taken,
                 !broker.live,
                 *fit,

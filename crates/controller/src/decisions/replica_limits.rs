@@ -22,7 +22,7 @@ pub struct TooManyReplicas {
     pub held: usize,
     /// The number of replicas that the request would add.
     pub more: usize,
-    /// Its replica limit.
+    /// The maximum number of replicas on the broker.
     pub limit: usize,
 }
 

@@ -47,7 +47,7 @@ pub enum SessionAction {
         address: String,
         /// The expected incarnation.
         incarnation: IncarnationId,
-        /// Its session that broke, or that it has not opened yet.
+        /// The session that was disconnected, or that the broker has not opened yet.
         session: SessionId,
     },
     /// Fence the broker and end its session, if it has one. A live broker then opens a new session.
@@ -56,7 +56,7 @@ pub enum SessionAction {
     Unfence(BrokerId, BrokerEpoch),
 }
 
-/// What a probe found.
+/// The result of probing a broker's internal port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProbeResult {
     /// The connection was refused: no process listens.

@@ -135,7 +135,7 @@ pub(crate) struct EventLoop {
     claim_at: Instant,
 }
 
-/// What woke the loop.
+/// The event source that woke the loop.
 enum WakeReason {
     Stop,
     Event(ControllerEvent),

@@ -25,7 +25,7 @@ pub(crate) enum CommitOutcome {
 /// Why a request has no result.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CallError {
-    /// Nothing was decided, or nothing of it reached the log.
+    /// The request had no effect: no decision was made, or none of its records reached the log.
     #[error("this controller is not the active one")]
     NotController,
     /// The decision may or may not be committed.
@@ -42,7 +42,7 @@ pub(crate) enum CallError {
 /// Sends a request's response once the outcome of its decision is known.
 pub(crate) type ResponseCallback = Box<dyn FnOnce(CommitOutcome) + Send>;
 
-/// What an operation decided.
+/// The records and the response callback that an operation produced.
 pub(crate) struct OperationDecision {
     /// The records to commit together.
     pub(crate) records: Vec<MetadataRecord>,

@@ -11,7 +11,7 @@ use crate::decisions::SessionId;
 /// A broker's request to open a session.
 #[derive(Debug)]
 pub(crate) struct OpenSessionRequest {
-    /// Its first message.
+    /// The broker's registration, which is the session's first message.
     pub(crate) register: Box<Register>,
     /// Notified when the registration is committed or rejected.
     pub(crate) reply: oneshot::Sender<Result<OpenedSession, OpenSessionError>>,
@@ -61,7 +61,7 @@ pub(crate) enum SessionEndReason {
     NotActive(Option<ControllerAddress>),
 }
 
-/// What a session's stream reports.
+/// An event from a broker session's stream.
 #[derive(Debug)]
 pub(crate) enum SessionEvent {
     /// The broker sent a heartbeat.

@@ -28,14 +28,14 @@ pub struct PendingRecovery {
     pub replaces: BTreeSet<i64>,
 }
 
-/// What a probe found out about a node.
+/// A node's state, according to a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeState {
-    /// Nothing of this cluster listens at its address.
+    /// No node of this cluster listens at the address.
     Down,
     /// It is running, but is paused or still starting.
     Unresponsive,
-    /// It responded.
+    /// The node responded.
     Up {
         /// Its last applied entry.
         position: Option<MetadataPosition>,

@@ -1,4 +1,4 @@
-//! The calls that a recovery makes to other nodes.
+//! The requests that a quorum recovery sends to other nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,7 +36,7 @@ impl RecoveryPeerClient {
         Self { dialer, hello }
     }
 
-    /// The same calls, to brokers.
+    /// Returns a client for the same requests to brokers.
     pub(super) fn brokers(&self) -> Self {
         Self::new(self.dialer.to_brokers(), self.hello.clone())
     }

@@ -22,7 +22,7 @@ pub enum MetadataSourceNode {
 /// The chosen metadata.
 #[derive(Clone, Debug)]
 pub struct SelectedMetadata {
-    /// Where it comes from.
+    /// The node from which the metadata was read.
     pub source: MetadataSourceNode,
     /// The metadata.
     pub image: Arc<ClusterImage>,

@@ -44,10 +44,10 @@ impl KnownNodes {
     }
 }
 
-/// What a broker has applied.
+/// The metadata that a broker has applied.
 #[derive(Clone, Debug, Default)]
 pub struct BrokerMetadata {
-    /// Its last entry.
+    /// The position of the broker's last applied entry.
     pub position: Option<MetadataPosition>,
     /// Its metadata. It is missing or older than `position` if the broker could not store it.
     pub image: Option<Arc<ClusterImage>>,
@@ -69,7 +69,7 @@ pub struct BrokerReport {
 /// A controller that responds and has a metadata log.
 #[derive(Clone, Debug)]
 pub struct RunningController {
-    /// Its address.
+    /// The controller's internal address.
     pub address: String,
     /// Its committed metadata; `None` if it could not be read. Older versions do not serve it.
     pub image: Option<Arc<ClusterImage>>,

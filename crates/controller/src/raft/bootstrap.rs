@@ -66,18 +66,18 @@ impl From<&QuorumStanding> for QuorumStatus {
     }
 }
 
-/// What a blank controller does next.
+/// The next step of a controller whose metadata log is empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum BootstrapDecision {
     /// Bootstrap the quorum with these voters and directory ids.
     Bootstrap(BTreeMap<BrokerId, DirectoryId>),
     /// Wait, for this reason.
-    Wait(WaitReason),
+    Wait(BootstrapWaitReason),
 }
 
 /// Why a blank controller waits, and what the operator can do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum WaitReason {
+pub(crate) enum BootstrapWaitReason {
     #[error("joining the quorum of controller {0}")]
     TakenIn(BrokerId),
     #[error(
@@ -208,18 +208,18 @@ pub(crate) fn decide(
             }
             VoterResponse::Refused(reason) => {
                 let reason = reason.clone();
-                return BootstrapDecision::Wait(WaitReason::Refused { voter, reason });
+                return BootstrapDecision::Wait(BootstrapWaitReason::Refused { voter, reason });
             }
             VoterResponse::HelloReceived(_, None) => {
-                return BootstrapDecision::Wait(WaitReason::OlderRelease(voter));
+                return BootstrapDecision::Wait(BootstrapWaitReason::OlderRelease(voter));
             }
             VoterResponse::HelloReceived(theirs, Some(status)) => {
                 let voters: BTreeSet<BrokerId> = status.voters.keys().copied().collect();
                 if voters.is_empty() {
-                    return BootstrapDecision::Wait(WaitReason::NoVotersYet(voter));
+                    return BootstrapDecision::Wait(BootstrapWaitReason::NoVotersYet(voter));
                 }
                 if voters != *list {
-                    return BootstrapDecision::Wait(WaitReason::OtherList {
+                    return BootstrapDecision::Wait(BootstrapWaitReason::OtherList {
                         voter,
                         theirs: voters,
                         own: list.clone(),
@@ -230,12 +230,12 @@ pub(crate) fn decide(
         }
     }
     if !silent.is_empty() {
-        return BootstrapDecision::Wait(WaitReason::Silent(silent));
+        return BootstrapDecision::Wait(BootstrapWaitReason::Silent(silent));
     }
     match list.first() {
-        Some(&first) if first != own => BootstrapDecision::Wait(WaitReason::Bootstrapper(first)),
+        Some(&first) if first != own => BootstrapDecision::Wait(BootstrapWaitReason::Bootstrapper(first)),
         Some(_) => BootstrapDecision::Bootstrap(directories),
-        None => BootstrapDecision::Wait(WaitReason::NoList(own)),
+        None => BootstrapDecision::Wait(BootstrapWaitReason::NoList(own)),
     }
 }
 
@@ -244,7 +244,7 @@ pub(super) fn existing_quorum(
     own: BrokerId,
     directory: DirectoryId,
     answers: &BTreeMap<BrokerId, VoterResponse>,
-) -> Option<WaitReason> {
+) -> Option<BootstrapWaitReason> {
     let mut waits = None;
     for (&voter, response) in answers {
         let VoterResponse::HelloReceived(_, Some(status)) = response else {
@@ -254,26 +254,26 @@ pub(super) fn existing_quorum(
             continue;
         }
         let found = match status.voters.get(&own) {
-            Some(Some(expected)) if *expected == directory => return Some(WaitReason::TakenIn(voter)),
-            Some(&Some(expected)) => WaitReason::OtherDirectory {
+            Some(Some(expected)) if *expected == directory => return Some(BootstrapWaitReason::TakenIn(voter)),
+            Some(&Some(expected)) => BootstrapWaitReason::OtherDirectory {
                 voter,
                 own,
                 expected,
                 found: directory,
             },
-            Some(None) => WaitReason::Unknown {
+            Some(None) => BootstrapWaitReason::Unknown {
                 voter,
                 own,
                 found: directory,
             },
-            None => WaitReason::NotAVoter {
+            None => BootstrapWaitReason::NotAVoter {
                 voter,
                 own,
                 voters: status.voters.keys().copied().collect(),
             },
         };
         // Prefer a definite reason to the report of a voter that does not know this controller's directory.
-        if !matches!(found, WaitReason::Unknown { .. }) || waits.is_none() {
+        if !matches!(found, BootstrapWaitReason::Unknown { .. }) || waits.is_none() {
             waits = Some(found);
         }
     }
@@ -299,7 +299,7 @@ pub(crate) enum MembershipCheck {
     /// It is in the quorum, or is being added.
     Member,
     /// It is missing from a membership that is at least as new as its own.
-    Removed(WaitReason),
+    Removed(BootstrapWaitReason),
     /// No responding voter has newer information than this controller.
     NoResponse,
 }
@@ -332,7 +332,7 @@ pub(crate) fn check_membership(
     }
     let id = own.id;
     if newest.voters_offset - own.last > RECOVERED_AHEAD {
-        return MembershipCheck::Removed(WaitReason::Recovered { voter, own: id });
+        return MembershipCheck::Removed(BootstrapWaitReason::Recovered { voter, own: id });
     }
     let is_newer = newest.voters_offset > own.voters_offset
         || (newest.voters_offset == own.voters_offset && !own.is_member);
@@ -340,7 +340,7 @@ pub(crate) fn check_membership(
     if own.leads || !is_newer {
         return MembershipCheck::NoResponse;
     }
-    MembershipCheck::Removed(WaitReason::Removed {
+    MembershipCheck::Removed(BootstrapWaitReason::Removed {
         voter,
         own: id,
         voters: newest.voters.keys().copied().collect(),
@@ -424,7 +424,7 @@ mod tests {
         decide(BrokerId(own), directory, &list(), &answers.collect())
     }
 
-    fn waits(decision: BootstrapDecision) -> WaitReason {
+    fn waits(decision: BootstrapDecision) -> BootstrapWaitReason {
         match decision {
             BootstrapDecision::Wait(waits) => waits,
             BootstrapDecision::Bootstrap(_) => panic!("it founds"),
@@ -447,13 +447,13 @@ mod tests {
         );
 
         let other = waits(decision(102, own, &[(101, blank()), (103, blank())]));
-        assert_eq!(other, WaitReason::Bootstrapper(BrokerId(101)));
+        assert_eq!(other, BootstrapWaitReason::Bootstrapper(BrokerId(101)));
         for answers in [
             &[(102, second.clone())][..],
             &[(102, second), (103, VoterResponse::Silent)],
         ] {
             let missing = waits(decision(101, own, answers));
-            assert_eq!(missing, WaitReason::Silent([BrokerId(103)].into()));
+            assert_eq!(missing, BootstrapWaitReason::Silent([BrokerId(103)].into()));
         }
     }
 
@@ -465,10 +465,10 @@ mod tests {
             let other = if own == 102 { 103 } else { 102 };
             let answers = [(101, alone.clone()), (other, blank())];
             let waits = waits(decision(own, DirectoryId::random(), &answers));
-            assert!(matches!(waits, WaitReason::NotAVoter { .. }), "{waits}");
+            assert!(matches!(waits, BootstrapWaitReason::NotAVoter { .. }), "{waits}");
             // If the old controller's list was edited too, it does not start and so does not respond.
             let answers = [(101, VoterResponse::Silent), (other, blank())];
-            let silent = BootstrapDecision::Wait(WaitReason::Silent([BrokerId(101)].into()));
+            let silent = BootstrapDecision::Wait(BootstrapWaitReason::Silent([BrokerId(101)].into()));
             assert_eq!(decision(own, DirectoryId::random(), &answers), silent);
         }
     }
@@ -483,18 +483,18 @@ mod tests {
         let answers = |directory| [(101, knows(directory)), (102, VoterResponse::Silent)];
         assert_eq!(
             waits(decision(103, own, &answers(Some(own)))),
-            WaitReason::TakenIn(BrokerId(101))
+            BootstrapWaitReason::TakenIn(BrokerId(101))
         );
         let output = waits(decision(103, own, &answers(Some(earlier))));
         assert!(output.to_string().contains(&earlier.to_string()), "{output}");
-        assert!(matches!(output, WaitReason::OtherDirectory { .. }));
+        assert!(matches!(output, BootstrapWaitReason::OtherDirectory { .. }));
         let output = waits(decision(103, own, &answers(None)));
-        assert!(matches!(output, WaitReason::Unknown { .. }), "{output}");
+        assert!(matches!(output, BootstrapWaitReason::Unknown { .. }), "{output}");
         // A voter that knows the directory takes precedence over one that does not.
         let both = [(101, knows(Some(earlier))), (102, knows(None))];
         assert!(matches!(
             waits(decision(103, own, &both)),
-            WaitReason::OtherDirectory { .. }
+            BootstrapWaitReason::OtherDirectory { .. }
         ));
     }
 
@@ -512,7 +512,7 @@ mod tests {
         assert!(output.contains("cluster x"), "{output}");
         let older = VoterResponse::HelloReceived(DirectoryId::random(), None);
         let output = waits(decision(101, own, &[(102, blank()), (103, older)]));
-        assert_eq!(output, WaitReason::OlderRelease(BrokerId(103)));
+        assert_eq!(output, BootstrapWaitReason::OlderRelease(BrokerId(103)));
     }
 
     #[test]

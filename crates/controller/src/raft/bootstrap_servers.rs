@@ -1,15 +1,15 @@
 //! Derives the voters of a new quorum from `controller.quorum.bootstrap.servers`, which has addresses but no ids.
 //!
-//! The list usually names only some controllers of an existing quorum, so it founds one only under strict conditions: every
-//! address responds, each is a different blank controller, and this controller is one of them. The rules of
-//! [`bootstrap`](super::bootstrap) then apply, so all of them must have derived the same voters.
+//! The list usually names only some controllers of an existing quorum, so it bootstraps a quorum only under strict
+//! conditions: every address responds, each is a different blank controller, and this controller is one of them. The
+//! rules of [`bootstrap`](super::bootstrap) then apply, so all of them must have derived the same voters.
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 
 use protocol::{BrokerId, DirectoryId};
 
-use super::bootstrap::{VoterResponse, WaitReason, existing_quorum};
+use super::bootstrap::{VoterResponse, BootstrapWaitReason, existing_quorum};
 
 /// The result of probing one bootstrap server.
 #[derive(Clone, Debug)]
@@ -24,20 +24,20 @@ pub(super) fn check_no_quorum(
     own: BrokerId,
     directory: DirectoryId,
     probes: &[ServerProbe],
-) -> Result<(), WaitReason> {
+) -> Result<(), BootstrapWaitReason> {
     let responses = probes.iter().filter_map(|probe| probe.result.clone().ok());
     let others = responses.filter(|(id, _)| *id != own).collect();
     existing_quorum(own, directory, &others).map_or(Ok(()), Err)
 }
 
-/// The voters and their addresses, if the servers can found a quorum that includes `own`.
+/// The voters and their addresses, if the servers can bootstrap a quorum that includes `own`.
 pub(super) fn voters(
     own: BrokerId,
     probes: &[ServerProbe],
-) -> Result<BTreeMap<BrokerId, String>, WaitReason> {
+) -> Result<BTreeMap<BrokerId, String>, BootstrapWaitReason> {
     let mut voters = BTreeMap::new();
     for ServerProbe { address, result } in probes {
-        let unusable = |reason: String| WaitReason::BootstrapServer {
+        let unusable = |reason: String| BootstrapWaitReason::BootstrapServer {
             address: address.clone(),
             reason,
         };
@@ -49,12 +49,12 @@ pub(super) fn voters(
     if voters.contains_key(&own) {
         Ok(voters)
     } else {
-        Err(WaitReason::NoList(own))
+        Err(BootstrapWaitReason::NoList(own))
     }
 }
 
-/// Whether every address of the host belongs to this machine. Behind a load balancer, or a name that all controllers share,
-/// each of them could reach itself and found a quorum of its own.
+/// Whether every address of the host belongs to this machine. Behind a load balancer, or a name that all controllers
+/// share, each of them could reach itself and bootstrap a separate quorum.
 pub(super) async fn is_only_this_machine(address: &str) -> bool {
     let resolved = tokio::net::lookup_host(address).await;
     resolved.is_ok_and(|mut all| {
@@ -103,7 +103,7 @@ mod tests {
             let reason = voters(OWN, &[a.clone(), b.clone(), third]).expect_err("incomplete");
             assert!(reason.to_string().contains("c:1"), "{reason}");
         }
-        assert_eq!(voters(OWN, &[b]), Err(WaitReason::NoList(OWN)));
+        assert_eq!(voters(OWN, &[b]), Err(BootstrapWaitReason::NoList(OWN)));
     }
 
     #[test]
@@ -113,7 +113,7 @@ mod tests {
         probes.push(probe("c:1", 3, true));
         let reason = check_no_quorum(OWN, DirectoryId::random(), &probes);
         assert!(
-            matches!(reason, Err(WaitReason::OtherDirectory { .. })),
+            matches!(reason, Err(BootstrapWaitReason::OtherDirectory { .. })),
             "{reason:?}"
         );
     }

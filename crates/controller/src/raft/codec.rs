@@ -41,7 +41,7 @@ pub(crate) enum CodecError {
     NotAnEntry {
         /// The batch's offset.
         offset: Offset,
-        /// What is wrong.
+        /// A description of the problem.
         what: &'static str,
     },
 }

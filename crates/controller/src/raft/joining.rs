@@ -62,7 +62,7 @@ pub(crate) enum QuorumChangeError {
     Behind {
         /// The new controller.
         node_id: BrokerId,
-        /// Its log end offset.
+        /// The new controller's log end offset.
         has: Offset,
         /// The leader's log end offset.
         of: Offset,

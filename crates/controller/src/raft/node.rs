@@ -217,8 +217,8 @@ impl RaftNode {
     }
 
     /// Subscribes to changes of anything that [`RaftNode::role`] reports.
-    pub(crate) fn role_changes(&self) -> RoleChanges {
-        RoleChanges {
+    pub(crate) fn role_changes(&self) -> RaftRoleWatcher {
+        RaftRoleWatcher {
             metrics: self.raft.metrics(),
         }
     }
@@ -248,11 +248,11 @@ impl RaftNode {
 }
 
 /// A subscription to changes of the [`RaftRole`].
-pub(crate) struct RoleChanges {
+pub(crate) struct RaftRoleWatcher {
     metrics: openraft::alias::WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>,
 }
 
-impl RoleChanges {
+impl RaftRoleWatcher {
     /// Waits for a change. Returns false if Raft has stopped. Cancel safe.
     pub(crate) async fn changed(&mut self) -> bool {
         self.metrics.changed().await.is_ok()

@@ -18,7 +18,7 @@ use super::types::{Command, Responder, TypeConfig};
 /// Why a proposal was not applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ProposalError {
-    /// It never reached the log.
+    /// The proposal was not appended, because this controller is not the leader.
     NotLeader,
     /// Leadership was lost while it was in flight. It may or may not be committed.
     Unknown,

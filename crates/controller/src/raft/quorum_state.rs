@@ -47,7 +47,7 @@ pub(crate) enum QuorumStateError {
     Damaged {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// A description of the damage.
         what: String,
     },
     /// Written by a newer version.

@@ -97,7 +97,7 @@ impl OfflineMetadataLog {
             .map(|(id, voter)| (*id, voter.address.clone()))
     }
 
-    /// What the log of controller `id` contains.
+    /// The metadata in the log of controller `id`.
     pub(crate) fn metadata(&self, id: BrokerId) -> ControllerMetadata {
         ControllerMetadata {
             id,

@@ -56,7 +56,7 @@ pub(crate) enum SnapshotFileError {
     Damaged {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// A description of the damage.
         what: String,
     },
 }

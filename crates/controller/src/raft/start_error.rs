@@ -25,7 +25,7 @@ pub enum RaftStartError {
     Lost {
         /// The directory.
         directory: PathBuf,
-        /// What is missing.
+        /// A description of the missing entries.
         what: String,
     },
     /// The configured voters differ from those in the log.

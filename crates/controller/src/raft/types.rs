@@ -1,5 +1,5 @@
-//! The consensus library's types, fixed once for the metadata log: terms and indices as Raft's own
-//! numbers, standard leader ids (one leader a term), and what an entry carries.
+//! The openraft type configuration for the metadata log: Raft terms and indexes, standard leader ids (one leader per
+//! term), and the entry payload.
 
 use std::fmt;
 
@@ -31,7 +31,7 @@ pub(crate) type Snapshot = alias::SnapshotOf<TypeConfig, super::snapshot::Snapsh
 pub(crate) type Raft = openraft::Raft<TypeConfig, super::state_machine::StateMachine>;
 pub(crate) type Responder<T> = ProgressResponder<TypeConfig, T>;
 
-/// What a proposal puts into the log: an encoded `MetadataEntry` and when it was decided.
+/// The payload of a Raft log entry: an encoded `MetadataEntry` and the time of the decision.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Command {
     /// Milliseconds since 1970 on the proposer's clock: the record's timestamp, for people.

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
 use super::bootstrap::{
-    BootstrapDecision, LocalQuorumStatus, MembershipCheck, QuorumStatus, VoterResponse, WaitReason,
+    BootstrapDecision, LocalQuorumStatus, MembershipCheck, QuorumStatus, VoterResponse, BootstrapWaitReason,
     check_membership, decide, learn,
 };
 use super::bootstrap_servers::{self, ServerProbe};
@@ -53,7 +53,7 @@ const SUPERSEDED: &str = "the quorum was recovered without this controller, whic
 pub(crate) struct VoterDiscovery {
     identity: Arc<NodeIdentity>,
     bootstrap_mode: BootstrapMode,
-    /// `controller.quorum.bootstrap.servers`, which a blank controller probes before it founds a quorum.
+    /// `controller.quorum.bootstrap.servers`, which a blank controller probes before it bootstraps a quorum.
     bootstrap_servers: Arc<[String]>,
     started: Instant,
     /// The directory that records this controller's removal from the quorum.
@@ -386,7 +386,7 @@ impl VoterDiscovery {
         );
         let decision = match decision {
             BootstrapDecision::Bootstrap(_) if self.bootstrap_mode == BootstrapMode::Joins => {
-                BootstrapDecision::Wait(WaitReason::Joins(self.identity.node_id))
+                BootstrapDecision::Wait(BootstrapWaitReason::Joins(self.identity.node_id))
             }
             decision => decision,
         };
@@ -399,23 +399,23 @@ impl VoterDiscovery {
 
     /// Publishes why this blank controller waits. Returns false if that may change soon without an operator, so that
     /// probing stays frequent.
-    fn wait(&self, reason: &WaitReason) -> bool {
+    fn wait(&self, reason: &BootstrapWaitReason) -> bool {
         let message = Some(reason.to_string());
         self.waits
             .send_if_modified(|waits| std::mem::replace(waits, message.clone()) != message);
         !matches!(
             reason,
-            WaitReason::Silent(_)
-                | WaitReason::Bootstrapper(_)
-                | WaitReason::TakenIn(_)
-                | WaitReason::BootstrapServer { .. }
-                | WaitReason::NoVotersYet(_)
-                | WaitReason::AwaitingCalls
+            BootstrapWaitReason::Silent(_)
+                | BootstrapWaitReason::Bootstrapper(_)
+                | BootstrapWaitReason::TakenIn(_)
+                | BootstrapWaitReason::BootstrapServer { .. }
+                | BootstrapWaitReason::NoVotersYet(_)
+                | BootstrapWaitReason::AwaitingCalls
         )
     }
 
     /// Makes sure that no bootstrap server has a quorum, and takes the servers as the voters if none are configured.
-    async fn probe_bootstrap_servers(&self) -> Result<(), WaitReason> {
+    async fn probe_bootstrap_servers(&self) -> Result<(), BootstrapWaitReason> {
         if self.bootstrap_servers.is_empty() || self.bootstrap_mode == BootstrapMode::Joins {
             return Ok(());
         }
@@ -428,23 +428,23 @@ impl VoterDiscovery {
         .await;
         bootstrap_servers::check_no_quorum(own, self.identity.directory_id, &probes)?;
         if let Some(caller) = self.voters.predecessor_caller() {
-            return Err(WaitReason::HasPredecessor(caller));
+            return Err(BootstrapWaitReason::HasPredecessor(caller));
         }
         if self.voters.configured().is_empty() {
             self.discover_voters(&probes).await?;
         }
         if self.is_sole_voter() && !has_waited {
-            return Err(WaitReason::AwaitingCalls);
+            return Err(BootstrapWaitReason::AwaitingCalls);
         }
         Ok(())
     }
 
-    async fn discover_voters(&self, probes: &[ServerProbe]) -> Result<(), WaitReason> {
+    async fn discover_voters(&self, probes: &[ServerProbe]) -> Result<(), BootstrapWaitReason> {
         let voters = bootstrap_servers::voters(self.identity.node_id, probes)?;
         if let [address] = &*self.bootstrap_servers
             && !bootstrap_servers::is_only_this_machine(address).await
         {
-            return Err(WaitReason::BootstrapServer {
+            return Err(BootstrapWaitReason::BootstrapServer {
                 address: address.clone(),
                 reason:
                     "this address may also resolve to other machines; give each controller its own address"

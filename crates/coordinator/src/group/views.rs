@@ -34,7 +34,7 @@ pub enum GroupKind {
 }
 
 impl GroupKind {
-    /// Its name in ListGroups.
+    /// The group type's name in ListGroups.
     pub fn name(self) -> &'static str {
         match self {
             Self::Classic => "classic",
@@ -58,7 +58,7 @@ pub struct LagView {
 pub struct GroupLag {
     /// The group.
     pub group: GroupId,
-    /// Its protocol.
+    /// The group's protocol.
     pub kind: GroupKind,
     /// The group's state, one of [`GROUP_STATES`].
     pub state: &'static str,

@@ -104,7 +104,7 @@ pub(super) async fn load<S: CoordinatorShard>(
             Ok(read) if !read.records.is_empty() => read.records,
             // The data is corrupt, or the read returned nothing although batches exist before the end.
             Ok(_) | Err(PartitionReadError::Corrupt) => {
-                let next = behind_damage(partition, tries.requested(from)).await?;
+                let next = offset_after_corruption(partition, tries.requested(from)).await?;
                 tries.found(from, next);
                 if next > from {
                     loaded.skipped += 1;
@@ -171,8 +171,8 @@ impl ReadAttempts {
     }
 }
 
-async fn behind_damage(partition: &Partition, from: Offset) -> Result<Offset, LoadError> {
-    match partition.behind_damage(from).await {
+async fn offset_after_corruption(partition: &Partition, from: Offset) -> Result<Offset, LoadError> {
+    match partition.offset_after_corruption(from).await {
         Ok(next) => Ok(next),
         Err(PartitionReadError::Role(_)) => Err(LoadError::Lost),
         Err(refused) => Err(refused.into()),

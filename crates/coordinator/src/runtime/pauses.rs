@@ -41,11 +41,11 @@ impl Backoff {
 #[derive(Debug, Default)]
 pub(super) struct WritePause {
     backoff: Backoff,
-    active_pause: Option<ActivePause>,
+    active_pause: Option<ActiveWritePause>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct ActivePause {
+struct ActiveWritePause {
     why: PartitionAppendError,
     length: Duration,
     until: Instant,
@@ -56,7 +56,7 @@ impl WritePause {
     pub(super) fn begin(&mut self, why: PartitionAppendError, now: Instant) -> Duration {
         let length = self.backoff.wait();
         let until = now + length;
-        self.active_pause = Some(ActivePause { why, length, until });
+        self.active_pause = Some(ActiveWritePause { why, length, until });
         length
     }
 

@@ -11,7 +11,7 @@ use crate::ClusterImage;
 /// Each cleaner thread needs more than this share of `log.cleaner.dedupe.buffer.size`.
 const DEDUPE_BYTES_PER_THREAD: u64 = 1 << 20;
 
-/// `log.cleaner.*`: what compaction may use on one node.
+/// The `log.cleaner.*` settings: the threads, memory and I/O that compaction may use on one node.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CleanerSettings {
     /// `log.cleaner.enable`.

@@ -119,7 +119,7 @@ pub enum ConfigError {
     UnknownKey {
         /// The key.
         key: String,
-        /// Where it was to be set: "a topic", "a broker", "a node".
+        /// The kind of resource on which the key was set, such as "a topic".
         scope: &'static str,
         /// The most similar known key.
         nearest: Option<String>,

@@ -1,10 +1,11 @@
-//! The tables, held against the list of Kafka's own keys in `kafka_keys.tsv`.
+//! Tests that compare Ottla's key tables with the list of Kafka's keys in `kafka_keys.tsv`.
 
 use super::{
     ConfigDef, ConfigType, IGNORED_CONFIGS, NODE_CONFIGS, TOPIC_CONFIGS, is_known_but_absent, list_items,
 };
 
-/// Kafka's keys whose default is another one here; `docs/coming-from-kafka.md` and the keys' own texts say why.
+/// The Kafka keys whose default differs in Ottla. `docs/coming-from-kafka.md` and the key descriptions give the
+/// reasons.
 const OUR_DEFAULTS: [&str; 12] = [
     "broker.heartbeat.interval.ms",
     "broker.session.timeout.ms",
@@ -20,7 +21,7 @@ const OUR_DEFAULTS: [&str; 12] = [
     "node.id",
 ];
 
-/// A key of Kafka's that its own tests alone set.
+/// A key that only Kafka's own tests set.
 const OF_KAFKAS_TESTS: &str = "internal.segment.bytes";
 
 struct KafkaConfigKey {
@@ -114,7 +115,7 @@ fn reported_defaults_match_both_tables() {
     }
 }
 
-/// A change that names Kafka's default asks for nothing.
+/// Setting a key to Kafka's default value is always accepted.
 #[test]
 fn kafka_s_defaults_are_taken() {
     for key in keys() {

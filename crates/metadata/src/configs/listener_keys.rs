@@ -1,6 +1,6 @@
-//! Keys of one listener: `listener.name.NAME.KEY`, or `listener.name.NAME.MECHANISM.KEY` for one way to log in.
+//! Per-listener keys: `listener.name.NAME.KEY`, or `listener.name.NAME.MECHANISM.KEY` for one SASL mechanism.
 //!
-//! A listener's name may have dots and underscores of its own, so a key is found by how it ends.
+//! A listener's name may contain dots and underscores, so the key is identified by its suffix.
 
 use super::{
     def::ConfigDef,
@@ -9,15 +9,15 @@ use super::{
 };
 
 const PREFIX: &str = "listener.name.";
-/// As keys write them.
+/// The SASL mechanism names as they appear in configuration keys.
 const MECHANISMS: [&str; 5] = ["plain", "scram-sha-256", "scram-sha-512", "oauthbearer", "gssapi"];
 
-/// How the keys of one listener begin.
+/// The prefix of a listener's keys.
 pub fn listener_prefix(listener: &str) -> String {
     format!("{PREFIX}{}.", listener.to_ascii_lowercase())
 }
 
-/// Whether a node's key can be set for one listener alone.
+/// Whether a node key can be overridden per listener.
 fn is_of_listeners(key: &str) -> bool {
     ["ssl.", "sasl."].iter().any(|prefix| key.starts_with(prefix))
         || [
@@ -29,7 +29,7 @@ fn is_of_listeners(key: &str) -> bool {
         .contains(&key)
 }
 
-/// The node's key that a listener's key, or one of a mechanism alone, sets.
+/// The definition of the node key that a per-listener or per-mechanism key overrides.
 pub(super) fn listener_def(key: &str) -> Option<&'static ConfigDef> {
     let found = |rest: &str| {
         let of_listeners = NODE_CONFIGS.iter().filter(|def| is_of_listeners(def.name));
@@ -44,7 +44,7 @@ pub(super) fn listener_def(key: &str) -> Option<&'static ConfigDef> {
     }
 }
 
-/// What stands before `key` and the divider in `text`, where that is something.
+/// The non-empty prefix of `text` before the separator and `key`, if there is one.
 fn before<'a>(text: &'a str, key: &str, divider: char) -> Option<&'a str> {
     let before = text.strip_suffix(key)?.strip_suffix(divider)?;
     (!before.is_empty()).then_some(before)
@@ -56,7 +56,7 @@ pub(super) fn is_without_effect(key: &str) -> bool {
     key.starts_with(PREFIX) && listener_def(key).is_none() && nearest(key).is_none()
 }
 
-/// The listener's key that looks most like this one, where the rest of it is no key of a node at all.
+/// The most similar per-listener key, as a suggestion for a misspelt one.
 pub(super) fn nearest(key: &str) -> Option<String> {
     let (listener, rest) = key.strip_prefix(PREFIX)?.split_once('.')?;
     if super::absent::is_known_but_absent(rest) || node_def(rest).is_some() {
@@ -66,8 +66,8 @@ pub(super) fn nearest(key: &str) -> Option<String> {
     Some(format!("{PREFIX}{listener}.{known}"))
 }
 
-/// The key that a variable of the environment stands for, without the `OTTLA_` that it begins with: `NODE_ID` for
-/// `node.id`, and `LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH` for `listener.name.sasl_ssl.ssl.client.auth`.
+/// Converts an environment variable's name, without its `OTTLA_` prefix, to a key: `NODE_ID` becomes `node.id`, and
+/// `LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH` becomes `listener.name.sasl_ssl.ssl.client.auth`.
 pub fn key_of_variable(variable: &str) -> Option<String> {
     let as_variable = |key: &str| key.replace(['.', '-'], "_").to_ascii_uppercase();
     if let Some(def) = NODE_CONFIGS.iter().find(|def| as_variable(def.name) == variable) {

@@ -1,4 +1,4 @@
-//! The table as a page of the users' documentation.
+//! Renders the configuration key tables as a Markdown page.
 
 use std::fmt::Write;
 
@@ -83,7 +83,7 @@ fn row(page: &mut String, def: &ConfigDef, fifth: &str) {
     );
 }
 
-/// What a key takes, in words.
+/// A description of the key's valid values.
 fn takes(valid: ValidValues) -> String {
     match valid {
         ValidValues::Any => String::new(),

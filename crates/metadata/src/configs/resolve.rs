@@ -67,7 +67,7 @@ pub enum ConfigSource {
     DynamicBroker = 2,
     /// Set at runtime for all brokers.
     DynamicDefaultBroker = 3,
-    /// In the node's file, environment or command line.
+    /// The value comes from the node's file, environment or command line.
     StaticBroker = 4,
     /// Built in.
     Default = 5,
@@ -80,7 +80,7 @@ pub enum ConfigSource {
 pub(crate) struct SourcedValue {
     pub(crate) source: ConfigSource,
     pub(crate) key: &'static str,
-    /// In the unit of the key that was asked for.
+    /// The value, converted to the unit of the requested key.
     pub(crate) value: String,
 }
 

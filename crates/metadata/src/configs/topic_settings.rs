@@ -31,7 +31,7 @@ pub struct CleanupPolicy {
 /// `compression.type`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TopicCompression {
-    /// As the producer sent it.
+    /// Keep the compression that the producer used.
     Producer,
     /// Always this codec.
     Fixed(Compression),

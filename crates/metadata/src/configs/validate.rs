@@ -12,7 +12,7 @@ use super::{
     topic_table::topic_def,
 };
 
-/// Where a key is set.
+/// The level at which a configuration key is set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConfigScope {
     /// For one topic.

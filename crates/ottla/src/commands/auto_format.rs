@@ -1,8 +1,9 @@
 //! Formats the empty volume of a node that runs in container mode or from a ZooKeeper-mode file.
 //!
-//! An empty volume may also be a lost one, so formatting grants nothing. The directory gets a new id, which has no vote in an
-//! existing quorum. If all controllers lost their volumes and found a new quorum, brokers that have data reject it, because
-//! its log has another lineage. Only the controller's directory is formatted here: a broker formats its own.
+//! An empty volume may also be a lost one, so formatting grants nothing. The directory gets a new id, which has no vote
+//! in an existing quorum. If all controllers lost their volumes and bootstrap a new quorum, brokers that have data
+//! reject it, because its log has another lineage. Only the controller's directory is formatted here: a broker formats
+//! its own.
 
 use std::{fs, io, path::Path};
 

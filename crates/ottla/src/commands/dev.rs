@@ -74,7 +74,7 @@ impl DevArgs {
     }
 }
 
-/// Formats what is not formatted yet, all of it for one cluster.
+/// Formats the directories that are not formatted yet, all with the same cluster id.
 fn format(node: &NodeConfig) -> anyhow::Result<()> {
     let dirs = directories(node);
     let mut cluster_id = None;

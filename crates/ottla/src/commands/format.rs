@@ -159,7 +159,7 @@ pub(super) fn prepare_controller(
         .with_context(|| format!("cannot write to {}", dir.display()))
 }
 
-/// Every directory that has an identity: those of the partitions and that of the metadata log.
+/// The directories that need a `meta.properties`: the log directories and the metadata log directory.
 pub(super) fn directories(node: &NodeConfig) -> Vec<PathBuf> {
     let mut dirs: Vec<PathBuf> = node
         .broker

@@ -26,8 +26,8 @@ use cli::printable::{eprint_line, print_line};
 
 /// Format the directories of all controllers of a new cluster, once.
 ///
-/// Does nothing where a controller has run already: a directory that is blank then has vanished, and
-/// its controller must refuse to start. Exit code 0: every controller that is formatted may start.
+/// Nothing is formatted once any controller has run, because a blank directory then means lost data, and its controller
+/// must refuse to start. Exit code 0 means that every formatted controller may start.
 #[derive(Debug, clap::Args)]
 pub(crate) struct FormatQuorumArgs {
     /// Every controller's node id and its directory, such as `101=/controllers/101`.
@@ -106,16 +106,17 @@ impl fmt::Display for ControllerDirectory {
 /// The state of a controller's directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum DirectoryState {
-    /// Nothing at all.
+    /// The directory is empty.
     Blank,
-    /// An identity; and, where the controller has run, its log.
+    /// The directory has a `meta.properties`, and a metadata log if the controller has run.
     Formatted { identity: MetaProperties, has_run: bool },
 }
 
 /// The action to take.
 #[derive(Debug, PartialEq, Eq)]
 enum FormatPlan {
-    /// No controller has run: format those that are blank, for this cluster if one of them knows it.
+    /// No controller has run yet. Format the blank directories, with the cluster id of the formatted ones if there are
+    /// any.
     Format(Option<ClusterId>),
     /// The cluster has run, so nothing may be formatted.
     Leave,
@@ -183,7 +184,7 @@ impl FormatQuorumArgs {
 }
 
 impl FormatQuorumArgs {
-    /// Makes an authority, and the certificates of controllers and members, where they are not there yet.
+    /// Creates the CA and the certificates of controllers and members, unless they exist.
     fn certify(&self, dir: &Path) -> anyhow::Result<()> {
         let authority = certificates::authority_in(dir, "Ottla cluster CA")?;
         let mut nodes: BTreeMap<BrokerId, &[String]> = self
@@ -213,8 +214,8 @@ fn look(dir: &Path) -> anyhow::Result<DirectoryState> {
                 let name = entry
                     .with_context(|| format!("cannot read {}", dir.display()))?
                     .file_name();
-                // A file system of its own has lost+found from the start; temporary files are what a
-                // format that was cut off leaves.
+                // A separate file system has lost+found from the start, and an interrupted format leaves temporary
+                // files.
                 let of_format = [meta_properties::FILE_NAME, first_credentials::FILE_NAME];
                 let text = name.to_string_lossy();
                 has_more |= name != "lost+found" && !of_format.iter().any(|file| text.starts_with(file));
@@ -237,7 +238,7 @@ fn look(dir: &Path) -> anyhow::Result<DirectoryState> {
     }
 }
 
-/// Decides from all directories together.
+/// Decides what to format, from the states of all directories.
 fn plan(found: &[DirectoryState]) -> anyhow::Result<FormatPlan> {
     let mut known: Option<&ClusterId> = None;
     let mut lives = false;

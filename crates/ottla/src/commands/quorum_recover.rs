@@ -1,5 +1,5 @@
-//! `ottla quorum recover`: most or all controllers are lost for good, and one controller becomes a new quorum. The command runs on
-//! that controller's machine, with its configuration, while it is stopped.
+//! `ottla quorum recover`: forms a new quorum from one controller after most or all controllers are permanently lost.
+//! The command runs on that controller's machine, with its configuration, while it is stopped.
 
 mod discovery;
 mod report;
@@ -125,7 +125,7 @@ impl RecoverQuorumArgs {
     }
 }
 
-/// Reads what another stopped node has in one of its log directories.
+/// Reads the stored metadata from a log directory of another stopped node.
 async fn read_directory(known: &mut KnownNodes, directory: &Path, own: BrokerId) -> anyhow::Result<()> {
     let properties = meta_properties::load(directory)?;
     let node = properties

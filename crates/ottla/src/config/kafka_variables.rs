@@ -35,7 +35,7 @@ const MAY_BE_EMPTY: [&str; 2] = ["ssl.endpoint.identification.algorithm", "log.c
 /// The environment, by variable name.
 pub(super) type Variables = BTreeMap<String, String>;
 
-/// What a container's variables say.
+/// The configuration keys that a container's environment variables set.
 #[derive(Clone, Debug, Default)]
 pub(super) struct KafkaVariables {
     /// Each key's value, and the variable that set it.

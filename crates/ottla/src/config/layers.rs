@@ -88,7 +88,7 @@ impl ConfigLayers {
             .any(|layer| layer.contains_key(key))
     }
 
-    /// Takes values that stand as if in a file.
+    /// Adds values with the precedence of the properties file.
     pub(crate) fn with_values<const N: usize>(mut self, values: [(&str, String); N]) -> Self {
         self.file
             .extend(values.map(|(key, value)| (key.to_owned(), value)));

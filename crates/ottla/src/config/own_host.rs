@@ -13,7 +13,7 @@ pub(super) fn own_host() -> String {
     }
 }
 
-/// Whether the name stands for an address of this machine: only those can be bound.
+/// Whether the name resolves to an address of this machine. Only such an address can be bound.
 fn leads_here(name: &str) -> bool {
     !name.is_empty()
         && (name, 0)

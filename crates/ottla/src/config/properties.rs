@@ -1,4 +1,4 @@
-//! A node's validated keys, and what was found out while reading them.
+//! A node's validated keys, with the warnings and sources collected while reading them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

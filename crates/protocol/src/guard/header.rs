@@ -2,7 +2,8 @@
 
 use kafka_protocol::messages::ApiKey;
 
-use super::{RequestValidationError, walk::RequestCursor};
+use super::RequestValidationError;
+use super::cursor::RequestCursor;
 
 /// The header of a Kafka request.
 #[derive(Clone, Debug, PartialEq, Eq)]

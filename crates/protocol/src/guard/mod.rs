@@ -14,24 +14,24 @@
 //! The schemas follow Kafka's message definitions (`clients/src/main/resources/common/message`) for the versions that
 //! `kafka-protocol` supports. The tests compare them with its decoder byte by byte.
 
+mod cursor;
 mod error;
 mod header;
 mod schema;
 mod tables;
 #[cfg(test)]
 mod tests;
-mod walk;
 
+pub use cursor::MAX_ELEMENTS;
 pub use error::RequestValidationError;
 pub use header::{RequestHeader, parse_header};
 use kafka_protocol::messages::ApiKey;
-pub use walk::MAX_ELEMENTS;
 
 /// Checks that `body` holds one whole request of `api` in `version`, so that it can be decoded.
 /// Bytes after it are ignored, as Kafka ignores them.
 pub fn check_body(api: ApiKey, version: i16, body: &[u8]) -> Result<(), RequestValidationError> {
     match tables::find(api) {
-        Some(schema) if schema.has(version) => walk::check(schema, version, body).map(|_| ()),
+        Some(schema) if schema.has(version) => cursor::check(schema, version, body).map(|_| ()),
         _ => Err(RequestValidationError::UnsupportedVersion {
             api_key: api as i16,
             version,

@@ -6,18 +6,18 @@
 //!
 //! All of this is CPU-bound, so callers should process large batches outside the async workers.
 
-mod open;
+mod decompress;
+mod iterator;
 mod plain;
 mod recompress;
 mod snappy;
 mod timestamp_search;
-mod walk;
 
-pub use open::{DecompressionLimits, open};
-pub use plain::{is_plain, open_odd};
-pub use recompress::{CompressionTarget, RecompressError, recompress};
-pub use timestamp_search::{SearchError, first_at_or_after, largest_timestamp};
-pub use walk::{
+pub use decompress::{DecompressionLimits, open};
+pub use iterator::{
     MalformedRecordReason, OffsetDeltaOrder, RecordByteRange, RecordIterator, RecordIteratorError,
     RecordView, put_with_timestamp_delta,
 };
+pub use plain::{is_plain, open_odd};
+pub use recompress::{CompressionTarget, RecompressError, recompress};
+pub use timestamp_search::{SearchError, first_at_or_after, largest_timestamp};

@@ -9,10 +9,8 @@ use std::io::{self, BufRead, BufReader, Cursor, Read};
 
 use crate::batch::Compression;
 
-use super::{
-    open::{self, CHUNK, DecompressionLimits, bound},
-    snappy,
-};
+use super::decompress::{CHUNK, DecompressionLimits, bound};
+use super::{decompress, snappy};
 
 /// Whether every standard client can read the framing of `records`, as far as can be checked without decompressing. For
 /// gzip and Zstandard, only decompression finds such problems.
@@ -68,7 +66,7 @@ pub fn open_odd<'a>(
             limit,
         ),
         Compression::None | Compression::Snappy | Compression::Zstd => {
-            return open::open(compression, records, bounds);
+            return decompress::open(compression, records, bounds);
         }
     };
     Ok(BufReader::with_capacity(CHUNK, odd))

@@ -2,10 +2,8 @@
 
 use std::{io::BufRead, ops::ControlFlow};
 
-use super::{
-    open::{DecompressionLimits, open},
-    walk::{MalformedRecordReason, OffsetDeltaOrder, RecordIterator, RecordIteratorError},
-};
+use super::decompress::{DecompressionLimits, open};
+use super::iterator::{MalformedRecordReason, OffsetDeltaOrder, RecordIterator, RecordIteratorError};
 use crate::{
     Offset,
     batch::{self, BatchError, BatchHeader, Compression, TimestampType},
@@ -22,7 +20,7 @@ pub enum SearchError {
     Malformed {
         /// The record's index in the batch.
         index: i32,
-        /// What is wrong.
+        /// The way in which the records are malformed.
         what: MalformedRecordReason,
     },
     /// The batch decompresses to more than is ever accepted.

@@ -129,7 +129,7 @@ impl ReplicaManager {
                 return Err(ErrorCode::KafkaStorageError);
             }
             (known, None) => {
-                logs.requested_change(topic, partition, to);
+                logs.prefer_directory(topic, partition, to);
                 return Err(match known {
                     Some(_) => ErrorCode::ReplicaNotAvailable,
                     None => ErrorCode::UnknownTopicOrPartition,

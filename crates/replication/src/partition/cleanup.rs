@@ -1,7 +1,7 @@
 //! Retention and compaction, as far as they depend on the other replicas.
 
 use protocol::{BrokerId, LeaderEpoch, Offset};
-use storage::{CleanupBounds, CompactionProgress, RemovalBounds};
+use storage::{CleanupBounds, CompactionProgress, TombstoneRemovalBounds};
 
 use super::{DeferredActions, Partition};
 use crate::{LeaderState, PartitionEffects, Role};
@@ -50,7 +50,7 @@ impl Partition {
     }
 
     /// Applies the removal bounds that the leader of `epoch` has sent.
-    pub fn on_leader_removal_bounds(&self, epoch: LeaderEpoch, bounds: RemovalBounds) {
+    pub fn on_leader_removal_bounds(&self, epoch: LeaderEpoch, bounds: TombstoneRemovalBounds) {
         let mut core = self.core.lock();
         if core.state.check_follows(epoch).is_ok() {
             core.state.on_leader_removal_bounds(bounds);

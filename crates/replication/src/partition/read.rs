@@ -243,9 +243,9 @@ impl Partition {
     }
 
     /// Returns the offset at which to resume after a read at `from` hit corrupt data or returned nothing. That is the
-    /// next intact batch or the log end offset, as found by [`Log::behind_damage`]. Only a leader that is the
+    /// next intact batch or the log end offset, as found by [`Log::offset_after_corruption`]. Only a leader that is the
     /// partition's sole replica may skip data. Otherwise another replica can repair the damage.
-    pub async fn behind_damage(&self, from: Offset) -> Result<Offset, PartitionReadError> {
+    pub async fn offset_after_corruption(&self, from: Offset) -> Result<Offset, PartitionReadError> {
         let read_guard = {
             let core = self.core.lock();
             if core.state.leader()?.replicas().len() != 1 {
@@ -254,7 +254,7 @@ impl Partition {
             self.read_guard()
         };
         match self
-            .read_guarded(read_guard, move |log| log.behind_damage(from))
+            .read_guarded(read_guard, move |log| log.offset_after_corruption(from))
             .await
         {
             Err(_busy) => Err(PartitionReadError::Busy),

@@ -270,8 +270,9 @@ impl Partition {
         restarted.map_err(|_| ReplicationError::Busy)?
     }
 
-    /// Takes the replica offline after the leader of `leader_epoch` responded [`crate::FollowerFetchError::IncompleteLog`].
-    /// The controller then removes it from the ELR, and only after that is it set aside and copied again.
+    /// Takes the replica offline after the leader of `leader_epoch` responded with
+    /// [`crate::FollowerFetchError::IncompleteLog`]. The controller then removes it from the ELR, and only after that
+    /// is it marked as stray and copied again.
     pub async fn leave_elr(&self, leader_epoch: LeaderEpoch) -> Result<LogPosition, ReplicationError> {
         let partition = self.this();
         let left = self

@@ -54,7 +54,7 @@ pub struct PartitionStatus {
     pub under_min_isr: bool,
     /// Leader only: whether the ISR has exactly `min.insync.replicas` members.
     pub at_min_isr: bool,
-    /// Its offsets.
+    /// The replica's offsets.
     pub offsets: PartitionOffsets,
     /// Bytes of batches in the log.
     pub size_bytes: u64,

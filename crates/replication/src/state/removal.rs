@@ -4,7 +4,7 @@
 //! role starts from "nothing may be removed".
 
 use protocol::{BrokerId, LeaderEpoch, Offset};
-use storage::{CompactionProgress, RemovalBounds};
+use storage::{CompactionProgress, TombstoneRemovalBounds};
 
 use super::{EventContext, LogView, PartitionEffects, PartitionState, Role};
 
@@ -37,25 +37,26 @@ impl PartitionState {
     }
 
     /// A follower has received its current leader's bounds.
-    pub fn on_leader_removal_bounds(&mut self, bounds: RemovalBounds) {
+    pub fn on_leader_removal_bounds(&mut self, bounds: TombstoneRemovalBounds) {
         if matches!(self.role, Role::Follower(_)) {
             self.set_removal_bounds(bounds.removable_below, bounds.wanted);
             self.restore_removed_below(bounds.removed_below);
         }
     }
 
-    /// Takes over the [`RemovalBounds::removed_below`] that was stored with the log before a restart.
+    /// Takes over the [`TombstoneRemovalBounds::removed_below`] that was stored with the log before a restart.
     pub fn restore_removed_below(&mut self, offset: Offset) {
         self.removal.removed_below = self.removal.removed_below.max(offset);
     }
 
-    /// What this replica reports to its leader.
+    /// The compaction progress that this replica reports to its leader.
     pub fn compaction_progress(&self) -> CompactionProgress {
         self.compaction
     }
 
-    /// What this replica's cleaner may remove. A leader also sends it to its followers.
-    pub fn removal_bounds(&self) -> RemovalBounds {
+    /// The offsets below which this replica's cleaner may remove markers and tombstones. A leader also sends them to
+    /// its followers.
+    pub fn removal_bounds(&self) -> TombstoneRemovalBounds {
         self.removal
     }
 
@@ -87,7 +88,7 @@ impl PartitionState {
     }
 
     fn set_removal_bounds(&mut self, removable_below: Offset, wanted: Offset) {
-        self.removal = RemovalBounds {
+        self.removal = TombstoneRemovalBounds {
             removable_below,
             removed_below: self.removal.removed_below.max(removable_below),
             wanted,

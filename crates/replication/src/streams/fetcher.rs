@@ -9,7 +9,7 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::follower_stream::{AssignmentSerial, LaneChange, LaneCommand, LaneContext, LaneTask};
+use super::follower_stream::{LaneAssignmentSequence, LaneChange, LaneCommand, LaneContext, LaneTask};
 use super::link::LeaderLink;
 use super::lost_leaders::DisconnectedLeaders;
 use super::ports::{FollowerPartitions, LocalBroker};
@@ -59,7 +59,7 @@ struct LaneAssignment {
     /// Whether the metadata has the replica in the ISR.
     in_sync: bool,
     lane: ReplicationLane,
-    serial: AssignmentSerial,
+    serial: LaneAssignmentSequence,
 }
 
 impl LaneAssignment {
@@ -80,7 +80,7 @@ impl LaneAssignment {
             leader_epoch,
             in_sync: following.in_sync,
             lane,
-            serial: AssignmentSerial(0),
+            serial: LaneAssignmentSequence(0),
         }
     }
 
@@ -161,7 +161,7 @@ impl FetcherManagerInner {
         mut place: LaneAssignment,
     ) {
         places.serial += 1;
-        place.serial = AssignmentSerial(places.serial);
+        place.serial = LaneAssignmentSequence(places.serial);
         places.partitions.insert(partition, place);
         let lanes = places
             .leaders

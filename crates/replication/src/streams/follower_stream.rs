@@ -38,7 +38,7 @@ const QUIET_FAILURES: u32 = 5;
 
 /// A sequence number that distinguishes successive assignments of one partition to a lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct AssignmentSerial(pub(super) u64);
+pub(super) struct LaneAssignmentSequence(pub(super) u64);
 
 /// A command to a lane's task. Commands are processed in order.
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +47,7 @@ pub(super) enum LaneCommand {
     Assign {
         partition: TopicPartition,
         leader_epoch: LeaderEpoch,
-        serial: AssignmentSerial,
+        serial: LaneAssignmentSequence,
     },
     /// Stop following the partition on this lane.
     Unassign(TopicPartition),
@@ -59,7 +59,7 @@ pub(super) enum LaneCommand {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LaneChange {
     pub(super) partition: TopicPartition,
-    pub(super) serial: AssignmentSerial,
+    pub(super) serial: LaneAssignmentSequence,
 }
 
 /// The dependencies of a lane's task.
@@ -123,7 +123,7 @@ pub(super) struct LaneTask {
     stream: StreamState,
     began: Instant,
     moved: Arc<ChangedPartitions>,
-    assigned: HashMap<TopicPartition, (AssignmentSerial, Option<SubscriptionGuard>)>,
+    assigned: HashMap<TopicPartition, (LaneAssignmentSequence, Option<SubscriptionGuard>)>,
     in_flight: InFlightFutures<CompletedLogOperation>,
     failures: u32,
     /// Whether the outbound channel is full.

@@ -19,7 +19,7 @@ use super::changed_partitions::ChangedPartitions;
 use super::in_flight::InFlightFutures;
 use super::outbox::FollowerOutbox;
 use super::ports::{LeaderPartitions, LocalBroker, SubscriptionGuard};
-use super::stream_state::{FollowerReadRequest, LeaderAction, LeaderStream, LeaderView};
+use super::stream_state::{FollowerReadRequest, LeaderAction, LeaderPartitionLookup, LeaderStream};
 use super::timer::DeadlineTimer;
 use super::wire::{PartitionUpdate, SessionFetch, WireError, partition_from_wire};
 use super::{HEARTBEAT, IDLE_TIMEOUT};
@@ -172,7 +172,7 @@ struct FollowerPartitionView {
     partitions: Arc<dyn LeaderPartitions>,
 }
 
-impl LeaderView for FollowerPartitionView {
+impl LeaderPartitionLookup for FollowerPartitionView {
     fn fetch(
         &self,
         partition: TopicPartition,

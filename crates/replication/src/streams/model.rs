@@ -85,7 +85,7 @@ impl PartitionModel {
             log_end: Offset(self.leader.len() as i64),
             high_watermark: Offset(self.high_watermark as i64),
             log_start: Offset(self.leader_start as i64),
-            removal: storage::RemovalBounds::default(),
+            removal: storage::TombstoneRemovalBounds::default(),
         }
     }
 

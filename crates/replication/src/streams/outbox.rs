@@ -37,7 +37,7 @@ impl FollowerOutbox {
         !self.is_empty() && self.lingers_until.is_none()
     }
 
-    /// When [`FollowerOutbox::on_time`] makes a message due.
+    /// The time at which [`FollowerOutbox::on_time`] makes a delayed message due.
     pub(super) fn lingers_until(&self) -> Option<Instant> {
         self.lingers_until
     }
@@ -111,7 +111,7 @@ mod tests {
             leader_epoch: LeaderEpoch(1),
             high_watermark: Offset::ZERO,
             log_start: Offset::ZERO,
-            removal: storage::RemovalBounds::default(),
+            removal: storage::TombstoneRemovalBounds::default(),
             content,
         }
     }

@@ -13,7 +13,7 @@ use storage::CompactionProgress;
 use tonic::Status;
 use transport::Dialer;
 
-use super::stream_state::{FollowerAppendJob, FollowerReadRequest, FollowerView, LogRepairJob};
+use super::stream_state::{FollowerAppendJob, FollowerPartitionLookup, FollowerReadRequest, LogRepairJob};
 use crate::exchange::{
     FollowerFetch, FollowerFetchDecision, FollowerStatus, LeaderOffsets, ProgressListener, ReplicaRead,
 };
@@ -101,7 +101,7 @@ pub trait LeaderPartitions: Send + Sync {
 }
 
 /// The partitions that this broker follows.
-pub trait FollowerPartitions: FollowerView + Send + Sync {
+pub trait FollowerPartitions: FollowerPartitionLookup + Send + Sync {
     /// Returns the metadata image that the partitions use.
     fn image(&self) -> Arc<ClusterImage>;
 

@@ -10,7 +10,9 @@ use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, TopicPartition};
 use storage::CompactionProgress;
 
 use super::ports::{FollowerPartitions, LeaderPartitions, SubscriptionGuard};
-use super::stream_state::{FollowerAppendJob, FollowerReadRequest, FollowerView, LogRepair, LogRepairJob};
+use super::stream_state::{
+    FollowerAppendJob, FollowerPartitionLookup, FollowerReadRequest, LogRepair, LogRepairJob,
+};
 use crate::{
     FollowerFetch, FollowerFetchDecision, FollowerFetchError, FollowerSnapshot, FollowerStatus,
     LeaderOffsets, ProgressListener, ReplicaManager, ReplicaRead, RoleError,
@@ -99,7 +101,7 @@ impl LeaderPartitions for ReplicaManager {
     }
 }
 
-impl FollowerView for ReplicaManager {
+impl FollowerPartitionLookup for ReplicaManager {
     fn following(&self, partition: TopicPartition) -> Option<FollowerSnapshot> {
         self.partition(partition).ok()?.following()
     }

@@ -14,7 +14,7 @@
 //! after it.
 //!
 //! [`LeaderStream`] and [`FollowerStream`] each hold the sessions of one stream. They reach partitions through
-//! [`LeaderView`] and [`FollowerView`].
+//! [`LeaderPartitionLookup`] and [`FollowerPartitionLookup`].
 
 mod followed;
 mod follower;
@@ -24,7 +24,8 @@ mod tests;
 mod work;
 
 pub use follower::FollowerStream;
-pub use leader::{FollowerReadRequest, LeaderAction, LeaderStream, LeaderView};
+pub use leader::{FollowerReadRequest, LeaderAction, LeaderPartitionLookup, LeaderStream};
 pub use work::{
-    FollowerAppendJob, FollowerView, LogOperation, LogRepair, LogRepairJob, ReplicationLane, StreamMessage,
+    FollowerAppendJob, FollowerPartitionLookup, LogOperation, LogRepair, LogRepairJob, ReplicationLane,
+    StreamMessage,
 };

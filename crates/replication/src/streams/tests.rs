@@ -25,7 +25,7 @@ use tonic::transport::server::TcpIncoming;
 use tonic::{Code, Status};
 
 use super::model::PartitionModel;
-use super::stream_state::{FollowerAppendJob, FollowerReadRequest, FollowerView, LogRepairJob};
+use super::stream_state::{FollowerAppendJob, FollowerPartitionLookup, FollowerReadRequest, LogRepairJob};
 use super::{
     FetcherManager, FollowerPartitions, IDLE_TIMEOUT, LeaderPartitions, LeaderService, LocalBroker,
     SubscriptionGuard, replication_server,
@@ -170,7 +170,7 @@ impl LeaderPartitions for Partitions {
     }
 }
 
-impl FollowerView for Partitions {
+impl FollowerPartitionLookup for Partitions {
     fn following(&self, partition: TopicPartition) -> Option<FollowerSnapshot> {
         let models = self.models.lock();
         Some(models.get(&partition)?.following(LEADER))

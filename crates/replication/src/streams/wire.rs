@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use protocol::grpc::v1;
 use protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, StreamGeneration, TopicId, TopicPartition};
-use storage::{CompactionProgress, RemovalBounds};
+use storage::{CompactionProgress, TombstoneRemovalBounds};
 
 use crate::exchange::{FollowerFetch, LogPosition};
 
@@ -39,7 +39,7 @@ pub struct PartitionUpdate {
     /// The leader's log start offset.
     pub log_start: Offset,
     /// Which markers and tombstones the follower may remove.
-    pub removal: RemovalBounds,
+    pub removal: TombstoneRemovalBounds,
     /// The update's body.
     pub content: PartitionUpdateBody,
 }
@@ -210,7 +210,7 @@ impl PartitionUpdate {
             leader_epoch: leader_epoch_from(message.leader_epoch)?,
             high_watermark: offset_from("high_watermark", message.high_watermark)?,
             log_start: offset_from("log_start_offset", message.log_start_offset)?,
-            removal: RemovalBounds {
+            removal: TombstoneRemovalBounds {
                 removable_below: offset_from("removable_below", message.removable_below)?,
                 removed_below: offset_from("removed_below", message.removed_below)?,
                 wanted: offset_from("wanted_compacted_offset", message.wanted_compacted_offset)?,
@@ -326,7 +326,7 @@ mod tests {
             let [removable_below, removed_below, wanted] = removal.map(Offset);
             let update = PartitionUpdate {
                 partition, content,
-                removal: RemovalBounds { removable_below, removed_below, wanted },
+                removal: TombstoneRemovalBounds { removable_below, removed_below, wanted },
                 generation: StreamGeneration(generation),
                 leader_epoch: LeaderEpoch(epoch),
                 high_watermark: Offset(high_watermark),

@@ -20,7 +20,7 @@ pub enum NoAclPolicy {
 /// The authorizer's settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Authorizer {
-    /// `super.users`: they may do everything, whatever ACLs say.
+    /// `super.users`: principals that may perform every operation regardless of ACLs.
     pub super_users: BTreeSet<Principal>,
     /// The decision when no ACL matches a resource.
     pub without_acl: NoAclPolicy,
@@ -31,16 +31,16 @@ pub struct Authorizer {
 pub struct AclSubject<'a> {
     /// The authenticated principal.
     pub principal: &'a Principal,
-    /// Its address.
+    /// The client's IP address.
     pub address: IpAddr,
 }
 
 /// The resource that an operation targets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AclResource<'a> {
-    /// Its type.
+    /// The resource's type.
     pub resource_type: ResourceType,
-    /// Its whole name.
+    /// The resource's full name.
     pub name: &'a str,
 }
 
@@ -73,7 +73,7 @@ pub enum AuthorizationDecision<'a> {
     },
     /// The resource has ACLs, but none allows this operation for this client.
     NotAmongAllowed,
-    /// No ACL is about this resource: `allow.everyone.if.no.acl.found` decides.
+    /// No ACL matches this resource, so `allow.everyone.if.no.acl.found` decides.
     NoAcl(NoAclPolicy),
 }
 
@@ -179,7 +179,7 @@ impl Authorizer {
     }
 }
 
-/// Rules that concern the client: its own, and those for everybody.
+/// The rules that apply to the client: those for its principal, and those for the wildcard principal.
 fn rules_for<'a>(
     rules: &'a AclsByPrincipal,
     client: AclSubject<'_>,

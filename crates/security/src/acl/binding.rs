@@ -16,7 +16,7 @@ pub struct AclBinding {
     pub resource_name: String,
     /// The principal. `User:*` matches every principal.
     pub principal: Principal,
-    /// From where: an address, a network such as `10.0.0.0/8`, or `*`.
+    /// The client host: an IP address, a network such as `10.0.0.0/8`, or `*`.
     pub host: String,
     /// The operation that is allowed or denied.
     pub operation: Operation,
@@ -54,7 +54,7 @@ impl AclBinding {
     }
 }
 
-/// A sentence for people.
+/// Formats the ACL as a readable sentence.
 impl fmt::Display for AclBinding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {

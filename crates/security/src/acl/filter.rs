@@ -24,7 +24,7 @@ pub struct AclFilter {
     pub resource_name: Option<String>,
     /// The principal's text.
     pub principal: Option<String>,
-    /// The host as the ACL has it.
+    /// The host, exactly as written in the ACL.
     pub host: Option<String>,
     /// The operation.
     pub operation: Option<Operation>,

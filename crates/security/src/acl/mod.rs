@@ -14,7 +14,7 @@ pub use vocabulary::{Operation, PatternType, Permission, ResourceType};
 
 /// The only resource of [`ResourceType::Cluster`].
 pub const CLUSTER: &str = "kafka-cluster";
-/// As a literal name: every resource of the type.
+/// The wildcard resource name. In a literal pattern it matches every resource of the type.
 pub const ANY_NAME: &str = "*";
 /// The wildcard host, which matches every address.
 pub const ANY_HOST: &str = "*";

@@ -1,4 +1,4 @@
-//! All ACLs of a cluster, found by resource and principal.
+//! A cluster's ACLs, indexed by resource and principal.
 
 use std::net::IpAddr;
 
@@ -16,7 +16,7 @@ pub struct AclSet {
     len: usize,
 }
 
-/// ACLs on one type of resource, by the names in them.
+/// The ACLs for one resource type, by resource name.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct ResourceTypeAcls {
     pub(super) literal: OrdMap<String, AclsByPrincipal>,
@@ -67,7 +67,7 @@ impl HostPattern {
         })
     }
 
-    /// Whether a client at `address` is meant.
+    /// Whether the pattern matches `address`.
     fn contains(&self, address: IpAddr) -> bool {
         let Some((network, bits)) = self.network else {
             return true;
@@ -88,12 +88,12 @@ fn bits_of(address: IpAddr) -> (u128, u32) {
 }
 
 impl AclEntry {
-    /// Whether it concerns clients at `address`.
+    /// Whether the rule applies to a client at `address`.
     pub(super) fn is_for(&self, address: IpAddr) -> bool {
         self.host.contains(address)
     }
 
-    /// The host as the ACL has it.
+    /// The host, exactly as written in the ACL.
     pub fn host(&self) -> &str {
         &self.host.text
     }
@@ -216,7 +216,7 @@ impl AclSet {
         })
     }
 
-    /// All patterns on a type of resource.
+    /// All ACL patterns for one resource type.
     pub(super) fn of_type(&self, resource_type: ResourceType) -> Option<&ResourceTypeAcls> {
         self.by_type.get(&resource_type)
     }
@@ -263,7 +263,7 @@ impl<'a> Iterator for PrefixMatches<'a> {
             let (key, rules) = self.keys.get_prev(left)?;
             let shared = shared_prefix(left, key);
             if shared.len() == key.len() {
-                // What is shorter than this key comes next.
+                // Continue with the names that are shorter than this key.
                 self.left = key.char_indices().next_back().map(|(last, _)| &left[..last]);
                 return Some((key, rules));
             }

@@ -11,10 +11,10 @@ macro_rules! words {
         }
 
         impl $name {
-            /// All of them, by number.
+            /// All values, ordered by their code.
             pub const ALL_WORDS: &'static [Self] = &[$(Self::$variant),*];
 
-            /// Its number on Kafka's wire.
+            /// The value's code in the Kafka protocol.
             pub const fn code(self) -> i8 {
                 self as i8
             }
@@ -24,7 +24,7 @@ macro_rules! words {
                 Self::ALL_WORDS.iter().copied().find(|word| word.code() == code)
             }
 
-            /// As Kafka's tools write it.
+            /// The value's name in Kafka's tools.
             pub const fn as_str(self) -> &'static str {
                 match self {
                     $(Self::$variant => $text,)*
@@ -63,7 +63,7 @@ words! {
         TransactionalId = 5 "TRANSACTIONAL_ID",
         /// Delegation tokens.
         DelegationToken = 6 "DELEGATION_TOKEN",
-        /// Users, for whom tokens are made.
+        /// Users for whom delegation tokens are created.
         User = 7 "USER",
     }
 }
@@ -71,15 +71,15 @@ words! {
 words! {
     /// How an ACL's resource name is matched.
     PatternType {
-        /// The resource of exactly this name, or every one where the name is `*`.
+        /// Matches the resource with exactly this name, or every resource if the name is `*`.
         Literal = 3 "LITERAL",
-        /// Every resource whose name begins so. A star has no meaning of its own here.
+        /// Matches every resource whose name starts with the prefix. A star has no special meaning here.
         Prefixed = 4 "PREFIXED",
     }
 }
 
 words! {
-    /// What is done to a resource.
+    /// An operation on a resource.
     Operation {
         /// Every operation.
         All = 2 "ALL",
@@ -87,19 +87,19 @@ words! {
         Read = 3 "READ",
         /// Writing records.
         Write = 4 "WRITE",
-        /// Creating it.
+        /// Creating the resource.
         Create = 5 "CREATE",
-        /// Deleting it, or records of it.
+        /// Deleting the resource, or its records.
         Delete = 6 "DELETE",
-        /// Changing it.
+        /// Changing the resource.
         Alter = 7 "ALTER",
         /// Describing the resource.
         Describe = 8 "DESCRIBE",
-        /// What only nodes do.
+        /// Operations that only cluster nodes perform.
         ClusterAction = 9 "CLUSTER_ACTION",
-        /// Seeing its configuration.
+        /// Reading the resource's configuration.
         DescribeConfigs = 10 "DESCRIBE_CONFIGS",
-        /// Changing its configuration.
+        /// Changing the resource's configuration.
         AlterConfigs = 11 "ALTER_CONFIGS",
         /// Writing idempotently, wherever writing is allowed.
         IdempotentWrite = 12 "IDEMPOTENT_WRITE",
@@ -115,9 +115,9 @@ words! {
 words! {
     /// Whether an ACL allows or denies.
     Permission {
-        /// It denies, whatever others allow.
+        /// Denies the operation, even if another ACL allows it.
         Deny = 2 "DENY",
-        /// It allows, unless another denies.
+        /// Allows the operation, unless another ACL denies it.
         Allow = 3 "ALLOW",
     }
 }

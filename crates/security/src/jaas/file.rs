@@ -19,7 +19,7 @@ pub struct JaasFile(BTreeMap<String, Vec<LoginModule>>);
 pub struct InvalidJaasFile {
     /// The line at which parsing stopped, from 1.
     pub line: usize,
-    /// What is wrong there.
+    /// The syntax error at that position.
     pub problem: InvalidJaas,
 }
 

@@ -7,7 +7,7 @@ use super::windows::{WINDOW, WINDOWS};
 /// A client's remaining mutation budget. A large mutation may overdraw it, even if the bucket was full.
 #[derive(Clone, Copy, Debug)]
 pub struct MutationTokenBucket {
-    /// Below 0 while there is a debt.
+    /// The remaining tokens. The value is negative while the bucket is overdrawn.
     left: f64,
     /// The refill rate, per second.
     rate: f64,
@@ -15,7 +15,7 @@ pub struct MutationTokenBucket {
 }
 
 impl MutationTokenBucket {
-    /// Full.
+    /// Creates a full bucket.
     pub fn new(rate: f64, now: Instant) -> Self {
         Self {
             left: limit(rate),
@@ -30,7 +30,7 @@ impl MutationTokenBucket {
         self.left -= amount;
     }
 
-    /// How long it takes until there is no debt.
+    /// The time until the bucket is no longer overdrawn.
     pub fn debt(&mut self, rate: f64, now: Instant) -> Duration {
         self.fill(rate, now);
         if self.left >= 0.0 {

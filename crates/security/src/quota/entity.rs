@@ -18,29 +18,29 @@ pub enum QuotaEntityName {
 pub struct QuotaEntity {
     /// The principal's name, without its kind.
     pub user: Option<QuotaEntityName>,
-    /// The client's name for itself.
+    /// The client id.
     pub client_id: Option<QuotaEntityName>,
     /// The client's IP address. It cannot be combined with the other parts.
     pub ip: Option<QuotaEntityName>,
 }
 
-/// What is limited.
+/// The resource that a quota limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum QuotaKey {
-    /// Bytes produced a second.
+    /// Produced bytes per second.
     ProducerByteRate,
-    /// Bytes fetched a second.
+    /// Fetched bytes per second.
     ConsumerByteRate,
-    /// Share of request threads' time, in percent of one.
+    /// Request handling time, as a percentage of one thread.
     RequestPercentage,
-    /// Partitions created or deleted a second.
+    /// Partitions created or deleted per second.
     ControllerMutationRate,
-    /// Connections from an address a second.
+    /// New connections per second from one address.
     ConnectionCreationRate,
 }
 
 impl QuotaKey {
-    /// All of them.
+    /// All quota keys.
     pub const ALL: [Self; 5] = [
         Self::ProducerByteRate,
         Self::ConsumerByteRate,
@@ -49,7 +49,7 @@ impl QuotaKey {
         Self::ConnectionCreationRate,
     ];
 
-    /// As Kafka's tools and the metadata log name it.
+    /// The key's name in Kafka's tools and in the metadata log.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::ProducerByteRate => "producer_byte_rate",
@@ -69,7 +69,7 @@ impl QuotaKey {
 /// The fractional part tolerated in an integer quota, as in Kafka. Clients compute these values in floating point.
 const TOLERANCE: f64 = 1e-6;
 
-/// Every quota of a cluster. An entity without any is not in it.
+/// A cluster's quotas, by entity. Entities without quotas are omitted.
 pub type QuotaSet = OrdMap<QuotaEntity, OrdMap<QuotaKey, f64>>;
 
 /// Why a quota is invalid.
@@ -81,7 +81,7 @@ pub enum InvalidQuota {
     /// An IP address is combined with a user or client id.
     #[error("an ip cannot be combined with a user or client-id in one entity")]
     Mixed,
-    /// Not an address.
+    /// The entity's name is not an IP address.
     #[error("{0:?} is not an IP address")]
     NotAnAddress(String),
     /// Connections are limited by address, everything else by user and client id.

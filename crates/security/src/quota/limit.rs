@@ -14,7 +14,7 @@ pub struct QuotaScope {
 /// A quota that applies to a client.
 #[derive(Clone, Debug, PartialEq)]
 pub struct EffectiveQuota {
-    /// With whom it is shared.
+    /// The clients that share this quota.
     pub sharers: QuotaScope,
     /// The allowed amount per second.
     pub rate: f64,
@@ -64,7 +64,7 @@ pub fn limit(quotas: &QuotaSet, key: QuotaKey, user: &str, client_id: &str) -> O
     })
 }
 
-/// How many connections a second may come from an address.
+/// The maximum number of new connections per second from an address.
 pub fn connection_rate(quotas: &QuotaSet, address: &str) -> Option<f64> {
     let of = |ip| {
         let entity = QuotaEntity {

@@ -1,4 +1,4 @@
-//! Client quotas: who may use how much of a broker.
+//! Client quotas, which limit a client's use of a broker.
 
 mod bucket;
 mod entity;

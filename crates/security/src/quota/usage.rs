@@ -85,7 +85,7 @@ impl QuotaUsage {
         ThrottleMode::Later(wait.min(WINDOW * WINDOWS))
     }
 
-    /// How much a client may still use at once.
+    /// The amount that a client may still use in one burst.
     pub fn left(&mut self, key: QuotaKey, limit: &EffectiveQuota, now: Instant) -> f64 {
         let windows = self.rates.get_mut(&(key, limit.sharers.clone()));
         let used = windows.map_or(0.0, |windows| windows.used(now));

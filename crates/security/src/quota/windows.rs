@@ -11,7 +11,7 @@ pub const WINDOW: Duration = Duration::from_secs(1);
 /// The maximum throttle time.
 const LONGEST: Duration = Duration::from_secs(3600);
 
-/// What was used in the last eleven seconds.
+/// Usage over the last eleven seconds, in one-second windows.
 #[derive(Clone, Debug, Default)]
 pub struct RateWindows(VecDeque<WindowUsage>);
 

@@ -19,7 +19,7 @@ impl ScramMechanism {
     /// Both.
     pub const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
 
-    /// Its number on Kafka's wire and in the metadata log.
+    /// The mechanism's code in the Kafka protocol and in the metadata log.
     pub const fn code(self) -> i8 {
         self as i8
     }
@@ -29,7 +29,7 @@ impl ScramMechanism {
         Self::ALL.into_iter().find(|mechanism| mechanism.code() == code)
     }
 
-    /// As SASL names it.
+    /// The mechanism's SASL name.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Sha256 => "SCRAM-SHA-256",
@@ -41,11 +41,11 @@ impl ScramMechanism {
 /// A stored SCRAM credential. Anyone with `server_key` can impersonate the cluster, so it is never displayed.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ScramCredential {
-    /// Random, made when the password was set.
+    /// The random salt that was generated when the password was set.
     pub salt: Vec<u8>,
     /// The hash of the key that a client proves to have.
     pub stored_key: Vec<u8>,
-    /// What the cluster proves itself with.
+    /// The key with which the server proves its identity to the client.
     pub server_key: Vec<u8>,
     /// How often the password was hashed.
     pub iterations: u32,

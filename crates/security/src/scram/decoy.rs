@@ -2,7 +2,7 @@
 
 use super::{ITERATIONS, ScramCredential, ScramMechanism};
 
-/// Letters of the salts that Kafka's tools make.
+/// The alphabet of the salts that Kafka's tools generate.
 const LETTERS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
 /// The salt length if there is no real credential to imitate.
 const SALT_LEN: usize = 26;

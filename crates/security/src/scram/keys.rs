@@ -97,7 +97,7 @@ impl ScramCredential {
         }
     }
 
-    /// Whether the credential is this password's. Takes as long as hashing it does, whatever the answer.
+    /// Whether `password` matches the credential. The check takes the same time whether or not it matches.
     pub fn is_of(&self, mechanism: ScramMechanism, password: &str) -> bool {
         use subtle::ConstantTimeEq;
         let Some(iterations) = NonZeroU32::new(self.iterations) else {

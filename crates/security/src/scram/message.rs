@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 /// Why a SCRAM exchange failed. The reason is never sent to clients.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ScramError {
-    /// Not UTF-8, or not built as the RFC has it.
+    /// The message is not UTF-8 or does not follow RFC 5802.
     #[error("malformed SCRAM message: {0}")]
     Malformed(&'static str),
     /// The peer requires an unsupported feature.
@@ -34,9 +34,9 @@ pub enum ScramError {
 /// `n,[a=authzid],n=user,r=nonce`.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ClientFirst<'a> {
-    /// With its last comma.
+    /// The GS2 header, including its trailing comma.
     pub(super) gs2_header: &'a str,
-    /// What is signed.
+    /// The message without the proof, which is part of the signed data.
     pub(super) bare: &'a str,
     pub(super) user: String,
     pub(super) nonce: &'a str,
@@ -45,7 +45,7 @@ pub(super) struct ClientFirst<'a> {
 /// `c=binding,r=nonce,p=proof`.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ClientFinal<'a> {
-    /// What is signed.
+    /// The message without the proof, which is part of the signed data.
     pub(super) without_proof: &'a str,
     /// Still encoded.
     pub(super) binding: &'a str,
@@ -65,7 +65,7 @@ pub(super) fn text(bytes: &[u8]) -> Result<&str, ScramError> {
     str::from_utf8(bytes).map_err(|_| ScramError::Malformed("the message is not UTF-8"))
 }
 
-/// The value of the next attribute, which must be `name`, and what follows its comma.
+/// Returns the value of the next attribute, which must be `name`, and the text after its comma.
 fn attribute<'a>(text: &'a str, name: &'static str) -> Result<(&'a str, &'a str), ScramError> {
     let value = text.strip_prefix(name).ok_or(ScramError::Malformed(name))?;
     Ok(value.split_once(',').unwrap_or((value, "")))
@@ -87,7 +87,7 @@ pub(super) fn encode(bytes: &[u8]) -> String {
     BASE64.encode(bytes)
 }
 
-/// A user's name within a message: there `=2C` stands for a comma, and `=3D` for an equals sign.
+/// Escapes a user name for a SCRAM message: a comma becomes `=2C`, and an equals sign becomes `=3D`.
 pub(super) fn escape(name: &str) -> Cow<'_, str> {
     if name.contains(['=', ',']) {
         return name.replace('=', "=3D").replace(',', "=2C").into();

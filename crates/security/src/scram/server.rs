@@ -15,7 +15,7 @@ pub struct ScramServer {
     client_nonce: String,
 }
 
-/// An exchange whose client has been told salt and iterations, and has to prove its password.
+/// A SCRAM exchange after the server has sent the salt and iteration count. It waits for the client's proof.
 #[derive(Clone)]
 pub struct ScramChallenge {
     requested: ScramServer,
@@ -90,7 +90,7 @@ impl ScramChallenge {
     /// client.
     pub fn prove(&self, message: &[u8]) -> Result<Vec<u8>, ScramError> {
         let last = ClientFinal::read(message)?;
-        // Some clients say that they asked for no authorization id where they asked for their own.
+        // Some clients omit the authorization id from the binding although they sent their own user name as that id.
         if last.binding != "biws"
             && decode(last.binding, "the channel binding is not Base64")?
                 != self.requested.gs2_header.as_bytes()

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use crate::Secret;
 
-/// Where a private key and the certificates that belong to it are.
+/// The location of a private key and its certificate chain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyStore {
     /// `ssl.keystore.location`: a JKS, PKCS12 or PEM file.
@@ -13,12 +13,12 @@ pub enum KeyStore {
     Inline {
         /// The private key.
         key: Secret,
-        /// The certificate, and those that lead to its CA.
+        /// The certificate, followed by its intermediate certificates.
         chain: Secret,
     },
 }
 
-/// Where the certificates of trusted CAs are.
+/// The location of the trusted CA certificates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TrustStore {
     /// `ssl.truststore.location`.
@@ -78,7 +78,7 @@ impl TlsVersion {
     /// All supported versions.
     pub const ALL: [Self; 2] = [Self::V1_2, Self::V1_3];
 
-    /// As Java writes it.
+    /// The version's name in Java.
     pub const fn name(self) -> &'static str {
         match self {
             Self::V1_2 => "TLSv1.2",
@@ -106,11 +106,11 @@ pub struct TlsSettings {
     pub cipher_suites: Vec<String>,
     /// `ssl.principal.mapping.rules`.
     pub principal_rules: String,
-    /// What a renewed certificate may change.
+    /// The changes that are allowed in a renewed certificate.
     pub renewal: CertificateRenewalPolicy,
 }
 
-/// What a renewed certificate may change against the one before.
+/// The ways in which a renewed certificate may differ from the previous one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CertificateRenewalPolicy {
     /// `ssl.allow.dn.changes`: its distinguished name.

@@ -24,7 +24,7 @@ const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 pub struct Readiness {
     /// Whether clients may be sent here.
     pub ready: bool,
-    /// What the node waits for, or that it is ready.
+    /// The reason why the node is not ready, or a statement that it is.
     pub detail: String,
 }
 

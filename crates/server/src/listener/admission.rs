@@ -33,7 +33,7 @@ pub(super) enum NotAClient {
     Denied(Denial),
 }
 
-/// What a connection holds until it closes or becomes a node's.
+/// The connection limit slot that a connection holds until it closes or is identified as a node's.
 #[derive(Debug)]
 enum Slot {
     Client {

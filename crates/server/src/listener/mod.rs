@@ -64,7 +64,7 @@ pub trait KafkaService: Send + Sync + 'static {
     fn serve(&self, stream: SniffedStream, peer: Peer, stop: CancellationToken) -> BoxFuture<'static, ()>;
 }
 
-/// What a port serves.
+/// The services that a listener provides.
 #[derive(Debug)]
 pub struct ListenerServices {
     /// Whether it has TLS.
@@ -96,7 +96,7 @@ pub struct ClientServices {
 pub struct NodeServices {
     /// gRPC, health checks and metrics.
     pub web: Router,
-    /// Who may call them.
+    /// The peers that may call these services.
     pub policy: PeerPolicy,
 }
 

@@ -8,7 +8,7 @@ use transport::{Certificate, VerifiedMembership};
 /// The remote end of a connection. A SASL login has its own principal, which is not stored here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// Its address.
+    /// The peer's socket address.
     pub address: SocketAddr,
     /// The certificate's principal, or `User:ANONYMOUS` if the peer presented none.
     pub principal: Principal,

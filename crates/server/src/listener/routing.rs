@@ -144,7 +144,7 @@ impl ConnectionRouter {
 
     async fn call(&self, router: &Router, request: Request<Incoming>) -> Response<Body> {
         let call = TowerToHyperService::new(router.clone()).call(request);
-        let response: Result<_, Infallible> = self.peer.membership.response(call).await;
+        let response: Result<_, Infallible> = self.peer.membership.scope(call).await;
         response.unwrap_or_else(|never| match never {})
     }
 }

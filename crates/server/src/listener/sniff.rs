@@ -6,7 +6,7 @@
 
 use transport::node_login::MAGIC;
 
-/// What a connection speaks.
+/// The protocol that was detected from a connection's first bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DetectedProtocol {
     /// Kafka's binary protocol.

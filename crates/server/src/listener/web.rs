@@ -30,22 +30,22 @@ const MAX_FRAME_BYTES: u32 = 1 << 20;
 /// HTTP/2 flow-control windows, in bytes, and the limit on concurrent streams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Http2Windows {
-    /// On one stream.
+    /// The flow-control window of one stream.
     pub stream: u32,
-    /// On all streams of a connection.
+    /// The flow-control window of the whole connection.
     pub connection: u32,
     /// Streams that a connection may have open: requests at a time.
     pub streams: u32,
 }
 
 impl Http2Windows {
-    /// For clients: they send requests, not logs.
+    /// The windows for client connections, which carry ordinary requests.
     pub const CLIENTS: Self = Self {
         stream: 1 << 20,
         connection: 4 << 20,
         streams: 128,
     };
-    /// For nodes of the cluster: a stream carries whole logs, over real round-trip times.
+    /// The windows for connections between nodes, which replicate whole logs over links with real latency.
     pub const NODES: Self = Self {
         stream: 8 << 20,
         connection: 16 << 20,

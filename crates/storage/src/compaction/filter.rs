@@ -2,20 +2,19 @@
 
 use std::io::{self, Read};
 
-use protocol::{
-    Offset,
-    batch::{
-        BatchError, BatchHeader, CompactedHeaderFields, Compression, HEADER_LEN, TimestampType, emptied, thin,
-    },
-    records::{
-        DecompressionLimits, OffsetDeltaOrder, RecompressError, RecordIterator, RecordIteratorError,
-        RecordView, open, put_with_timestamp_delta, recompress,
-    },
+use protocol::Offset;
+use protocol::batch::{
+    BatchError, BatchHeader, CompactedHeaderFields, Compression, HEADER_LEN, TimestampType, emptied, thin,
+};
+use protocol::records::{
+    DecompressionLimits, OffsetDeltaOrder, RecompressError, RecordIterator, RecordIteratorError, RecordView,
+    open, put_with_timestamp_delta, recompress,
 };
 
-use super::{
-    offset_map::OffsetMap, removal::RemovalBounds, survivors::RetainedOffsetSet, transactions::MarkerType,
-};
+use super::offset_map::OffsetMap;
+use super::removal::TombstoneRemovalBounds;
+use super::retained_offsets::RetainedOffsetSet;
+use super::transactions::MarkerType;
 
 /// Bytes that a rewritten batch may take.
 const BATCH_MAX: usize = i32::MAX as usize;
@@ -26,7 +25,7 @@ pub enum FilterError {
     /// The records do not match the batch header.
     #[error(transparent)]
     Records(#[from] RecordIteratorError),
-    /// Its header names no codec.
+    /// The batch header has an unknown compression codec.
     #[error(transparent)]
     Header(#[from] BatchError),
     /// The recompressed batch would exceed 2 GiB.
@@ -44,28 +43,28 @@ pub(crate) struct CompactionFilter<'a> {
     pub(crate) now_ms: i64,
     /// The delete horizon for tombstones that are seen for the first time.
     pub(crate) horizon_ms: i64,
-    pub(crate) removal: RemovalBounds,
+    pub(crate) removal: TombstoneRemovalBounds,
 }
 
 /// The facts about a batch that are known before its records are read.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct BatchContext {
-    /// Its records are gone: aborted, or of a marker that has outlived its transaction.
+    /// Whether all records are discarded, because they were aborted or belong to an expired transaction marker.
     pub(crate) discard_records: bool,
-    /// It stays, without records if need be.
+    /// Whether the batch header is retained even if no record remains.
     pub(crate) keep_empty: bool,
-    /// It is the marker of a transaction of which nothing else is left: its delete horizon begins.
+    /// Whether the batch is the marker of a transaction with no remaining data, so that its delete horizon is set.
     pub(crate) lone_marker: bool,
 }
 
 /// The result of filtering a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BatchDecision {
-    /// It is gone.
+    /// The batch was removed.
     Dropped,
-    /// Its bytes are as they were.
+    /// The batch is retained unchanged.
     Untouched,
-    /// It has fewer records, none, or a new delete horizon.
+    /// The batch was rewritten with fewer records, no records, or a new delete horizon.
     Rewritten,
 }
 
@@ -99,7 +98,8 @@ impl CompactionFilter<'_> {
             && self.survivors.none_in(header.base_offset..header.next_offset())
     }
 
-    /// Appends to `out` what is left of `batch`. Of one that [is superseded](Self::is_superseded) the header is enough.
+    /// Appends the retained part of `batch` to `out`. For a batch that [is superseded](Self::is_superseded), the header
+    /// is sufficient input.
     pub(crate) fn apply(
         &self,
         batch: &[u8],

@@ -18,11 +18,11 @@ pub(crate) mod filter;
 pub(crate) mod offset_map;
 pub(crate) mod plan;
 pub(crate) mod removal;
-pub(crate) mod survivors;
+pub(crate) mod retained_offsets;
 mod throttle;
 pub(crate) mod transactions;
 
 pub use filter::FilterError;
 pub use plan::DirtyStats;
-pub use removal::{CompactionProgress, RemovalBounds};
+pub use removal::{CompactionProgress, TombstoneRemovalBounds};
 pub use throttle::IoThrottler;

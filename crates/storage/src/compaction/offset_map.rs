@@ -28,7 +28,7 @@ pub(crate) struct OffsetMap {
     slots: Vec<OffsetMapSlot>,
     keys: [RandomState; 2],
     len: usize,
-    /// Every record below this offset has been looked at.
+    /// Every record below this offset has been added to the map.
     end: Offset,
 }
 
@@ -38,13 +38,13 @@ pub(crate) struct OffsetMapBuilder {
     map: OffsetMap,
     /// Keys that fit by the load factor.
     capacity: usize,
-    /// Not in the map yet, oldest first. There is room for all of them.
+    /// Entries that are not inserted yet, oldest first. The map has capacity for all of them.
     pending: Vec<([u64; 2], Offset)>,
 }
 
 impl OffsetMapBuilder {
-    /// A map of at most `bytes`, filled up to `load_factor` (0 to 1), for about `expected` keys, that
-    /// knows records from `start` on.
+    /// Creates a map for records from offset `start` on. It uses at most `bytes`, is sized for about `expected` keys,
+    /// and is filled up to `load_factor` (0 to 1).
     pub(crate) fn new(bytes: u64, load_factor: f64, expected: u64, start: Offset) -> Self {
         let load_factor = if load_factor > 0.0 && load_factor < 1.0 {
             load_factor
@@ -114,7 +114,7 @@ impl OffsetMap {
         self.len
     }
 
-    /// Every record from the start up to here is in the map.
+    /// The offset below which every record since the start offset is in the map.
     pub(crate) fn end(&self) -> Offset {
         self.end
     }
@@ -139,7 +139,7 @@ impl OffsetMap {
         })
     }
 
-    /// Where the search for a hash begins.
+    /// The slot at which probing for a hash begins.
     fn home(&self, hash: [u64; 2]) -> usize {
         (hash[0] % self.slots.len() as u64) as usize
     }

@@ -5,13 +5,13 @@ use std::ops::Range;
 
 use protocol::Offset;
 
-use super::removal::RemovalBounds;
+use super::removal::TombstoneRemovalBounds;
 use crate::{format::MAX_RELATIVE, log_config::LogConfig};
 
 /// Segments that are cleaned into one, at most: each has its file open while it is replaced.
 const GROUP_MAX: usize = 64;
 
-/// What is known of a sealed segment before a cleaning.
+/// The size, offsets and timestamps of a sealed segment, for planning a compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SegmentInfo {
     pub(crate) base: Offset,
@@ -36,7 +36,7 @@ pub(crate) struct CleanableBounds {
     pub(crate) active: Offset,
     /// The upper limit for cleaning. Records from here on are uncommitted, undecided or unsynced.
     pub(crate) stable: Offset,
-    /// Where the last cleaning ended.
+    /// The first dirty offset: the offset at which the last compaction ended.
     pub(crate) first_dirty: Option<Offset>,
 }
 
@@ -61,9 +61,10 @@ pub struct DirtyStats {
     pub(crate) generation: u64,
     /// The first dirty offset. Below it, each key has at most one record.
     pub first_dirty: Offset,
-    /// From here on nothing may be cleaned yet: where a segment begins.
+    /// The first offset that may not be compacted yet. It is always a segment's base offset.
     pub first_uncleanable: Offset,
-    /// Where the cleaning ends at the latest: `first_uncleanable`, or earlier if it is needed only for a removal.
+    /// The offset at which this compaction stops: `first_uncleanable`, or earlier if it only has to remove markers and
+    /// tombstones.
     pub(crate) clean_to: Offset,
     /// Bytes of segments that begin below the first dirty offset.
     pub clean_bytes: u64,
@@ -72,13 +73,13 @@ pub struct DirtyStats {
     /// Whether a dirty record is older than `max.compaction.lag.ms`.
     pub overdue: bool,
     /// Which markers and tombstones the cleaning may remove.
-    pub(crate) removal: RemovalBounds,
+    pub(crate) removal: TombstoneRemovalBounds,
     /// The removal of markers or tombstones needs this cleaning, here or on another replica.
     pub(crate) is_needed_for_removal: bool,
 }
 
 impl DirtyStats {
-    /// The dirty share of what may be cleaned, 0 to 1.
+    /// The dirty fraction of the cleanable bytes, from 0 to 1.
     pub fn ratio(&self) -> f64 {
         let total = self.clean_bytes + self.cleanable_bytes;
         if total == 0 {
@@ -94,11 +95,11 @@ impl DirtyStats {
             || self.cleanable_bytes > 0 && (self.overdue || self.ratio() > config.min_cleanable_dirty_ratio)
     }
 
-    /// Adds the removal of markers and tombstones, which must also happen in an idle log. `expired_below`: the end
-    /// of those that this log still holds, once all of them have expired.
+    /// Extends the plan to remove markers and tombstones, which must also happen in an idle log. `expired_below` is the
+    /// offset after the last of them, once all have expired.
     pub(crate) fn with_removal(
         mut self,
-        removal: RemovalBounds,
+        removal: TombstoneRemovalBounds,
         expired_below: Option<Offset>,
         config: &LogConfig,
     ) -> Self {
@@ -165,7 +166,7 @@ pub(crate) fn assess(
             0
         },
         overdue,
-        removal: RemovalBounds::default(),
+        removal: TombstoneRemovalBounds::default(),
         is_needed_for_removal: false,
     }
 }
@@ -177,8 +178,8 @@ fn floor(sealed: &[SegmentInfo], offset: Offset) -> usize {
         .saturating_sub(1)
 }
 
-/// Which of these segments are cleaned into one, so that none grows past `segment.bytes`,
-/// `segment.index.bytes`, or what a relative offset can express. `end` is where the last one ends.
+/// Groups the segments that are merged into one, so that no result exceeds `segment.bytes`, `segment.index.bytes` or
+/// the range of a relative offset. `end` is the end offset of the last segment.
 pub(crate) fn group(sealed: &[SegmentInfo], end: Offset, config: &LogConfig) -> Vec<Range<usize>> {
     let max_bytes = u64::from(config.segment_bytes).min(MAX_RELATIVE);
     let max_index = u64::from(config.segment_index_bytes);

@@ -2,7 +2,7 @@
 //!
 //! A replica that holds a record and never receives its marker or tombstone serves the record forever. So besides
 //! `delete.retention.ms`, removal waits until every assigned replica has compacted past the marker or tombstone.
-//! Replicas report [`CompactionProgress`] to their leader, which distributes [`RemovalBounds`].
+//! Replicas report [`CompactionProgress`] to their leader, which distributes [`TombstoneRemovalBounds`].
 
 use protocol::Offset;
 
@@ -15,9 +15,9 @@ pub struct CompactionProgress {
     pub wanted: Offset,
 }
 
-/// What the replicas of a partition have agreed on. The default allows no removal.
+/// The offsets below which all replicas allow markers and tombstones to be removed. The default allows no removal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct RemovalBounds {
+pub struct TombstoneRemovalBounds {
     /// The lowest [`CompactionProgress::compacted_to`] of all assigned replicas.
     pub removable_below: Offset,
     /// The highest `removable_below` so far: markers and tombstones below it may be missing.
@@ -26,7 +26,7 @@ pub struct RemovalBounds {
     pub wanted: Offset,
 }
 
-impl RemovalBounds {
+impl TombstoneRemovalBounds {
     /// For a log that has no other replica and never gets one.
     pub const UNREPLICATED: Self = Self {
         removable_below: Offset(i64::MAX),
@@ -42,14 +42,14 @@ impl RemovalBounds {
 
 /// The markers and tombstones that a cleaning left for a later one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct PendingRemoval {
+pub(crate) struct PendingTombstoneRemoval {
     /// When the last of them expires, ms since 1970.
     pub(crate) due_ms: i64,
     /// The offset after the last of them.
     pub(crate) end: Offset,
 }
 
-impl PendingRemoval {
+impl PendingTombstoneRemoval {
     /// Covers both `self` and `other`.
     pub(crate) fn merge(self, other: Option<Self>) -> Self {
         other.map_or(self, |other| Self {

@@ -17,12 +17,12 @@ pub struct IoThrottler {
 #[derive(Debug)]
 struct ThrottlerState {
     bytes_per_second: f64,
-    /// When everything taken so far is paid off.
+    /// The time at which all bytes recorded so far are within the rate limit.
     paid_at: Option<Instant>,
 }
 
 impl IoThrottler {
-    /// At most so many bytes a second; infinity for no bound.
+    /// Creates a throttler for this rate in bytes per second. Infinity means no limit.
     pub fn new(bytes_per_second: f64) -> Self {
         Self {
             state: Mutex::new(ThrottlerState {

@@ -20,7 +20,7 @@ pub(crate) enum MarkerType {
 }
 
 impl MarkerType {
-    /// By a control record's key: version i16, type i16.
+    /// Parses a control record's key, which is a version (i16) and a type (i16).
     pub(crate) fn of_key(key: Option<&[u8]>) -> Self {
         match key.and_then(|key| key.get(2..4)) {
             Some([0, 0]) => Self::Abort,
@@ -33,14 +33,14 @@ impl MarkerType {
 #[derive(Clone, Copy, Debug)]
 struct TrackedAbortedTransaction {
     entry: TransactionIndexEntry,
-    /// One of its batches was met.
+    /// Whether a batch of this transaction has been seen.
     seen: bool,
 }
 
-/// A walk over batches in order of their offsets.
+/// Tracks transactions while compaction processes batches in offset order.
 #[derive(Debug, Default)]
 pub(crate) struct CleanedTransactionTracker {
-    /// Aborted ones that begin later, by their first offset.
+    /// The aborted transactions that begin after the current batch, by first offset.
     ahead: BTreeMap<(Offset, ProducerId), TransactionIndexEntry>,
     aborted: HashMap<ProducerId, TrackedAbortedTransaction>,
     /// Producers that have unaborted batches whose marker has not been reached yet.
@@ -49,7 +49,7 @@ pub(crate) struct CleanedTransactionTracker {
 }
 
 impl CleanedTransactionTracker {
-    /// Of a log whose segments' indexes name these as aborted.
+    /// Creates a tracker from the aborted transactions in the segments' transaction indexes.
     pub(crate) fn new(aborted: &[TransactionIndexEntry]) -> Self {
         let keyed = |&entry: &TransactionIndexEntry| ((entry.first_offset, entry.producer_id), entry);
         Self {
@@ -93,7 +93,8 @@ impl CleanedTransactionTracker {
         }
     }
 
-    /// The aborted transactions since the last call whose markers stay: the new segment's index.
+    /// Returns the aborted transactions since the last call whose markers are retained. They form the new segment's
+    /// transaction index.
     pub(crate) fn take_kept(&mut self) -> Vec<TransactionIndexEntry> {
         std::mem::take(&mut self.kept)
     }

@@ -2,11 +2,9 @@
 
 use std::{fs::File, io::Write, os::unix::fs::FileExt, path::Path};
 
-use protocol::{
-    Offset, ProducerId,
-    batch::{BatchHeader, Compression, HEADER_LEN, TimestampType, verify_crc},
-    records::{DecompressionLimits, OffsetDeltaOrder, RecordIterator, RecordView, open},
-};
+use protocol::batch::{BatchHeader, Compression, HEADER_LEN, TimestampType, verify_crc};
+use protocol::records::{DecompressionLimits, OffsetDeltaOrder, RecordIterator, RecordView, open};
+use protocol::{Offset, ProducerId};
 
 use super::{DumpError, DumpOptions, DumpSummary};
 use crate::{

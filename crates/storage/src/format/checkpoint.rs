@@ -30,7 +30,7 @@ use crate::fs::durable_file::{read_if_present, write_atomically};
 pub const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
 /// First offsets that clients may read, where records were deleted or segments expired.
 pub const LOG_START_OFFSETS: &str = "log-start-offset-checkpoint";
-/// Where the dirty part of a compacted log begins.
+/// The checkpoint file with the first dirty offset of each compacted log.
 pub const CLEANER_OFFSETS: &str = "cleaner-offset-checkpoint";
 /// The topic ids of the partitions that the other files name.
 pub const TOPIC_IDS: &str = "topic-id-checkpoint";
@@ -64,7 +64,7 @@ pub enum CheckpointError {
     Version {
         /// The file.
         path: PathBuf,
-        /// Its first line.
+        /// The version from the file's first line.
         version: String,
     },
     /// The file is truncated, too long or has an invalid line.
@@ -164,7 +164,7 @@ fn read_by_partition<T>(
     if by_partition.len() == count {
         Ok(Some(by_partition))
     } else {
-        // A partition named twice: one of the two lines is wrong, and nothing says which.
+        // A partition appears twice, so one line is wrong, and it is unknown which.
         Err(CheckpointError::Malformed {
             path: path.to_owned(),
             line: 2,

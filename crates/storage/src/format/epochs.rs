@@ -10,7 +10,7 @@ pub enum EpochCheckpointError {
     /// The first line is not a version that this build knows.
     #[error("leader epoch checkpoint has version {0:?}, but only 0 is supported")]
     Version(String),
-    /// A line is not what it should be.
+    /// A line is malformed.
     #[error("leader epoch checkpoint line {0} is malformed")]
     Line(usize),
     /// Epochs or their start offsets do not increase.
@@ -30,7 +30,7 @@ impl EpochCache {
         self.entries.last().map(|&(epoch, _)| epoch)
     }
 
-    /// Where `epoch` began.
+    /// The start offset of `epoch`.
     pub fn start_of(&self, epoch: LeaderEpoch) -> Option<Offset> {
         let at = self
             .entries
@@ -84,8 +84,8 @@ impl EpochCache {
         self.entries.len() != before
     }
 
-    /// Forgets the epochs that ended at or before `log_start`; the one that `log_start` lies in begins
-    /// there from now on. Returns whether anything changed.
+    /// Removes the epochs that ended at or before `log_start`, and moves the start of the epoch that contains
+    /// `log_start` up to it. Returns whether anything changed.
     pub fn truncate_from_start(&mut self, log_start: Offset) -> bool {
         let after = self.entries.partition_point(|&(_, start)| start <= log_start);
         let Some(at) = after.checked_sub(1) else {

@@ -58,7 +58,7 @@ pub enum MetaPropertiesError {
     Malformed {
         /// The file.
         path: PathBuf,
-        /// The key, or what is wrong with the whole.
+        /// The invalid key, or a description of the problem with the file.
         what: &'static str,
     },
     /// The directory belongs to another node.

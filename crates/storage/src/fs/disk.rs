@@ -17,7 +17,7 @@ use crate::fs::durable_file;
 
 /// Slices that one `pwritev` takes (Linux' IOV_MAX).
 const SLICES_MAX: usize = 1024;
-/// Bytes that are read and written again at once.
+/// The chunk size in bytes for rewriting a file.
 const REWRITTEN_AT_ONCE: u64 = 1 << 20;
 
 /// Lists a directory sorted by name, so that processing order and crash states are reproducible on every file system.
@@ -132,7 +132,7 @@ pub(crate) fn sync_dir(path: &Path) -> Result<(), StorageError> {
     sync_open_dir(&open(path)?, path)
 }
 
-/// Makes all durable that was written to the file system of `dir`, where [that is dependable](crate::fs::syncfs).
+/// Syncs the whole file system that contains `dir`, if [`syncfs` is reliable](crate::fs::syncfs) on it.
 pub(crate) fn sync_file_system(dir: &File, path: &Path) -> Result<(), StorageError> {
     step("syncfs", path)
         .and_then(|()| Ok(rustix::fs::syncfs(dir)?))
@@ -249,7 +249,7 @@ pub(crate) mod faults {
         static FORGETFUL: Cell<bool> = const { Cell::new(false) };
     }
 
-    /// Which bytes the next operation, "rewrite", is about: none where a test wants to see what that is for.
+    /// Records the byte range of the next "rewrite" operation, for tests that simulate power loss.
     pub(crate) fn note_range(range: Range<u64>) -> Range<u64> {
         let range = if FORGETFUL.get() { 0..0 } else { range };
         REWRITTEN.set(range.clone());

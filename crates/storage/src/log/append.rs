@@ -310,7 +310,7 @@ impl Log {
             (expected, latest) = (header.next_offset(), Some(header.leader_epoch));
         }
 
-        // As many batches at once as a segment takes, so that replicas' segments stay in bounds.
+        // Append only as many batches at once as fit in a segment, so that followers' segments respect the size limit.
         let segment_bytes = self.config.load().segment_bytes as usize;
         let mut info: Option<AppendInfo> = None;
         let mut rest = &placed[..];
@@ -365,7 +365,7 @@ impl Log {
             active.add_to_indexes(header, at);
             at += header.size as u64;
             records += u64::from(header.last_offset_delta.unsigned_abs()) + 1;
-            if let Some(aborted) = self.producers.lock().take_in(header, *marker) {
+            if let Some(aborted) = self.producers.lock().apply_batch(header, *marker) {
                 active.add_aborted(aborted);
             }
             if self
@@ -426,7 +426,7 @@ fn admit(
         if header.producer_id.is_some() && i + 1 < batches.len() {
             ahead
                 .get_or_insert_with(|| producers.clone())
-                .take_in(header, *marker);
+                .apply_batch(header, *marker);
         }
     }
     Ok(None)

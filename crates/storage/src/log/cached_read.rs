@@ -22,11 +22,12 @@ use super::{
 };
 use crate::segment::Segment;
 
-/// The most that is copied and verified on the caller's thread: the usual `max.partition.fetch.bytes`.
+/// The maximum bytes that are copied and verified on the caller's thread. It matches the default
+/// `max.partition.fetch.bytes`.
 const COPY_BYTES_MAX: usize = (1 << 20) + INDEX_SLACK;
 /// Smaller reads are cheaper to copy into the response than to send with a separate system call.
 const FILE_BYTES_MIN: usize = 64 << 10;
-/// Reading a header costs as much as copying so many bytes: smaller batches are copied.
+/// The number of bytes whose copying costs as much as reading one batch header. Smaller batches are copied.
 const BYTES_PER_HEADER: u64 = 4 << 10;
 /// The number of headers read before the average batch size is checked.
 const HEADERS_MIN: u64 = 8;
@@ -50,15 +51,15 @@ pub struct CachedRead {
     log_end: Offset,
     segments: Arc<SegmentList>,
     segment: Arc<Segment>,
-    /// From a batch at or before the wanted one, to the segment's end.
+    /// The byte range from a batch at or before the requested offset to the segment's end.
     bytes: Range<u64>,
     /// What [`Self::records`] returned last, and the offset after it.
-    returned: Mutex<Option<(ReturnedBatches, Offset)>>,
+    returned: Mutex<Option<(ReturnedBatchSummary, Offset)>>,
 }
 
 /// Enough of a read's batches to find out whether any belongs to a transaction.
 #[derive(Debug)]
-enum ReturnedBatches {
+enum ReturnedBatchSummary {
     Located { has_transactions: bool },
     Copied(Bytes),
 }
@@ -106,7 +107,7 @@ impl CachedRead {
         self.is_current().then_some(found)
     }
 
-    /// The aborted transactions that reach into the records, which end before `next`. Not blocking.
+    /// The aborted transactions that overlap the returned records, which end before `next`. Does not block.
     pub fn aborted(&self, next: Offset) -> Option<Vec<AbortedTransaction>> {
         aborted_in_memory(&self.segments, self.request.from, next)
             // Segments without a summary are not scanned for such a read, so their indexes never come into memory.
@@ -116,13 +117,17 @@ impl CachedRead {
 
     fn returned_no_transactions(&self, next: Offset) -> bool {
         match &*self.returned.lock() {
-            Some((ReturnedBatches::Located { has_transactions }, end)) => *end == next && !has_transactions,
-            Some((ReturnedBatches::Copied(batches), end)) => *end == next && has_no_transactions(batches),
+            Some((ReturnedBatchSummary::Located { has_transactions }, end)) => {
+                *end == next && !has_transactions
+            }
+            Some((ReturnedBatchSummary::Copied(batches), end)) => {
+                *end == next && has_no_transactions(batches)
+            }
             None => false,
         }
     }
 
-    /// Finds verified batches by their headers alone, which also shows that their pages are there.
+    /// Locates verified batches by reading only their headers, which also shows that their pages are cached.
     fn locate(&self, file: &File) -> Option<(Records, Offset)> {
         if self.size() < FILE_BYTES_MIN {
             return None;
@@ -149,7 +154,8 @@ impl CachedRead {
             if is_wanted && (!fits || header.last_offset() >= request.upper) {
                 break;
             }
-            // An index that leads past the wanted offset looks like a gap: the plain read tells them apart.
+            // An index entry beyond the requested offset looks like an offset gap. The uncached read distinguishes the
+            // two.
             if end > verified || (bytes.end == start && header.base_offset > request.from) {
                 return None;
             }
@@ -165,7 +171,7 @@ impl CachedRead {
             return None;
         }
         self.note_end(next, bytes.end);
-        *self.returned.lock() = Some((ReturnedBatches::Located { has_transactions }, next));
+        *self.returned.lock() = Some((ReturnedBatchSummary::Located { has_transactions }, next));
         let range = FileRange {
             log: Arc::clone(&self.log),
             generation: self.generation,
@@ -210,7 +216,7 @@ impl CachedRead {
                 self.note_end(next, bytes.end);
                 self.log.note_verified(&self.segment, self.generation, bytes);
                 let batches = Bytes::from(buffer).slice(range);
-                *self.returned.lock() = Some((ReturnedBatches::Copied(batches.clone()), next));
+                *self.returned.lock() = Some((ReturnedBatchSummary::Copied(batches.clone()), next));
                 Some((Records::Memory(batches), next))
             }
             BatchSelection::Nothing => Some(self.nothing()),
@@ -221,7 +227,7 @@ impl CachedRead {
     fn read(&self, file: &File, position: u64, buffer: &mut [u8]) -> Option<()> {
         let read = read_if_cached(file, position, buffer);
         if read.is_none() {
-            // What the kernel reads ahead from now on comes from the disk.
+            // From here on, the kernel's read-ahead loads data from the disk.
             self.log.verified.lock().forget(self.version());
         }
         read

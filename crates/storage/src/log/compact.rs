@@ -19,14 +19,14 @@ use std::{
 
 use protocol::Offset;
 
-pub(super) use first_dirty::FirstDirty;
-pub(super) use removal_checkpoint::RemovalCheckpoint;
+pub(super) use first_dirty::FirstDirtyOffset;
+pub(super) use removal_checkpoint::TombstoneRemovalCheckpoint;
 pub(super) use swap::complete as complete_swaps;
 
 use super::Log;
 use crate::{
     compaction::{
-        CompactionProgress, DirtyStats, FilterError, IoThrottler, RemovalBounds,
+        CompactionProgress, DirtyStats, FilterError, IoThrottler, TombstoneRemovalBounds,
         plan::{self, CleanableBounds, SegmentInfo},
     },
     error::StorageError,
@@ -45,16 +45,17 @@ pub struct CompactionResources<'a> {
     pub io_buffer: u64,
     /// The I/O rate limiter.
     pub throttle: &'a IoThrottler,
-    /// Ms since 1970: tombstones that are met for the first time stay for `delete.retention.ms` from here on.
+    /// The time, in ms since 1970, from which `delete.retention.ms` is counted for tombstones that are seen for the
+    /// first time.
     pub tombstones_from_ms: i64,
-    /// Set when the cleaning is to end before it is done.
+    /// Set to interrupt the compaction.
     pub stopping: &'a AtomicBool,
 }
 
 /// The statistics of one compaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CompactionStats {
-    /// Below, each key has one record now: where the dirty part begins.
+    /// The new first dirty offset. Below it, each key has one record.
     pub cleaned_to: Offset,
     /// Bytes read, for the map and for the copy.
     pub bytes_read: u64,
@@ -62,22 +63,22 @@ pub struct CompactionStats {
     pub bytes_written: u64,
     /// Records of the cleaned segments.
     pub records_read: u64,
-    /// Records that are left of them.
+    /// The number of records that were retained.
     pub records_kept: u64,
-    /// Records without a key among those that were not kept: from before the topic was compacted.
+    /// The number of removed records that had no key. They were written before the topic was compacted.
     pub records_without_key: u64,
     /// Keys in the map.
     pub keys: u64,
-    /// Segments before.
+    /// The number of segments before the compaction.
     pub segments_read: u64,
-    /// Segments that took their place, or were left as they are.
+    /// The number of segments after the compaction.
     pub segments_left: u64,
 }
 
 /// The reason why a compaction ended early. The log stays consistent, and groups that were swapped in remain.
 #[derive(Debug, thiserror::Error)]
 pub enum CompactError {
-    /// It was stopped, or the log was truncated, trimmed, closed or failed meanwhile.
+    /// The compaction was stopped, or the log was truncated, trimmed, closed or failed meanwhile.
     #[error("the compaction was interrupted")]
     Interrupted,
     /// A disk operation failed, or the data is corrupt.
@@ -90,7 +91,7 @@ pub enum CompactError {
         path: PathBuf,
         /// The batch's base offset.
         offset: Offset,
-        /// What is wrong with it.
+        /// The error from filtering the batch.
         source: FilterError,
     },
     /// The compaction panicked.
@@ -114,7 +115,8 @@ impl Log {
         }
     }
 
-    /// What this replica reports to its leader. `wanted` is as of the last [`Log::dirtiness`]. Not blocking.
+    /// The compaction progress that this replica reports to its leader, as of the last [`Log::dirtiness`]. Does not
+    /// block.
     pub fn compaction_progress(&self) -> CompactionProgress {
         let compacted_to = self.first_dirty_offset().unwrap_or(Offset::ZERO);
         let expired_below = self.removals.expired_below().unwrap_or(Offset::ZERO);
@@ -124,7 +126,7 @@ impl Log {
         }
     }
 
-    /// The highest [`RemovalBounds::removed_below`] that a cleaning of this log was given. Not blocking.
+    /// The highest [`TombstoneRemovalBounds::removed_below`] that a cleaning of this log was given. Not blocking.
     pub fn removed_below(&self) -> Offset {
         self.removals.removed_below()
     }
@@ -142,7 +144,7 @@ impl Log {
     pub fn dirtiness(
         &self,
         stable: Offset,
-        removal: RemovalBounds,
+        removal: TombstoneRemovalBounds,
         now_ms: i64,
     ) -> Result<DirtyStats, StorageError> {
         self.check_open()?;
@@ -165,7 +167,7 @@ impl Log {
             log_start: self.log_start_offset(),
             log_end: self.log_end_offset(),
             active: active.base(),
-            // What replaces a segment is on the disk, so what it replaces must be.
+            // A compacted segment is written durably, so the segments that it replaces must be durable first.
             stable: self.last_stable_offset(stable).min(self.recovery_point()),
             first_dirty: self.first_dirty_offset(),
         };
@@ -229,7 +231,7 @@ impl Log {
         Ok(done)
     }
 
-    /// Whether the log was closed, or cut since `generation`.
+    /// Whether the log was closed, or truncated since `generation`.
     fn was_left(&self, generation: u64) -> bool {
         self.is_closed() || self.generation() != generation
     }

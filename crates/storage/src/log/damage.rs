@@ -21,7 +21,7 @@ use crate::{
 
 /// The read size. It is small because most searches end early.
 const CHUNK: u64 = 16 * 1024;
-/// Where a batch's magic byte stands.
+/// The position of the magic byte in a batch.
 const MAGIC_AT: usize = 16;
 /// The number of bytes that may be verified per byte searched, in addition to one pass over the segment.
 const VERIFIED_PER_BYTE: u64 = 16;
@@ -29,7 +29,7 @@ const VERIFIED_PER_BYTE: u64 = 16;
 /// The offset limits for a batch at which reading may resume.
 #[derive(Clone, Copy, Debug)]
 struct ResumeBatchCriteria {
-    /// It does not end before this offset.
+    /// The batch must not end before this offset.
     from: Offset,
     /// No batch of the segment begins before this offset.
     base: Offset,
@@ -42,7 +42,7 @@ impl ResumeBatchCriteria {
         header.last_offset() >= self.from && self.may_be(header)
     }
 
-    /// Whether the offsets are the segment's.
+    /// Whether the batch's offsets are within the segment's range.
     fn may_be(self, header: &BatchHeader) -> bool {
         header.base_offset >= self.base && header.last_offset() < self.end
     }
@@ -51,11 +51,11 @@ impl ResumeBatchCriteria {
 /// Whether the data after a batch is consistent with it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum TrailingDataCheck {
-    /// A later batch, or the segment's end.
+    /// A batch with later offsets follows, or the segment ends.
     Agrees,
     /// An apparently earlier batch, so one of the two base offsets is corrupt.
     Contradicts,
-    /// No batch.
+    /// No valid batch header follows.
     Damaged,
 }
 
@@ -65,9 +65,9 @@ enum TrailingDataCheck {
 struct ChecksumBudget {
     /// Bytes of the segment.
     left: u64,
-    /// Positions that were looked at.
+    /// The number of byte positions searched.
     searched: u64,
-    /// Bytes whose checksum was asked for.
+    /// The number of bytes whose checksum was computed.
     verified: u64,
 }
 
@@ -104,7 +104,7 @@ impl Log {
     ///
     /// The result may be `from` itself, if only the index was wrong. If the read fails again, call this with
     /// `from.next()`, and so on, to guarantee progress.
-    pub fn behind_damage(&self, from: Offset) -> Result<Offset, StorageError> {
+    pub fn offset_after_corruption(&self, from: Offset) -> Result<Offset, StorageError> {
         self.unless_crossed(|generation| self.search_behind(from, generation))
     }
 
@@ -143,7 +143,7 @@ impl Log {
         Ok(log_end)
     }
 
-    /// Leads the next read past the damage.
+    /// Caches the position after the damage, so that the next read starts there.
     fn note_position(&self, generation: u64, segment: &Segment, offset: Offset, position: u64) {
         let hint = CachedReadPosition {
             generation,
@@ -156,8 +156,8 @@ impl Log {
 }
 
 impl SegmentBytes<'_> {
-    /// The first wanted batch, as its base offset and position, of a walk from `begin`, where the index says
-    /// that a batch begins.
+    /// Scans from `begin`, a batch position from the index, and returns the base offset and position of the first
+    /// matching batch.
     fn first(&self, begin: u64, wanted: ResumeBatchCriteria) -> io::Result<Option<(Offset, u64)>> {
         // As in a normal read, ignore an incorrect index.
         let fits = |(header, _): (BatchHeader, u64)| header.base_offset <= wanted.from;
@@ -188,7 +188,7 @@ impl SegmentBytes<'_> {
         }
     }
 
-    /// Where the first batch begins that may be one, at any position from `begin` on.
+    /// Returns the position of the first plausible batch header at or after `begin`.
     fn search(
         &self,
         begin: u64,
@@ -233,7 +233,7 @@ impl SegmentBytes<'_> {
         }
     }
 
-    /// What `end`, where the batch with `header` ends, says about it.
+    /// Checks whether the data at `end`, where the batch with `header` ends, is consistent with that batch.
     fn behind(&self, header: &BatchHeader, end: u64) -> io::Result<TrailingDataCheck> {
         match self.scanner(end).reading(HEADER_LEN as u64).next_header() {
             Ok(Some((next, _))) if next.base_offset < header.next_offset() => {
@@ -306,7 +306,7 @@ mod tests {
                 // A base offset beyond the end is not told from a batch that is just being appended.
                 Ok(_) | Err(StorageError::Corrupt { .. }) => {
                     let requested = if again { from.next() } else { from };
-                    let next = log.behind_damage(requested).expect("searched");
+                    let next = log.offset_after_corruption(requested).expect("searched");
                     assert!(next >= requested, "no progress at {from}");
                     again = next == from;
                     from = next;
@@ -392,7 +392,7 @@ mod tests {
         lead(&log, batch.into(), 1);
         log.flush().expect("flush");
         overwrite(&log, 8, 0x7f);
-        let next = log.behind_damage(Offset(0)).expect("searched");
+        let next = log.offset_after_corruption(Offset(0)).expect("searched");
         assert_eq!(next, Offset(1));
         let read = try_read(&log, 1, i64::MAX, 1 << 20).expect("whole");
         assert!(!read.bytes.windows(6).any(|window| window == b"forged"));
@@ -415,7 +415,10 @@ mod tests {
             lead(&log, batch.into(), 1);
         }
         overwrite(&log, 9 * size + 7, 12);
-        assert_eq!(log.behind_damage(Offset(9)).expect("searched"), Offset(10));
+        assert_eq!(
+            log.offset_after_corruption(Offset(9)).expect("searched"),
+            Offset(10)
+        );
     }
 
     #[test]
@@ -439,7 +442,7 @@ mod tests {
         assert_eq!(readable(&log), [0, 5, 20]);
         for requested in 10..20 {
             assert_eq!(
-                log.behind_damage(Offset(requested)).expect("searched"),
+                log.offset_after_corruption(Offset(requested)).expect("searched"),
                 Offset(20)
             );
         }
@@ -459,7 +462,7 @@ mod tests {
         }
         for requested in 0..10 {
             assert_eq!(
-                log.behind_damage(Offset(requested)).expect("searched"),
+                log.offset_after_corruption(Offset(requested)).expect("searched"),
                 Offset(requested)
             );
             let read = try_read(&log, requested, i64::MAX, 1 << 20).expect("whole");
@@ -487,7 +490,10 @@ mod tests {
         // A batch's length counts from behind itself.
         overwrite(&log, 11, (at - 12) as u8);
         for requested in 0..2 {
-            assert_eq!(log.behind_damage(Offset(requested)).expect("searched"), Offset(1));
+            assert_eq!(
+                log.offset_after_corruption(Offset(requested)).expect("searched"),
+                Offset(1)
+            );
             let read = try_read(&log, 1, i64::MAX, 1 << 20).expect("whole");
             assert!(!read.bytes.windows(6).any(|window| window == b"forged"));
         }
@@ -515,7 +521,7 @@ mod tests {
         }
         log.flush().expect("flush");
         overwrite(&log, 8, 0x7f);
-        let next = log.behind_damage(Offset(0)).expect("searched");
+        let next = log.offset_after_corruption(Offset(0)).expect("searched");
         assert!(next <= Offset(3), "{next}");
 
         let file = File::open(FileKind::Log.path(&log.dir(), Offset(0))).expect("open");

@@ -26,7 +26,7 @@ pub enum Records {
 }
 
 impl Records {
-    /// In bytes.
+    /// The length in bytes.
     pub fn len(&self) -> usize {
         match self {
             Self::Memory(bytes) => bytes.len(),

@@ -13,10 +13,9 @@ use arc_swap::ArcSwap;
 use parking_lot::{Mutex, RwLock};
 use protocol::Offset;
 
-use super::{
-    Log, LogWriterState, SegmentList, compact, loss, own_checkpoint::PerLogCheckpoint,
-    sync_failure::SyncFailure,
-};
+use super::checkpoint_override::LogOffsetsCheckpoint;
+use super::sync_failure::SyncFailure;
+use super::{Log, LogWriterState, SegmentList, compact, loss};
 use crate::error::StorageError;
 use crate::format::epochs::EpochCache;
 use crate::format::{DELETED_SUFFIX, EPOCH_CHECKPOINT_FILE, FileKind, TEMP_SUFFIX, producer_snapshot};
@@ -64,7 +63,7 @@ impl Log {
         }
         let files = Arc::new(LogFiles::new(dir.to_owned()));
         let is_checkpointed = options.recovery_point.is_some();
-        let (own_checkpoint, options) = PerLogCheckpoint::open(dir, options)?;
+        let (own_checkpoint, options) = LogOffsetsCheckpoint::open(dir, options)?;
         let sync_failure = SyncFailure::load(dir)?;
         let options = sync_failure.map_or(options, |failure| failure.correct(options));
         let mut found = look(dir, compact::complete_swaps(dir)?, &files)?;
@@ -128,8 +127,8 @@ impl Log {
             recovery_point: AtomicI64::new(end.0),
             own_checkpoint,
             is_alone: options.is_alone,
-            first_dirty: compact::FirstDirty::open(dir)?,
-            removals: compact::RemovalCheckpoint::open(dir, end)?,
+            first_dirty: compact::FirstDirtyOffset::open(dir)?,
+            removals: compact::TombstoneRemovalCheckpoint::open(dir, end)?,
             generation: AtomicU64::new(0),
             epochs: RwLock::new(opened.epochs),
             producers: Mutex::new(opened.producers),
@@ -269,7 +268,7 @@ impl RecoveredLogState {
     }
 }
 
-/// Sorts the directory's entries, and removes what earlier runs left behind.
+/// Classifies the directory's files, and removes temporary files from earlier runs.
 fn look(dir: &Path, entries: Vec<DirEntry>, files: &Arc<LogFiles>) -> Result<FoundLogFiles, StorageError> {
     let mut logs = Vec::new();
     let mut others = Vec::new();
@@ -349,7 +348,7 @@ fn open_segments(
         });
     }
 
-    // The snapshot at the first segment holds what producers wrote in segments that are deleted.
+    // The snapshot at the first segment holds the producer state from deleted segments.
     let synced = options.recovery_point.unwrap_or(first).max(first);
     // A segment that may have grown since is replayed in full, because only that finds its aborted transactions.
     let holder = segments.partition_point(|segment| segment.base() <= synced);
@@ -412,7 +411,7 @@ fn open_segments(
         report: recovery.report,
         unsynced: !clean,
         active_synced,
-        // What was removed now, or at an earlier start that did not come to a flush, must not come back.
+        // Files that were removed now, or at an earlier start without a later flush, must not reappear.
         directory_unsynced: true,
         unsynced_snapshots,
     })

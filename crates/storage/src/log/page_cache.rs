@@ -67,7 +67,7 @@ impl Log {
         if let Some(len) = NonZeroU64::new(range.end - range.start)
             && let Ok(file) = active.file()
         {
-            // It is advice: where the file system takes none, the pages stay.
+            // This is only advice. If the file system ignores it, the pages stay cached.
             let _ = fadvise(&file, range.start, Some(len), Advice::DontNeed);
         }
     }

@@ -9,7 +9,7 @@ use super::Log;
 
 /// The deferred work that a log has.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct PendingWork {
+pub(crate) struct PendingLogMaintenance {
     /// See [`Log::flush_due`].
     pub(crate) is_flush_due: bool,
     /// They are for [`Log::remove_deleted`], now or later.
@@ -27,9 +27,9 @@ impl Log {
     }
 
     /// Looks for work; the flag stays raised for as long as there is any, or time may bring it.
-    pub(crate) fn pending_work(&self, now_ms: i64) -> PendingWork {
+    pub(crate) fn pending_work(&self, now_ms: i64) -> PendingLogMaintenance {
         self.pending_work.swap(false, Ordering::AcqRel);
-        let work = PendingWork {
+        let work = PendingLogMaintenance {
             is_flush_due: self.flush_due(now_ms),
             has_deleted_segments: self.has_files_to_remove(),
         };

@@ -17,15 +17,15 @@ use crate::{
 
 /// The number of recent read end positions to cache. A consumer's or follower's next read starts at one of them.
 const HINTS: usize = 8;
-/// Read beyond the wanted bytes where the position is known from the sparse index only.
+/// The extra bytes to read if the start position is known only from the sparse index.
 pub(super) const INDEX_SLACK: usize = 8 * 1024;
-/// How often a read starts again because a segment's file is not there any more.
+/// The maximum number of times that a read restarts because a segment's file was removed.
 const ATTEMPTS: usize = 16;
 
 /// The arguments of a log read.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadRequest {
-    /// The offset wanted first. Inside a batch, the whole batch is returned.
+    /// The first offset to read. If it is inside a batch, the whole batch is returned.
     pub from: Offset,
     /// Only batches that end before this offset are returned: high watermark, last stable offset or
     /// log end.
@@ -70,7 +70,7 @@ impl ReadPositionCache {
         self.entries.iter().find(found).map(|hint| hint.position)
     }
 
-    /// Notes where a read ended, in the place of the hint that the read began with.
+    /// Caches the position at which a read ended, replacing the entry from which it started.
     pub(super) fn note(&mut self, began_at: Offset, hint: CachedReadPosition) {
         if let Some(old) = self
             .entries

@@ -10,7 +10,7 @@
 //!    advances the start may be the one that appends.
 //!
 //! Only the start offset is synced, and only if the directory checkpoint may be too old (see
-//! [`OwnCheckpoint`](super::own_checkpoint::OwnCheckpoint)). The oldest segments go first, so a crash leaves all or the
+//! [`LogOffsetsCheckpoint`](super::checkpoint_override::LogOffsetsCheckpoint)). The oldest segments go first, so a crash leaves all or the
 //! newest of the deleted segments. They reappear below the checkpointed start or, if it was not yet written, as records
 //! that are deleted again. A segment's `.log` is removed before its other files, because without its transaction index,
 //! aborted records would reappear as committed.
@@ -36,7 +36,7 @@ use crate::segment::Segment;
 /// A renamed file that waits for its removal.
 #[derive(Debug)]
 pub(super) struct PendingFileDeletion {
-    /// In the log's directory, which may get another name meanwhile.
+    /// The file's name in the log's directory, which may be renamed meanwhile.
     name: OsString,
     since: Instant,
     /// The segment, whose remaining holders may still be reading the file.
@@ -85,7 +85,7 @@ impl Log {
         if !config.delete {
             return Ok(0);
         }
-        // Index files are read while appends go on: they only add to the end of the list.
+        // Appends continue while index files are read, because they only add to the end of the list.
         let segments = self.segments.load_full();
         let active_size = segments.last().map_or(0, |active| active.size());
         let expired_by_time = self.count_expired(&segments, config.retention_ms(), now_ms, upper)?;
@@ -101,7 +101,7 @@ impl Log {
         self.check_usable(&writer)?;
         writer.now_ms = now_ms.map_or(writer.now_ms, |now_ms| writer.now_ms.max(now_ms));
         if expired == segments.len() && segments[expired - 1].size() != active_size {
-            // What was appended meanwhile has not expired.
+            // Records that were appended meanwhile have not expired.
             expired -= 1;
         }
         if expired == 0 {
@@ -283,7 +283,7 @@ impl Log {
         }
         let (dir, first) = (self.files.dir(), self.segments.load()[0].base());
         if self.recovery_point() <= first || self.writer.lock().unsynced_snapshots.contains(&first) {
-            // No flush has come this far: what is known of producers from here on is not on the disk yet.
+            // No flush has reached this offset, so the producer state from here on is not on disk yet.
             disk::sync_if_present(&self.files.path(FileKind::ProducerSnapshot, first))?;
             disk::sync_dir(&dir)?;
         }
@@ -327,7 +327,8 @@ impl Log {
     }
 }
 
-/// How many of the oldest segments fit into `surplus` bytes. The active one does where nothing is to be kept.
+/// The number of oldest segments that fit into `surplus` bytes. The active segment is included only if nothing is to be
+/// retained.
 fn count_surplus(segments: &SegmentList, mut surplus: u64, log_end: Offset, upper: Offset) -> usize {
     let mut count = 0;
     for (i, segment) in segments.iter().enumerate() {

@@ -70,7 +70,7 @@ impl Log {
             last = header.last_offset();
             timestamp = header.max_timestamp.max(timestamp);
         }
-        // By the records' own clock where they have one, so that replay and replication roll alike.
+        // Use the records' timestamps if they have any, so that replay and replication roll at the same point.
         let age = match writer.first_timestamp {
             Some(first) if timestamp >= 0 => timestamp.saturating_sub(first),
             _ => writer.now_ms.saturating_sub(writer.created_ms),
@@ -95,7 +95,7 @@ impl Log {
         let base = self.log_end_offset();
         active.write_indexes()?;
         self.write_snapshot(writer, base)?;
-        self.tell_before_roll(&active, base)?;
+        self.checkpoint_before_roll(&active, base)?;
         let next = Segment::create(&self.files, base, self.config.load().index_interval_bytes)?;
         if writer.reserved > active.size() {
             // Release the preallocated space. A failure only wastes space.
@@ -119,7 +119,7 @@ impl Log {
 
     /// Ensures that a recovery point is recorded before a second segment exists, so that recovery can attribute a gap
     /// above it to a power loss.
-    fn tell_before_roll(&self, active: &Segment, base: Offset) -> Result<(), StorageError> {
+    fn checkpoint_before_roll(&self, active: &Segment, base: Offset) -> Result<(), StorageError> {
         let (dir, now) = (self.files.dir(), self.bounds());
         if self.is_alone {
             // A standalone log rolls rarely and has no directory checkpoint, so it syncs here. The checkpoint is

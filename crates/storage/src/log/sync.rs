@@ -10,7 +10,7 @@ use crate::format::{EPOCH_CHECKPOINT_FILE, FileKind};
 use crate::fs::disk;
 use crate::segment::Segment;
 
-/// What one flush has to sync, as of the moment it began.
+/// The files that one flush has to sync, as of its start.
 #[derive(Debug)]
 struct FlushPlan {
     generation: u64,
@@ -161,7 +161,7 @@ impl Log {
         self.durable_offset()
     }
 
-    /// Marks dirty again what a flush could not sync, unless a truncation has dealt with it.
+    /// Marks the files that a flush failed to sync as dirty again, unless a truncation has removed them.
     fn give_back(&self, writer: &mut LogWriterState, work: FlushPlan) {
         writer.unflushed_records += work.records;
         writer.epochs_dirty |= work.epochs.is_some();
@@ -181,7 +181,7 @@ impl Log {
             }
         }
         writer.active_dirty |= active_dirty;
-        // What was rolled meanwhile is listed already.
+        // Segments that were rolled meanwhile are already listed.
         sealed.retain(|segment| !writer.unsynced.iter().any(|s| Arc::ptr_eq(s, segment)));
         writer.unsynced.splice(0..0, sealed);
         self.note_pending_work();

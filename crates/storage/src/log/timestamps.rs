@@ -23,8 +23,8 @@ pub struct TimestampedOffset {
 }
 
 impl Log {
-    /// The first record whose timestamp is `timestamp` (ms since 1970) or later. Where a batch
-    /// cannot be opened, the batch's first offset and its largest timestamp stand for the record.
+    /// The first record whose timestamp is `timestamp` (ms since 1970) or later. If a batch cannot be decompressed, its
+    /// first offset and maximum timestamp are returned instead.
     pub fn offset_for_timestamp(&self, timestamp: i64) -> Result<Option<TimestampedOffset>, StorageError> {
         self.unless_crossed(|_| {
             let log_start = self.log_start_offset();

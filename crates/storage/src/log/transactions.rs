@@ -19,16 +19,16 @@ use crate::{
 pub struct AbortedTransaction {
     /// The producer id.
     pub producer_id: ProducerId,
-    /// Its first record.
+    /// The offset of the transaction's first record.
     pub first_offset: Offset,
 }
 
 /// The result of a `read_committed` read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedRead {
-    /// The batches, those of aborted transactions among them.
+    /// The batches, including those of aborted transactions.
     pub read: ReadOutcome,
-    /// The aborted transactions that reach into what was read, in the order of their first offsets.
+    /// The aborted transactions that overlap the returned batches, ordered by first offset.
     pub aborted: Vec<AbortedTransaction>,
 }
 
@@ -43,8 +43,8 @@ impl Log {
         stable.max(self.log_start_offset().min(high_watermark))
     }
 
-    /// What has to be done before a transactional batch is appended: see
-    /// [`ProducerState::join`](crate::ProducerState::join). Does not wait for the disk.
+    /// The verification that a transactional batch needs before it is appended: see
+    /// [`ProducerState::join`](crate::ProducerState::join). Does not block on the disk.
     pub fn join_transaction(
         &self,
         producer_id: ProducerId,
@@ -98,8 +98,9 @@ impl Log {
         })
     }
 
-    /// Takes over the producer state of `current`, a log with the same batches that this one replaces. A copy of the
-    /// batches lacks what voids verification guards, and the producers whose batches retention has deleted.
+    /// Takes over the producer state of `current`, a log with the same batches that this one replaces. The copied
+    /// batches alone lack the state that invalidates verification guards, and the producers whose batches retention has
+    /// deleted.
     pub fn adopt_producers(&self, current: &Self) {
         let producers = current.producers.lock().clone();
         *self.producers.lock() = producers;

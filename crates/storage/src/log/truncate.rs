@@ -13,10 +13,10 @@ use crate::scan::BatchScanner;
 use crate::segment::{Segment, close_compacted_transactions};
 
 impl Log {
-    /// Removes every batch that holds `offset` or a later one, and forgets the epochs that began there.
-    /// Durable on return: a batch that was truncated never comes back, whatever is appended in its
-    /// place. Needs room for a small file, and for a copy of the cut segment while
-    /// a socket holds the bytes at the cut. On a full disk it fails and has changed nothing.
+    /// Removes every batch that contains `offset` or a later one, and the leader epochs that began there. The
+    /// truncation is durable on return, so a truncated batch never reappears. It needs space for a small file, and for
+    /// a copy of the truncated segment if a socket still references the affected bytes. On a full disk it fails without
+    /// changing anything.
     pub fn truncate_to(&self, offset: Offset) -> Result<(), StorageError> {
         let _structure = self.structure.lock();
         let mut writer = self.writer.lock();
@@ -46,9 +46,9 @@ impl Log {
             self.producers_as_of(end)?
         };
         let gone: SegmentList = segments[at + 1..].to_vec();
-        let shortening = target.prepare_shortening(cut.position)?;
+        let shortening = target.prepare_truncation(cut.position)?;
         self.first_dirty.void_above(&self.files.dir(), end)?;
-        self.tell_before_end(end)?;
+        self.override_checkpoints(end)?;
 
         self.lower_end(&mut writer, end);
         target.set_size(cut.position);
@@ -66,7 +66,7 @@ impl Log {
         self.own_checkpoint.lower(end);
 
         let path = target.path(FileKind::Log);
-        // From the newest backwards: whenever the machine stops, what is left is a prefix.
+        // Remove the newest segments first, so that a crash at any point leaves a prefix of the log.
         let shortened = remove_segments(gone.iter().rev())
             .and_then(|()| self.remove_snapshots_above(end))
             .and_then(|()| disk::sync_open_dir(&directory, &self.files.dir()))
@@ -85,7 +85,7 @@ impl Log {
         self.check_usable(&writer)?;
         let directory = disk::open(&self.files.dir())?;
         self.first_dirty.void_above(&self.files.dir(), offset)?;
-        // Every batch is about to go, and a crash on the way is no loss.
+        // Every batch is being removed, so a crash during this step loses nothing.
         let until_now = self.bounds();
         let log_start = until_now.log_start.min(offset);
         let nothing_synced = CheckpointOffsets {
@@ -126,7 +126,7 @@ impl Log {
     }
 
     /// Overrides the directory checkpoints written before the truncation to `end`.
-    fn tell_before_end(&self, end: Offset) -> Result<(), StorageError> {
+    fn override_checkpoints(&self, end: Offset) -> Result<(), StorageError> {
         let until_now = self.bounds();
         let now = CheckpointOffsets {
             recovery_point: until_now.recovery_point.min(end),
@@ -145,7 +145,7 @@ impl Log {
             .store(self.durable_offset().min(end).0, Ordering::Release);
         self.recovery_point
             .store(self.recovery_point().min(end).0, Ordering::Release);
-        // The start may lie inside a batch that goes.
+        // The log start offset may be inside a batch that is removed.
         self.start
             .store(self.log_start_offset().min(end).0, Ordering::Release);
         self.end.store(end.0, Ordering::Release);
@@ -182,7 +182,7 @@ impl Log {
                     Ok(Some((header, position))) if header.base_offset >= from => {
                         let marker = scanner.marker(&header, position);
                         let marker = marker.map_err(|error| segment.scan_error(error, position))?;
-                        state.take_in(&header, marker);
+                        state.apply_batch(&header, marker);
                     }
                     Ok(Some(_)) => {}
                     Ok(None) => break,

@@ -22,7 +22,7 @@ pub(super) struct ReadWindow<'a> {
     pub(super) upper: Offset,
     /// No batch that begins before this offset ends at or after it.
     pub(super) log_end: Offset,
-    /// Bytes of the segment from the buffer's beginning on.
+    /// The number of segment bytes from the buffer's start to the segment's end.
     pub(super) left: u64,
     /// The buffer is known to begin with a batch, not after the wanted offset.
     pub(super) trusted: bool,
@@ -39,11 +39,11 @@ pub(super) enum BatchSelection {
     },
     /// Return nothing.
     Nothing,
-    /// Read again `skip` bytes further on, `needed` bytes at least.
+    /// Read again, `skip` bytes further on and at least `needed` bytes.
     Further { skip: usize, needed: usize },
-    /// An untrusted buffer does not fit: read again from the segment's beginning.
+    /// The buffer did not start at a valid batch. Read again from the segment's start.
     Lost,
-    /// The batch at `at` is not what was written.
+    /// The batch at `at` is corrupt.
     Damaged { at: usize, damage: CorruptionKind },
 }
 
@@ -51,7 +51,7 @@ pub(super) enum BatchSelection {
 #[derive(Clone, Copy)]
 struct SelectedBatches {
     begin: usize,
-    /// Where the last of them begins.
+    /// The position of the last selected batch.
     last: usize,
     first: Offset,
     next: Offset,
@@ -79,7 +79,8 @@ impl ReadWindow<'_> {
         }
     }
 
-    /// Walks to where the buffer, the request or the sound batches end, and tells which.
+    /// Selects batches until the buffer ends, the request's limit is reached or a batch is corrupt, and returns which
+    /// happened.
     fn walk(&self, buffer: &[u8], taken: &mut Option<SelectedBatches>, at: &mut usize) -> BatchSelection {
         let mut passed: Option<(Range<usize>, Offset)> = None;
         let mut last_but_one = None;
@@ -183,7 +184,7 @@ impl ReadWindow<'_> {
     }
 }
 
-/// Whether a batch that was passed over is damaged.
+/// Whether a batch that was skipped is corrupt.
 fn passed_damage(buffer: &[u8], passed: Option<(Range<usize>, Offset)>) -> Option<BatchSelection> {
     let (range, _) = passed?;
     let error = verify_crc(&buffer[range.clone()]).err()?;

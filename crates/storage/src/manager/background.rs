@@ -13,13 +13,13 @@ use protocol::{Offset, TopicPartition};
 
 use super::{LogManager, MonotonicClock, deletion_clock::wall_clock_ms, directory::DataDirectory, remover};
 use crate::{
-    compaction::RemovalBounds,
+    compaction::TombstoneRemovalBounds,
     error::StorageError,
     flush::{FlushFailed, FlushListener},
     log::Log,
 };
 
-/// How often logs are asked whether a flush by `flush.ms` is due: the precision of that setting.
+/// The interval between checks for flushes that `flush.ms` makes due. It is the precision of that setting.
 const SETTLING_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the sizes of all logs are added up, for a gauge that is usually read every 15 s.
 const SIZES_INTERVAL: Duration = Duration::from_secs(10);
@@ -99,7 +99,7 @@ impl WakeSignal {
         self.changed.notify_all();
     }
 
-    /// Waits until `until`, or until woken; `false` when it is time to end.
+    /// Waits until `until` or until woken. Returns `false` if the thread must stop.
     pub(super) fn wait(&self, until: MonotonicClock) -> bool {
         let mut state = self.state.lock();
         while !state.stopped && !state.woken {
@@ -133,7 +133,7 @@ pub struct CleanupBounds {
     /// high watermark inside a segment, so retention then also deletes part of a segment.
     pub follower_lacks_room: bool,
     /// Which markers and tombstones compaction may remove.
-    pub removal: RemovalBounds,
+    pub removal: TombstoneRemovalBounds,
 }
 
 pub(super) type CleanupBoundsLookup = dyn Fn(TopicPartition) -> Option<CleanupBounds> + Send + Sync;
@@ -190,8 +190,7 @@ impl LogManager {
         log.delete_if_expired(self.config.deletion_clock.now_ms(), offset)
     }
 
-    /// Deletes what retention no longer keeps and forgets producers that were idle for too long.
-    /// `even_ms` is the time of any evenly running clock.
+    /// Applies retention and expires idle producers. `even_ms` is the time on a monotonic clock.
     pub(super) fn expire(&self, even_ms: i64, bounds: &CleanupBoundsLookup) {
         let now_ms = self.config.deletion_clock.now_ms();
         for (partition, log) in self.logs() {
@@ -273,7 +272,7 @@ impl MaintenanceTask {
         }
     }
 
-    /// Does what is due at `now`; returns when something is due next.
+    /// Runs the tasks that are due at `now`, and returns the next due time.
     fn tick(&mut self, manager: &LogManager, now: MonotonicClock) -> MonotonicClock {
         if self.schedule.probe <= now {
             manager.directories.iter().for_each(DataDirectory::probe);
@@ -317,7 +316,7 @@ impl MaintenanceTask {
     }
 }
 
-/// One `interval` from now, and never at once: an interval of zero would spin.
+/// The next due time: one `interval` from now, but never immediately, because an interval of zero would spin.
 fn next_round(now: MonotonicClock, interval: Duration) -> MonotonicClock {
     now + interval.max(Duration::from_millis(1))
 }

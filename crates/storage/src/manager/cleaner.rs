@@ -90,7 +90,7 @@ pub(super) struct CleanerThreads {
     config: ArcSwap<CleanerConfig>,
     throttle: IoThrottler,
     signal: Arc<WakeSignal>,
-    /// Interrupts the cleanings that go on.
+    /// Interrupts the compactions in progress.
     stopping: AtomicBool,
     state: Mutex<CleanerState>,
     threads: Mutex<BTreeMap<usize, JoinHandle<()>>>,
@@ -112,7 +112,7 @@ struct CleanerState {
     busy: HashSet<TopicPartition>,
     /// Logs that cannot be cleaned, and why.
     uncleanable: HashMap<TopicPartition, (LogInstanceKey, String)>,
-    /// Logs whose cleaning has failed, and until when others come first.
+    /// The logs whose compaction has failed, with the time until which other logs take precedence.
     postponed: HashMap<TopicPartition, (LogInstanceKey, MonotonicClock)>,
     last_run: Instant,
 }

@@ -12,7 +12,7 @@ use crate::format::checkpoint::{PartitionName, decode_lines, encode_lines};
 use crate::fs::durable_file::{read_if_present, remove_durably, write_atomically};
 use crate::log::Log;
 
-/// In a log directory: a line for each partition, with base offset and bytes of each of its segments.
+/// The file in each log directory that lists the base offset and size of every segment, one line per partition.
 const FILE: &str = "closed-segments";
 /// A file in a partition directory with missing segments. An operator removes it to continue without them.
 const MISSING: &str = "segments-missing";
@@ -21,7 +21,7 @@ const MISSING: &str = "segments-missing";
 pub(super) type SegmentSizes = Vec<(Offset, u64)>;
 
 /// The contents of the file.
-pub(super) type ClosedSegments = BTreeMap<PartitionName, SegmentSizes>;
+pub(super) type SegmentListAtShutdown = BTreeMap<PartitionName, SegmentSizes>;
 
 /// Writes the file of a log directory all of whose logs are closed; its checksum is for the marker.
 pub(super) fn store<'a>(
@@ -41,7 +41,7 @@ pub(super) fn store<'a>(
 
 /// Reads the file if its checksum matches the marker's, and otherwise returns an empty map. It is valid for one
 /// startup.
-pub(super) fn take(dir: &Path, checksum: Option<u32>) -> ClosedSegments {
+pub(super) fn take(dir: &Path, checksum: Option<u32>) -> SegmentListAtShutdown {
     let path = dir.join(FILE);
     let bytes = read_if_present(&path).unwrap_or_else(|error| {
         tracing::warn!(path = %path.display(), %error, "cannot check whether segments were removed");

@@ -35,7 +35,7 @@ impl LogManager {
     ///   damaged](LogManager::mark_damaged), and only then is rebuilt. The same applies if its log has disappeared, or
     ///   if it is in several directories and none of them is `home`. If one of them is `home`, that copy is used.
     ///
-    /// A new log goes to the directory set by [`LogManager::requested_change`], otherwise to `home` if the metadata names one
+    /// A new log goes to the directory set by [`LogManager::prefer_directory`], otherwise to `home` if the metadata names one
     /// (KIP-858), otherwise to the directory with the fewest logs. Returns [`StorageError::Offline`] if the directory
     /// of the existing or new log is unusable, regardless of any preference, because a replica is not rebuilt while the
     /// old one may come back.
@@ -70,7 +70,7 @@ impl LogManager {
         }
         // A preferred directory does not override an offline one that may come back with the log.
         let directory = self.home_for(home)?;
-        let wished = self.requested_changes.take(name).and_then(|id| self.online(id));
+        let wished = self.preferred_dirs.take(name).and_then(|id| self.online(id));
         let new = NewLog {
             partition,
             topic: name.0.clone(),

@@ -4,19 +4,19 @@ use std::{fs, io};
 
 use protocol::TopicPartition;
 
-use super::claims::{ReplicaCopy, offsets_of};
+use super::duplicate_replicas::{ReplicaCopy, offsets_of};
 use super::names::{DirectorySuffix, suffixed_dir};
 use super::strays::{StrayReason, note_reason};
 use super::{HostedLog, LogManager, MonotonicClock, OfflineReplica};
 use crate::error::StorageError;
 use crate::format::checkpoint::PartitionName;
 
-/// What happens to a replica that is taken out of service.
+/// Whether a replica that is taken out of service is deleted or kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReplicaDisposal {
-    /// It is removed after a delay.
+    /// The replica is deleted after a delay.
     Deleted,
-    /// It is kept as a stray.
+    /// The replica is kept as a stray.
     Aside(StrayReason),
 }
 
@@ -143,7 +143,7 @@ impl LogManager {
         let renamed = match claim {
             ReplicaCopy::Open(hosted) => hosted.log.rename_dir(&to),
             ReplicaCopy::Closed(OfflineReplica { dir, .. }) => match fs::rename(dir, &to) {
-                // It has vanished: that is why it is offline.
+                // The directory is missing, which is why the replica is offline.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
                 renamed => renamed.map_err(StorageError::io("rename", dir)),
             },
@@ -152,7 +152,7 @@ impl LogManager {
             home.health().note(&error);
             return Err(error);
         }
-        home.give_up(name);
+        home.detach_renamed(name);
         tracing::info!(%partition, to = %to.display(), "put aside");
         if let ReplicaCopy::Open(hosted) = claim
             // A stray is flushed on close, unless the log has failed.

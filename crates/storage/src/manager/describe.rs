@@ -1,4 +1,4 @@
-//! What the log directories hold, for DescribeLogDirs and for metrics.
+//! Describes the log directories and their logs, for DescribeLogDirs and for metrics.
 
 use std::path::{self, Path, PathBuf};
 
@@ -12,7 +12,7 @@ use crate::{error::StorageError, metric_names, space::FullDisk};
 pub struct DirectoryStatus {
     /// The absolute path.
     pub path: PathBuf,
-    /// Its file system, or why the directory is offline.
+    /// The directory's file system space, or the reason why it is offline.
     pub space: Result<DirectorySpace, String>,
     /// The details if the disk is too full for clients' records.
     pub full: Option<FullDisk>,
@@ -20,7 +20,7 @@ pub struct DirectoryStatus {
     pub replicas: Vec<ReplicaSize>,
 }
 
-/// The file system that a directory lies on.
+/// The total and free space of a log directory's file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DirectorySpace {
     /// Bytes that the file system has.

@@ -50,7 +50,7 @@ const NOT_COUNTED: [&str; 7] = [
 pub(super) struct DataDirectory {
     path: PathBuf,
     identity: Mutex<MetaProperties>,
-    /// It was empty.
+    /// Whether the directory was empty at startup.
     new: bool,
     /// Held for as long as the directory is in use; the kernel lets go of it when the process ends.
     _lock: File,
@@ -85,7 +85,7 @@ struct Checkpoints {
 pub(super) struct CheckpointedOffsets {
     pub(super) recovery_points: OffsetsByPartition,
     pub(super) log_starts: OffsetsByPartition,
-    /// Where the dirty part of compacted logs begins.
+    /// The first dirty offset of each compacted log.
     pub(super) first_dirty: OffsetsByPartition,
     /// The topic id of each entry, if known. Earlier versions did not record it.
     pub(super) topic_ids: TopicIdsByPartition,
@@ -160,7 +160,7 @@ impl CheckpointedOffsets {
 /// The state of a log directory at startup.
 #[derive(Debug)]
 pub(super) struct DirectoryStartupState {
-    /// It was empty and is formatted now.
+    /// Whether the directory was empty and has just been formatted.
     pub(super) new: bool,
     /// The clean-shutdown marker, if the last process wrote one.
     pub(super) clean: Option<CleanShutdown>,
@@ -431,8 +431,9 @@ impl DataDirectory {
         self.checkpoints.lock().offline.remove(name);
     }
 
-    /// Records that the partition's directory was renamed and its name released.
-    pub(super) fn give_up(&self, name: &PartitionName) {
+    /// Records that this broker renamed the partition's directory (to delete it, mark it as stray or move it), so that
+    /// its absence is not reported as data loss.
+    pub(super) fn detach_renamed(&self, name: &PartitionName) {
         let mut checkpoints = self.checkpoints.lock();
         checkpoints.offline.remove(name);
         checkpoints.vanished.remove(name);
@@ -504,7 +505,7 @@ impl DataDirectory {
         Ok(())
     }
 
-    /// Writes the file that holds one `value` of each entry, unless it has those of `next` already.
+    /// Writes the checkpoint file with one `value` per entry, unless it already matches `next`.
     fn write_checkpoint<'a, T: Display + PartialEq>(
         &self,
         file: &str,

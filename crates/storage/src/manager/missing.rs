@@ -6,11 +6,9 @@ use std::collections::BTreeSet;
 
 use protocol::{DirectoryId, Offset, TopicPartition};
 
-use super::{
-    HostedLog, LogManager, OfflineReplica,
-    claims::ReplicaCopy,
-    directory::{CheckpointedOffsets, DataDirectory, DirectoryListing},
-};
+use super::directory::{CheckpointedOffsets, DataDirectory, DirectoryListing};
+use super::duplicate_replicas::ReplicaCopy;
+use super::{HostedLog, LogManager, OfflineReplica};
 use crate::error::StorageError;
 use crate::format::checkpoint::PartitionName;
 
@@ -30,7 +28,7 @@ impl DataDirectory {
                 self.miss(name, offsets);
             } else {
                 // The next partition with this name must not inherit its offsets.
-                self.give_up(name);
+                self.detach_renamed(name);
             }
         }
     }
@@ -53,7 +51,7 @@ impl LogManager {
         }
         let found: BTreeSet<(TopicPartition, PartitionName)> = {
             let replicas = self.replicas.read();
-            // Whether a copy that did not open is the replica, only the metadata knows.
+            // Only the metadata can determine whether a copy that failed to open is the replica.
             let is_copy = |id: &TopicPartition| {
                 let offline = replicas.offline.get(id);
                 offline.is_some_and(|offline| self.is_future(offline))
@@ -70,7 +68,7 @@ impl LogManager {
                 }
                 let durable = home.offline_offsets(&name).recovery_point;
                 if longest >= durable && !home.may_hold(&name) {
-                    home.give_up(&name);
+                    home.detach_renamed(&name);
                     continue;
                 }
                 let missed = self.missed(directory, &name);
@@ -105,7 +103,7 @@ impl LogManager {
                     dir = %directory.partition_dir(name).display(),
                     "the missing partition belonged to another topic with the same name"
                 );
-                directory.give_up(name);
+                directory.detach_renamed(name);
             }
         }
         let home = home.filter(|id| !id.is_zero());
@@ -146,7 +144,7 @@ impl LogManager {
     pub(super) fn miss_no_longer(&self, partition: TopicPartition, name: &PartitionName) {
         let misses = |home: &&DataDirectory| home.misses(name, partition.topic_id);
         for home in self.directories.iter().filter(misses) {
-            home.give_up(name);
+            home.detach_renamed(name);
         }
     }
 }

@@ -17,19 +17,20 @@ use crate::format::checkpoint::PartitionName;
 
 /// The longest file name that Linux file systems take, in bytes.
 const NAME_MAX: usize = 255;
-/// The controllers' log: it is theirs to open, also in a directory that they share with a broker.
+/// The name of the metadata log's directory. Only the controller opens it, even in a log directory that it shares with
+/// a broker.
 const METADATA_PARTITION: &str = "__cluster_metadata-0";
 
 /// Why a directory does not have its partition's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DirectorySuffix {
-    /// Deleted, to be removed.
+    /// The replica is deleted and waits for its removal.
     Delete,
     /// A stray replica, kept until its topic is deleted or the metadata assigns it again.
     Stray,
-    /// Not yet made.
+    /// The directory is still being created.
     New,
-    /// A copy that takes the place of the partition in another log directory.
+    /// A future log, which will replace the replica in another log directory.
     Future,
 }
 
@@ -46,7 +47,7 @@ impl DirectorySuffix {
     }
 }
 
-/// What an entry of a log directory is, by its name.
+/// The kind of an entry in a log directory, derived from its name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum LogDirEntry {
     Partition(PartitionName),
@@ -86,7 +87,8 @@ pub(super) fn parse_future(name: &str) -> Option<PartitionName> {
     parse_suffixed(name, DirectorySuffix::Future)
 }
 
-/// The partition of which [`suffixed_dir`] made `name`; `None` also where it may have been cut to fit.
+/// Parses a name that [`suffixed_dir`] generated. Returns `None` if it is not one, or if it may have been shortened to
+/// fit.
 pub(super) fn parse_suffixed(name: &str, suffix: DirectorySuffix) -> Option<PartitionName> {
     let (partition, _) = name.strip_suffix(suffix.text())?.rsplit_once('.')?;
     (name.len() < NAME_MAX || suffix == DirectorySuffix::Future)
@@ -104,7 +106,7 @@ pub(super) fn as_deleted(stray: &str) -> String {
     partition + &tail
 }
 
-/// Whether `name` is what [`suffixed_dir`] made of the partition's name, which may have been cut to fit.
+/// Whether `name` is the possibly shortened name that [`suffixed_dir`] generates for the partition.
 pub(super) fn is_suffixed_of(name: &str, (topic, partition): &PartitionName) -> bool {
     let full = format!("{topic}-{partition}");
     let of = |suffix: &DirectorySuffix| {

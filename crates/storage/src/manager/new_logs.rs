@@ -30,11 +30,11 @@ pub(super) const MIN_BATCH_SIZE: usize = 128;
 /// A replica that the metadata has given to this broker.
 #[derive(Clone, Debug)]
 pub struct NewLog {
-    /// Its identity.
+    /// The partition that the log belongs to.
     pub partition: TopicPartition,
     /// The topic's name.
     pub topic: TopicName,
-    /// Its settings.
+    /// The log's configuration.
     pub config: LogConfig,
 }
 
@@ -132,7 +132,7 @@ impl LogManager {
             let replicas = self.replicas.read();
             replicas.has_current(log.partition) || replicas.futures.contains_key(&log.partition)
         };
-        if is_known || self.requested_changes.has(&name) {
+        if is_known || self.preferred_dirs.has(&name) {
             return false;
         }
         let home = Some(self.directories[directory].id());
@@ -157,7 +157,7 @@ impl LogManager {
         self.open_new(directory, log)
     }
 
-    /// Frees the partition's name, and makes an empty directory that is to get it.
+    /// Frees the partition's directory name, and creates an empty temporary directory that will be renamed to it.
     fn begin_directory(
         &self,
         directory: usize,

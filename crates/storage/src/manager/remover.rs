@@ -61,7 +61,7 @@ impl DirectoryRemover {
     }
 }
 
-/// Until the manager is closed or gone.
+/// Removes directories as they become due, until the manager is closed or dropped.
 pub(super) fn run(manager: &Weak<LogManager>, signal: &WakeSignal) {
     while let Some(manager) = manager.upgrade() {
         let logs = std::mem::take(&mut *manager.remover.logs.lock());
@@ -92,7 +92,7 @@ impl LogManager {
         });
     }
 
-    /// Of a log whose directory has been renamed, after its `file.delete.delay.ms`.
+    /// Schedules the removal of a renamed log directory after its `file.delete.delay.ms`.
     pub(super) fn schedule_removal_of(&self, log: &Arc<Log>) {
         self.remover.schedule(ScheduledRemoval {
             path: log.dir(),

@@ -18,16 +18,16 @@ use damage::{log_loss, reject_holes, rename_to_stray, restore_identity, return_i
 use parking_lot::RwLock;
 use protocol::{BrokerEpoch, Offset, TopicPartition};
 
-use super::claims::ReplicaCopy;
 use super::cleaner::CleanerThreads;
 use super::deletion_clock::wall_clock_ms;
 use super::directory::{CheckpointedOffsets, DataDirectory, DirectoryStartupState};
+use super::duplicate_replicas::ReplicaCopy;
 use super::names::DirectorySuffix;
 use super::retry::OpenRetryQueue;
 use super::strays::StrayReason;
 use super::{
     BackgroundThread, HostedLog, LogManager, LogManagerConfig, MonotonicClock, OfflineReplica, OpenError,
-    PartitionNameLocks, ReplicaRegistry, closed_segments, moving, names,
+    PartitionNameLocks, ReplicaRegistry, closed_segments, log_dir_move, names,
 };
 use crate::error::StorageError;
 use crate::flush::Flusher;
@@ -159,7 +159,7 @@ impl LogManager {
             notifier,
             replicas: RwLock::new(ReplicaRegistry::default()),
             names: PartitionNameLocks::default(),
-            requested_changes: moving::PreferredLogDirs::default(),
+            preferred_dirs: log_dir_move::PreferredLogDirs::default(),
             remover: super::remover::DirectoryRemover::default(),
             aside: parking_lot::Mutex::default(),
             retries: OpenRetryQueue::default(),
@@ -323,7 +323,7 @@ impl LogManager {
         let opened = Log::open(
             dir,
             self.config.default_log.clone(),
-            moving::reopen(clean_shutdown),
+            log_dir_move::reopen(clean_shutdown),
         );
         let opened = opened.map(|(log, report)| {
             log.live_in(Arc::clone(home.health()));

@@ -126,7 +126,7 @@ pub struct StrayLog {
     pub last_epoch: Option<LeaderEpoch>,
     /// The log end offset, if it was recorded.
     log_end: Option<Offset>,
-    /// Its last checkpointed offsets.
+    /// The stray's last checkpointed offsets.
     offsets: PartitionOffsets,
 }
 

@@ -130,6 +130,6 @@ fn committed_below(offset: i64) -> CleanupBounds {
         high_watermark: Offset(offset),
         delete_below: Offset(offset),
         follower_lacks_room: false,
-        removal: crate::RemovalBounds::UNREPLICATED,
+        removal: crate::TombstoneRemovalBounds::UNREPLICATED,
     }
 }

@@ -27,7 +27,8 @@ pub enum AppendOrigin {
 /// Whether a batch may begin a transaction in the partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransactionPermit {
-    /// It may not. The batch is non-transactional or belongs to a transaction that is already open here.
+    /// The batch may not begin a transaction. It is non-transactional or belongs to a transaction that is already open
+    /// here.
     Inside,
     /// The coordinator verified the partition after this guard was taken.
     Begin(VerificationGuard),
@@ -56,7 +57,8 @@ impl VerificationGuard {
 /// The verification that a transactional batch needs before it is appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransactionVerification {
-    /// Nothing: the producer's transaction is open here. Append with [`TransactionPermit::Inside`].
+    /// No verification is needed, because the producer's transaction is open here. Append with
+    /// [`TransactionPermit::Inside`].
     Open,
     /// Ask the coordinator whether the partition belongs to the transaction (or have it added), then append with
     /// [`TransactionPermit::Begin`].
@@ -79,17 +81,17 @@ pub enum TransactionError {
     Outside {
         /// The producer id.
         producer_id: ProducerId,
-        /// Where the transaction begins.
+        /// The first offset of the open transaction.
         first_offset: Offset,
     },
-    /// On the wire: `CONCURRENT_TRANSACTIONS`. The marker is on its way, or was lost with an unclean election.
+    /// Maps to `CONCURRENT_TRANSACTIONS`. The marker is in flight, or was lost in an unclean election.
     #[error(
         "an earlier transaction of producer {producer_id}, since offset {first_offset}, has not ended here"
     )]
     StillOpen {
         /// The producer id.
         producer_id: ProducerId,
-        /// Where the earlier transaction begins.
+        /// The first offset of the earlier transaction.
         first_offset: Offset,
     },
     /// On the wire: `TRANSACTION_COORDINATOR_FENCED`.

@@ -1,18 +1,17 @@
-//! Which transactions keep `read_committed` consumers waiting: those that are open, and those whose marker is
-//! not committed yet.
+//! The transactions that hold back the last stable offset: open ones, and those whose marker is not committed yet.
 
 use std::collections::{BTreeSet, VecDeque};
 
 use protocol::Offset;
 
-/// Transactions by the offset of their first record, which belongs to one of them alone.
+/// The undecided transactions, identified by their first offsets.
 #[derive(Clone, Debug, Default)]
 pub(super) struct UndecidedTransactions {
-    /// Without a marker.
+    /// The first offsets of the transactions without a marker.
     open: BTreeSet<Offset>,
     /// Transactions whose marker was not below the last reported high watermark.
     ended: BTreeSet<Offset>,
-    /// The same, in the order of their markers.
+    /// The ended transactions, ordered by the offsets of their markers.
     markers: VecDeque<EndedTransaction>,
 }
 
@@ -51,12 +50,12 @@ impl UndecidedTransactions {
         }
     }
 
-    /// Where the first transaction begins that has no marker.
+    /// The first offset of the oldest transaction without a marker.
     pub(super) fn first_open(&self) -> Option<Offset> {
         self.open.first().copied()
     }
 
-    /// Where the first one of all begins.
+    /// The first offset of the oldest undecided transaction.
     pub(super) fn first(&self) -> Option<Offset> {
         let ended = self.ended.first().copied();
         self.first_open().into_iter().chain(ended).min()

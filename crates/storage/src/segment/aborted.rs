@@ -18,10 +18,10 @@ use crate::fs::disk;
 use crate::fs::durable_file::read_if_present;
 use crate::producers::ProducerState;
 
-/// Where a segment's aborted transactions are.
+/// The location of a segment's aborted transactions: in memory or in its `.txnindex` file.
 #[derive(Debug)]
 pub(super) enum AbortedTransactionIndex {
-    /// All of them, in the order of their markers.
+    /// All aborted transactions, ordered by the offsets of their markers.
     InMemory(Vec<TransactionIndexEntry>),
     /// In the file, if there is one.
     InFile,
@@ -79,7 +79,7 @@ impl Segment {
         Ok(look(&self.rebuild_aborted(&log)?))
     }
 
-    /// Its aborted transactions, unless their index has to be rebuilt.
+    /// The segment's aborted transactions, unless its transaction index has to be rebuilt.
     pub(crate) fn stored_aborted(&self) -> Result<Option<Vec<TransactionIndexEntry>>, StorageError> {
         if let AbortedTransactionIndex::InMemory(entries) = &*self.aborted.read() {
             return Ok(Some(entries.clone()));
@@ -175,7 +175,7 @@ impl Segment {
         self.stable_at_base.get().copied()
     }
 
-    /// Its aborted transactions whose marker lies below `end`.
+    /// The segment's aborted transactions whose marker is below `end`.
     pub(crate) fn aborted_below(&self, end: Offset) -> Result<Vec<TransactionIndexEntry>, StorageError> {
         self.with_aborted(|entries| {
             let below = entries.iter().take_while(|entry| entry.last_offset < end);

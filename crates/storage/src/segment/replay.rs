@@ -7,7 +7,8 @@ use protocol::{
     batch::{BatchHeader, EndMarker, TransactionEnd},
 };
 
-use super::{Segment, newest::MaxTimestamp};
+use super::Segment;
+use super::max_timestamp::MaxTimestamp;
 use crate::error::StorageError;
 use crate::format::{TransactionIndexEntry, producer_snapshot};
 use crate::index::SegmentIndexes;
@@ -84,7 +85,7 @@ impl Segment {
         self.walk(|header, marker| {
             if header.base_offset >= from {
                 producers
-                    .take_in(header, marker)
+                    .apply_batch(header, marker)
                     .into_iter()
                     .for_each(&mut on_abort);
                 // Frees what is kept about ended transactions.
@@ -138,7 +139,7 @@ pub(crate) fn close_compacted_transactions(
             ControlFlow::Continue(())
         });
         match walked {
-            // The batches may lie behind the damage.
+            // The batches may come after the damaged range.
             Err(StorageError::Corrupt { .. }) => return Ok(()),
             walked => walked?,
         }

@@ -1,4 +1,4 @@
-//! `.summary` files: what a segment's transaction index and time index must contain.
+//! `.summary` files, which record the expected contents of a segment's transaction index and time index.
 //!
 //! Kafka's formats cannot show that an index was removed or cut at an entry's end, and either changes what consumers
 //! read. The summary can. It is never synced, and a failed write is ignored: without a valid one the batches are scanned.
@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use protocol::Offset;
 
 use super::Segment;
-use super::newest::MaxTimestamp;
+use super::max_timestamp::MaxTimestamp;
 use crate::error::StorageError;
 use crate::format::FileKind;
 use crate::fs::durable_file::read_if_present;

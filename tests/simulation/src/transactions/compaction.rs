@@ -58,7 +58,7 @@ impl ReplicaLog {
     fn append(&mut self, stored: Stored) {
         let batch = &stored.batch;
         self.aborted
-            .extend(self.producers.take_in(&batch.header, batch.marker()));
+            .extend(self.producers.apply_batch(&batch.header, batch.marker()));
         self.end = batch.header.next_offset();
         self.batches.push(stored);
     }

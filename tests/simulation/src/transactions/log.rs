@@ -115,7 +115,7 @@ impl Log {
             }
             Err(refused) => return Err(code_of(refused)),
         }
-        self.take_in(&header, marker);
+        self.apply_batch(&header, marker);
         if origin == AppendOrigin::Marker(TransactionVersion::V1)
             && let Some(producer) = header.producer_id
         {
@@ -159,8 +159,8 @@ impl Log {
         }
     }
 
-    fn take_in(&mut self, header: &BatchHeader, marker: Option<EndMarker>) {
-        self.aborted.extend(self.producers.take_in(header, marker));
+    fn apply_batch(&mut self, header: &BatchHeader, marker: Option<EndMarker>) {
+        self.aborted.extend(self.producers.apply_batch(header, marker));
     }
 
     /// Removes the leader. The next one has every committed batch and some of the uncommitted ones.
@@ -178,7 +178,7 @@ impl Log {
         let before = std::mem::take(&mut self.producers);
         self.aborted.clear();
         for batch in std::mem::take(&mut self.batches) {
-            self.take_in(&batch.header, batch.marker());
+            self.apply_batch(&batch.header, batch.marker());
             self.batches.push(batch);
         }
         assert!(

@@ -1,20 +1,18 @@
 //! Fetches one small page over HTTPS: an identity provider's keys.
 
-use std::io;
+use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Request, StatusCode, Uri, header};
 use http_body_util::{BodyExt, Empty, Limited};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
+use hyper_rustls::HttpsConnectorBuilder;
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::TokioExecutor;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
 
 /// The timeout for the whole fetch, from connecting to the last byte.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -23,13 +21,11 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug, thiserror::Error)]
 pub(super) enum FetchError {
     #[error("no response within {TIMEOUT:?}")]
-    Late,
+    Timeout,
     #[error("{0}")]
-    Connection(#[from] io::Error),
+    Connection(String),
     #[error(transparent)]
     Tls(#[from] rustls::Error),
-    #[error("{0}")]
-    Http(#[from] hyper::Error),
     #[error("the response has HTTP status {0}")]
     Status(StatusCode),
     #[error("the response is truncated, or larger than {0} bytes")]
@@ -38,29 +34,13 @@ pub(super) enum FetchError {
 
 /// `https://host[:port]/path`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct HttpsUrl {
-    host: String,
-    port: u16,
-    path: String,
-}
+pub(super) struct HttpsUrl(Uri);
 
 impl HttpsUrl {
     /// Returns `None` if `url` is not a valid HTTPS URL.
     pub(super) fn parse(url: &str) -> Option<Self> {
         let uri: Uri = url.parse().ok()?;
-        if uri.scheme_str() != Some("https") {
-            return None;
-        }
-        Some(Self {
-            host: uri.host()?.to_owned(),
-            port: uri.port_u16().unwrap_or(443),
-            path: uri.path_and_query()?.as_str().to_owned(),
-        })
-    }
-
-    /// The host, without the brackets of an IPv6 address.
-    fn bare_host(&self) -> &str {
-        self.host.trim_start_matches('[').trim_end_matches(']')
+        (uri.scheme_str() == Some("https") && uri.host().is_some()).then_some(Self(uri))
     }
 }
 
@@ -71,10 +51,7 @@ pub(super) fn machine_roots() -> RootCertStore {
     roots
 }
 
-#[expect(
-    deprecated,
-    reason = "what is missed is key exchange that withstands quantum computers, which ring does not have"
-)]
+#[expect(deprecated, reason = "ring has no post-quantum key exchange")]
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
@@ -83,7 +60,7 @@ fn provider() -> Arc<CryptoProvider> {
 pub(super) async fn get(url: &HttpsUrl, roots: RootCertStore, limit: usize) -> Result<Bytes, FetchError> {
     timeout(TIMEOUT, fetch(url, roots, limit))
         .await
-        .unwrap_or(Err(FetchError::Late))
+        .unwrap_or(Err(FetchError::Timeout))
 }
 
 async fn fetch(url: &HttpsUrl, roots: RootCertStore, limit: usize) -> Result<Bytes, FetchError> {
@@ -91,19 +68,20 @@ async fn fetch(url: &HttpsUrl, roots: RootCertStore, limit: usize) -> Result<Byt
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
         .with_no_client_auth();
-    let name = ServerName::try_from(url.bare_host().to_owned())
-        .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
-    let stream = TcpStream::connect((url.bare_host(), url.port)).await?;
-    let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    // The task ends when `sender` is dropped.
-    tokio::spawn(connection);
-    let request = Request::get(&url.path)
-        .header(header::HOST, format!("{}:{}", url.host, url.port))
+    let connector = HttpsConnectorBuilder::new()
+        .with_tls_config(config)
+        .https_only()
+        .enable_http1()
+        .build();
+    let client = Client::builder(TokioExecutor::new()).build(connector);
+    let request = Request::get(&url.0)
         .header(header::ACCEPT, "application/json")
         .body(Empty::<Bytes>::new())
         .expect("a parsed URL is a valid request target");
-    let response = sender.send_request(request).await?;
+    let response = client.request(request).await.map_err(|error| {
+        let causes = std::iter::successors(Some(&error as &dyn Error), |&cause| cause.source());
+        FetchError::Connection(causes.map(ToString::to_string).collect::<Vec<_>>().join(": "))
+    })?;
     if response.status() != StatusCode::OK {
         return Err(FetchError::Status(response.status()));
     }
@@ -154,7 +132,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_page_comes_from_whom_we_trust() {
+    async fn only_a_small_successful_response_from_a_trusted_server_is_accepted() {
         let good = "HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\nkeys";
         let (url, roots) = serve(good).await;
         assert_eq!(get(&url, roots, 10).await.expect("a page"), "keys");
@@ -178,7 +156,6 @@ mod tests {
         for other in ["http://localhost/keys", "ftp://x/", "/keys", "https:", ""] {
             assert_eq!(HttpsUrl::parse(other), None, "{other}");
         }
-        let url = HttpsUrl::parse("https://[::1]/keys").expect("an address");
-        assert_eq!((url.bare_host(), url.port), ("::1", 443));
+        assert!(HttpsUrl::parse("https://[::1]/keys").is_some());
     }
 }

@@ -79,13 +79,13 @@ fn has_type(headers: &HeaderMap, prefix: &str) -> bool {
     media_type.is_some_and(|value| value.as_bytes().starts_with(prefix.as_bytes()))
 }
 
-/// What a body carries, which decides how it reports its end.
+/// The framing of a response body, which determines how an interruption is reported in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum BodyFraming {
     Request,
-    /// Each frame has whole messages.
+    /// gRPC: each frame holds complete messages.
     Grpc,
-    /// Each frame is a line.
+    /// JSON lines: each frame is one line.
     JsonLines,
     Download,
 }

@@ -21,7 +21,7 @@ struct ConsoleFile {
 /// How long a browser may cache a file.
 #[derive(Clone, Copy)]
 enum CachePolicy {
-    /// Its name changes with its content.
+    /// The file's name changes with its content, so it can be cached indefinitely.
     Forever,
     AskEachTime,
 }

@@ -259,7 +259,7 @@ impl ProduceStreamProgress {
         }
     }
 
-    /// The stream's final status: `refused` with the progress attached.
+    /// The stream's final status: the error with the progress attached.
     fn ends(&self, refused: &Status) -> Status {
         status::and(refused, "ProduceProgress", &self.progress)
     }

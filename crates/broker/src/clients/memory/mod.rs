@@ -122,7 +122,7 @@ impl ClientMemoryPool {
         let Some(pages) = self.pages_of(bytes) else {
             return MemoryReservation(None);
         };
-        // Nobody closes the semaphore.
+        // The semaphore is never closed.
         MemoryReservation(Arc::clone(&self.free).acquire_many_owned(pages).await.ok())
     }
 }

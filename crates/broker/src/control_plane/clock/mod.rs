@@ -38,7 +38,7 @@ struct ClusterClockInner {
 struct ClusterClockState {
     agreement: ClusterTimeEstimate,
     /// When the last warning about skew or an unknown cluster time was logged.
-    output: Option<Instant>,
+    last_warning: Option<Instant>,
 }
 
 impl Default for ClusterClock {
@@ -54,7 +54,7 @@ impl ClusterClock {
             started: Instant::now(),
             state: Mutex::new(ClusterClockState {
                 agreement: ClusterTimeEstimate::new(wall_ms()),
-                output: None,
+                last_warning: None,
             }),
         }))
     }
@@ -100,7 +100,7 @@ impl ClusterClock {
                     "the cluster's clocks jumped forward; retention ignores the clock jump until this broker restarts"
                 );
             }
-        } else if self.0.state.lock().output.take().is_some() {
+        } else if self.0.state.lock().last_warning.take().is_some() {
             info!("this machine's clock matches the cluster time again");
         }
     }
@@ -115,10 +115,10 @@ impl ClusterClock {
     fn may_log(&self) -> bool {
         let mut state = self.0.state.lock();
         let may = state
-            .output
-            .is_none_or(|output| output.elapsed() >= WARN_INTERVAL);
+            .last_warning
+            .is_none_or(|last_warning| last_warning.elapsed() >= WARN_INTERVAL);
         if may {
-            state.output = Some(Instant::now());
+            state.last_warning = Some(Instant::now());
         }
         may
     }

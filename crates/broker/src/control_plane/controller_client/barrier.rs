@@ -1,7 +1,8 @@
 //! Linearizable reads of the metadata: an image that contains everything committed before the call.
 //!
-//! A broker needs one before it acts on what its image lacks, because the image may lag by any amount. The active
-//! controller decides an empty request, which it does only under its Raft lease, and returns the committed offset.
+//! A broker needs a read barrier before it treats something missing from its image as absent, because the image may lag
+//! by any amount. The active controller handles an empty request, which it does only under its Raft lease, and returns
+//! the committed offset.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -21,7 +21,7 @@ use tonic::transport::Channel;
 use tracing::{debug, warn};
 use transport::Dialer;
 
-use super::voter_notes::{VoterAddress, VoterCache};
+use super::voter_cache::{VoterAddress, VoterCache};
 use crate::config::ControllerVoter;
 use crate::control_plane::identity::NodeIdentity;
 
@@ -76,7 +76,7 @@ pub enum LocateControllerError {
     Refused {
         /// The id and address of one rejecting voter.
         voter: String,
-        /// Its error message.
+        /// The voter's error message.
         reason: String,
     },
 }
@@ -87,7 +87,7 @@ pub enum LocateControllerError {
 pub struct VoterRejection {
     /// The voter's id and address.
     pub voter: String,
-    /// Its error message.
+    /// The voter's error message.
     pub reason: String,
 }
 

@@ -7,7 +7,7 @@
 mod barrier;
 mod error;
 mod locator;
-mod voter_notes;
+mod voter_cache;
 
 use std::error::Error as _;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ use tracing::debug;
 pub(crate) use barrier::MetadataUnconfirmed;
 pub use error::ControllerError;
 pub use locator::{ActiveController, ControllerLocator, LocateControllerError, VoterRejection};
-pub use voter_notes::{VoterAddress, VoterCache};
+pub use voter_cache::{VoterAddress, VoterCache};
 
 use crate::control_plane::session::ImageStore;
 

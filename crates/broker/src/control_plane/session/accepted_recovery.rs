@@ -5,8 +5,8 @@
 //!                     start.offsets=…   of the recovery, then of those that it replaces, separated by commas
 //! ```
 //!
-//! It works like a vote in Raft. A broker gives it to one recovery, and to another only if that one knows the first. From then
-//! on the broker rejects the quorums that the recovery replaces.
+//! Accepting a recovery works like a vote in Raft. A broker accepts one recovery, and accepts another only if that one
+//! replaces the first. From then on the broker rejects the quorums that the recovery replaces.
 //!
 //! The file is blank while there is no vote. It is overwritten in place, so that a broker with a full disk can accept too.
 

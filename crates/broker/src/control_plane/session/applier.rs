@@ -11,7 +11,7 @@ use super::shared_state::SessionState;
 
 /// An image that contains the registration under this broker epoch.
 #[derive(Clone, Debug)]
-pub(super) struct ReadyImage {
+pub(super) struct RegisteredBrokerImage {
     pub(super) image: Arc<ClusterImage>,
     pub(super) epoch: BrokerEpoch,
 }

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 use tracing::{error, info, warn};
 
-use super::applier::{ReadyImage, apply_images};
+use super::applier::{RegisteredBrokerImage, apply_images};
 use super::lease::watch_lease;
 use super::shared_state::SessionState;
 use super::size_reports::ReportedSizes;
@@ -25,7 +25,7 @@ use super::state_machine::{
     MetadataLogView, RegistrationRejected, SessionAction, SessionEndReason, SessionProtocol,
 };
 use super::{
-    BrokerRegistrationInfo, ImageConsumer, ImageStore, MetadataStore, SessionStatus, SessionTimings,
+    BrokerRegistrationInfo, ImageStore, MetadataImageListener, MetadataStore, SessionStatus, SessionTimings,
 };
 use crate::control_plane::controller_client::{ActiveController, ControllerLocator, LocateControllerError};
 use crate::control_plane::identity::NodeIdentity;
@@ -109,11 +109,11 @@ pub struct SessionDependencies {
     pub timings: SessionTimings,
     /// Finds the active controller.
     pub locator: ControllerLocator,
-    /// Where images are published once they are applied.
+    /// The store in which applied images are published.
     pub images: ImageStore,
     /// Applies images to the replicas.
-    pub consumer: Arc<dyn ImageConsumer>,
-    /// Where the epoch of each registration is published.
+    pub consumer: Arc<dyn MetadataImageListener>,
+    /// Publishes the broker epoch of each registration.
     pub broker_epoch: watch::Sender<Option<BrokerEpoch>>,
     /// The metadata that the broker has applied.
     pub store: Arc<MetadataStore>,
@@ -584,7 +584,9 @@ fn offer_image(shared: &SessionState, images: &ImageStore, session_protocol: &Se
             .send_if_modified(|status| std::mem::take(&mut status.rejects_quorum));
         let image = Arc::new(image.clone());
         images.receive(&image);
-        shared.ready.send_replace(Some(ReadyImage { image, epoch }));
+        shared
+            .ready
+            .send_replace(Some(RegisteredBrokerImage { image, epoch }));
     }
 }
 

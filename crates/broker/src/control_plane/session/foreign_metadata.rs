@@ -15,9 +15,9 @@ use protocol::{LineageId, Offset};
     .known.offset, .known.epoch, lineage_text(.known.lineage), list(.files)
 )]
 pub struct ForeignMetadataLogError {
-    /// What the quorum has, as the beginning of a sentence.
+    /// A description of the quorum's metadata position, with which the message begins.
     pub found: String,
-    /// What this broker has applied.
+    /// The position of the last metadata entry that this broker has applied.
     pub known: MetadataPosition,
     /// The files that bind the broker to it.
     pub files: Vec<PathBuf>,

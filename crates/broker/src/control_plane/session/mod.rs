@@ -44,9 +44,9 @@ pub use metadata_store::MetadataStore;
 pub use state_machine::RegistrationRejected;
 
 /// Receives metadata images and notice of lost sessions. This broker's replicas implement it.
-pub trait ImageConsumer: Send + Sync + 'static {
+pub trait MetadataImageListener: Send + Sync + 'static {
     /// Moves the replicas from the image `older` to `newer`. `epoch` is this broker's current epoch. If
-    /// [`ImageConsumer::resign_all`] is called after this call, even before the future's first poll, no replica becomes
+    /// [`MetadataImageListener::resign_all`] is called after this call, even before the future's first poll, no replica becomes
     /// leader through this image.
     fn apply_image<'a>(
         &'a self,

@@ -8,17 +8,17 @@ use protocol::BrokerEpoch;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::applier::ReadyImage;
-use super::{ImageConsumer, SessionStatus};
+use super::applier::RegisteredBrokerImage;
+use super::{MetadataImageListener, SessionStatus};
 
 /// Shared by the client, the applier and the lease.
 pub(super) struct SessionState {
-    pub(super) consumer: Arc<dyn ImageConsumer>,
+    pub(super) consumer: Arc<dyn MetadataImageListener>,
     pub(super) status: watch::Sender<SessionStatus>,
     /// When a controller last said that this broker is not fenced; `None` after a resignation.
     pub(super) contact: watch::Sender<Option<Instant>>,
     /// The newest image that may be applied.
-    pub(super) ready: watch::Sender<Option<ReadyImage>>,
+    pub(super) ready: watch::Sender<Option<RegisteredBrokerImage>>,
     /// The number of resignations. A resignation ends the session, because the broker must register again before it can
     /// lead.
     pub(super) resignations: watch::Sender<u64>,
@@ -28,7 +28,7 @@ pub(super) struct SessionState {
 }
 
 impl SessionState {
-    pub(super) fn new(consumer: Arc<dyn ImageConsumer>) -> Self {
+    pub(super) fn new(consumer: Arc<dyn MetadataImageListener>) -> Self {
         Self {
             consumer,
             status: watch::Sender::default(),
@@ -61,11 +61,11 @@ impl SessionState {
     /// image.
     pub(super) fn begin(
         &self,
-        ready: &mut watch::Receiver<Option<ReadyImage>>,
+        ready: &mut watch::Receiver<Option<RegisteredBrokerImage>>,
         current: Arc<ClusterImage>,
     ) -> Option<ImageBeingApplied<'_>> {
         let mut resigned = self.resigned.lock();
-        let ReadyImage { image, epoch } = ready.borrow_and_update().clone()?;
+        let RegisteredBrokerImage { image, epoch } = ready.borrow_and_update().clone()?;
         if *resigned && !self.status.borrow().registered {
             // The broker must register again before it can lead.
             return None;
@@ -122,7 +122,7 @@ mod tests {
     #[derive(Default)]
     struct Replicas(Mutex<u32>);
 
-    impl ImageConsumer for Replicas {
+    impl MetadataImageListener for Replicas {
         fn apply_image<'a>(
             &'a self,
             _: &'a ClusterImage,
@@ -149,7 +149,7 @@ mod tests {
         }
     }
 
-    fn image(fenced: bool) -> ReadyImage {
+    fn image(fenced: bool) -> RegisteredBrokerImage {
         let mut image = ClusterImage::default();
         let broker = BrokerRegistration {
             id: BrokerId(1),
@@ -164,7 +164,7 @@ mod tests {
             version: String::new(),
         };
         image.brokers.insert(broker.id, Arc::new(broker));
-        ReadyImage {
+        RegisteredBrokerImage {
             image: Arc::new(image),
             epoch: EPOCH,
         }

@@ -65,7 +65,7 @@ pub(super) enum SessionEndReason {
     Refused(RegistrationRejected),
 }
 
-/// What a message asks the client to do.
+/// The action that the session client takes after a message from the controller.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum SessionAction {
     /// No action; the message only showed that the controller is alive.

@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 
 use tokio::time::Instant;
 
-/// The intervals between samples that a trend spans: an hour by default.
+/// The number of sample intervals over which the growth rate is computed. By default they span one hour.
 const INTERVALS: usize = 12;
 
-/// The latest samples, the oldest first.
+/// The latest size samples of a log directory, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct DiskGrowthTracker(VecDeque<(Instant, u64)>);
 

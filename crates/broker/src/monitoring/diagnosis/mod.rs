@@ -1,4 +1,4 @@
-//! Collects the answer to `Admin.DiagnoseBroker`: facts about this broker and its connections to the other nodes.
+//! Builds the response to `Admin.DiagnoseBroker`: the state of this broker and of its connections to the other nodes.
 
 mod growth;
 mod peers;
@@ -33,11 +33,11 @@ pub(crate) struct BrokerDiagnostics {
     replicas: Arc<ReplicaManager>,
     identity: Arc<NodeIdentity>,
     locator: ControllerLocator,
-    /// By the names of their listeners.
+    /// The TLS configuration of each client listener, by listener name.
     client_tls: HashMap<String, Arc<ServerTls>>,
-    /// By log directory.
+    /// The size history of each log directory.
     growth: Mutex<HashMap<PathBuf, DiskGrowthTracker>>,
-    /// Many callers must not mean many connections to every node.
+    /// The cached diagnosis, so that concurrent callers do not each open connections to every node.
     last: CachedResult<Result<DiagnoseBrokerResponse, Status>>,
 }
 
@@ -74,7 +74,7 @@ impl BrokerDiagnostics {
         listeners.collect()
     }
 
-    /// `None`: the directory is offline.
+    /// The diagnosis of one log directory, or `None` if it is offline.
     fn disk(&self, directory: &LogDirectory) -> Option<DiskDiagnosis> {
         let mut topics = BTreeMap::<&str, u64>::new();
         for log in directory.logs.iter().filter(|log| log.size_bytes > 0) {
@@ -145,11 +145,12 @@ impl BrokerDiagnostics {
         })
     }
 
-    /// Notes the size of each log directory until `stop`, as often as retention runs: in between, every log only grows.
+    /// Samples the size of each log directory until `stop`. The interval is that of retention, because logs only grow
+    /// in between.
     pub(crate) async fn sample_disks(&self, stop: CancellationToken) {
         let interval = self.config.retention_check;
         while stop.run_until_cancelled(sleep(interval)).await.is_some() {
-            // Where the read threads are too busy, the next sample will do.
+            // If the disk threads are too busy, skip this sample.
             let directories = self.replicas.log_directories().await.unwrap_or_default();
             let mut growth = self.growth.lock();
             for directory in directories {

@@ -1,4 +1,4 @@
-//! Tries the internal port of another node, and reads its clock.
+//! Checks the connection to another node's internal port, and reads that node's clock.
 
 use std::time::Duration;
 
@@ -13,10 +13,11 @@ use super::seconds_left;
 use crate::control_plane::clock::wall_ms;
 use crate::control_plane::identity::NodeIdentity;
 
-/// Less than a broker waits that has passed the call on.
+/// The timeout for checking a peer. It is shorter than the timeout of a broker that forwarded the request.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Makes new connections: those that are open outlive an expired certificate, a deleted name and a new firewall rule.
+/// Checks a peer over a new connection. An existing connection would hide an expired certificate, a deleted DNS name or
+/// a new firewall rule.
 pub(super) async fn check(
     identity: &NodeIdentity,
     dialer: &Dialer,
@@ -57,7 +58,7 @@ async fn ask(
         hello: Some(identity.hello(Some(id))),
     };
     let calls = async {
-        // Every release has this call, and no client port: it shows that the right node answers at the right port.
+        // Every release serves this call, and only on the internal port, so it verifies both the node and the port.
         node.probe(request()).await?;
         let (sent_ms, sent) = (wall_ms(), Instant::now());
         let process = match node.describe_process(request()).await {

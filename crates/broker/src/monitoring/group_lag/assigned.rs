@@ -1,4 +1,4 @@
-//! Where a group is assumed to be in a partition that it is assigned but has not committed for.
+//! The assumed position of a group in a partition that it is assigned but has not committed an offset for.
 //!
 //! A consumer with `auto.offset.reset=latest` skips the existing records and has nothing to commit until a new one arrives.
 //! The broker cannot see that setting, so only records appended after it first saw the assignment count as unread.
@@ -10,7 +10,8 @@ use coordinator::group::GroupLag;
 
 use super::{CommittedPosition, NamedPartition};
 
-/// By group, the end of each such partition when the assignment was first seen.
+/// For each group, the end offset of each assigned partition without a commit, at the time when the assignment was
+/// first seen.
 #[derive(Debug, Default)]
 pub(super) struct EndOffsetsAtAssignment(BTreeMap<String, BTreeMap<NamedPartition, i64>>);
 

@@ -81,7 +81,7 @@ impl TopicStatsByName {
         };
     }
 
-    /// All topics together.
+    /// The sum over all topics.
     pub(crate) fn total(&self) -> TopicFigures {
         let mut total = Self::default();
         for figures in self.topics.values() {

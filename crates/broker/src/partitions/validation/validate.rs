@@ -4,12 +4,11 @@ use std::io::{self, BufRead, Read};
 
 use bytes::Bytes;
 use metadata::configs::TopicCompression;
-use protocol::{
-    batch::{self, BatchError, BatchHeader, Compression, TimestampType},
-    records::{
-        CompressionTarget, DecompressionLimits, MalformedRecordReason, OffsetDeltaOrder, RecompressError,
-        RecordIterator, RecordIteratorError, is_plain, open, open_odd, recompress,
-    },
+use protocol::batch;
+use protocol::batch::{BatchError, BatchHeader, Compression, TimestampType};
+use protocol::records::{
+    CompressionTarget, DecompressionLimits, MalformedRecordReason, OffsetDeltaOrder, RecompressError,
+    RecordIterator, RecordIteratorError, is_plain, open, open_odd, recompress,
 };
 
 use super::{

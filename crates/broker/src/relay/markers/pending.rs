@@ -36,7 +36,7 @@ pub(super) type NamedPartition = (TopicName, PartitionIndex);
 pub(super) enum LeaderLocation {
     /// The image lacks the partition: it was deleted, or the image lags.
     Unknown,
-    /// Nobody leads it at the moment.
+    /// The partition has no leader.
     Leaderless,
     /// The given broker leads it.
     LedBy(BrokerId, TopicPartition),
@@ -77,7 +77,7 @@ pub(super) struct InFlightMarker {
 /// The actions that are due now.
 #[derive(Debug, Default)]
 pub(super) struct DueMarkerActions {
-    /// Markers by the broker that they go to, each to be [answered](PendingMarkers::answered).
+    /// Markers by destination broker. The result of each must be passed to [`PendingMarkers::responded`].
     pub(super) calls: BTreeMap<BrokerId, Vec<InFlightMarker>>,
     /// Reports for the coordinator, each to be [confirmed](PendingMarkers::reported).
     pub(super) reports: Vec<MarkerReport>,
@@ -258,7 +258,7 @@ enum NextDueTime {
     /// Never: it is done.
     Done,
     At(Instant),
-    /// On its next event.
+    /// The command is due when its next event arrives.
     Event,
 }
 

@@ -21,7 +21,7 @@ use crate::coordinators::transactions::MarkerCommandQueue;
 
 /// How long a leader may wait for replication before the marker is retried. A leader that resigns responds immediately.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Before a failed metadata check is retried.
+/// The delay before a failed metadata check is retried.
 const CHECK_BACKOFF: Duration = Duration::from_millis(200);
 /// The maximum number of commands, and of events, received per iteration.
 const AT_ONCE: usize = 4096;

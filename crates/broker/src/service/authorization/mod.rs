@@ -3,5 +3,5 @@
 pub(crate) mod access_policy;
 pub(crate) mod acls;
 pub(crate) mod credentials;
-pub(crate) mod missing_right;
+pub(crate) mod missing_permission;
 pub(crate) mod quotas;

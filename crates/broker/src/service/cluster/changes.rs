@@ -36,7 +36,7 @@ pub(in crate::service) fn not_allowed(code: ErrorCode) -> ControllerError {
     }
 }
 
-/// Removes the items that `refused` rejects, and returns their error results.
+/// Removes the items that the predicate rejects, and returns their error results.
 fn sort_out<T, A>(items: &mut Vec<T>, refused: impl Fn(&T) -> Option<A>) -> Vec<A> {
     let mut answers = Vec::new();
     items.retain(|item| {

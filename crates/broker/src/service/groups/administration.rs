@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::PAUSE;
-use super::search::{CoordinatorCallAttempts, CoordinatorCallOptions, CoordinatorLocation};
+use super::coordinator_lookup::{CoordinatorCallAttempts, CoordinatorCallOptions, CoordinatorLocation};
 use crate::relay::kafka_error;
 use crate::service::{ClientService, ForwardingPolicy};
 

@@ -19,8 +19,8 @@ use security::acl::Operation;
 use tokio::time::Instant;
 use tonic::{Code, ConnectError, Response, Status};
 
-use super::repeated::{CoordinatorResponseFuture, may_find_it, unavailable};
-use super::search::CoordinatorLocation;
+use super::coordinator_lookup::CoordinatorLocation;
+use super::retry::{CoordinatorResponseFuture, may_find_it, unavailable};
 use crate::control_plane::controller_client::MetadataUnconfirmed;
 use crate::coordinators::coordinator_of;
 use crate::relay::{code_of, kafka_error};

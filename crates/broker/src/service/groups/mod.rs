@@ -4,6 +4,7 @@
 mod administration;
 mod assignment;
 mod consumer;
+mod coordinator_lookup;
 mod delete;
 mod describe;
 mod grpc_offsets;
@@ -11,9 +12,8 @@ mod lag;
 mod list;
 mod offset_fetch_proxy;
 mod offsets;
-mod repeated;
 mod reset;
-mod search;
+mod retry;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -22,9 +22,9 @@ use protocol::grpc::v1::{
 use tokio::time::Instant;
 use tonic::Status;
 
+use super::coordinator_lookup::CoordinatorLocation;
 use super::grpc_offsets::{OFFSETS_API, error_of, wire_group};
-use super::repeated::{may_find_it, unavailable};
-use super::search::CoordinatorLocation;
+use super::retry::{may_find_it, unavailable};
 use crate::relay::{code_of, is_permanent, kafka_error};
 use crate::service::ClientService;
 use crate::service::access::AuthorizationGrant;

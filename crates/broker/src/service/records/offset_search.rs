@@ -19,7 +19,7 @@ pub(crate) enum OffsetSpec {
     Timestamp(i64),
 }
 
-/// An offset that was found.
+/// The result of an offset lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FoundOffset {
     pub(crate) offset: Offset,

@@ -50,11 +50,11 @@ pub(crate) struct ProducerTransaction {
 
 /// Yields to other tasks periodically while a large request is processed.
 #[derive(Debug, Default)]
-pub(crate) struct YieldBudget {
+pub(crate) struct CooperativeYieldBudget {
     looked_at: usize,
 }
 
-impl YieldBudget {
+impl CooperativeYieldBudget {
     async fn take(&mut self, produced: &ProducedPartitionData<'_>) {
         if self.looked_at > TURN_BYTES {
             self.looked_at = 0;
@@ -80,7 +80,7 @@ impl ClientService {
         &self,
         produced: ProducedPartitionData<'_>,
         options: ProduceOptions,
-        turns: &mut YieldBudget,
+        turns: &mut CooperativeYieldBudget,
     ) -> Result<AppendTicket, AppendError> {
         turns.take(&produced).await;
         let view = self.view();
@@ -119,7 +119,7 @@ impl ClientService {
                 "transactions are not available until the cluster's feature levels are upgraded",
             );
         }
-        let mut turns = YieldBudget::default();
+        let mut turns = CooperativeYieldBudget::default();
         let mut pending_batch = Vec::with_capacity(produced.len());
         for produced in produced {
             turns.take(&produced).await;

@@ -55,7 +55,7 @@ impl UnconfirmedPartitions {
         Ok(())
     }
 
-    /// For requests that succeed or fail as a whole.
+    /// Returns an error if any partition is unconfirmed, for requests that succeed or fail as a whole.
     pub(crate) fn check_all(&self) -> Result<(), MetadataUnconfirmed> {
         self.0.is_empty().then_some(()).ok_or(MetadataUnconfirmed)
     }

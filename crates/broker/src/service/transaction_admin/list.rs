@@ -18,12 +18,13 @@ use crate::service::ForwardingPolicy;
 /// The header by which a broker passes [`MetadataConfirmationMode::Heartbeats`] on to another. Older brokers ignore it.
 const HEARTBEATS_SUFFICE: &str = "ottla-heartbeats-suffice";
 
-/// How brokers make sure that they know the current coordinators before they call a list complete.
+/// How brokers confirm that they know the current coordinators before they report a transaction list as complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MetadataConfirmationMode {
-    /// By the controller, for callers that act on a transaction's absence.
+    /// With a request to the controller. This is for callers that act on a transaction's absence.
     Controller,
-    /// By recent heartbeat responses, and by the controller only in doubt. For lists that are only displayed.
+    /// With recent heartbeat responses, and a request to the controller only if those are stale. This is for lists that
+    /// are only displayed.
     Heartbeats,
 }
 

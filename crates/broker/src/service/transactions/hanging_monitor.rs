@@ -44,7 +44,7 @@ pub(crate) async fn watch(broker: Arc<BrokerContext>, stop: CancellationToken) {
     }
 }
 
-/// Logs each hanging transaction once. Returns the current set, to pass as `told` next time.
+/// Logs each hanging transaction once. Returns the current set, which the caller passes to the next call.
 fn notify(
     hanging: &[HangingTransaction],
     told: &BTreeSet<HangingTransactionKey>,

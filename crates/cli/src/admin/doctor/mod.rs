@@ -1,6 +1,6 @@
-//! `ottla doctor`: connects as a client does, asks every node, and says what is wrong and what to do.
+//! `ottla doctor`: connects like a client, queries every node, and reports problems with suggested fixes.
 //!
-//! `gather` does all I/O and yields an `Observation`; `validate` is a pure function from that to a `Report`.
+//! `gather` does all I/O and returns a `DoctorObservation`. `checks` is a pure function from that to a `DoctorReport`.
 
 mod checks;
 mod gather;
@@ -25,7 +25,7 @@ pub struct DoctorArgs {
     #[arg(long)]
     json: bool,
     /// Seconds between the two checks. A problem is reported only if both find it.
-    // Brokers share an answer for a second: sooner than that, the second look would be the first again.
+    // Brokers cache a diagnosis for one second, so an earlier second check would get the same result.
     #[arg(long, value_name = "SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=3600))]
     interval: u64,
 }

@@ -71,7 +71,7 @@ impl ProbedAddress {
         (!id.is_empty()).then_some(id)
     }
 
-    /// The ids of this one's cluster and of the other's, where both are known and differ.
+    /// The ids of this cluster and of the other broker's cluster, if both are known and differ.
     pub(super) fn cluster_mismatch<'a>(&'a self, other: &'a Self) -> Option<(&'a str, &'a str)> {
         self.cluster_id()
             .zip(other.cluster_id())

@@ -1,4 +1,4 @@
-//! What the doctor has found, as text, as JSON and as an exit code.
+//! The doctor's findings, as text, as JSON and as an exit code.
 
 use std::{fmt, process::ExitCode};
 

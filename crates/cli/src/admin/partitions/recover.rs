@@ -35,7 +35,8 @@ pub(super) struct RecoverPartitionArgs {
 /// A replica's state, as reported by its broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum ReplicaState {
-    /// Its log: the epoch of the last record (even if that was deleted), where it begins, and where it ends.
+    /// The replica's log: the leader epoch of its last record (even if that was deleted), its start offset and its end
+    /// offset.
     Log {
         last_epoch: Option<i32>,
         start: i64,
@@ -225,8 +226,9 @@ fn found(told: &Result<Vec<ReplicaSize>, String>, topic: &str, partition: i32) -
 }
 
 impl LeaderlessPartition {
-    /// Who is to lead: the log of the latest epoch, and of those the longest. A longer one of an earlier epoch has at its end
-    /// what was never acknowledged, or was given up before. Where no broker has a log, one begins anew.
+    /// Chooses the new leader: the replica with the latest leader epoch, and among those the longest log. A longer log
+    /// of an earlier epoch ends in records that were never acknowledged or were already truncated. If no broker has a
+    /// log, the leader starts with an empty one.
     ///
     /// A log that retention has emptied competes by the epoch of its last deleted record: electing a stale log instead
     /// would bring deleted records back and reuse offsets. If that epoch is unknown, a log with records wins.
@@ -281,7 +283,7 @@ impl LeaderlessPartition {
             let everything = match found {
                 _ if !self.description.elr.contains(broker) => "",
                 ReplicaState::Silent(_) => "; has every acknowledged record",
-                // It would lead otherwise.
+                // Otherwise this replica would already be the leader.
                 ReplicaState::Log { .. } | ReplicaState::Nothing => {
                     "; its disk with every acknowledged record is missing"
                 }

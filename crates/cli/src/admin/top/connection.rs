@@ -14,20 +14,20 @@ pub(super) struct BrokerConnection {
     pub(super) client: AuthenticatedAdminClient,
 }
 
-/// The brokers that can be asked.
+/// The broker addresses that `top` can connect to.
 pub(super) struct BrokerCandidates {
     config: ClientConfig,
-    /// Never empty.
+    /// The bootstrap servers. The list is never empty.
     bootstrap: Vec<String>,
     /// The most recently received cluster id and addresses.
     listener: Option<DescribeListenerResponse>,
     current: Option<BrokerConnection>,
 }
 
-/// A connection that works, with its listener unless the broker is of an earlier release.
+/// A working connection, with its listener's description unless the broker runs an older release.
 type VerifiedConnection = (BrokerConnection, Option<DescribeListenerResponse>);
 
-/// The head start of other brokers over one that has lost the controllers.
+/// The delay before using a broker that has lost contact with the controllers, so that other brokers can respond first.
 const STALE_BROKER_DELAY: std::time::Duration = std::time::Duration::from_millis(500);
 
 fn is_stale((_, listener): &VerifiedConnection) -> bool {
@@ -44,7 +44,7 @@ impl BrokerCandidates {
         }
     }
 
-    /// The last connection if it still works, else one to whichever broker answers first.
+    /// Returns the last connection if it still works, or else connects to the first broker that responds.
     pub(super) async fn connection(&mut self) -> Result<BrokerConnection, String> {
         let kept = match self.current.take() {
             Some(current) => self.verify(current).await.ok().filter(|kept| !is_stale(kept)),

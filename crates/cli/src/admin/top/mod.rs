@@ -27,7 +27,7 @@ use snapshot::ClusterSnapshot;
 use terminal::{Terminal, TerminalEvent};
 use view::ViewState;
 
-/// The age of the data is on the screen, and grows while nothing else happens.
+/// The redraw interval. The screen shows the age of the data, which changes even without events.
 const REDRAW: Duration = Duration::from_secs(1);
 
 /// The arguments of `ottla top`.

@@ -9,7 +9,8 @@ use super::table::TableColumn::{Name, Statistic, Text};
 use super::table::{Table, TableCell};
 use crate::admin::units;
 
-/// Controllers hear from each other several times a second.
+/// The time without contact after which a controller is shown as unresponsive. Controllers exchange heartbeats several
+/// times per second.
 const SILENT_AFTER_MS: i64 = 3_000;
 
 fn bytes(value: Option<f64>) -> TableCell {

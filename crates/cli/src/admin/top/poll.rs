@@ -19,7 +19,8 @@ use crate::admin::bootstrap::call;
 
 /// Coordinators measure lag every ten seconds.
 const LAG_FRESH_FOR: Duration = Duration::from_secs(5);
-/// Lag takes a call for each group, and there may be thousands: they take turns.
+/// The maximum number of groups whose lag is polled in one refresh. Each needs its own request, so they are polled in
+/// rotation.
 const LAGS_PER_ROUND: usize = 100;
 const LAGS_AT_ONCE: usize = 8;
 /// The time budget for lag requests in one round, so that a hanging coordinator does not delay other updates.

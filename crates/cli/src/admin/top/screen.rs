@@ -62,7 +62,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, known: &ClusterSnapshot, view: &mut Vi
     draw_table(frame, body, table, first);
 }
 
-/// Outside of tables, all text that is not a constant reaches the screen by this function.
+/// Escapes a line of text. All non-constant text outside of tables must be drawn through this function.
 fn line(text: &str) -> Line<'static> {
     Line::from(printable(text))
 }
@@ -103,7 +103,7 @@ fn figures(health: &DescribeHealthResponse) -> Line<'static> {
     ))
 }
 
-/// Why the page is old or incomplete.
+/// A notice that explains why the page is stale or incomplete.
 fn notice(known: &ClusterSnapshot, page: Page) -> Option<String> {
     let ClusterSnapshot { topics, groups, .. } = known;
     let parts = [
@@ -180,7 +180,7 @@ fn overview(frame: &mut Frame<'_>, area: Rect, known: &ClusterSnapshot, view: &m
     }
 }
 
-/// The titles, the rows from `first` on, and a last line that says if there are more.
+/// Draws the column titles, the rows from `first` on, and a last line if more rows follow.
 fn draw_table(frame: &mut Frame<'_>, area: Rect, table: Table, first: usize) {
     let [titles, rows, last] = Layout::vertical([Length(1), Fill(1), Length(1)]).areas(area);
     let table = table.fitted(area.width);

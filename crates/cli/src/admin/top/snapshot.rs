@@ -1,4 +1,4 @@
-//! What `ottla top` knows of the cluster.
+//! The cluster state that `ottla top` displays.
 
 use std::collections::HashMap;
 use std::time::Instant;
@@ -13,9 +13,9 @@ use crate::admin::bootstrap::CallError;
 
 #[derive(Debug, Default)]
 pub(super) struct ClusterSnapshot {
-    /// The broker that answered last, and when.
+    /// The broker that responded last, and the time of its response.
     pub(super) source: Option<(String, Instant)>,
-    /// Why no broker answers now.
+    /// The connection error, if no broker responds at the moment.
     pub(super) disconnected: Option<String>,
     pub(super) health: LastPollResult<DescribeHealthResponse>,
     pub(super) brokers: LastPollResult<ListBrokersResponse>,
@@ -24,7 +24,7 @@ pub(super) struct ClusterSnapshot {
     pub(super) groups: LastPollResult<ListGroupsResponse>,
     /// The log directories of the brokers that reported them.
     pub(super) disks: HashMap<BrokerId, Vec<BrokerLogDirectory>>,
-    /// By group.
+    /// The lag of each group, by group id.
     pub(super) lags: HashMap<String, GroupLagTrend>,
 }
 
@@ -47,7 +47,7 @@ impl<T> LastPollResult<T> {
 #[derive(Debug)]
 pub(super) struct GroupLagTrend {
     pub(super) requested: Instant,
-    /// `None`: not measured yet, or the coordinator did not answer.
+    /// The latest sample. `None` if the lag has not been measured yet, or the coordinator did not respond.
     pub(super) newest: Option<LagSample>,
     pub(super) trend: LagTrend,
 }

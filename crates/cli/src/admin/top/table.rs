@@ -11,21 +11,21 @@ use ratatui::widgets::{self, Row};
 use super::view::ViewState;
 use crate::printable::printable;
 
-/// A column's title, and what is in it.
+/// A column's title and the kind of its values.
 #[derive(Clone, Copy)]
 pub(super) enum TableColumn {
-    /// Text that takes the width that is left.
+    /// A text column that takes the remaining width.
     Name(&'static str),
-    /// Text of this width.
+    /// A text column of this width.
     Text(&'static str, u16),
-    /// Figures of this width.
+    /// A numeric column of this width.
     Statistic(&'static str, u16),
 }
 
 #[derive(Clone, Default)]
 pub(super) struct TableCell {
     text: String,
-    /// Larger ones come first, then cells without one, by their text.
+    /// The sort key. Larger values sort first; cells without a key follow, sorted by their text.
     weight: Option<f64>,
     color: Color,
 }
@@ -38,7 +38,7 @@ impl TableCell {
         }
     }
 
-    /// A dash where the figure is not known.
+    /// A numeric cell, which shows a dash if the value is unknown.
     pub(super) fn statistic(value: Option<f64>, format: fn(f64) -> String) -> Self {
         value.map_or_else(
             || Self::text("-"),
@@ -67,9 +67,9 @@ impl TableCell {
 
 pub(super) struct Table {
     pub(super) columns: &'static [TableColumn],
-    /// An index of `columns`.
+    /// The index of the sort column in `columns`.
     pub(super) sorted_by: usize,
-    /// Each has a cell for every column.
+    /// The rows, each with one cell per column.
     pub(super) rows: Vec<Vec<TableCell>>,
     /// The text shown if there are no rows.
     pub(super) if_empty: &'static str,
@@ -98,7 +98,7 @@ impl Table {
         }
     }
 
-    /// The titles and these rows.
+    /// Builds the table widget from the column titles and these rows.
     pub(super) fn widget(&self, rows: Range<usize>) -> widgets::Table<'_> {
         let titles = self.columns.iter().enumerate().map(|(index, column)| {
             let (TableColumn::Name(title) | TableColumn::Text(title, _) | TableColumn::Statistic(title, _)) =

@@ -79,7 +79,7 @@ impl Terminal {
         tokio::select! {
             key = self.keys.recv() => key.map_or(TerminalEvent::End(ExitCode::FAILURE), TerminalEvent::Key),
             _ = self.resized.recv() => TerminalEvent::Resized,
-            // As shells count a death by that signal.
+            // Shells report termination by a signal with this exit code.
             (_, index, _) = endings => TerminalEvent::End(ExitCode::from(128 + ENDING_SIGNALS[index].as_raw_value() as u8)),
         }
     }

@@ -1,4 +1,4 @@
-//! What the user has chosen to see, and how keys change it.
+//! The view that the user has selected, and the key bindings that change it.
 
 use std::ops::ControlFlow;
 
@@ -21,12 +21,12 @@ pub(super) const PAGES: [(Page, &str, char); 4] = [
     (Page::Nodes, "Nodes", 'n'),
 ];
 
-/// What the next key means.
+/// How the next key press is interpreted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum InputMode {
     #[default]
     Browse,
-    /// After `g`.
+    /// The user has pressed `g`, and the next key selects a page.
     GoTo,
     Search,
     Help,
@@ -37,10 +37,10 @@ pub(super) struct ViewState {
     pub(super) page: Page,
     pub(super) mode: InputMode,
     pub(super) search: String,
-    /// By how many columns the sort column was moved on from the table's default.
+    /// The sort column's offset from the table's default sort column.
     pub(super) sort_shift: usize,
     first_row: usize,
-    /// How many rows had room at the last draw.
+    /// The number of rows that fit on the screen at the last draw.
     visible_rows: usize,
 }
 
@@ -60,7 +60,7 @@ impl ViewState {
         ControlFlow::Continue(())
     }
 
-    /// The first of `rows` to show where `visible` of them have room. Only drawing knows the two.
+    /// Returns the index of the first row to show, given the number of `rows` and the number that are `visible`.
     pub(super) fn scroll(&mut self, rows: usize, visible: usize) -> usize {
         self.visible_rows = visible;
         self.first_row = self.first_row.min(rows.saturating_sub(visible));

@@ -30,11 +30,11 @@ pub(super) struct DowntimeTracker {
 struct BrokerDowntime {
     since: MonotonicTime,
     back_since: Option<MonotonicTime>,
-    /// Its replicas are being replaced. Later failures of other brokers do not stop that.
+    /// Whether the broker's replicas are being rebuilt elsewhere. Later failures of other brokers do not stop that.
     given_up: bool,
     /// The previous controller had already started to replace its replicas.
     inherited: bool,
-    /// It was already down when this controller became active.
+    /// Whether the broker was already down when this controller became active.
     found_down: bool,
 }
 
@@ -133,9 +133,9 @@ impl DowntimeTracker {
     }
 
     /// Whether a third of the brokers, or a whole rack, went down together. They have probably lost power or network
-    /// and will be back, and copying that much would overload the others. Brokers that were given up earlier, or
-    /// that hold nothing, do not count. Nor does one that this controller found down with only leaderless partitions:
-    /// no move would show that the previous controller had given it up.
+    /// and will be back, and copying that much would overload the others. Brokers whose replicas are already being
+    /// rebuilt, or that have none, are not counted. Neither is a broker that was already down at this controller's
+    /// election and has only leaderless partitions, because no reassignment would show that its rebuild had begun.
     fn detect_outage(&self, image: &ClusterImage) -> bool {
         let has_rebuildable_replica = |id: &BrokerId| {
             let mut held = image.partitions_by_broker.get(id).into_iter().flatten();

@@ -4,7 +4,7 @@ use metadata::{BrokerRegistration, PartitionRegistration};
 use protocol::{BrokerId, TopicPartition};
 
 use super::{BalancingRound, MoveObstacle, operators};
-use crate::decisions::free_space::DiskFit;
+use crate::decisions::free_space::DiskSpaceFit;
 
 /// Why no broker can take a replica now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,7 +104,7 @@ fn best(
             && !round.is_avoided(tp, id)
             && allowed(id);
         let fit = is_possible.then(|| round.placer.space.fit(id, tp));
-        fit.filter(|&fit| fit != DiskFit::TooLarge)
+        fit.filter(|&fit| fit != DiskSpaceFit::TooLarge)
     };
     let ranked = live()
         .filter(|&id| round.has_capacity(id))
@@ -112,7 +112,7 @@ fn best(
     let busy = || live().filter(|&id| !round.has_capacity(id)).filter_map(fit);
     match ranked.min() {
         // A nearly full disk must not get replicas just because the brokers with ample space are busy.
-        Some((DiskFit::Tight, ..)) if busy().any(|fit| fit == DiskFit::Ample) => {
+        Some((DiskSpaceFit::Tight, ..)) if busy().any(|fit| fit == DiskSpaceFit::Ample) => {
             Some(Err(NoDestination::Busy))
         }
         Some((.., id)) => Some(Ok(id)),

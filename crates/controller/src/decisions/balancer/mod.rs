@@ -32,7 +32,7 @@ use metadata::{
 use protocol::{BrokerId, TopicPartition, features::REASSIGNMENT};
 
 use self::absences::DowntimeTracker;
-use self::operators::PinnedWhileDown;
+use self::operators::ReplicasPinnedToDownBrokers;
 pub use self::report::{BalancerStatus, DownBroker, MoveObstacle, ReplicaMove, ReplicaMoveReason, StuckMove};
 use self::round::BalancingRound;
 pub use self::stalls::stalled_reassignments;
@@ -47,7 +47,7 @@ const AVOID_MS: u64 = 600_000;
 #[derive(Debug, Default)]
 pub struct Balancer {
     absences: DowntimeTracker,
-    named_while_down: PinnedWhileDown,
+    named_while_down: ReplicasPinnedToDownBrokers,
     /// Replicas and leaderships that were moved for balance, and the time until which they may not move again.
     resting: BTreeMap<(TopicPartition, BrokerId), MonotonicTime>,
     /// Destinations that ran out of space, and until when they are not tried again.

@@ -47,7 +47,7 @@ pub(super) fn named_while_drained(image: &ClusterImage, tp: TopicPartition) -> &
 ///
 /// A new active controller does not know when a broker went down, and assumes this of every pinned broker that is down.
 #[derive(Debug, Default)]
-pub(super) struct PinnedWhileDown(BTreeMap<TopicPartition, GracePeriod>);
+pub(super) struct ReplicasPinnedToDownBrokers(BTreeMap<TopicPartition, GracePeriod>);
 
 #[derive(Debug)]
 struct GracePeriod {
@@ -55,7 +55,7 @@ struct GracePeriod {
     ends: MonotonicTime,
 }
 
-impl PinnedWhileDown {
+impl ReplicasPinnedToDownBrokers {
     /// Updates the grace period of a partition that differs between the two images.
     pub(super) fn observe(
         &mut self,

@@ -6,11 +6,11 @@ use metadata::{PartitionRegistration, configs::is_drained};
 use protocol::{BrokerId, TopicPartition};
 
 use super::destinations::{self, NoDestination, ReplicaToReplace};
-use super::operators::{self, PinnedWhileDown};
+use super::operators::{self, ReplicasPinnedToDownBrokers};
 use super::{BalancingRound, MoveObstacle, ReplicaMoveReason};
 
 /// Starts as many moves as the brokers can take, first for the partitions with the smallest ISR.
-pub(super) fn recover(round: &mut BalancingRound<'_>, named_while_down: &PinnedWhileDown) {
+pub(super) fn recover(round: &mut BalancingRound<'_>, named_while_down: &ReplicasPinnedToDownBrokers) {
     let image = round.view.image;
     let on_leaving = round
         .leaving
@@ -48,7 +48,7 @@ fn repair(
     round: &mut BalancingRound<'_>,
     tp: TopicPartition,
     partition: &PartitionRegistration,
-    named_while_down: &PinnedWhileDown,
+    named_while_down: &ReplicasPinnedToDownBrokers,
 ) {
     let (before, original) = (partition.target(), partition.original());
     let mut unusable = before.clone();
@@ -142,7 +142,7 @@ fn must_be_replaced(
     tp: TopicPartition,
     partition: &PartitionRegistration,
     id: BrokerId,
-    named_while_down: &PinnedWhileDown,
+    named_while_down: &ReplicasPinnedToDownBrokers,
 ) -> bool {
     let image = round.view.image;
     let is_new = |id: &BrokerId| {

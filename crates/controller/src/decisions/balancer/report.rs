@@ -99,11 +99,11 @@ pub struct StuckMove {
     pub partition: TopicPartition,
     /// The broker that the replica must leave or, if no replica leaves, the broker that the move waits for.
     pub broker: BrokerId,
-    /// What blocks the move.
+    /// The obstacle that blocks the move.
     pub why: MoveObstacle,
 }
 
-/// What keeps a move from starting or finishing.
+/// The reason why a replica reassignment cannot start or finish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MoveObstacle {
     /// The partition has no leader to copy from.
@@ -157,7 +157,7 @@ pub enum MoveObstacle {
 }
 
 impl MoveObstacle {
-    /// What an operator can do about it. The commands name the given partition.
+    /// The action that an operator can take. The suggested commands name the given partition.
     pub fn next_step(self, topic: &str, partition: i32) -> String {
         let reassign =
             format!("`ottla partitions reassign --topic={topic} --partition {partition} --to BROKERS`");

@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 
 use super::racks::RackIndex;
 
-/// A unit that one rack can pass to another. The greatest offer is the best.
+/// An assignment unit that could move from one rack to another. Candidates are ordered by their gain in locality.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct RackSwapCandidate {
     /// The unit's value in the receiving rack minus its value in the current rack.

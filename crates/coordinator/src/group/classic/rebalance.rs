@@ -202,7 +202,7 @@ impl ClassicGroup {
         true
     }
 
-    /// Whether the current generation's record fits in a batch that already contains `beside` bytes.
+    /// Whether the current generation's record fits in a batch that already contains the given number of bytes.
     pub(in super::super) fn can_be_written(&self, beside: usize, fx: &GroupEventContext<'_>) -> bool {
         if self.protocol.is_none() && !self.members.is_empty() {
             return false;

@@ -18,9 +18,9 @@ use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 use transport::check_caller;
 
-/// Longer than the longest pause between a broker's probes.
+/// The maximum time to wait for brokers. It is longer than the longest pause between a broker's probes.
 const LISTEN_FOR: Duration = Duration::from_secs(2);
-/// Bounds on what callers can make the command remember. One broker is enough to find the rest.
+/// Limits the memory that callers can make the command use. One broker is enough to find the rest.
 const MAX_BROKERS: usize = 1_000;
 const MAX_ADDRESS_BYTES: usize = 300;
 const NOT_RUNNING: &str = "this controller is being recovered";

@@ -1,4 +1,4 @@
-//! What the operator reads before confirming a recovery.
+//! The report that the operator reads before confirming a recovery.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use controller::quorum_recovery::{MetadataSurvey, RecoveryPlan};
 use metadata::{ClusterImage, MetadataPosition};
 use protocol::BrokerId;
 
-/// One line for each node: how much metadata it has, or that it did not answer.
+/// One line for each node, with its metadata position or the fact that it did not respond.
 pub(super) fn nodes(survey: &MetadataSurvey, plan: Option<&RecoveryPlan>) -> String {
     let describe = |image: Option<&ClusterImage>, source| {
         let Some((image, at)) = image.and_then(|image| Some((image, MetadataPosition::of(image)?))) else {
@@ -68,7 +68,7 @@ pub(super) fn nodes(survey: &MetadataSurvey, plan: Option<&RecoveryPlan>) -> Str
     lines.iter().flat_map(|line| ["  ", line, "\n"]).collect()
 }
 
-/// What the recovery does, and what may be lost.
+/// Describes the effects of the recovery and the possible data loss.
 pub(super) fn consequences(own: BrokerId, survey: &MetadataSurvey, plan: &RecoveryPlan) -> String {
     let mut lines = vec![format!(
         "Controller {own} becomes the only voter. Changes that none of the nodes above has are lost. The other controllers \

@@ -15,9 +15,9 @@ use kafka_protocol::{
 };
 use proptest::prelude::*;
 
+use super::schema::RequestSchema;
 use super::{
-    MAX_ELEMENTS, RequestHeader, RequestValidationError, check_body, parse_header, schema::RequestSchema,
-    tables, versions, walk,
+    MAX_ELEMENTS, RequestHeader, RequestValidationError, check_body, cursor, parse_header, tables, versions,
 };
 use writer::written;
 
@@ -190,7 +190,7 @@ fn filled_requests_of_every_version_pass_whole_and_only_whole() {
         for tape in tapes {
             let what = format!("{:?} {version} {tape:?}", api.key);
             let body = written(api, version, tape);
-            assert_eq!(walk::check(api, version, &body), Ok(body.len()), "{what}");
+            assert_eq!(cursor::check(api, version, &body), Ok(body.len()), "{what}");
             let again = recode(api.key, version, body.clone().into());
             assert_eq!(again.as_deref(), Ok(&body[..]), "{what}");
             for cut in 0..body.len() {
@@ -200,7 +200,7 @@ fn filled_requests_of_every_version_pass_whole_and_only_whole() {
                 );
             }
             let longer = [&body[..], &[0]].concat();
-            assert_eq!(walk::check(api, version, &longer), Ok(body.len()), "{what}");
+            assert_eq!(cursor::check(api, version, &longer), Ok(body.len()), "{what}");
         }
     }
 }
@@ -418,7 +418,7 @@ proptest! {
         }
         // Without a cut, remove only the added byte. With a cut, truncate anywhere.
         body.truncate(cut.map_or(body.len() - 1, |cut| cut.index(body.len())));
-        if let Ok(walked) = walk::check(api, version, &body) {
+        if let Ok(walked) = cursor::check(api, version, &body) {
             body.truncate(walked);
             let decoded = recode(api.key, version, body.into());
             prop_assert!(decoded.is_ok(), "{:?} {}: {:?}", api.key, version, decoded);
@@ -428,7 +428,7 @@ proptest! {
     #[test]
     fn garbage_is_rejected_or_decodes((api, version) in any_version(),
                                      mut body in proptest::collection::vec(any::<u8>(), 0..200)) {
-        if let Ok(walked) = walk::check(api, version, &body) {
+        if let Ok(walked) = cursor::check(api, version, &body) {
             body.truncate(walked);
             let decoded = recode(api.key, version, body.into());
             prop_assert!(decoded.is_ok(), "{:?} {}: {:?}", api.key, version, decoded);

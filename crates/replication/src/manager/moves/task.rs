@@ -13,7 +13,7 @@ use storage::Log;
 use tokio::time::Instant;
 
 use super::{LogDirMoveSignals, ReplicaManager};
-use crate::moving::{CopyProgress, MoveError, settle, take_step};
+use crate::log_dir_move::{FutureLogCopyProgress, LogDirMoveError, settle, take_step};
 use crate::{AssignError, Partition, disk::DiskQueueFull};
 
 /// The delay before a retry when disk space, file descriptors or disk threads are exhausted.
@@ -37,7 +37,7 @@ enum LogDirMoveOutcome {
     Refused(ErrorCode),
     /// The move cannot continue. The future log is deleted, because compaction would wait for it forever. It is kept if
     /// the replica has failed too, because it may then be the only remaining copy.
-    Failed(MoveError),
+    Failed(LogDirMoveError),
 }
 
 /// Whether the metadata names the directory that the controller was asked to assign.
@@ -119,10 +119,10 @@ impl LogDirMoveTask {
     }
 
     /// Copies until only a small remainder is missing or not durable, or until the move is cancelled.
-    async fn fill(&self, unsynced: &mut u32) -> Result<Result<(), MoveError>, DiskQueueFull> {
+    async fn fill(&self, unsynced: &mut u32) -> Result<Result<(), LogDirMoveError>, DiskQueueFull> {
         loop {
             if let Some(full) = self.future.full_disk() {
-                return Ok(Err(MoveError::Full(full)));
+                return Ok(Err(LogDirMoveError::Full(full)));
             }
             self.wait_for_throttle().await;
             if self.signals.cancel.is_cancelled() {
@@ -143,19 +143,19 @@ impl LogDirMoveTask {
             if flush {
                 *unsynced = 0;
             }
-            if let CopyProgress::Copied { bytes, .. } = progress {
+            if let FutureLogCopyProgress::Copied { bytes, .. } = progress {
                 self.manager.moves.copied(bytes);
             }
             match progress {
-                CopyProgress::Copied {
+                FutureLogCopyProgress::Copied {
                     whole_chunk: true, ..
                 } => *unsynced += 1,
-                CopyProgress::Truncated => {}
+                FutureLogCopyProgress::Truncated => {}
                 // Flush once more. Few records arrive during that flush.
-                CopyProgress::Copied { .. } | CopyProgress::Same if *unsynced > 0 => {
+                FutureLogCopyProgress::Copied { .. } | FutureLogCopyProgress::Same if *unsynced > 0 => {
                     *unsynced = CHUNKS_PER_FLUSH;
                 }
-                CopyProgress::Copied { .. } | CopyProgress::Same => return Ok(Ok(())),
+                FutureLogCopyProgress::Copied { .. } | FutureLogCopyProgress::Same => return Ok(Ok(())),
             }
         }
     }

@@ -3,7 +3,9 @@
 use protocol::{BrokerId, LeaderEpoch, Offset};
 
 use super::{ME, RESET, Replica, THREE, TWO, log, record};
-use crate::{CompactionProgress, EventContext, FollowerFetchDecision, PartitionEffects, RemovalBounds};
+use crate::{
+    CompactionProgress, EventContext, FollowerFetchDecision, PartitionEffects, TombstoneRemovalBounds,
+};
 
 impl Replica {
     fn compacted(&mut self, by: BrokerId, to: i64) -> PartitionEffects {
@@ -91,9 +93,9 @@ fn bounds_do_not_outlive_a_role_or_a_truncation() {
     let mut replica = all_compacted_to(8);
     replica.apply(&record(Some(TWO), 6, 8, &[1, 2, 3]));
     assert_eq!(replica.removable_below(), 0);
-    replica.state.on_leader_removal_bounds(RemovalBounds {
+    replica.state.on_leader_removal_bounds(TombstoneRemovalBounds {
         removable_below: Offset(7),
-        ..RemovalBounds::default()
+        ..TombstoneRemovalBounds::default()
     });
     assert_eq!(replica.removable_below(), 7);
     replica.state.on_truncated(log(4, 4));

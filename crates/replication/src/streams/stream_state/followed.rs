@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use protocol::batch::{BatchError, BatchHeader};
 use protocol::{ErrorCode, LeaderEpoch, Offset, StreamGeneration};
-use storage::{CompactionProgress, RemovalBounds};
+use storage::{CompactionProgress, TombstoneRemovalBounds};
 
 use super::work::LogRepair;
 use crate::MonotonicTime;
@@ -58,9 +58,9 @@ pub(super) struct FollowedPartition {
     /// The last report of compaction to the leader.
     pub(super) compaction: CompactionProgress,
     /// The leader's latest bounds.
-    removal: RemovalBounds,
+    removal: TombstoneRemovalBounds,
     /// The bounds that the replica was last given in this session.
-    pub(super) applied_removal: Option<RemovalBounds>,
+    pub(super) applied_removal: Option<TombstoneRemovalBounds>,
     /// Whether the partition is in the queue of partitions to report to the leader.
     pub(super) queued: bool,
     /// The leader's high watermark and log start offset, held back until the appends in flight have finished.
@@ -90,7 +90,7 @@ impl FollowedPartition {
             paused: false,
             recheck_at: None,
             compaction: CompactionProgress::default(),
-            removal: RemovalBounds::default(),
+            removal: TombstoneRemovalBounds::default(),
             applied_removal: None,
             queued: false,
             held: None,
@@ -114,7 +114,7 @@ impl FollowedPartition {
     }
 
     /// The leader's bounds, unless the replica has them already.
-    pub(super) fn take_removal(&mut self) -> Option<RemovalBounds> {
+    pub(super) fn take_removal(&mut self) -> Option<TombstoneRemovalBounds> {
         (self.applied_removal.replace(self.removal) != Some(self.removal)).then_some(self.removal)
     }
 
@@ -225,7 +225,7 @@ mod tests {
             leader_epoch: LeaderEpoch(1),
             high_watermark: Offset(high_watermark),
             log_start: Offset::ZERO,
-            removal: RemovalBounds::default(),
+            removal: TombstoneRemovalBounds::default(),
             content,
         })
     }

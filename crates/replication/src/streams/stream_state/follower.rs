@@ -9,7 +9,7 @@ use protocol::{BrokerId, LeaderEpoch, StreamGeneration, TopicPartition};
 
 use super::followed::{ActionAfterDrain, FollowedPartition, SessionPhase};
 use super::work::{
-    FollowerAppendJob, FollowerView, LogOperation, LogRepairJob, ReplicationLane, StreamMessage,
+    FollowerAppendJob, FollowerPartitionLookup, LogOperation, LogRepairJob, ReplicationLane, StreamMessage,
 };
 use crate::MonotonicTime;
 use crate::exchange::FollowerFetch;
@@ -381,7 +381,11 @@ impl FollowerStream {
     }
 
     /// Returns the next message for the leader, if one is due.
-    pub fn message(&mut self, now: MonotonicTime, view: &dyn FollowerView) -> Option<StreamMessage> {
+    pub fn message(
+        &mut self,
+        now: MonotonicTime,
+        view: &dyn FollowerPartitionLookup,
+    ) -> Option<StreamMessage> {
         let mut message = StreamMessage {
             heartbeat: now.since(self.last_heartbeat) >= HEARTBEAT,
             stop: std::mem::take(&mut self.stop),
@@ -411,7 +415,7 @@ impl FollowerStream {
         &mut self,
         partition: TopicPartition,
         now: MonotonicTime,
-        view: &dyn FollowerView,
+        view: &dyn FollowerPartitionLookup,
     ) -> Option<SessionFetch> {
         let followed = self.partitions.get_mut(&partition)?;
         if !std::mem::take(&mut followed.queued) {

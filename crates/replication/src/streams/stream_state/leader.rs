@@ -6,7 +6,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
 
 use protocol::{ErrorCode, LeaderEpoch, Offset, StreamGeneration, TopicPartition};
-use storage::{CompactionProgress, RemovalBounds};
+use storage::{CompactionProgress, TombstoneRemovalBounds};
 
 use crate::exchange::{FollowerFetch, FollowerFetchDecision, LeaderOffsets, ReplicaRead};
 use crate::streams::wire::{PartitionUpdate, PartitionUpdateBody, SessionFetch};
@@ -18,7 +18,7 @@ pub(crate) const READ_BYTES: usize = 1 << 20;
 const CREDIT_MAX: i64 = 64 << 20;
 
 /// The partitions that this broker leads, as a stream sees them.
-pub trait LeaderView {
+pub trait LeaderPartitionLookup {
     /// Handles a follower's fetch as an acknowledgement, and returns how replication continues. An error ends the
     /// partition's session.
     fn fetch(
@@ -89,7 +89,7 @@ struct PartitionSession {
     /// The follower's last compaction report.
     compaction: CompactionProgress,
     /// The leader's removal bounds when the partition last had its turn. Every update carries them.
-    removal: RemovalBounds,
+    removal: TombstoneRemovalBounds,
     /// The next offset to send. Earlier records were sent, or the follower had them when the session opened.
     next: Offset,
     /// Whether the follower was told to truncate. It opens a new session afterwards.
@@ -184,7 +184,11 @@ impl LeaderStream {
     }
 
     /// Handles a fetch. The first fetch of a generation opens a session, and later ones acknowledge.
-    pub fn on_fetch(&mut self, fetch: &SessionFetch, view: &dyn LeaderView) -> Option<PartitionUpdate> {
+    pub fn on_fetch(
+        &mut self,
+        fetch: &SessionFetch,
+        view: &dyn LeaderPartitionLookup,
+    ) -> Option<PartitionUpdate> {
         let partition = fetch.partition;
         let mut opens = true;
         if let Some(known) = self.sessions.get(&partition) {
@@ -247,7 +251,7 @@ impl LeaderStream {
 
     /// Handles a heartbeat, which means that the follower's positions are unchanged. It repeats the last fetch of each
     /// session whose turn it is.
-    pub fn on_heartbeat(&mut self, view: &dyn LeaderView) -> Vec<PartitionUpdate> {
+    pub fn on_heartbeat(&mut self, view: &dyn LeaderPartitionLookup) -> Vec<PartitionUpdate> {
         let from = self.repeated_to.map_or(Unbounded, Excluded);
         let mut waiting = self
             .sessions
@@ -271,7 +275,7 @@ impl LeaderStream {
         generation: StreamGeneration,
         fetch: FollowerFetch,
         opens: bool,
-        view: &dyn LeaderView,
+        view: &dyn LeaderPartitionLookup,
     ) -> Option<PartitionUpdate> {
         let (next, verdict) = match view.fetch(partition, &fetch) {
             Err(code) => return Some(self.end(partition, generation, &fetch, code, view)),
@@ -289,7 +293,7 @@ impl LeaderStream {
                 lacks_room: false,
                 paused: false,
                 compaction: CompactionProgress::default(),
-                removal: RemovalBounds::default(),
+                removal: TombstoneRemovalBounds::default(),
                 next,
                 diverged,
                 reading: false,
@@ -316,7 +320,7 @@ impl LeaderStream {
         generation: StreamGeneration,
         fetch: &FollowerFetch,
         code: ErrorCode,
-        view: &dyn LeaderView,
+        view: &dyn LeaderPartitionLookup,
     ) -> PartitionUpdate {
         self.sessions.remove(&partition);
         build_update(
@@ -329,7 +333,7 @@ impl LeaderStream {
     }
 
     /// Returns the next action, or `None` until another event occurs. Reads may run concurrently.
-    pub fn next(&mut self, view: &dyn LeaderView) -> Option<LeaderAction> {
+    pub fn next(&mut self, view: &dyn LeaderPartitionLookup) -> Option<LeaderAction> {
         while let Some(partition) = self.ready.pop_front() {
             let Some(session) = self.sessions.get_mut(&partition) else {
                 continue;
@@ -415,7 +419,7 @@ impl LeaderStream {
         &mut self,
         order: &FollowerReadRequest,
         outcome: Result<ReplicaRead, ErrorCode>,
-        view: &dyn LeaderView,
+        view: &dyn LeaderPartitionLookup,
     ) -> Option<PartitionUpdate> {
         let promised = order.max_bytes as i64;
         let current = self
@@ -472,7 +476,7 @@ fn build_update(
     generation: StreamGeneration,
     fetch: &FollowerFetch,
     content: PartitionUpdateBody,
-    view: &dyn LeaderView,
+    view: &dyn LeaderPartitionLookup,
 ) -> PartitionUpdate {
     let positions = view.positions(partition).ok();
     PartitionUpdate {

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use protocol::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 
 use self::world::{ACTS, Act, Done, Models, Step, WINDOW, World, partition};
-use super::{LeaderView, LogOperation, ReplicationLane};
+use super::{LeaderPartitionLookup, LogOperation, ReplicationLane};
 use crate::streams::model::PartitionModel;
 use crate::streams::wire::PartitionUpdateBody;
 use crate::{FollowerFetch, FollowerFetchDecision, LeaderOffsets, MonotonicTime};
@@ -386,7 +386,7 @@ fn a_log_is_not_cut_by_an_answer_from_before_it_was_repaired() {
 /// A view that records which partitions are fetched.
 struct RecordingView<'a>(&'a Models, RefCell<Vec<TopicPartition>>);
 
-impl LeaderView for RecordingView<'_> {
+impl LeaderPartitionLookup for RecordingView<'_> {
     fn fetch(
         &self,
         partition: TopicPartition,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::{LeaderEpoch, Offset, StreamGeneration, TopicPartition};
-use storage::RemovalBounds;
+use storage::TombstoneRemovalBounds;
 
 use crate::exchange::{FollowerSnapshot, LogPosition};
 use crate::streams::wire::SessionFetch;
@@ -38,7 +38,7 @@ impl ReplicationLane {
 }
 
 /// The partitions that this broker follows, as a stream sees them.
-pub trait FollowerView {
+pub trait FollowerPartitionLookup {
     /// Returns the replica's current leader and log position, or `None` if it follows no leader.
     fn following(&self, partition: TopicPartition) -> Option<FollowerSnapshot>;
 
@@ -111,7 +111,7 @@ pub struct FollowerAppendJob {
     /// The leader's log start.
     pub log_start: Offset,
     /// The leader's removal bounds, if they have changed. They apply before the batches.
-    pub removal: Option<RemovalBounds>,
+    pub removal: Option<TombstoneRemovalBounds>,
 }
 
 /// A message from a follower to its leader.

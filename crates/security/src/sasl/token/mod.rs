@@ -5,24 +5,22 @@
 
 mod claims;
 mod keys;
+mod ring_provider;
 #[cfg(test)]
 mod tests;
 
 use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use serde::Deserialize;
+use jsonwebtoken::AlgorithmFamily;
 
 pub use keys::{InvalidKeys, KeySet};
 
 use super::OAuthBearerSettings;
-use keys::Algorithm;
 
-/// The longest token that is read: providers' are a few kilobytes.
+/// The maximum token size in bytes. Real tokens have a few kilobytes.
 const LONGEST: usize = 64 << 10;
 
-/// What a token proves.
+/// The identity from a valid token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Token {
     /// The token's subject.
@@ -35,40 +33,32 @@ pub struct Token {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
     /// Not a signed token.
-    #[error("it is not a signed token: {0}")]
+    #[error("not a valid signed token: {0}")]
     Malformed(&'static str),
-    /// The algorithm is `none`, symmetric or unsupported.
-    #[error("its algorithm {0:?} is not among those that count: RS, PS, ES256, ES384 and EdDSA")]
-    Algorithm(String),
+    /// The token is signed with a shared secret.
+    #[error("the token uses a symmetric algorithm; use RS, PS, ES256, ES384 or EdDSA")]
+    Symmetric,
     /// The key set has no matching key. The provider may have rotated its keys since they were loaded.
-    #[error("the identity provider has no key {0:?} for it")]
+    #[error("the identity provider has no signing key {0:?}")]
     UnknownKey(Option<String>),
-    /// Somebody else signed it, or it was changed.
-    #[error("its signature is wrong")]
+    /// The signature does not match the key.
+    #[error("the token's signature is invalid")]
     Signature,
     /// A claim is missing or has the wrong type.
-    #[error("its claim {0:?} is missing, or not of its type")]
+    #[error("the token's claim {0:?} is missing or has the wrong type")]
     Claim(String),
     /// The token has expired.
-    #[error("it expired {0} s ago")]
+    #[error("the token expired {0} s ago")]
     Expired(u64),
     /// The token is not valid yet.
-    #[error("it counts only in {0} s")]
+    #[error("the token becomes valid in {0} s")]
     Early(u64),
     /// The issuer is not the expected one.
-    #[error("it was issued by {0:?}")]
+    #[error("the token was issued by {0:?}")]
     Issuer(String),
     /// The audience is not the expected one.
-    #[error("it is for {0:?}")]
+    #[error("the token has the unexpected audience {0:?}")]
     Audience(Vec<String>),
-}
-
-#[derive(Deserialize)]
-struct Header {
-    alg: String,
-    kid: Option<String>,
-    /// Critical header extensions. None is supported.
-    crit: Option<serde::de::IgnoredAny>,
 }
 
 /// Validates a token. `now` is the time since the Unix epoch.
@@ -79,23 +69,26 @@ pub fn verify(
     now: Duration,
 ) -> Result<Token, TokenError> {
     if token.len() > LONGEST {
-        return Err(TokenError::Malformed("it is too long"));
+        return Err(TokenError::Malformed("the token exceeds 64 KiB"));
     }
-    let shape = || TokenError::Malformed("it has three parts");
-    let (signed, signature) = token.rsplit_once('.').ok_or_else(shape)?;
-    let (header, claims) = signed.split_once('.').ok_or_else(shape)?;
-    let decode = |part: &str| URL_SAFE_NO_PAD.decode(part);
-    let header = decode(header).map_err(|_| TokenError::Malformed("its header is in Base64"))?;
-    let header: Header = serde_json::from_slice(&header)
-        .map_err(|_| TokenError::Malformed("its header names an algorithm"))?;
+    let header = jsonwebtoken::decode_header(token).map_err(|_| {
+        TokenError::Malformed("the header is invalid, or its algorithm is not RS, PS, ES256, ES384 or EdDSA")
+    })?;
     if header.crit.is_some() {
-        return Err(TokenError::Malformed("it has critical extensions"));
+        return Err(TokenError::Malformed(
+            "critical header extensions are not supported",
+        ));
     }
-    let algorithm = Algorithm::from_name(&header.alg).ok_or(TokenError::Algorithm(header.alg))?;
-    let signature = decode(signature).map_err(|_| TokenError::Malformed("its signature is in Base64"))?;
-    keys.check(algorithm, header.kid.as_deref(), signed.as_bytes(), &signature)?;
-    let claims = decode(claims).map_err(|_| TokenError::Malformed("its claims are in Base64"))?;
-    let claims =
-        serde_json::from_slice(&claims).map_err(|_| TokenError::Malformed("its claims are an object"))?;
+    if header.alg.family() == AlgorithmFamily::Hmac {
+        return Err(TokenError::Symmetric);
+    }
+    let parts = token
+        .rsplit_once('.')
+        .filter(|(signed, _)| signed.matches('.').count() == 1);
+    let (signed, signature) = parts.ok_or(TokenError::Malformed("the token must have three parts"))?;
+    keys.verify(header.alg, header.kid.as_deref(), signed.as_bytes(), signature)?;
+    // The library would validate the claims against the system clock, and not by Kafka's rules.
+    let claims = jsonwebtoken::dangerous::insecure_decode_claims(token)
+        .map_err(|_| TokenError::Malformed("the claims are not a JSON object in Base64"))?;
     claims::validate(&claims, settings, now)
 }

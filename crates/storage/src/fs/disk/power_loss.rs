@@ -29,9 +29,9 @@ type FileId = usize;
 /// Which changes to a directory's names may survive without others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DirectoryWriteOrdering {
-    /// Those of different files are lost independently of each other.
+    /// Changes to different files are lost independently of each other.
     Files,
-    /// None survives without all that came before it.
+    /// A change survives only if all earlier changes in the directory do.
     Directory,
 }
 
@@ -73,7 +73,7 @@ struct SimulatedDirectory {
 #[derive(Debug)]
 pub(crate) struct CrashPoint {
     directory: SimulatedDirectory,
-    /// The operation that did not come to be done.
+    /// The operation that the power loss prevented.
     pub(crate) before: String,
 }
 
@@ -161,7 +161,7 @@ impl SimulatedDirectory {
     fn sync_names(&mut self) {
         self.synced_names.clone_from(&self.names);
         self.changes.clear();
-        // What has no name any more has none for good.
+        // A file that has been unlinked never gets a name again.
         let names = &self.names;
         self.files
             .retain(|file, _| names.values().any(|named| named == file));
@@ -169,7 +169,7 @@ impl SimulatedDirectory {
 }
 
 impl FileContents {
-    /// Takes in what is in the file by now.
+    /// Records the file's current contents.
     fn change(&mut self, now: Rc<[u8]>) {
         for range in &mut self.forgotten {
             range.end = range.end.min(now.len());
@@ -190,7 +190,7 @@ impl FileContents {
         self.synced = synced.into();
     }
 
-    /// All that the sync was to write counts as written.
+    /// Treats all data of a failed sync as written back, as Linux does.
     fn forget(&mut self) {
         let same = self
             .now
@@ -215,7 +215,7 @@ impl FileContents {
     fn left(&self, chance: &mut SeededRng) -> Vec<u8> {
         let (now, synced) = (&self.now[..], &self.synced[..]);
         let Some(behind) = now.strip_prefix(synced) else {
-            // It was cut, or cut and written anew.
+            // The file was truncated, and possibly written again.
             return if chance.below(2) == 0 && self.forgotten.is_empty() {
                 now.to_vec()
             } else {
@@ -247,16 +247,16 @@ struct PowerLossRecorderState {
     /// The files that have names, by inode. An inode that has none left may be another file's next time.
     inodes: BTreeMap<u64, FileId>,
     files_met: usize,
-    /// What was begun, and is done by the next time.
+    /// The operation in progress, which has completed by the next call.
     begun: Option<(&'static str, PathBuf)>,
     /// The next sync of a file of this ending fails.
     failing: Option<&'static str>,
-    /// Kept while somebody asks for them.
+    /// The recorded crash points, if recording is enabled.
     moments: Option<Vec<CrashPoint>>,
 }
 
 impl PowerLossRecorder {
-    /// Of a directory, which may not be there yet. What is in it by now is synced.
+    /// Creates a recorder for a directory, which may not exist yet. Its current contents count as synced.
     pub(crate) fn of(path: &Path) -> Self {
         let mut watch = PowerLossRecorderState {
             path: path.to_owned(),
@@ -273,7 +273,7 @@ impl PowerLossRecorder {
         Self(Rc::new(RefCell::new(watch)))
     }
 
-    /// To be called before each operation.
+    /// Records an operation. Call it before each one.
     fn note(&self, operation: &'static str, path: &Path) -> io::Result<()> {
         if operation == "open" {
             // Changes nothing.
@@ -298,7 +298,7 @@ impl PowerLossRecorder {
         std::mem::replace(&mut self.0.borrow_mut().failing, ending).is_some()
     }
 
-    /// What [`super::faults::with`] is to be run with.
+    /// The hook to pass to [`super::faults::with`].
     pub(crate) fn hook(&self) -> impl FnMut(&'static str, &Path) -> io::Result<()> + 'static {
         let journal = self.clone();
         move |operation, path| journal.note(operation, path)
@@ -318,7 +318,7 @@ impl PowerLossRecorder {
         watch.moments.take().expect("kept since the beginning")
     }
 
-    /// Turns to another directory, all of which is synced: what a power loss has left.
+    /// Switches to another directory whose contents are all synced, such as the result of a simulated power loss.
     pub(crate) fn turn_to(&self, path: &Path) {
         let other = Self::of(path);
         self.0.swap(&other.0);
@@ -335,14 +335,14 @@ impl PowerLossRecorderState {
         }
     }
 
-    /// Takes in what was begun the last time.
+    /// Applies the operation that the previous call began.
     fn settle(&mut self) {
         let Some((operation, path)) = self.begun.take() else {
             return;
         };
         let name = path.strip_prefix(&self.path).ok().and_then(Path::to_str);
         match (operation, name) {
-            // Of the directory itself.
+            // A sync of the directory itself.
             ("sync", Some("")) => {
                 self.look(None);
                 self.directory.sync_names();

@@ -14,38 +14,34 @@ use protocol::{
 };
 
 use super::{CompactError, CompactionResources, CompactionStats, output::CleanedSegmentWriter, unread};
-use crate::{
-    compaction::{
-        DirtyStats,
-        filter::{
-            BatchContext, BatchDecision, CompactionFilter, FilterError, FilteredBatch, marker_of, walk,
-        },
-        offset_map::{OffsetMap, OffsetMapBuilder},
-        plan::{self, SegmentInfo},
-        removal::{PendingRemoval, RemovalBounds},
-        survivors::RetainedOffsetSet,
-        transactions::CleanedTransactionTracker,
-    },
-    error::{CorruptionKind, StorageError},
-    format::{FileKind, TransactionIndexEntry},
-    gradual_removal::GraduallyRemovedFile,
-    index::SegmentIndexes,
-    log::Log,
-    scan::{BatchScanner, ScannedBatch},
-    segment::Segment,
+use crate::compaction::filter::{
+    BatchContext, BatchDecision, CompactionFilter, FilterError, FilteredBatch, marker_of, walk,
 };
+use crate::compaction::offset_map::{OffsetMap, OffsetMapBuilder};
+use crate::compaction::plan::SegmentInfo;
+use crate::compaction::removal::{PendingTombstoneRemoval, TombstoneRemovalBounds};
+use crate::compaction::retained_offsets::RetainedOffsetSet;
+use crate::compaction::transactions::CleanedTransactionTracker;
+use crate::compaction::{DirtyStats, plan};
+use crate::error::{CorruptionKind, StorageError};
+use crate::format::{FileKind, TransactionIndexEntry};
+use crate::gradual_removal::GraduallyRemovedFile;
+use crate::index::SegmentIndexes;
+use crate::log::Log;
+use crate::scan::{BatchScanner, ScannedBatch};
+use crate::segment::Segment;
 
 /// The longest that a throttled cleaner sleeps before it checks whether it must stop.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a cleaner runs before it yields. Niceness limits its CPU share, but Linux lets it finish a time slice of
 /// milliseconds, which could delay a replicated record at every hand-off. A shorter slice would starve the cleaner.
 const SLICE: Duration = Duration::from_micros(400);
-/// By producer: the epoch, and the last offset of its data.
+/// Each producer's epoch and the last offset of its data.
 type LastOffsetByProducer = HashMap<ProducerId, (ProducerEpoch, Option<Offset>)>;
 
-/// The last batch of each producer, which must not be forgotten.
+/// The last batch of each producer, which compaction must retain.
 struct LastProducerBatches {
-    /// As of the log's end.
+    /// The last batches as of the log end offset.
     at_end: LastOffsetByProducer,
     /// The last batches as of the cleaning's upper limit, if they may differ. Later batches may be uncommitted, and a
     /// truncation would make these the last again.
@@ -55,17 +51,17 @@ struct LastProducerBatches {
 /// A segment that is not written any more.
 struct SealedSegment {
     segment: Arc<Segment>,
-    /// Where the next one begins.
+    /// The base offset of the next segment.
     end: Offset,
 }
 
-/// One cleaning under way.
+/// The state of one compaction in progress.
 struct CompactionRun<'a> {
     log: &'a Log,
     resources: &'a CompactionResources<'a>,
     generation: u64,
     last_batches: LastProducerBatches,
-    removal: RemovalBounds,
+    removal: TombstoneRemovalBounds,
     done: CompactionStats,
     slice_began: Cell<Instant>,
 }
@@ -73,19 +69,19 @@ struct CompactionRun<'a> {
 /// The state carried from batch to batch while segments are rewritten.
 struct RewriteState {
     transactions: CleanedTransactionTracker,
-    /// Of the last batch.
+    /// The leader epoch of the last batch.
     epoch: Option<LeaderEpoch>,
-    pending: Option<PendingRemoval>,
+    pending: Option<PendingTombstoneRemoval>,
 }
 
-/// Compacts what `dirtiness` of `log` calls cleanable, unless the log was cut since. Also returns what is left
-/// for a later cleaning to remove.
+/// Compacts the range of `log` that `dirtiness` reports as cleanable, unless the log was truncated since. Also returns
+/// the markers and tombstones that a later compaction has to remove.
 pub(super) fn run(
     log: &Log,
     dirtiness: &DirtyStats,
     now_ms: i64,
     resources: &CompactionResources<'_>,
-) -> Result<(CompactionStats, Option<PendingRemoval>), CompactError> {
+) -> Result<(CompactionStats, Option<PendingTombstoneRemoval>), CompactError> {
     let all = log.segments.load_full();
     if log.generation() != dirtiness.generation {
         return Err(CompactError::Interrupted);
@@ -103,7 +99,7 @@ pub(super) fn run(
         })
         .take_while(|sealed| sealed.end <= dirtiness.first_uncleanable)
         .collect();
-    // From here on only the cleaning itself holds back what it replaces.
+    // From here on, only this compaction keeps the replaced segments alive.
     drop(all);
     let mut cleaning = CompactionRun {
         log,
@@ -122,7 +118,7 @@ pub(super) fn run(
 }
 
 impl LastProducerBatches {
-    /// Of a log that is cleaned up to `limit` at most.
+    /// Collects the last batches for a compaction that stops at `limit` or earlier.
     fn of(log: &Log, limit: Offset) -> Result<Self, StorageError> {
         let at_end = log.producers.lock().last_batches();
         let behind = |&(_, last): &(ProducerEpoch, Option<Offset>)| last.is_none_or(|last| last >= limit);
@@ -135,7 +131,7 @@ impl LastProducerBatches {
         Ok(Self { at_end, below })
     }
 
-    /// Whether a producer's state is known from this batch.
+    /// Whether this batch is the last one of its producer.
     fn include(&self, header: &BatchHeader) -> bool {
         let is_last = |last: &LastOffsetByProducer| {
             let of_producer = header.producer_id.and_then(|id| last.get(&id));
@@ -319,7 +315,7 @@ impl CompactionRun<'_> {
         map: &OffsetMap,
         survivors: &RetainedOffsetSet,
         now_ms: i64,
-    ) -> Result<Option<PendingRemoval>, CompactError> {
+    ) -> Result<Option<PendingTombstoneRemoval>, CompactError> {
         let config = self.log.config();
         let mut passed = RewriteState {
             transactions: CleanedTransactionTracker::new(aborted),
@@ -377,8 +373,8 @@ impl CompactionRun<'_> {
         Ok(())
     }
 
-    /// Writes what is left of a group to `.cleaned` files, and syncs them; the size of the new segment,
-    /// or `None` where it would be the old one.
+    /// Writes the retained records of a segment group to `.cleaned` files and syncs them. Returns the new segment's
+    /// size, or `None` if it would be identical to the old one.
     fn write_again(
         &mut self,
         old: &[SealedSegment],
@@ -408,7 +404,7 @@ impl CompactionRun<'_> {
                 changed |= filtered.disposition != BatchDecision::Untouched;
                 if let Some(due_ms) = self.next_cleaning_ms(header, &filtered, filter) {
                     let end = header.next_offset();
-                    passed.pending = Some(PendingRemoval { due_ms, end }.merge(passed.pending));
+                    passed.pending = Some(PendingTombstoneRemoval { due_ms, end }.merge(passed.pending));
                 }
                 if filtered.disposition == BatchDecision::Dropped {
                     dropped_last = Some(emptied(batch));
@@ -416,7 +412,7 @@ impl CompactionRun<'_> {
                 }
                 dropped_last = None;
                 let written = (output.buffer.len() - begin) as u64;
-                output.take_in(begin).map_err(failed)?;
+                output.apply_batch(begin).map_err(failed)?;
                 output.write_if_full()?;
                 self.pace(written)?;
                 Ok(ControlFlow::Continue(()))
@@ -426,7 +422,7 @@ impl CompactionRun<'_> {
             let begin = output.buffer.len();
             output.buffer.extend_from_slice(&empty);
             let header = output
-                .take_in(begin)
+                .apply_batch(begin)
                 .expect("an empty batch parses, and where it replaces one there is room");
             debug_assert_eq!(header.record_count, 0);
         }
@@ -455,13 +451,13 @@ impl CompactionRun<'_> {
         filter: &CompactionFilter<'_>,
     ) -> Option<i64> {
         if header.next_offset() > filter.map.end() {
-            // It stays dirty, and waits for an ordinary cleaning.
+            // The range stays dirty until a regular compaction.
             return None;
         }
         if header.is_control() {
             return filtered.horizon_ms.filter(|_| !self.last_batches.include(header));
         }
-        // Its marker may be alone now, which only the next cleaning sees.
+        // The transaction's marker may now have no data left, which only the next compaction detects.
         let frees_marker = header.is_transactional()
             && header.record_count > 0
             && filtered.disposition == BatchDecision::Dropped;

@@ -20,15 +20,15 @@ use crate::fs::durable_file::read_if_present;
 
 const UNKNOWN: i64 = -1;
 
-/// Everything below it is compacted.
+/// The first dirty offset of a log. All records below it are compacted.
 #[derive(Debug)]
-pub(in crate::log) struct FirstDirty {
+pub(in crate::log) struct FirstDirtyOffset {
     offset: AtomicI64,
-    /// Checkpoints up to this offset are void.
+    /// Checkpointed offsets up to this one are invalid.
     void: Mutex<Option<Offset>>,
 }
 
-impl FirstDirty {
+impl FirstDirtyOffset {
     /// Loads the state of the log in `dir`, before a checkpoint is applied.
     pub(in crate::log) fn open(dir: &Path) -> Result<Self, StorageError> {
         let path = dir.join(CLEANER_CHECKPOINT_VOID_FILE);
@@ -57,7 +57,7 @@ impl FirstDirty {
         }
     }
 
-    /// To be called before the log in `dir` is cut to `end`.
+    /// Invalidates the checkpointed first dirty offset. Call it before the log in `dir` is truncated to `end`.
     pub(in crate::log) fn void_above(&self, dir: &Path, end: Offset) -> Result<(), StorageError> {
         let Some(cleaned) = self.get().filter(|&cleaned| cleaned > end) else {
             return Ok(());
@@ -70,12 +70,12 @@ impl FirstDirty {
         Ok(())
     }
 
-    /// The log was cut to `end`.
+    /// Lowers the offset after the log was truncated to `end`.
     pub(in crate::log) fn lower(&self, end: Offset) {
         self.offset.fetch_min(end.0, Ordering::AcqRel);
     }
 
-    /// The log in `dir` is compacted up to here.
+    /// Records that the log in `dir` is compacted up to this offset.
     pub(super) fn advance(&self, dir: &Path, offset: Offset) -> Result<(), StorageError> {
         self.offset.store(offset.0, Ordering::Release);
         let mut void = self.void.lock();

@@ -49,8 +49,8 @@ impl<'a> CleanedSegmentWriter<'a> {
         })
     }
 
-    /// Takes in the batch that lies at `begin` of the buffer.
-    pub(super) fn take_in(&mut self, begin: usize) -> Result<BatchHeader, FilterError> {
+    /// Adds the batch at position `begin` of the buffer.
+    pub(super) fn apply_batch(&mut self, begin: usize) -> Result<BatchHeader, FilterError> {
         let header = BatchHeader::parse(&self.buffer[begin..])?;
         let position = self.position + begin as u64;
         if position + header.size as u64 > MAX_RELATIVE {

@@ -1,4 +1,4 @@
-//! What a log remembers about the removal of markers and tombstones, across restarts.
+//! The per-log checkpoint of which markers and tombstones have been removed, and which are pending.
 //!
 //! The file has one line: `removed_below`, followed by the time and the end offset of a pending removal, if any.
 
@@ -7,7 +7,7 @@ use std::path::Path;
 use parking_lot::Mutex;
 use protocol::Offset;
 
-use crate::compaction::removal::PendingRemoval;
+use crate::compaction::removal::PendingTombstoneRemoval;
 use crate::error::StorageError;
 use crate::format::REMOVAL_CHECKPOINT_FILE;
 use crate::fs::disk;
@@ -16,7 +16,7 @@ use crate::fs::durable_file::read_if_present;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct StoredRemovalCheckpoint {
     removed_below: Offset,
-    pending: Option<PendingRemoval>,
+    pending: Option<PendingTombstoneRemoval>,
 }
 
 impl StoredRemovalCheckpoint {
@@ -26,7 +26,7 @@ impl StoredRemovalCheckpoint {
             [removed_below] => (removed_below, None),
             [removed_below, due_ms, end] if end >= 0 => {
                 let end = Offset(end);
-                (removed_below, Some(PendingRemoval { due_ms, end }))
+                (removed_below, Some(PendingTombstoneRemoval { due_ms, end }))
             }
             _ => return None,
         };
@@ -39,20 +39,22 @@ impl StoredRemovalCheckpoint {
     fn to_text(self) -> String {
         match self.pending {
             None => format!("{}\n", self.removed_below),
-            Some(PendingRemoval { due_ms, end }) => format!("{} {due_ms} {end}\n", self.removed_below),
+            Some(PendingTombstoneRemoval { due_ms, end }) => {
+                format!("{} {due_ms} {end}\n", self.removed_below)
+            }
         }
     }
 }
 
 /// The file and its copy in memory. Writers hold the log's structure lock; readers never wait for the disk.
 #[derive(Debug)]
-pub(in crate::log) struct RemovalCheckpoint {
+pub(in crate::log) struct TombstoneRemovalCheckpoint {
     stored: Mutex<StoredRemovalCheckpoint>,
     /// The time of the last call of [`Self::set_time`], ms since 1970.
     now_ms: Mutex<i64>,
 }
 
-impl RemovalCheckpoint {
+impl TombstoneRemovalCheckpoint {
     /// Reads the file of the log in `dir`, which ends at `log_end`.
     pub(in crate::log) fn open(dir: &Path, log_end: Offset) -> Result<Self, StorageError> {
         let path = dir.join(REMOVAL_CHECKPOINT_FILE);
@@ -96,7 +98,7 @@ impl RemovalCheckpoint {
     pub(super) fn set_pending(
         &self,
         dir: &Path,
-        pending: Option<PendingRemoval>,
+        pending: Option<PendingTombstoneRemoval>,
     ) -> Result<(), StorageError> {
         self.update(dir, |stored| stored.pending = pending)
     }

@@ -1,4 +1,4 @@
-//! Swap: a segment that compaction has written takes the place of those it was made from.
+//! Replaces a group of segments with the segment that compaction wrote from them.
 //!
 //! ```text
 //!   1  X.*.cleaned     written and synced
@@ -31,7 +31,7 @@ use crate::log::{Log, SegmentList};
 use crate::scan::{BatchScanner, ScanError};
 use crate::segment::Segment;
 
-/// A segment's files beside its batches.
+/// The index files of a segment.
 pub(super) const INDEXES: [FileKind; 3] = [
     FileKind::OffsetIndex,
     FileKind::TimeIndex,
@@ -46,9 +46,9 @@ pub(super) fn suffixed(dir: &Path, kind: FileKind, base: Offset, suffix: &str) -
 }
 
 impl Log {
-    /// Replaces `old`, neighbours in the list, with the segment of `size` bytes whose synced files lie
-    /// beside them as `.cleaned`. `false`: they are not all there any more, or were cut since
-    /// `generation`, and nothing was done. Appends and reads go on meanwhile.
+    /// Replaces the adjacent segments `old` with the segment of `size` bytes in the synced `.cleaned` files. Returns
+    /// `false` and changes nothing if any of them was deleted, or the log was truncated since `generation`. Appends and
+    /// reads continue meanwhile.
     pub(super) fn swap_in(
         &self,
         old: &[Arc<Segment>],
@@ -69,7 +69,7 @@ impl Log {
         let end = segments[at + old.len()].base();
         let dir = self.files.dir();
         let base = old[0].base();
-        // All that can fail without consequence comes first.
+        // Do the steps whose failure is harmless first.
         let directory = disk::open(&dir)?;
         // Producer state comes from the snapshots above. With an older checkpoint, recovery would drop them and replay
         // batches that no longer exist.
@@ -79,7 +79,7 @@ impl Log {
         }
         let renamed =
             |kind, from, to| disk::rename(&suffixed(&dir, kind, base, from), &suffixed(&dir, kind, base, to));
-        // Of what was written only the transaction index may not be there: few logs have one.
+        // Only the transaction index may be missing, because few logs have one.
         let must_rename = |kind, from, to| -> Result<(), StorageError> {
             if renamed(kind, from, to)? || kind == FileKind::TransactionIndex {
                 return Ok(());

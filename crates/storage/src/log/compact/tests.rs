@@ -16,15 +16,13 @@ use std::{
 };
 
 use bytes::Bytes;
-use protocol::{
-    LeaderEpoch, Offset, ProducerId,
-    batch::{BatchBuilder, BatchHeader, BatchIterator, Compression, HEADER_LEN, put_varint},
-    records::{DecompressionLimits, OffsetDeltaOrder, RecordIterator, open, recompress},
-};
+use protocol::batch::{BatchBuilder, BatchHeader, BatchIterator, Compression, HEADER_LEN, put_varint};
+use protocol::records::{DecompressionLimits, OffsetDeltaOrder, RecordIterator, open, recompress};
+use protocol::{LeaderEpoch, Offset, ProducerId};
 
 use super::{CompactError, CompactionResources, CompactionStats, Log};
 use crate::{
-    IoThrottler, LogConfig, RemovalBounds,
+    IoThrottler, LogConfig, TombstoneRemovalBounds,
     dump::{DumpOptions, dump_segment},
     format::{CLEANED_SUFFIX, FileKind, SWAP_SUFFIX},
     test_support::{TestLog, lead, small, synced_below, try_read},
@@ -192,7 +190,7 @@ fn compact_by(
         tombstones_from_ms: cluster_ms,
         stopping: &AtomicBool::new(false),
     };
-    let dirtiness = log.dirtiness(Offset(stable), RemovalBounds::UNREPLICATED, now_ms)?;
+    let dirtiness = log.dirtiness(Offset(stable), TombstoneRemovalBounds::UNREPLICATED, now_ms)?;
     log.compact(&dirtiness, now_ms, &resources)
 }
 
@@ -424,7 +422,7 @@ fn an_interrupted_cleaning_leaves_nothing_behind() {
         stopping: &stopping,
     };
     let dirtiness = log
-        .dirtiness(Offset(100), RemovalBounds::UNREPLICATED, 0)
+        .dirtiness(Offset(100), TombstoneRemovalBounds::UNREPLICATED, 0)
         .expect("known");
     let stopped = log.compact(&dirtiness, 0, &resources);
     assert!(matches!(stopped, Err(CompactError::Interrupted)));
@@ -486,7 +484,7 @@ fn dirtiness_from_before_a_cut_is_void() {
     log.roll(0).expect("roll");
     log.flush().expect("flush");
     let dirtiness = log
-        .dirtiness(Offset(20), RemovalBounds::UNREPLICATED, 0)
+        .dirtiness(Offset(20), TombstoneRemovalBounds::UNREPLICATED, 0)
         .expect("known");
     log.truncate_to(Offset(5)).expect("cut");
     let resources = CompactionResources {

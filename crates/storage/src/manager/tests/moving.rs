@@ -473,7 +473,7 @@ fn a_wish_does_not_build_again_what_may_come_back() {
     let (name, wished) = (topic("later"), partition(4));
     ground
         .manager
-        .requested_change(&name, wished.partition, ground.to);
+        .prefer_directory(&name, wished.partition, ground.to);
     ground.manager.directories[0].health().fail(&"on purpose");
     let refused = ground
         .manager
@@ -492,7 +492,7 @@ fn a_wish_is_remembered_until_the_log_is_made() {
     let wished = partition(4);
     ground
         .manager
-        .requested_change(&name, wished.partition, ground.to);
+        .prefer_directory(&name, wished.partition, ground.to);
     let create = |partition| {
         ground
             .manager

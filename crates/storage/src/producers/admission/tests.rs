@@ -54,7 +54,7 @@ impl Partition {
         let header = batch(attributes, epoch, sequence, self.end);
         let admitted = self.state.admit(&header, None, origin, LED)?;
         if admitted == SequenceCheck::New {
-            self.state.take_in(&header, None);
+            self.state.apply_batch(&header, None);
             self.end += 1;
         }
         Ok(admitted)
@@ -72,7 +72,7 @@ impl Partition {
         );
         self.state
             .admit(&header, Some(marker), AppendOrigin::Marker(version), LED)?;
-        self.state.take_in(&header, Some(marker));
+        self.state.apply_batch(&header, Some(marker));
         if version == TransactionVersion::V1 {
             self.state.void_guards(PRODUCER, header.base_offset);
         }
@@ -346,12 +346,12 @@ proptest! {
                         transactions.push(Transaction { producer, first: end, marker: None });
                     }
                     let header = BatchHeader { producer_id: Some(ProducerId(producer)), ..batch(TRANSACTIONAL, 0, 0, end) };
-                    prop_assert_eq!(state.take_in(&header, None), None);
+                    prop_assert_eq!(state.apply_batch(&header, None), None);
                     end += 1;
                 }
                 Step::End(producer, how) => {
                     let header = BatchHeader { producer_id: Some(ProducerId(producer)), ..batch(CONTROL, 0, -1, end) };
-                    let entry = state.take_in(&header, Some(marker(how, 0)));
+                    let entry = state.apply_batch(&header, Some(marker(how, 0)));
                     let own = transactions.iter().position(|t| t.producer == producer && t.marker.is_none());
                     let first = own.map(|own| {
                         transactions[own].marker = Some(end);

@@ -122,7 +122,8 @@ impl<'a> OutOfSyncAnalyzer<'a> {
         }
     }
 
-    /// The throttle at one end of a copy. The recovery rate counts only below its default.
+    /// The throttle on the source or destination broker of a replica copy. The recovery rate is reported only if it is
+    /// below its default.
     fn throttle(
         &self,
         end: ThrottleSide,

@@ -31,7 +31,7 @@ use crate::api::kafka::rejected_batches::BatchSequenceRange;
 use crate::api::kafka::topic_ref::TopicRef;
 use crate::api::kafka::{EncodedResponse, RequestContext, cluster_view, known_codes, topic_ref};
 use crate::partitions::append::AppendError;
-use crate::service::{ProduceOptions, ProducedPartitionData, ProducerTransaction, YieldBudget};
+use crate::service::{CooperativeYieldBudget, ProduceOptions, ProducedPartitionData, ProducerTransaction};
 
 pub(crate) const API: KafkaApi = KafkaApi {
     key: ApiKey::Produce,
@@ -232,7 +232,7 @@ fn arrive(request: &RequestContext, topics: Vec<TopicProduceData>) -> Vec<TopicP
 }
 
 async fn append(request: &RequestContext, topics: &mut [TopicProduce], options: ProduceOptions) {
-    let mut turns = YieldBudget::default();
+    let mut turns = CooperativeYieldBudget::default();
     for topic in topics {
         for entry in &mut topic.entries {
             if let Some(produced) = entry.produced(&topic.reference) {

@@ -25,9 +25,9 @@ pub struct RecordFilter(FilterExpression);
 /// The parts of a record that a filter can test.
 #[derive(Clone, Copy, Debug)]
 pub struct FilterInput<'a> {
-    /// Its partition.
+    /// The record's partition.
     pub partition: i32,
-    /// Its offset.
+    /// The record's offset.
     pub offset: i64,
     /// Milliseconds since the Unix epoch.
     pub timestamp_ms: i64,

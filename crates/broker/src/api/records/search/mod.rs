@@ -46,8 +46,8 @@ const CUT_TO: (u32, u32) = (4096, 1 << 20);
 const BUDGET: (u64, Duration) = (1 << 30, Duration::from_secs(60));
 /// The number of offsets per partition that the first round of a filtered search scans.
 const FIRST_LOOK: i64 = 1000;
-/// The maximum number of concurrent rounds on a broker, across all searches.
-const ROUNDS: usize = 4;
+/// The maximum number of record searches that may scan logs at the same time on one broker.
+const MAX_CONCURRENT_SCANS: usize = 4;
 /// The number of partitions that a round scans concurrently.
 const SIDE_BY_SIDE: usize = 4;
 /// The size limit of one read. A larger batch is still read.
@@ -69,7 +69,7 @@ impl RecordSearchLimits {
     pub(super) fn new() -> Self {
         let half = available_parallelism().map_or(1, |all| all.get().div_ceil(2));
         Self {
-            rounds: Arc::new(Semaphore::new(ROUNDS)),
+            rounds: Arc::new(Semaphore::new(MAX_CONCURRENT_SCANS)),
             looking: Arc::new(Semaphore::new(half)),
         }
     }

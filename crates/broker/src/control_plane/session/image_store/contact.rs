@@ -14,8 +14,9 @@ pub(super) struct ControllerLease {
 impl ControllerLease {
     /// The period after a response that was read at `now`.
     ///
-    /// It ends before the session timeout, because the controller counts from the request. After a gap it begins one
-    /// heartbeat later: a process that was paused first reads responses that have waited in its socket.
+    /// Extends the lease after a heartbeat response. It ends before the session timeout, because the controller
+    /// measures from the request. After a gap it starts one heartbeat later, because a process that was paused first
+    /// reads old responses from its socket.
     pub(super) fn renewed(last: Option<Self>, now: Instant, timings: SessionTimings) -> Self {
         let margin = timings.heartbeat.min(timings.timeout / 4);
         let from = match last {

@@ -1,8 +1,9 @@
 //! Decides how long the broker may rely on its ACLs and users.
 //!
-//! A heartbeat response has the controller's committed offset, which covers every change made before the heartbeat was sent. It
-//! counts once the revocations up to that offset are in effect. Other metadata, including new users and grants, only has to be
-//! received, because creating thousands of replicas can take longer than the session timeout.
+//! A heartbeat response has the controller's committed offset, which covers every change made before the heartbeat was
+//! sent. The metadata is fresh once the revoked ACLs and credentials up to that offset are in effect. Other metadata,
+//! including new users and grants, only has to be received, because creating thousands of replicas can take longer than
+//! the session timeout.
 
 use std::collections::VecDeque;
 

@@ -3,13 +3,11 @@
 use std::io::{Read, Write};
 
 use bytes::Bytes;
-use protocol::{
-    ErrorCode, Offset,
-    batch::{self, BatchBuilder, BatchHeader, Compression, TimestampType, put_record, put_varint},
-    records::{
-        DecompressionLimits, MalformedRecordReason, first_at_or_after, largest_timestamp, open, recompress,
-    },
+use protocol::batch::{BatchBuilder, BatchHeader, Compression, TimestampType, put_record, put_varint};
+use protocol::records::{
+    DecompressionLimits, MalformedRecordReason, first_at_or_after, largest_timestamp, open, recompress,
 };
+use protocol::{ErrorCode, Offset, batch};
 
 use super::*;
 

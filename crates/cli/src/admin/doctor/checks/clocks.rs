@@ -43,7 +43,8 @@ pub(super) fn validate(cluster: &ClusterObservation, report: &mut DoctorReport) 
     }
 }
 
-/// Brokers that this machine reached were measured directly; the other nodes by way of those.
+/// Each node's clock offset from this machine. Brokers that this machine reached were measured directly, and the other
+/// nodes through those brokers.
 fn against_this_machine(cluster: &ClusterObservation) -> BTreeMap<BrokerId, ClockOffset> {
     let mut direct = BTreeMap::new();
     for contact in cluster.advertised.values().flatten().chain([&cluster.entry]) {

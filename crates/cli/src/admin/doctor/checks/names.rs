@@ -1,4 +1,4 @@
-//! How findings name nodes, and lists of them.
+//! Formats node names and lists of nodes for the doctor's findings.
 
 use std::fmt;
 
@@ -13,7 +13,7 @@ pub(super) enum NodeRole {
 }
 
 impl NodeRole {
-    /// The process with this `node.id`. One that has both roles is called a broker.
+    /// The role of the process with this `node.id`. A process with both roles is called a broker.
     pub(super) fn of(cluster: &ClusterObservation, id: BrokerId) -> Self {
         if cluster.diagnoses.contains_key(&id) {
             Self::Broker(id)
@@ -33,7 +33,7 @@ impl fmt::Display for NodeRole {
     }
 }
 
-/// `a`, `a and b`, `a, b and c`.
+/// Joins items as `a`, `a and b` or `a, b and c`.
 pub(super) fn listed(items: impl IntoIterator<Item = impl ToString>) -> String {
     let mut items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
     let last = items.pop().unwrap_or_default();
@@ -44,13 +44,13 @@ pub(super) fn listed(items: impl IntoIterator<Item = impl ToString>) -> String {
     }
 }
 
-/// `broker 1`, `brokers 1 and 2`.
+/// Formats broker ids as `broker 1` or `brokers 1 and 2`.
 pub(super) fn brokers(ids: &[impl fmt::Display]) -> String {
     let noun = if ids.len() == 1 { "broker" } else { "brokers" };
     format!("{noun} {}", listed(ids))
 }
 
-/// For the beginning of a sentence.
+/// Converts the first letter to upper case.
 pub(super) fn capitalized(name: impl ToString) -> String {
     let mut name = name.to_string();
     if let Some(first) = name.get_mut(..1) {

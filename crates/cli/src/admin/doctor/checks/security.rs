@@ -1,4 +1,4 @@
-//! Reports ways around the ACLs.
+//! Reports unauthenticated ports through which the ACLs can be bypassed.
 
 use super::names::{NodeRole, listed};
 use crate::admin::doctor::observation::ClusterObservation;

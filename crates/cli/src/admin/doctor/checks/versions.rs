@@ -54,7 +54,8 @@ pub(super) fn validate(cluster: &ClusterObservation, report: &mut DoctorReport) 
     });
 }
 
-/// Without build metadata, where a registration notes what the broker supports: `0.2.0+dir-epochs`.
+/// The release number without build metadata, in which a registration lists the broker's capabilities, as in
+/// `0.2.0+dir-epochs`.
 fn release(version: &str) -> &str {
     version.split_once('+').map_or(version, |(release, _)| release)
 }

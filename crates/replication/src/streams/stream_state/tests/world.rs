@@ -11,8 +11,8 @@ use uuid::Uuid;
 
 use super::super::leader::READ_BYTES;
 use super::super::{
-    FollowerReadRequest, FollowerStream, FollowerView, LeaderAction, LeaderStream, LeaderView, LogOperation,
-    ReplicationLane, StreamMessage,
+    FollowerPartitionLookup, FollowerReadRequest, FollowerStream, LeaderAction, LeaderPartitionLookup,
+    LeaderStream, LogOperation, ReplicationLane, StreamMessage,
 };
 use crate::MonotonicTime;
 use crate::exchange::{FollowerFetch, FollowerFetchDecision, FollowerSnapshot, LeaderOffsets};
@@ -37,7 +37,7 @@ pub(super) fn partition(index: usize) -> TopicPartition {
 /// The partitions, as both brokers see them.
 pub(super) type Models = RefCell<BTreeMap<TopicPartition, PartitionModel>>;
 
-impl LeaderView for Models {
+impl LeaderPartitionLookup for Models {
     fn fetch(
         &self,
         partition: TopicPartition,
@@ -70,7 +70,7 @@ impl LeaderView for Models {
     }
 }
 
-impl FollowerView for Models {
+impl FollowerPartitionLookup for Models {
     fn following(&self, partition: TopicPartition) -> Option<FollowerSnapshot> {
         let models = self.borrow();
         let model = models.get(&partition)?;

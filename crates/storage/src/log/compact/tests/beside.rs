@@ -192,7 +192,7 @@ fn how_dirty_a_log_is_can_be_said_while_its_start_moves() {
     log.roll(0).expect("roll");
     log.flush().expect("flush");
     let dirtiness = trimming(&log, 1, 50, || {
-        log.dirtiness(Offset(60), RemovalBounds::UNREPLICATED, 0)
+        log.dirtiness(Offset(60), TombstoneRemovalBounds::UNREPLICATED, 0)
     })
     .expect("known");
     assert_eq!(

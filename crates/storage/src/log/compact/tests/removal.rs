@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::*;
 use crate::{CompactionProgress, format::REMOVAL_CHECKPOINT_FILE};
 
-fn below(offset: i64) -> RemovalBounds {
-    RemovalBounds {
+fn below(offset: i64) -> TombstoneRemovalBounds {
+    TombstoneRemovalBounds {
         removable_below: Offset(offset),
         removed_below: Offset(offset),
         wanted: Offset::ZERO,
@@ -14,7 +14,7 @@ fn below(offset: i64) -> RemovalBounds {
 }
 
 /// Cleans for as long as a cleaner thread would. Returns how often.
-fn clean_while_due(log: &Log, removal: RemovalBounds, now_ms: i64) -> usize {
+fn clean_while_due(log: &Log, removal: TombstoneRemovalBounds, now_ms: i64) -> usize {
     log.flush().expect("flush");
     let resources = CompactionResources {
         map_bytes: 1 << 20,
@@ -107,7 +107,7 @@ fn a_replica_compacts_below_its_dirty_ratio_if_another_waits_for_it() {
         min_cleanable_dirty_ratio: 1.0,
         ..config()
     });
-    let wanted = |offset| RemovalBounds {
+    let wanted = |offset| TombstoneRemovalBounds {
         wanted: Offset(offset),
         ..below(0)
     };
@@ -127,7 +127,7 @@ fn a_cleaning_for_another_replica_asks_for_no_further_cleaning() {
         put(&log, key, value);
     }
     log.roll(0).expect("roll");
-    let bounds = |removable_below| RemovalBounds {
+    let bounds = |removable_below| TombstoneRemovalBounds {
         wanted: Offset(2),
         ..below(removable_below)
     };

@@ -27,7 +27,7 @@ impl Bench {
         };
         let committed = self.partition.offsets().high_watermark;
         let dirtiness = log
-            .dirtiness(committed, storage::RemovalBounds::UNREPLICATED, now_ms)
+            .dirtiness(committed, storage::TombstoneRemovalBounds::UNREPLICATED, now_ms)
             .expect("read");
         let done = log.compact(&dirtiness, now_ms, &resources).expect("compacts");
         done.records_read - done.records_kept

@@ -1,4 +1,4 @@
-//! Shortening a segment's file without changing bytes that a socket still has to send.
+//! Truncates a segment's file without changing bytes that `sendfile` has handed to a socket.
 //!
 //! `sendfile` hands references to page cache pages to a socket, which keeps them until the peer has read them, even
 //! after this process has exited. Truncation leaves the pages that it drops as they are. But it zeroes the rest of the
@@ -30,16 +30,16 @@ use crate::log::page_cache;
 /// The position below which bytes of a segment may have been handed to a socket. Senders share the lock, and a
 /// [`PendingTruncation`] excludes them.
 #[derive(Debug)]
-pub(super) struct SendfileWatermark(RwLock<AtomicU64>);
+pub(super) struct HighestSentPosition(RwLock<AtomicU64>);
 
-impl SendfileWatermark {
-    /// `size`: what an earlier process may have sent.
+impl HighestSentPosition {
+    /// Creates the watermark at `size`, because an earlier process may have sent any of the existing bytes.
     pub(super) fn new(size: u64) -> Self {
         Self(RwLock::new(AtomicU64::new(size)))
     }
 }
 
-/// A prepared cut. Nothing of the segment is sent by `sendfile` until it is applied or dropped.
+/// A prepared truncation. No part of the segment is sent by `sendfile` until it is applied or dropped.
 #[derive(Debug)]
 pub(crate) struct PendingTruncation<'a> {
     segment: &'a Segment,
@@ -72,7 +72,7 @@ impl Segment {
     }
 
     /// Prepares to cut the file to `len` bytes. Changes nothing yet, so it may fail for lack of space.
-    pub(crate) fn prepare_shortening(&self, len: u64) -> Result<PendingTruncation<'_>, StorageError> {
+    pub(crate) fn prepare_truncation(&self, len: u64) -> Result<PendingTruncation<'_>, StorageError> {
         let file = self.hold_for_write()?;
         let sent = self.sent.0.write();
         let may_be_in_socket =

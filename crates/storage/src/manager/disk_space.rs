@@ -51,8 +51,8 @@ impl LogManager {
         self.directories[self.online(directory)?].device
     }
 
-    /// Whether a partition's log can move to the directory without touching the reserve, beside what is already on its
-    /// way there.
+    /// Whether a partition's log can move to the directory without using its reserved space, given the moves that are
+    /// already in progress.
     pub fn has_room_for(&self, partition: TopicPartition, to: DirectoryId) -> bool {
         let Some(directory) = self.online(to) else {
             return false;

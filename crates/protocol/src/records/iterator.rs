@@ -8,7 +8,7 @@
 
 use std::io::{self, BufRead};
 
-use super::open::DecompressionLimitExceeded;
+use super::decompress::DecompressionLimitExceeded;
 use crate::batch::{BatchHeader, HeaderField, get_varint, put_varint};
 
 /// The required order of a batch's offset deltas.
@@ -46,7 +46,7 @@ pub enum MalformedRecordReason {
     Compressed,
 }
 
-/// Why a walk ended early.
+/// The reason why iteration over a batch's records ended early.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordIteratorError {
     /// The records are malformed.
@@ -245,7 +245,7 @@ impl<R: BufRead> RecordIterator<R> {
         self.kept.as_deref().unwrap_or_default()
     }
 
-    /// Index of the record that comes next, or at which the walk failed.
+    /// The index of the next record, or of the record at which parsing failed.
     pub fn index(&self) -> i32 {
         self.index
     }
@@ -275,7 +275,7 @@ impl<R: BufRead> RecordIterator<R> {
         let offset_delta = self.varint(&mut taken)?;
         let key = self.sized(length, &mut taken)?;
         let value = self.sized(length, &mut taken)?;
-        // Each header takes at least two bytes, which bounds the loop by the bytes there are.
+        // Each header takes at least two bytes, so the remaining input bounds the loop.
         let header_count = self.length(0, (length / 2) as i64, &mut taken)? as i32;
         let headers_at = taken;
         for _ in 0..header_count {
@@ -297,7 +297,7 @@ impl<R: BufRead> RecordIterator<R> {
         self.index += 1;
         Ok(Some(RecordView {
             offset_delta,
-            // As Kafka's own clients compute it, wrapping.
+            // Wrapping arithmetic matches Kafka's own clients.
             timestamp: self.base_timestamp.wrapping_add(timestamp_delta),
             key: key.map(|key| key.after(prefix)),
             value: value.map(|value| value.after(prefix)),

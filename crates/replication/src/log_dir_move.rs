@@ -30,7 +30,7 @@ pub(crate) struct LogSummary<'a> {
 
 /// The next action that brings the future log closer to the current log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CopyStep {
+pub(crate) enum FutureLogCopyStep {
     /// The logs have nothing in common. Empty the future log and restart it at this offset.
     Restart(Offset),
     /// The current log diverges or ends at this offset. Truncate the future log to it.
@@ -42,19 +42,19 @@ pub(crate) enum CopyStep {
 }
 
 /// Compares the logs and returns the next step. Each step reduces the difference while the current log is unchanged.
-pub(crate) fn next_step(current: &LogSummary<'_>, future: &LogSummary<'_>) -> CopyStep {
+pub(crate) fn next_step(current: &LogSummary<'_>, future: &LogSummary<'_>) -> FutureLogCopyStep {
     if future.end < current.start || future.start > current.start {
-        return CopyStep::Restart(current.start);
+        return FutureLogCopyStep::Restart(current.start);
     }
     let agreed = agreed_end(current, future).min(current.end);
     if agreed < future.start {
-        CopyStep::Restart(current.start)
+        FutureLogCopyStep::Restart(current.start)
     } else if agreed < future.end {
-        CopyStep::Truncate(agreed)
+        FutureLogCopyStep::Truncate(agreed)
     } else if future.end < current.end {
-        CopyStep::Copy(future.end)
+        FutureLogCopyStep::Copy(future.end)
     } else {
-        CopyStep::Same
+        FutureLogCopyStep::Same
     }
 }
 
@@ -76,7 +76,7 @@ fn agreed_end(current: &LogSummary<'_>, future: &LogSummary<'_>) -> Offset {
 
 /// The result of one copy step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CopyProgress {
+pub(crate) enum FutureLogCopyProgress {
     /// `bytes` bytes were copied. `whole_chunk` is true if the chunk size limited the read.
     Copied { bytes: u64, whole_chunk: bool },
     /// One of the logs was truncated, so they must be compared again.
@@ -87,7 +87,7 @@ pub(crate) enum CopyProgress {
 
 /// The reason why a future log cannot be filled.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum MoveError {
+pub(crate) enum LogDirMoveError {
     /// A disk operation failed, or the current log is corrupt.
     #[error(transparent)]
     Storage(#[from] StorageError),
@@ -102,7 +102,7 @@ pub(crate) enum MoveError {
     Stuck,
 }
 
-impl From<AppendError> for MoveError {
+impl From<AppendError> for LogDirMoveError {
     fn from(error: AppendError) -> Self {
         match error {
             AppendError::Storage(error) => Self::Storage(error),
@@ -111,7 +111,7 @@ impl From<AppendError> for MoveError {
     }
 }
 
-impl MoveError {
+impl LogDirMoveError {
     /// Whether a retry may succeed: disk space or file descriptors ran out, or the current log was truncated during the
     /// read.
     pub(crate) fn is_retriable(&self) -> bool {
@@ -125,27 +125,32 @@ impl MoveError {
 }
 
 /// Takes one step. Blocks on the disk.
-pub(crate) fn take_step(current: &Log, future: &Log) -> Result<CopyProgress, MoveError> {
+pub(crate) fn take_step(current: &Log, future: &Log) -> Result<FutureLogCopyProgress, LogDirMoveError> {
     // Read the generation before comparing the logs.
     let generation = current.generation();
     let (current_epochs, future_epochs) = (LogEpochs(current), LogEpochs(future));
     match next_step(&side(current, &current_epochs), &side(future, &future_epochs)) {
-        CopyStep::Restart(at) => {
+        FutureLogCopyStep::Restart(at) => {
             future.truncate_fully_and_start_at(at)?;
-            Ok(CopyProgress::Truncated)
+            Ok(FutureLogCopyProgress::Truncated)
         }
-        CopyStep::Truncate(to) => {
+        FutureLogCopyStep::Truncate(to) => {
             future.truncate_to(to)?;
-            Ok(CopyProgress::Truncated)
+            Ok(FutureLogCopyProgress::Truncated)
         }
-        CopyStep::Copy(from) => copy(current, future, from, generation),
-        CopyStep::Same => Ok(CopyProgress::Same),
+        FutureLogCopyStep::Copy(from) => copy(current, future, from, generation),
+        FutureLogCopyStep::Same => Ok(FutureLogCopyProgress::Same),
     }
 }
 
 /// Appends the current log's batches from `from` on to the future log, unless the current log was truncated after the
 /// comparison.
-fn copy(current: &Log, future: &Log, from: Offset, generation: u64) -> Result<CopyProgress, MoveError> {
+fn copy(
+    current: &Log,
+    future: &Log,
+    from: Offset,
+    generation: u64,
+) -> Result<FutureLogCopyProgress, LogDirMoveError> {
     // Read up to the current end offset, so that the copy catches up even with continuous writes.
     let upper = current.log_end_offset();
     let read = current.read(ReadRequest {
@@ -156,7 +161,7 @@ fn copy(current: &Log, future: &Log, from: Offset, generation: u64) -> Result<Co
     });
     if current.generation() != generation {
         // The log was truncated, so the batches may not continue the future log's history.
-        return Ok(CopyProgress::Truncated);
+        return Ok(FutureLogCopyProgress::Truncated);
     }
     let read = read?;
     let whole_chunk = read.next_offset < upper && !read.bytes.is_empty();
@@ -166,13 +171,13 @@ fn copy(current: &Log, future: &Log, from: Offset, generation: u64) -> Result<Co
         // The future log has no readers yet, so its completed transactions can be treated as committed.
         future.last_stable_offset(appended.next_offset);
     }
-    Ok(CopyProgress::Copied { bytes, whole_chunk })
+    Ok(FutureLogCopyProgress::Copied { bytes, whole_chunk })
 }
 
 /// Returns the offset at which the future log diverges although the last epochs match: it has a batch of an earlier
 /// epoch where the current log is already in a later one. Older releases made such copies, because they did not check
 /// for truncation during a read. Their unfinished moves are resumed by this release.
-fn divergence_offset(current: &Log, future: &Log) -> Result<Option<Offset>, MoveError> {
+fn divergence_offset(current: &Log, future: &Log) -> Result<Option<Offset>, LogDirMoveError> {
     let start = current.log_start_offset().max(future.log_start_offset());
     let mut divergence_offset = None;
     let mut last = last_epoch(future, future.log_end_offset());
@@ -216,19 +221,19 @@ fn side<'a>(log: &Log, epochs: &'a LogEpochs<'_>) -> LogSummary<'a> {
 
 /// Makes the future log equal to the paused current log, including the log start offset and an epoch that has no batch
 /// yet, and flushes it. Returns the number of bytes copied. Blocks on the disk.
-pub(crate) fn settle(current: &Log, future: &Log) -> Result<u64, MoveError> {
+pub(crate) fn settle(current: &Log, future: &Log) -> Result<u64, LogDirMoveError> {
     let mut steps = 0..STEPS_MAX;
     let mut copied = 0;
     loop {
         match take_step(current, future)? {
-            CopyProgress::Same => match divergence_offset(current, future)? {
+            FutureLogCopyProgress::Same => match divergence_offset(current, future)? {
                 None => break,
                 Some(offset) => future.truncate_to(offset)?,
             },
-            CopyProgress::Copied { bytes, .. } => copied += bytes,
-            CopyProgress::Truncated => {}
+            FutureLogCopyProgress::Copied { bytes, .. } => copied += bytes,
+            FutureLogCopyProgress::Truncated => {}
         }
-        steps.next().ok_or(MoveError::Stuck)?;
+        steps.next().ok_or(LogDirMoveError::Stuck)?;
     }
     let start = current.log_start_offset();
     if future.log_start_offset() < start {
@@ -242,7 +247,7 @@ pub(crate) fn settle(current: &Log, future: &Log) -> Result<u64, MoveError> {
     }
     let durable = future.flush()?;
     if durable < current.log_end_offset() {
-        return Err(MoveError::Stuck);
+        return Err(LogDirMoveError::Stuck);
     }
     Ok(copied)
 }
@@ -280,7 +285,7 @@ mod tests {
     }
 
     /// Returns the next step for two logs, each given as (start offset, epochs, end offset).
-    fn step(current: (i64, &[(i32, i64)], i64), future: (i64, &[(i32, i64)], i64)) -> CopyStep {
+    fn step(current: (i64, &[(i32, i64)], i64), future: (i64, &[(i32, i64)], i64)) -> FutureLogCopyStep {
         let epochs = |(_, starts, end): (i64, &[(i32, i64)], i64)| Epochs {
             starts: starts.to_vec(),
             end,
@@ -351,7 +356,7 @@ mod tests {
             write(&current, 1, value);
         }
         let copied = copy(&current, &future, Offset(2), generation);
-        assert_eq!(copied.expect("no fault"), CopyProgress::Truncated);
+        assert_eq!(copied.expect("no fault"), FutureLogCopyProgress::Truncated);
         assert_eq!(future.log_end_offset(), Offset(2));
         settle(&current, &future).expect("settled");
         assert_eq!(all(&future), all(&current));
@@ -377,11 +382,20 @@ mod tests {
     #[test]
     fn a_copy_is_taken_on_until_it_is_the_same() {
         let current: (i64, &[(i32, i64)], i64) = (0, &[(0, 0), (2, 50)], 100);
-        assert_eq!(step(current, (0, &[], 0)), CopyStep::Copy(Offset(0)));
-        assert_eq!(step(current, (0, &[(0, 0)], 40)), CopyStep::Copy(Offset(40)));
-        assert_eq!(step(current, (0, &[(0, 0)], 50)), CopyStep::Copy(Offset(50)));
-        assert_eq!(step(current, (0, &[(0, 0), (2, 50)], 100)), CopyStep::Same);
-        assert_eq!(step((7, &[], 7), (7, &[], 7)), CopyStep::Same);
+        assert_eq!(step(current, (0, &[], 0)), FutureLogCopyStep::Copy(Offset(0)));
+        assert_eq!(
+            step(current, (0, &[(0, 0)], 40)),
+            FutureLogCopyStep::Copy(Offset(40))
+        );
+        assert_eq!(
+            step(current, (0, &[(0, 0)], 50)),
+            FutureLogCopyStep::Copy(Offset(50))
+        );
+        assert_eq!(
+            step(current, (0, &[(0, 0), (2, 50)], 100)),
+            FutureLogCopyStep::Same
+        );
+        assert_eq!(step((7, &[], 7), (7, &[], 7)), FutureLogCopyStep::Same);
     }
 
     #[test]
@@ -389,30 +403,33 @@ mod tests {
         let copy: (i64, &[(i32, i64)], i64) = (0, &[(0, 0), (1, 50)], 80);
         // Epoch 1 ended at offset 60, where epoch 3 started.
         let current: (i64, &[(i32, i64)], i64) = (0, &[(0, 0), (1, 50), (3, 60)], 100);
-        assert_eq!(step(current, copy), CopyStep::Truncate(Offset(60)));
+        assert_eq!(step(current, copy), FutureLogCopyStep::Truncate(Offset(60)));
         // The current log has no epoch 1.
         let current: (i64, &[(i32, i64)], i64) = (0, &[(0, 0), (3, 30)], 100);
-        assert_eq!(step(current, copy), CopyStep::Truncate(Offset(30)));
+        assert_eq!(step(current, copy), FutureLogCopyStep::Truncate(Offset(30)));
         // Shorter, with the same epochs.
         let current: (i64, &[(i32, i64)], i64) = (0, &[(0, 0), (1, 50)], 70);
-        assert_eq!(step(current, copy), CopyStep::Truncate(Offset(70)));
+        assert_eq!(step(current, copy), FutureLogCopyStep::Truncate(Offset(70)));
         // The current log is empty.
-        assert_eq!(step((0, &[], 0), copy), CopyStep::Truncate(Offset(0)));
+        assert_eq!(step((0, &[], 0), copy), FutureLogCopyStep::Truncate(Offset(0)));
     }
 
     #[test]
     fn a_copy_that_does_not_reach_the_log_begins_again() {
         let current: (i64, &[(i32, i64)], i64) = (60, &[(1, 60)], 100);
-        assert_eq!(step(current, (0, &[(0, 0)], 40)), CopyStep::Restart(Offset(60)));
+        assert_eq!(
+            step(current, (0, &[(0, 0)], 40)),
+            FutureLogCopyStep::Restart(Offset(60))
+        );
         assert_eq!(
             step(current, (0, &[(0, 0), (1, 50)], 70)),
-            CopyStep::Copy(Offset(70)),
+            FutureLogCopyStep::Copy(Offset(70)),
             "the older beginning goes at the end"
         );
         // The current log was restarted at a lower offset.
         assert_eq!(
             step((20, &[(2, 20)], 30), (60, &[(1, 60)], 100)),
-            CopyStep::Restart(Offset(20))
+            FutureLogCopyStep::Restart(Offset(20))
         );
     }
 }

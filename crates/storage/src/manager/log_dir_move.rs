@@ -13,10 +13,10 @@ use std::{collections::HashMap, fs, path::Path, sync::Arc};
 use parking_lot::Mutex;
 use protocol::{DirectoryId, Offset, PartitionIndex, TopicName, TopicPartition};
 
-use super::claims::offsets_of;
 use super::delete::ReplicaDisposal;
 use super::deletion_clock::wall_clock_ms;
 use super::describe::absolute;
+use super::duplicate_replicas::offsets_of;
 use super::names::{DirectorySuffix, may_have_future, suffixed_dir};
 use super::strays::{StrayReason, forget_reason, note_reason};
 use super::{HostedLog, LogManager, MonotonicClock};
@@ -44,9 +44,9 @@ impl PreferredLogDirs {
     }
 
     fn remember(&self, name: PartitionName, directory: DirectoryId) {
-        let mut requested_changes = self.0.lock();
-        if requested_changes.len() < MAX_PREFERRED_DIRS || requested_changes.contains_key(&name) {
-            requested_changes.insert(name, directory);
+        let mut preferred_dirs = self.0.lock();
+        if preferred_dirs.len() < MAX_PREFERRED_DIRS || preferred_dirs.contains_key(&name) {
+            preferred_dirs.insert(name, directory);
         }
     }
 }
@@ -80,12 +80,12 @@ impl LogManager {
     }
 
     /// Sets the preferred directory of a partition that is not on this broker yet.
-    pub fn requested_change(&self, topic: &TopicName, partition: PartitionIndex, directory: DirectoryId) {
-        self.requested_changes
+    pub fn prefer_directory(&self, topic: &TopicName, partition: PartitionIndex, directory: DirectoryId) {
+        self.preferred_dirs
             .remember((topic.clone(), partition), directory);
     }
 
-    /// The future log of a partition, and the directory that it lies in.
+    /// A partition's future log, and the log directory that contains it.
     pub fn future(&self, partition: TopicPartition) -> Option<(Arc<Log>, DirectoryId)> {
         let replicas = self.replicas.read();
         let future = replicas.futures.get(&partition)?;
@@ -290,7 +290,7 @@ impl LogManager {
         if let Err(error) = future.log.advance_log_start(current.log.log_start_offset()) {
             tracing::warn!(%partition, %error, "cannot advance the start offset of a moved log; deleted records may reappear");
         }
-        old_home.give_up(&name);
+        old_home.detach_renamed(&name);
         for directory in [future.directory, current.directory] {
             if let Err(error) = self.checkpoint_directory(directory) {
                 tracing::warn!(%error, "checkpoint after a move postponed");
@@ -307,10 +307,9 @@ impl LogManager {
         if self.directories[future.directory].is_given_up(&future.name) {
             self.checkpoint_directory(future.directory)?;
         }
-        // Records that were deleted since the two were compared must not come back, should the machine stop before the
-        // end.
+        // Records that were deleted since the two logs were compared must not reappear after a crash during the swap.
         future.log.advance_log_start(current.log_start_offset())?;
-        future.log.tell_start()
+        future.log.checkpoint_log_start()
     }
 
     /// Disposes of the replaced log. If the new log is not `durable`, the old one is kept until a startup finds the new

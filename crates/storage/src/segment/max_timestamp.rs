@@ -36,7 +36,7 @@ impl Segment {
             return Ok(remembered.newest);
         }
         let newest = match (self.last_time_entry(), self.pinned.load_full()) {
-            // What was read may have been its successor's.
+            // The data that was read may belong to the segment that replaced this one.
             (_, Some(pinned)) => pinned.indexes.newest(),
             (Some(entry), None) => Some((entry.timestamp, Offset(self.base.0 + i64::from(entry.relative)))),
             (None, None) => self.with_indexes(SegmentIndexes::newest)?,
@@ -69,7 +69,7 @@ impl Segment {
     fn has_nothing_newer(&self, indexed: MaxTimestamp) -> bool {
         let (timestamp, offset) = indexed.unwrap_or((-1, self.base));
         let position = self.with_indexes(|indexes| indexes.position_for(offset));
-        // Not kept open: retention asks every partition, idle ones too.
+        // Do not keep the file open, because retention checks every partition, including idle ones.
         let (Ok(position), Ok(file)) = (position, disk::open(&self.path(FileKind::Log))) else {
             return false;
         };

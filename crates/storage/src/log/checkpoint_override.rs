@@ -116,13 +116,13 @@ impl CheckpointContent {
 
 /// A log's own checkpoint file and its cached contents.
 #[derive(Debug)]
-pub(super) struct PerLogCheckpoint {
+pub(super) struct LogOffsetsCheckpoint {
     content: Mutex<Option<CheckpointContent>>,
     /// The recovery point in the last directory checkpoint, as far as it is still valid.
     checkpointed: Mutex<Option<Offset>>,
 }
 
-impl PerLogCheckpoint {
+impl LogOffsetsCheckpoint {
     /// Loads the file from `dir` and applies its overrides to `options`.
     pub(super) fn open(dir: &Path, mut options: OpenOptions) -> Result<(Self, OpenOptions), StorageError> {
         let path = dir.join(OWN_CHECKPOINT_FILE);
@@ -273,7 +273,7 @@ mod tests {
     #[test]
     fn a_checkpoint_counts_only_where_it_is_newer() {
         let dir = tempfile::tempdir().expect("temp dir");
-        let (own, given) = PerLogCheckpoint::open(dir.path(), options(None, 7)).expect("opens");
+        let (own, given) = LogOffsetsCheckpoint::open(dir.path(), options(None, 7)).expect("opens");
         assert_eq!((given, own.is_unknown()), (options(None, 7), true));
         // A truncation from 100 to 60, and from 80 to 70 before any checkpoint was written.
         own.notify(dir.path(), bounds(60, 20), bounds(100, 30))
@@ -282,7 +282,7 @@ mod tests {
             .expect("tells");
         assert!(own.hides_start(Offset(25)) && own.hides_start(Offset(30)));
         assert!(!own.hides_start(Offset(20)) && !own.hides_start(Offset(31)));
-        let settled = |given| PerLogCheckpoint::open(dir.path(), given).expect("opens").1;
+        let settled = |given| LogOffsetsCheckpoint::open(dir.path(), given).expect("opens").1;
         for (given, settled_as) in [
             ((None, 0), (70, 20)),
             ((Some(40), 20), (70, 20)),
@@ -319,7 +319,7 @@ mod tests {
         }
         let dir = tempfile::tempdir().expect("temp dir");
         std::fs::write(dir.path().join(OWN_CHECKPOINT_FILE), &text[..10]).expect("write");
-        let (own, settled) = PerLogCheckpoint::open(dir.path(), options(Some(5), 0)).expect("opens");
+        let (own, settled) = LogOffsetsCheckpoint::open(dir.path(), options(Some(5), 0)).expect("opens");
         assert_eq!((settled, own.is_unknown()), (options(None, 0), true));
     }
 }

@@ -16,7 +16,7 @@ pub(crate) struct RetainedOffsetSet {
 }
 
 impl RetainedOffsetSet {
-    /// Within `known`, nothing survives but `offsets`.
+    /// Creates a set in which, within the range `known`, only `offsets` are retained.
     pub(crate) fn new(known: Range<Offset>, offsets: impl Iterator<Item = Offset>) -> Self {
         let len = known.end.distance_from(known.start).unwrap_or(0);
         let mut survivors = Self {

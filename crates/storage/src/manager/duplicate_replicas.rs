@@ -42,7 +42,7 @@ impl ReplicaCopy {
         }
     }
 
-    /// Where its files are.
+    /// The copy's directory.
     pub(super) fn dir(&self) -> PathBuf {
         match self {
             Self::Open(hosted) => hosted.log.dir(),
@@ -125,7 +125,7 @@ impl ReplicaRegistry {
         hosted.chain(offline).chain(contested)
     }
 
-    /// Those of [`Self::current`] that have this name.
+    /// The logs in [`Self::current`] that have this partition name.
     pub(super) fn holders_of(&self, name: &PartitionName) -> impl Iterator<Item = TopicPartition> {
         let offline = self.offline.iter().map(|(&id, offline)| (id, &offline.name));
         let contested = self.contested_claims().map(|(id, claim)| (id, claim.name()));
@@ -243,7 +243,7 @@ impl LogManager {
     /// data.
     fn still_contested(&self, partition: TopicPartition, error: StorageError, dirs: &str) -> StorageError {
         let mut replicas = self.replicas.write();
-        // It may be worse than it was.
+        // The log may be in a worse state than before.
         if let Some(offline) = replicas.offline.remove(&partition)
             && let Some(claims) = replicas.contested.get_mut(&partition)
             && let Some(claim) = claims.iter_mut().find(|claim| claim.dir() == offline.dir)
