@@ -8,6 +8,7 @@ COPY system/ /
 COPY ottla /usr/bin/ottla
 
 ENV OTTLA_KAFKA_ENV=true \
+    KAFKA_CONF_FILE=/opt/bitnami/kafka/config/server.properties \
     PATH=/usr/local/bin:/usr/bin:/bin:/opt/kafka/bin:/opt/bitnami/kafka/bin
 WORKDIR /home/appuser
 EXPOSE 9092

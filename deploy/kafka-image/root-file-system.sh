@@ -76,7 +76,7 @@ script 'exec "$@"' "$system"/{opt/bitnami/scripts/kafka/,,__cacert_}entrypoint.s
 data=("$writable"/{var/lib/kafka/{,data},bitnami/{,kafka/{,data}},var/log/kafka,home/appuser})
 mkdir -p "${data[@]}" "$writable"/{etc/kafka/{secrets,kraft},opt/kafka/{config/kraft,logs},mnt/shared/config} \
   "$writable"/{opt/bitnami/kafka/{config/certs,logs},bitnami/kafka/config}
-for file in "$writable"/{etc/kafka/{kafka,server,kraft/server},opt/kafka/config/{,kraft/}server}.properties; do
+for file in "$writable"/{etc/kafka/{kafka,server,kraft/server},opt/kafka/config/{,kraft/}server,opt/bitnami/kafka/config/server}.properties; do
   echo "# KAFKA_* variables override the settings in this file." >"$file"
 done
 chmod -R g+w "$writable"/{etc/{kafka,confluent},opt/kafka/{config,logs},opt/bitnami/kafka/{config,logs},bitnami,mnt/shared}

@@ -24,6 +24,7 @@ use crate::controller_service::ControllerService;
 use crate::event_loop::{ActiveControllerView, EventLoop, EventLoopSettings};
 use crate::first_credentials::{FirstCredentials, FirstCredentialsError};
 use crate::identity::NodeIdentity;
+use crate::joins_quorum::{BootstrapChecks, Formatting};
 use crate::metric;
 use crate::node_service::NodeService;
 use crate::quorum_recovery::AppliedMetadataService;
@@ -46,8 +47,10 @@ pub struct ControllerConfig {
     pub log_dir: PathBuf,
     /// `controller.quorum.voters`: each voter's id and `host:port` of its internal port.
     pub voters: Vec<(BrokerId, String)>,
-    /// `controller.quorum.bootstrap.servers`, as `host:port`. They are used only if `voters` is empty.
+    /// `controller.quorum.bootstrap.servers`, as `host:port`. With manual formatting, they are used only if `voters` is empty.
     pub bootstrap_servers: Vec<String>,
+    /// Who formats `log_dir` if it is empty.
+    pub formatting: Formatting,
     /// The `host:port` at which other nodes reach this controller.
     pub address: String,
     /// `broker.session.timeout.ms`.
@@ -68,9 +71,10 @@ pub enum StartError {
     /// The directory is not formatted. A controller never formats it automatically, because one that lost its disk must
     /// not come back empty and vote.
     #[error(
-        "{log_dir} is not formatted. A controller is formatted once, by hand: \
-         run `ottla format --cluster-id <ID>` with this node's configuration, then start again. If this \
-         controller has run before, mount its disk instead: a directory that is formatted again has no vote",
+        "{log_dir} is not formatted. A controller is formatted once, by hand: run `ottla format --cluster-id \
+         <ID>` with this node's configuration, then start again. If this controller has run before, mount its \
+         disk instead: a controller whose directory is formatted again counts as a new node and has no vote in \
+         the quorum",
         log_dir = log_dir.display()
     )]
     NotFormatted {
@@ -120,7 +124,7 @@ impl Controller {
         let first_credentials = tokio::task::spawn_blocking(move || FirstCredentials::load(&log_dir))
             .await
             .map_err(|error| RaftStartError::Storage(Box::new(error)))??;
-        let (voters, bootstrap_servers) = if config.voters.is_empty() {
+        let (voters, servers) = if config.voters.is_empty() {
             let log_dir = config.log_dir.clone();
             let initial =
                 tokio::task::spawn_blocking(move || crate::initial_controllers::load(&log_dir)).await;
@@ -130,13 +134,21 @@ impl Controller {
                 config.bootstrap_servers,
             )
         } else {
-            (config.voters, Vec::new())
+            let mut servers = config.bootstrap_servers;
+            servers.retain(|server| {
+                config.formatting != Formatting::Manual
+                    && config.voters.iter().all(|(_, voter)| voter != server)
+            });
+            (config.voters, servers)
         };
         let node = RaftNode::start(
             Arc::clone(&identity),
             &config.log_dir,
             (&voters, &config.address),
-            &bootstrap_servers,
+            BootstrapChecks {
+                servers,
+                formatting: config.formatting,
+            },
             &config.raft,
         )
         .await?;
@@ -252,18 +264,17 @@ impl ControllerHandle {
         self.voters.clone()
     }
 
-    /// The users with which other nodes log in until the committed image has caught up.
+    /// The users that other nodes can log in as until this controller's committed metadata image has caught up.
     pub fn startup_users(&self) -> StartupUsers {
         self.startup_users.clone()
     }
 
-    /// Watches the committed image.
+    /// Watches the committed metadata image.
     pub fn images(&self) -> watch::Receiver<Arc<ClusterImage>> {
         self.images.clone()
     }
 
-    /// `Raft`, `BrokerSession`, `Controller` and `Node`: everything that a controller serves on its
-    /// internal port.
+    /// The gRPC routes that a controller serves on its internal port: `Raft`, `BrokerSession`, `Controller` and `Node`.
     pub fn routes(&self) -> Routes {
         self.routes
             .clone()

@@ -8,12 +8,12 @@ use std::path::Path;
 /// The file's name within the directory of the metadata log.
 const FILE_NAME: &str = "joins-quorum";
 
-/// Whether a blank controller may bootstrap a quorum or must join one.
+/// Whether a controller with an empty metadata log may bootstrap a new quorum or must join an existing one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BootstrapMode {
-    /// It may bootstrap a quorum with all of its voters, if none of them has a log yet.
+    /// The controller may bootstrap a quorum together with all of its voters, if none of them has a metadata log yet.
     MayBootstrap,
-    /// It must join an existing quorum.
+    /// The controller must join an existing quorum.
     Joins,
 }
 
@@ -28,4 +28,33 @@ impl BootstrapMode {
 /// Writes the marker that stops the controller in this formatted directory from bootstrapping a quorum.
 pub fn join_only(dir: &Path) -> io::Result<()> {
     storage::write_atomically(&dir.join(FILE_NAME), b"version=1\n")
+}
+
+/// Who formats a controller's empty directory. A node that formats itself cannot tell a new cluster from a lost volume, so
+/// it needs more evidence before it bootstraps a quorum.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Formatting {
+    /// An operator runs `ottla format`.
+    #[default]
+    Manual,
+    /// The node formats itself. Every bootstrap server must respond as blank, and a sole voter first waits for calls from
+    /// an existing quorum.
+    Automatic,
+    /// Like `Automatic`, but no other machine can call the controller, so it waits only if it has bootstrap servers.
+    AutomaticOnLoopback,
+}
+
+/// What a blank controller checks, besides its voters, before it bootstraps a quorum.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct BootstrapChecks {
+    /// The addresses to probe, from `controller.quorum.bootstrap.servers`.
+    pub(crate) servers: Vec<String>,
+    pub(crate) formatting: Formatting,
+}
+
+impl BootstrapChecks {
+    /// Whether there is nothing to check, so that a sole voter may bootstrap immediately.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.servers.is_empty() && self.formatting != Formatting::Automatic
+    }
 }

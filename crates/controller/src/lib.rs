@@ -32,5 +32,5 @@ mod session_service;
 pub use controller::{Controller, ControllerConfig, ControllerHandle, StartError};
 pub use event_loop::{ActiveController, ActiveControllerView};
 pub use identity::{HandshakeError, NodeIdentity, VerifiedPeer};
-pub use joins_quorum::join_only;
+pub use joins_quorum::{Formatting, join_only};
 pub use raft::{RaftSettings, RaftStartError, RecoveryError, StartupUsers, voter_change};

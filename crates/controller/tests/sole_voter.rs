@@ -36,6 +36,7 @@ fn config(dir: &Path) -> ControllerConfig {
         voters: vec![(BrokerId(101), "127.0.0.1:1".to_owned())],
         address: "127.0.0.1:1".to_owned(),
         bootstrap_servers: Vec::new(),
+        formatting: controller::Formatting::Manual,
         session_timeout: SESSION_TIMEOUT,
         rebalance_interval: None,
         defaults: NodeDefaults::default(),
@@ -280,4 +281,15 @@ async fn first_users_come_with_the_founding_and_at_no_other_time() {
     .unwrap();
     assert_eq!(users_after_a_start(dir.path(), "admin").await, ["admin"]);
     assert_eq!(users_after_a_start(dir.path(), "eve").await, ["admin"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reachable_controller_that_formats_itself_waits_for_calls_before_it_bootstraps() {
+    let mut seat = support::seats::Seat::new(101).await;
+    seat.formatting = controller::Formatting::Automatic;
+    let started = std::time::Instant::now();
+    let running = seat.start(&support::seats::list([&seat])).await.unwrap();
+    running.active().await;
+    assert!(started.elapsed().as_millis() >= 1500);
+    running.stop().await;
 }

@@ -5,7 +5,7 @@
 
 mod support;
 
-use controller::{RaftStartError, StartError};
+use controller::{Formatting, RaftStartError, StartError};
 use storage::format::meta_properties;
 use support::TIMEOUT;
 use support::seats::{Seat, format, founded, list};
@@ -19,7 +19,7 @@ async fn nobody_founds_before_all_are_there() {
     let second = seats[1].start(&voters).await.unwrap();
     for waiting in [&first, &second] {
         let output = waiting.waits("no response from: 103").await;
-        assert!(output.contains("blank"), "{output}");
+        assert!(output.contains("empty metadata log"), "{output}");
     }
     let third = seats[2].start(&voters).await.unwrap();
     for controller in [&first, &second, &third] {
@@ -169,4 +169,46 @@ async fn a_log_stays_with_its_directory() {
     format(seat.dir.path(), seat.id);
     let refused = seat.start(&voters).await.err().unwrap().to_string();
     assert!(refused.contains("meta.properties"), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_controller_that_formats_itself_needs_every_bootstrap_server_to_be_blank() {
+    for is_in_voters_key in [true, false] {
+        let (mut first, mut second) = (Seat::new(101).await, Seat::new(102).await);
+        let servers = vec![first.address.to_string(), second.address.to_string()];
+        (first.formatting, first.bootstrap_servers) = (Formatting::Automatic, servers);
+        let mut voters = list([&first]);
+        if !is_in_voters_key {
+            controller::initial_controllers::store(first.dir.path(), &std::mem::take(&mut voters)).unwrap();
+        }
+        let founder = first.start(&voters).await.unwrap();
+        founder.waits(&format!("{}: ", second.address)).await;
+
+        controller::join_only(second.dir.path()).unwrap();
+        let blank = second.start(&list([&first])).await.unwrap();
+        founder.active().await;
+        founder.stop().await;
+        blank.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sole_voter_on_a_new_disk_yields_to_the_quorum_of_its_predecessor() {
+    let (mut seats, mut running) = founded().await;
+    // It bootstraps before it serves its port, or else waits for calls. A slow caller may come after either.
+    for (formatting, reason) in [
+        (Formatting::AutomaticOnLoopback, "bootstrapped a second quorum"),
+        (Formatting::Automatic, "has an earlier disk of this controller"),
+    ] {
+        running.pop().unwrap().stop().await;
+        seats[2].wipe();
+        seats[2].formatting = formatting;
+        let alone = list([&seats[2]]);
+        let wiped = seats[2].start(&alone).await.unwrap();
+        wiped.waits(reason).await;
+        running.push(wiped);
+    }
+    for controller in running {
+        controller.stop().await;
+    }
 }

@@ -72,6 +72,19 @@ fn the_environment_can_forbid_bootstrapping_a_quorum() {
 }
 
 #[test]
+fn the_environment_conflicts_with_standalone_only_if_it_forbids_bootstrapping() {
+    let cluster = Cluster::new(&[101]);
+    for (value, is_accepted) in [("true", false), ("false", true)] {
+        let mut format = ottla(&["format", "-t", "ours", "-c", &cluster.config(101), "--standalone"]);
+        let output = format
+            .env("OTTLA_NO_INITIAL_CONTROLLERS", value)
+            .output()
+            .unwrap();
+        assert_eq!(output.status.success(), is_accepted, "{output:?}");
+    }
+}
+
+#[test]
 fn a_controller_on_a_reformatted_disk_does_not_vote() {
     let mut cluster = Cluster::new(&CONTROLLERS).started();
     cluster.kill(&[103]);

@@ -357,3 +357,22 @@ fn topics_that_cannot_be() {
         }
     }
 }
+
+#[test]
+fn quorum_recovery_gives_no_advice_about_a_directory_of_kafka() {
+    let dir = tempfile::tempdir().unwrap();
+    let logs = dir.path().join("logs");
+    fs::create_dir_all(logs.join("__cluster_metadata-0")).unwrap();
+    let identity = "#\n#Sat Nov 21 09:00:00 UTC 2026\nversion=1\nnode.id=1\ncluster.id=abc\n";
+    fs::write(logs.join("meta.properties"), identity).unwrap();
+    fs::write(logs.join("bootstrap.checkpoint"), "").unwrap();
+    let config = dir.path().join("node.properties");
+    let keys = "process.roles=controller\nnode.id=1\ncontroller.quorum.voters=1@localhost:1\nlisteners=CONTROLLER://localhost:1";
+    fs::write(&config, format!("{keys}\nlog.dirs={}\n", logs.display())).unwrap();
+    let command = ottla(&["quorum", "recover", "--yes", "--config", config.to_str().unwrap()]);
+    let message = refused(dir.path(), "Kafka's directory", command);
+    assert!(
+        message.contains("Kafka") && !message.contains("move __cluster_metadata-0"),
+        "{message}"
+    );
+}

@@ -5,13 +5,14 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 use anyhow::ensure;
 use security::SecurityProtocol;
 
-use super::connection::Connection;
+use super::connection::ToolConnectionArgs;
 use crate::admin::block_on;
+use crate::client_file::read_client_properties;
 
 /// Wait for a cluster.
 #[derive(Debug, clap::Parser)]
 #[command(name = "cub")]
-pub(super) enum Cub {
+pub(super) enum ConfluentCubCommand {
     /// Wait until the cluster has a number of live brokers.
     KafkaReady {
         /// The number of brokers to wait for.
@@ -24,13 +25,13 @@ pub(super) enum Cub {
         /// A file with client properties.
         #[arg(long, short, value_name = "FILE")]
         config: Option<PathBuf>,
-        /// The security protocol. Any but PLAINTEXT must also be set in the file of --config.
+        /// The security protocol. Any protocol other than PLAINTEXT must also be set in the --config file.
         #[arg(long = "security-protocol", short, value_name = "PROTOCOL")]
         security_protocol: Option<String>,
     },
 }
 
-impl Cub {
+impl ConfluentCubCommand {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let Self::KafkaReady {
             expected_brokers,
@@ -40,12 +41,23 @@ impl Cub {
             security_protocol,
         } = self;
         if let Some(name) = security_protocol {
+            let properties = config
+                .as_deref()
+                .map(read_client_properties)
+                .transpose()?
+                .unwrap_or_default();
+            let in_file = properties
+                .get("security.protocol")
+                .and_then(|name| SecurityProtocol::from_name(name));
+            let requested = SecurityProtocol::from_name(&name);
+            // PLAINTEXT is the default of Confluent's script, and the file overrides it.
             ensure!(
-                config.is_some() || SecurityProtocol::from_name(&name) == Some(SecurityProtocol::Plaintext),
-                "--security-protocol {name} needs a properties file; pass one to --config"
+                requested
+                    .is_some_and(|protocol| protocol == SecurityProtocol::Plaintext || in_file == requested),
+                "--security-protocol {name} needs a properties file with security.protocol={name}; pass one to --config"
             );
         }
-        let connection = Connection {
+        let connection = ToolConnectionArgs {
             bootstrap_server,
             command_config: config,
         };

@@ -18,7 +18,14 @@ async fn active(dir: &std::path::Path) -> EventLoop {
     });
     let voters = [(identity.node_id, "127.0.0.1:1".to_owned())];
     let raft = RaftSettings::default();
-    let node = RaftNode::start(Arc::clone(&identity), dir, (&voters, "127.0.0.1:1"), &[], &raft).await;
+    let node = RaftNode::start(
+        Arc::clone(&identity),
+        dir,
+        (&voters, "127.0.0.1:1"),
+        crate::joins_quorum::BootstrapChecks::default(),
+        &raft,
+    )
+    .await;
     let settings = EventLoopSettings {
         identity,
         defaults: NodeDefaults::default(),

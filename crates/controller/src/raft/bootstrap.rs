@@ -14,7 +14,8 @@ use protocol::{BrokerId, DirectoryId};
 
 use super::recovery::ENTRIES_AHEAD;
 
-/// The minimum number of offsets by which a recovered quorum's voter set is ahead of any from before the recovery.
+/// The minimum distance, in metadata log offsets, between a voter set written by a quorum recovery and any voter set
+/// from before that recovery.
 const RECOVERED_AHEAD: i64 = ENTRIES_AHEAD as i64 / 2;
 
 /// A voter's response to an identity probe.
@@ -32,7 +33,7 @@ pub(crate) enum VoterResponse {
 /// The quorum status that a controller reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct QuorumStatus {
-    /// Whether it has voted or has log entries.
+    /// Whether the controller has voted or has metadata log entries.
     pub(crate) has_log: bool,
     /// The voters that it knows, with their directory ids if known.
     pub(crate) voters: BTreeMap<BrokerId, Option<DirectoryId>>,
@@ -40,7 +41,7 @@ pub(crate) struct QuorumStatus {
     pub(crate) joining: BTreeMap<BrokerId, Option<DirectoryId>>,
     /// The log offset at which this voter set took effect.
     pub(crate) voters_offset: i64,
-    /// Whether it has left the quorum, in which case its lists are out of date.
+    /// Whether the controller has left the quorum, in which case its `voters` and `joining` are out of date.
     pub(crate) removed: bool,
 }
 
@@ -75,7 +76,7 @@ pub(crate) enum BootstrapDecision {
     Wait(BootstrapWaitReason),
 }
 
-/// Why a blank controller waits, and what the operator can do.
+/// Why a controller with an empty metadata log waits instead of bootstrapping a quorum, and what the operator can do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum BootstrapWaitReason {
     #[error("joining the quorum of controller {0}")]
@@ -85,27 +86,40 @@ pub(crate) enum BootstrapWaitReason {
     )]
     Joins(BrokerId),
     #[error(
-        "controller {0} is blank and has no controller.quorum.voters: name all controllers of a new cluster there or in \
-         controller.quorum.bootstrap.servers, this one included; or add it to an existing cluster with `ottla quorum add`"
+        "controller {0} has an empty metadata log and no controller.quorum.voters. For a new cluster, list all \
+         controllers, including this one, in that key or in controller.quorum.bootstrap.servers. For an existing \
+         cluster, add this controller with `ottla quorum add`"
     )]
     NoList(BrokerId),
     #[error(
-        "this controller is blank, and founds a quorum only with all of controller.quorum.bootstrap.servers; {address}: \
-         {reason}. Start that controller, or correct the list"
+        "this controller has an empty metadata log, and bootstraps a quorum only with all of \
+         controller.quorum.bootstrap.servers; {address}: {reason}. Start that controller, or correct the list"
     )]
     BootstrapServer { address: String, reason: String },
     #[error(
-        "controller {0} is blank and names no voters: it is still probing controller.quorum.bootstrap.servers, is missing \
-         from its own list, or was formatted with --no-initial-controllers"
+        "controller {0} has an empty metadata log and reports no voters: it is still probing \
+         controller.quorum.bootstrap.servers, is missing from its own list, or was formatted with \
+         --no-initial-controllers"
     )]
     NoVotersYet(BrokerId),
-    #[error("checking that no existing quorum calls this controller, before it bootstraps one alone")]
+    #[error(
+        "waiting to see whether an existing quorum contacts this controller, before it bootstraps a new \
+     quorum alone"
+    )]
     AwaitingCalls,
     #[error(
-        "the quorum of controller {0} has an earlier disk of this controller as a member, so this blank one has no vote \
-         and bootstraps no quorum. Mount that disk. If it is permanently lost, run `ottla quorum replace`"
+        "the quorum of controller {0} has an earlier disk of this controller as a member, so this controller, \
+         whose metadata log is empty, has no vote and does not bootstrap a quorum. Mount the earlier disk. If it \
+         is permanently lost, run `ottla quorum replace`"
     )]
     HasPredecessor(BrokerId),
+    #[error(
+        "this controller bootstrapped a second quorum: the quorum of controller {0} has an earlier disk of this \
+         controller as a member. This node has no vote there, and serves nothing. Stop it and mount that disk. If the \
+         disk is permanently lost, start on an empty one with OTTLA_NO_INITIAL_CONTROLLERS=true, list the other \
+         controllers, and run `ottla quorum replace`"
+    )]
+    SecondQuorum(BrokerId),
     #[error("waiting for controller {0} to bootstrap the quorum")]
     Bootstrapper(BrokerId),
     #[error(
@@ -155,7 +169,7 @@ pub(crate) enum BootstrapWaitReason {
         voters: BTreeSet<BrokerId>,
     },
     #[error(
-        "the quorum of controller {voter} was recovered without controller {own} after a majority was lost. Any \
+        "the quorum was recovered without controller {own} after a majority was lost, according to controller {voter}. Any \
          newer metadata on this disk is ignored. Format its directory again with --no-initial-controllers, start \
          it, and add it with `ottla quorum add`"
     )]
@@ -187,8 +201,8 @@ pub(crate) fn ids<'a, T: Display + 'a>(ids: impl IntoIterator<Item = &'a T>) -> 
     ids.join(", ")
 }
 
-/// Decides the next step of the blank controller `own` on `directory`, from the responses of the other voters in
-/// `list`, its configured voter list.
+/// Decides whether controller `own`, whose metadata log is empty and whose directory id is `directory`, bootstraps a
+/// quorum or waits. It uses the responses of the other voters in `list`, its configured voter list.
 pub(crate) fn decide(
     own: BrokerId,
     directory: DirectoryId,
@@ -254,7 +268,9 @@ pub(super) fn existing_quorum(
             continue;
         }
         let found = match status.voters.get(&own) {
-            Some(Some(expected)) if *expected == directory => return Some(BootstrapWaitReason::TakenIn(voter)),
+            Some(Some(expected)) if *expected == directory => {
+                return Some(BootstrapWaitReason::TakenIn(voter));
+            }
             Some(&Some(expected)) => BootstrapWaitReason::OtherDirectory {
                 voter,
                 own,
@@ -285,7 +301,7 @@ pub(super) fn existing_quorum(
 pub(crate) struct LocalQuorumStatus {
     pub(crate) id: BrokerId,
     pub(crate) directory: DirectoryId,
-    /// Whether it is in its own latest membership, which is at `voters_offset`.
+    /// Whether the controller is a member of the latest membership in its own log, which is at `voters_offset`.
     pub(crate) is_member: bool,
     pub(crate) voters_offset: i64,
     /// The offset of its last entry.
@@ -347,8 +363,8 @@ pub(crate) fn check_membership(
     })
 }
 
-/// Updates the pinned directories of `voters` from their responses, on a controller that has a log. Also returns the
-/// nodes that responded with a voter's id but a different directory.
+/// Updates the stored (pinned) directory ids of `voters` from their probe responses, on a controller that has a
+/// metadata log. Also returns the nodes that responded with a voter's node id but a different directory id.
 pub(crate) fn learn(
     mut pinned: BTreeMap<BrokerId, DirectoryId>,
     voters: &BTreeSet<BrokerId>,
@@ -572,7 +588,7 @@ mod tests {
         };
         let without = [(IDS[1], None), (IDS[2], None)];
         let output = removed(check_membership(&own(true, 7), &told(&without, &[], 9)));
-        assert!(output.contains("voters 102, 103"), "{output}");
+        assert!(output.contains("voters: 102, 103"), "{output}");
         removed(check_membership(&own(false, 9), &told(&without, &[], 9)));
         let other_disk = [(IDS[0], Some(DirectoryId::random())), (IDS[1], None)];
         removed(check_membership(&own(true, 7), &told(&other_disk, &[], 9)));

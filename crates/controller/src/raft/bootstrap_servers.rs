@@ -9,7 +9,7 @@ use std::net::TcpListener;
 
 use protocol::{BrokerId, DirectoryId};
 
-use super::bootstrap::{VoterResponse, BootstrapWaitReason, existing_quorum};
+use super::bootstrap::{BootstrapWaitReason, VoterResponse, existing_quorum};
 
 /// The result of probing one bootstrap server.
 #[derive(Clone, Debug)]
@@ -28,6 +28,20 @@ pub(super) fn check_no_quorum(
     let responses = probes.iter().filter_map(|probe| probe.result.clone().ok());
     let others = responses.filter(|(id, _)| *id != own).collect();
     existing_quorum(own, directory, &others).map_or(Ok(()), Err)
+}
+
+/// Fails unless every server other than `own_address` reports that it is blank. A silent one may have the quorum's log.
+pub(super) fn check_all_blank(own_address: &str, probes: &[ServerProbe]) -> Result<(), BootstrapWaitReason> {
+    for ServerProbe { address, result } in probes.iter().filter(|probe| probe.address != own_address) {
+        let reason = match result {
+            Ok((_, VoterResponse::HelloReceived(_, Some(status)))) if !status.has_log => continue,
+            Ok((id, _)) => format!("node {id} does not report that it is a blank controller"),
+            Err(reason) => reason.clone(),
+        };
+        let address = address.clone();
+        return Err(BootstrapWaitReason::BootstrapServer { address, reason });
+    }
+    Ok(())
 }
 
 /// The voters and their addresses, if the servers can bootstrap a quorum that includes `own`.
@@ -53,8 +67,8 @@ pub(super) fn voters(
     }
 }
 
-/// Whether every address of the host belongs to this machine. Behind a load balancer, or a name that all controllers
-/// share, each of them could reach itself and bootstrap a separate quorum.
+/// Whether every address of the host belongs to this machine. Behind a load balancer, or a host name that all
+/// controllers share, each controller could otherwise reach itself and bootstrap a separate quorum.
 pub(super) async fn is_only_this_machine(address: &str) -> bool {
     let resolved = tokio::net::lookup_host(address).await;
     resolved.is_ok_and(|mut all| {

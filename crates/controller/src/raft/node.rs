@@ -26,8 +26,9 @@ use super::types::{Raft, TypeConfig};
 use super::voter_discovery::VoterDiscovery;
 use super::voters::VoterRegistry;
 use crate::identity::NodeIdentity;
+use crate::joins_quorum::BootstrapChecks;
 
-/// The lease of a sole voter.
+/// The leader lease duration of a sole voter, which in effect never expires.
 const FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 /// Name of the metadata log's directory within the log directory.
 pub(super) const LOG_NAME: &str = "__cluster_metadata-0";
@@ -84,7 +85,7 @@ pub(crate) struct RaftRole {
     pub(crate) failed: Option<String>,
 }
 
-/// One controller's Raft.
+/// The Raft node of one controller.
 #[derive(Clone)]
 pub(crate) struct RaftNode {
     pub(super) raft: Raft,
@@ -104,7 +105,7 @@ impl RaftNode {
         identity: Arc<NodeIdentity>,
         log_dir: &Path,
         (voters, address): (&[(BrokerId, String)], &str),
-        bootstrap_servers: &[String],
+        checks: BootstrapChecks,
         settings: &RaftSettings,
     ) -> Result<Self, RaftStartError> {
         let config = config(settings)?;
@@ -134,7 +135,7 @@ impl RaftNode {
         );
         let voter_discovery = VoterDiscovery::new(
             (identity, bootstrap_mode, log_dir),
-            bootstrap_servers,
+            checks,
             raft.clone(),
             store.clone(),
             Arc::clone(&known),
@@ -153,7 +154,8 @@ impl RaftNode {
         })
     }
 
-    /// The users according to the whole log. `first` are the credentials of a cluster that has no metadata yet.
+    /// Returns the SCRAM users according to the whole metadata log, including entries that are not applied yet. `first`
+    /// holds the initial credentials, which are used if the cluster has no metadata yet.
     pub(crate) async fn startup_users(&self, first: &[MetadataRecord]) -> StartupUsers {
         let image = Arc::clone(&self.images.borrow());
         StartupUsers::read(&self.store, &image, first).await
@@ -223,7 +225,7 @@ impl RaftNode {
         }
     }
 
-    /// Committed entries for brokers.
+    /// Returns a reader of committed entries, for sending them to brokers.
     pub(crate) fn committed(&self) -> CommittedLog {
         CommittedLog::new(self.store.clone())
     }
@@ -264,7 +266,8 @@ impl RaftRoleWatcher {
 /// bound, and *then* for a time sampled from the range. Halving both bounds puts the sum between their mean and
 /// `election_max`.
 ///
-/// Safety does not depend on this: votes determine who leads, and the claim determines who decides.
+/// Safety does not depend on these timeouts: Raft's votes determine the leader, and a committed leadership claim entry
+/// determines the active controller.
 fn openraft_election(settings: &RaftSettings) -> Range<u64> {
     let half = |time: Duration| time.as_millis() as u64 / 2;
     half(settings.election_min)..half(settings.election_max)

@@ -18,19 +18,19 @@ use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
 use super::bootstrap::{
-    BootstrapDecision, LocalQuorumStatus, MembershipCheck, QuorumStatus, VoterResponse, BootstrapWaitReason,
+    BootstrapDecision, BootstrapWaitReason, LocalQuorumStatus, MembershipCheck, QuorumStatus, VoterResponse,
     check_membership, decide, learn,
 };
 use super::bootstrap_servers::{self, ServerProbe};
 use super::log_store::LogStore;
-use super::quorum_state::PinnedVoter;
+use super::quorum_state::StoredVoterDirectory;
 use super::start_error::RaftStartError;
 use super::types::{Raft, StoredMembership, Voter, raft_id_of};
 use super::voters::VoterRegistry;
 use crate::identity::NodeIdentity;
-use crate::joins_quorum::BootstrapMode;
+use crate::joins_quorum::{BootstrapChecks, BootstrapMode, Formatting};
 use crate::prober;
-use crate::quorum_recovery::activation::ActivationBlocked;
+use crate::quorum_recovery::activation::RecoveryActivationBlocked;
 use crate::quorum_recovery::{QuorumReplacementWatcher, RecoveryActivator};
 use crate::removal;
 
@@ -39,8 +39,9 @@ const PAUSE: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// The delay between probe rounds once every voter's directory id is known.
 const PAUSE_SETTLED: Duration = Duration::from_secs(2);
-/// How long a blank controller that would bootstrap a quorum alone waits for calls from an existing one. Its quorum may have
-/// grown since its bootstrap servers were configured. A leader or candidate calls every voter several times in this period.
+/// How long a controller with an empty metadata log waits to be contacted by an existing quorum, before it bootstraps a
+/// new one alone. Its former quorum may have grown since its bootstrap servers were configured. A leader or candidate
+/// calls every voter several times in this period.
 const CALL_WAIT: Duration = Duration::from_millis(1500);
 /// How often to log that a different node responds at a voter's address.
 const WARN_INTERVAL: Duration = Duration::from_secs(30);
@@ -53,8 +54,7 @@ const SUPERSEDED: &str = "the quorum was recovered without this controller, whic
 pub(crate) struct VoterDiscovery {
     identity: Arc<NodeIdentity>,
     bootstrap_mode: BootstrapMode,
-    /// `controller.quorum.bootstrap.servers`, which a blank controller probes before it bootstraps a quorum.
-    bootstrap_servers: Arc<[String]>,
+    checks: Arc<BootstrapChecks>,
     started: Instant,
     /// The directory that records this controller's removal from the quorum.
     log_dir: Arc<Path>,
@@ -67,14 +67,14 @@ pub(crate) struct VoterDiscovery {
     told: watch::Sender<Vec<QuorumVoter>>,
     activator: Arc<RecoveryActivator>,
     supersession: Arc<QuorumReplacementWatcher>,
-    /// Whether a pending recovery needs only the brokers' responses.
+    /// Whether a pending quorum recovery is blocked only by brokers that have not responded yet.
     awaits_brokers: watch::Sender<bool>,
 }
 
 impl VoterDiscovery {
     pub(super) fn new(
         (identity, bootstrap_mode, log_dir): (Arc<NodeIdentity>, BootstrapMode, &Path),
-        bootstrap_servers: &[String],
+        checks: BootstrapChecks,
         raft: Raft,
         store: LogStore,
         voters: Arc<VoterRegistry>,
@@ -87,7 +87,7 @@ impl VoterDiscovery {
             awaits_brokers: watch::Sender::new(false),
             identity,
             bootstrap_mode,
-            bootstrap_servers: bootstrap_servers.into(),
+            checks: Arc::new(checks),
             started: Instant::now(),
             log_dir: Arc::from(log_dir),
             raft,
@@ -99,17 +99,19 @@ impl VoterDiscovery {
         }
     }
 
-    /// Watches the message that explains why this blank or removed controller is waiting. It is `None` otherwise.
+    /// Watches the message that explains why this controller is waiting, either because its metadata log is empty or
+    /// because it was removed from the quorum. The value is `None` if it is not waiting.
     pub(crate) fn waits(&self) -> watch::Receiver<Option<String>> {
         self.waits.subscribe()
     }
 
-    /// Whether this controller takes part in the quorum, that is, it is not waiting as a blank or removed controller.
+    /// Whether this controller takes part in the quorum. It does not while it waits with an empty metadata log, or
+    /// after it has been removed.
     pub(super) fn takes_part(&self) -> bool {
         self.waits.borrow().is_none()
     }
 
-    /// Watches whether a pending recovery needs only the brokers' responses.
+    /// Watches whether a pending quorum recovery is blocked only by brokers that have not responded yet.
     pub(crate) fn awaits_brokers(&self) -> watch::Receiver<bool> {
         self.awaits_brokers.subscribe()
     }
@@ -119,8 +121,8 @@ impl VoterDiscovery {
         self.activator.update_address(broker, address);
     }
 
-    /// The committed metadata position, as reported to other nodes. A pending recovery reports none, so that it cannot
-    /// supersede a quorum.
+    /// The committed metadata position, as reported to other nodes. A controller whose quorum recovery is still pending
+    /// reports none, so that other controllers do not consider their quorum replaced.
     pub(crate) fn metadata_status(&self) -> MetadataStatus {
         let image = self.images.borrow().clone();
         let position = MetadataPosition::of(&image).filter(|_| !self.activator.is_pending());
@@ -212,7 +214,7 @@ impl VoterDiscovery {
             return Ok(());
         }
         if self.store.is_blank() {
-            if self.bootstrap_mode == BootstrapMode::Joins || !self.bootstrap_servers.is_empty() {
+            if self.bootstrap_mode == BootstrapMode::Joins || !self.checks.is_empty() {
                 return Ok(());
             }
             let own = BTreeMap::from([(self.identity.node_id, self.identity.directory_id)]);
@@ -227,7 +229,7 @@ impl VoterDiscovery {
         self.known_voters() == BTreeSet::from([self.identity.node_id])
     }
 
-    /// Writes the first entry of a metadata log: the quorum's voters.
+    /// Bootstraps the quorum by writing the first entry of the metadata log, which lists the voters.
     async fn found(&self, directories: BTreeMap<BrokerId, DirectoryId>) -> Result<(), RaftStartError> {
         let members: BTreeMap<u64, Voter> = directories
             .into_iter()
@@ -260,10 +262,12 @@ impl VoterDiscovery {
         strangers: BTreeMap<BrokerId, DirectoryId>,
     ) -> Result<(), RaftStartError> {
         if pinned != self.voters.pinned() {
-            let written = pinned.iter().map(|(&node_id, &directory_id)| PinnedVoter {
-                node_id,
-                directory_id,
-            });
+            let written = pinned
+                .iter()
+                .map(|(&node_id, &directory_id)| StoredVoterDirectory {
+                    node_id,
+                    directory_id,
+                });
             let written = self.store.pin(written.collect()).await;
             written.map_err(|error| RaftStartError::Storage(Box::new(error)))?;
         }
@@ -290,6 +294,7 @@ impl VoterDiscovery {
             });
             tokio::select! {
                 () = stop.cancelled() => return,
+                () = self.voters.first_call_for_predecessor() => {}
                 () = tokio::time::sleep(if settled { PAUSE_SETTLED } else { pause }) => {}
             }
             pause = (pause * 2).min(PAUSE_MAX);
@@ -302,7 +307,7 @@ impl VoterDiscovery {
         while self.activator.is_pending() {
             let image = self.images.borrow().clone();
             let attempt = self.activator.try_activate(&image).await;
-            let awaits_brokers = matches!(attempt, Ok(Err(ActivationBlocked::WaitingForBrokers(_))));
+            let awaits_brokers = matches!(attempt, Ok(Err(RecoveryActivationBlocked::WaitingForBrokers(_))));
             self.awaits_brokers.send_replace(awaits_brokers);
             let reason = match attempt {
                 Ok(Ok(())) => {
@@ -320,8 +325,9 @@ impl VoterDiscovery {
         }
     }
 
-    /// Asks nodes outside the quorum whether a recovery has replaced it. Before its first election a controller asks any
-    /// brokers. Afterwards only the leader asks, and only fenced brokers, since the others follow it.
+    /// Asks nodes outside the quorum whether a quorum recovery has replaced it. Before its first election, a controller
+    /// may ask any broker. Afterwards only the leader asks, and it asks only fenced brokers, because unfenced brokers
+    /// follow this quorum.
     async fn look_for_recovery(&self, voters: &BTreeSet<BrokerId>, is_first: bool) {
         let leads = self.raft.metrics().borrow_watched().state == ServerState::Leader;
         if self.store.is_blank() || !(is_first || leads) {
@@ -345,6 +351,9 @@ impl VoterDiscovery {
             && let Err(reason) = self.probe_bootstrap_servers().await
         {
             return Ok(self.wait(&reason));
+        }
+        if self.leave_second_quorum() {
+            return Ok(true);
         }
         let voters = self.known_voters();
         let others = voters.iter().filter(|voter| **voter != self.identity.node_id);
@@ -397,8 +406,27 @@ impl VoterDiscovery {
         Ok(false)
     }
 
-    /// Publishes why this blank controller waits. Returns false if that may change soon without an operator, so that
-    /// probing stays frequent.
+    /// Stops leading a quorum that this controller bootstrapped alone, if an older quorum calls its predecessor. Returns
+    /// whether that is the case. It is not stored, so that an operator can stop the older quorum and copy records out.
+    fn leave_second_quorum(&self) -> bool {
+        // After a replacement or a recovery, stale controllers may rightly call the predecessor. Both change the membership.
+        let is_as_bootstrapped = self.members().log_id().is_some_and(|id| id.index == 0);
+        let caller = self.voters.predecessor_caller();
+        let Some(caller) = caller.filter(|_| is_as_bootstrapped && self.is_sole_voter()) else {
+            return false;
+        };
+        let reason = BootstrapWaitReason::SecondQuorum(caller).to_string();
+        self.raft.runtime_config().elect(false);
+        self.voters.set_removed(Some(reason.clone()));
+        if self.waits.borrow().as_ref() != Some(&reason) {
+            tracing::error!("{reason}");
+            self.waits.send_replace(Some(reason));
+        }
+        true
+    }
+
+    /// Publishes why this controller, whose metadata log is empty, is waiting. Returns false if the reason may go away
+    /// soon without an operator, so that probing stays frequent.
     fn wait(&self, reason: &BootstrapWaitReason) -> bool {
         let message = Some(reason.to_string());
         self.waits
@@ -416,12 +444,13 @@ impl VoterDiscovery {
 
     /// Makes sure that no bootstrap server has a quorum, and takes the servers as the voters if none are configured.
     async fn probe_bootstrap_servers(&self) -> Result<(), BootstrapWaitReason> {
-        if self.bootstrap_servers.is_empty() || self.bootstrap_mode == BootstrapMode::Joins {
+        if self.checks.is_empty() || self.bootstrap_mode == BootstrapMode::Joins {
             return Ok(());
         }
         let (own, has_waited) = (self.identity.node_id, self.started.elapsed() >= CALL_WAIT);
         let probes = join_all(
-            self.bootstrap_servers
+            self.checks
+                .servers
                 .iter()
                 .map(|address| self.probe_server(address)),
         )
@@ -429,6 +458,9 @@ impl VoterDiscovery {
         bootstrap_servers::check_no_quorum(own, self.identity.directory_id, &probes)?;
         if let Some(caller) = self.voters.predecessor_caller() {
             return Err(BootstrapWaitReason::HasPredecessor(caller));
+        }
+        if self.checks.formatting != Formatting::Manual {
+            bootstrap_servers::check_all_blank(&self.voters.address(own), &probes)?;
         }
         if self.voters.configured().is_empty() {
             self.discover_voters(&probes).await?;
@@ -441,7 +473,7 @@ impl VoterDiscovery {
 
     async fn discover_voters(&self, probes: &[ServerProbe]) -> Result<(), BootstrapWaitReason> {
         let voters = bootstrap_servers::voters(self.identity.node_id, probes)?;
-        if let [address] = &*self.bootstrap_servers
+        if let [address] = &*self.checks.servers
             && !bootstrap_servers::is_only_this_machine(address).await
         {
             return Err(BootstrapWaitReason::BootstrapServer {
@@ -479,7 +511,7 @@ impl VoterDiscovery {
         ServerProbe { address, result }
     }
 
-    /// Keeps only the directories that the log does not record.
+    /// Filters `directories` to the members whose directory id the metadata log does not record.
     fn unlogged(&self, mut directories: BTreeMap<BrokerId, DirectoryId>) -> BTreeMap<BrokerId, DirectoryId> {
         let members = self.members();
         let unlogged = members.membership().nodes();

@@ -15,11 +15,13 @@ use std::fmt;
 use parking_lot::Mutex;
 use protocol::grpc::v1::InternalHello;
 use protocol::{BrokerId, DirectoryId};
+use tokio::sync::Notify;
 
 use super::types::{Voter, is_raft_id_of};
 use crate::identity::{HandshakeError, NodeIdentity, VerifiedPeer};
 
-/// This controller's view of the members, shared by everything that calls them.
+/// This controller's knowledge of the quorum members' ids, addresses and directory ids. It is shared by all code that
+/// calls other controllers.
 pub(crate) struct VoterRegistry {
     own: BrokerId,
     own_directory: DirectoryId,
@@ -30,6 +32,7 @@ pub(crate) struct VoterRegistry {
     /// `controller.quorum.voters` of this node.
     configured: BTreeMap<BrokerId, String>,
     known: Mutex<KnownVoters>,
+    predecessor_called: Notify,
 }
 
 #[derive(Default)]
@@ -43,9 +46,10 @@ struct KnownVoters {
     /// Nodes that respond with a voter's id but a different directory.
     strangers: BTreeMap<BrokerId, DirectoryId>,
     places: BTreeMap<BrokerId, VoterAddresses>,
-    /// The controllers that responded at the bootstrap servers, while this one is blank.
+    /// The controllers that responded at the bootstrap servers while this controller's metadata log is empty.
     discovered: BTreeSet<BrokerId>,
-    /// A controller that sent a Raft message to an earlier disk with this node id.
+    /// A controller that sent a Raft message addressed to an earlier quorum member with this controller's node id and a
+    /// different disk.
     predecessor_caller: Option<BrokerId>,
     /// Why this controller is no longer in the quorum.
     removed: Option<String>,
@@ -96,8 +100,8 @@ impl fmt::Debug for VoterRegistry {
 }
 
 impl VoterRegistry {
-    /// Starts from the configured voters and the directories that were pinned earlier. Others reach this controller at
-    /// `own_address`.
+    /// Creates the registry from the configured voters and the voters' previously stored directory ids. Other nodes
+    /// reach this controller at `own_address`.
     pub(crate) fn new(
         identity: &NodeIdentity,
         (own_raft_id, own_address): (u64, &str),
@@ -110,6 +114,7 @@ impl VoterRegistry {
             own_raft_id,
             own_address: own_address.to_owned(),
             configured: configured.iter().cloned().collect(),
+            predecessor_called: Notify::new(),
             known: Mutex::new(KnownVoters {
                 names: BTreeMap::from([(own_raft_id, identity.node_id)]),
                 pinned,
@@ -138,12 +143,23 @@ impl VoterRegistry {
         }
     }
 
-    /// Records that `caller` sent a Raft message to an earlier disk of this controller.
+    /// Records that `caller` sent a Raft message addressed to an earlier quorum member with this controller's node id
+    /// and a different disk.
     pub(crate) fn on_call_for_predecessor(&self, caller: BrokerId) {
-        self.known.lock().predecessor_caller = Some(caller);
+        let mut known = self.known.lock();
+        if known.predecessor_caller.is_none() {
+            known.predecessor_caller = Some(caller);
+            self.predecessor_called.notify_one();
+        }
     }
 
-    /// A controller whose quorum has an earlier disk of this controller as a member, if one has called.
+    /// Resolves once, for one waiter, after the first such message.
+    pub(crate) async fn first_call_for_predecessor(&self) {
+        self.predecessor_called.notified().await;
+    }
+
+    /// A controller that has called this one and whose quorum still has a member with this node id and an earlier disk,
+    /// if there is one.
     pub(crate) fn predecessor_caller(&self) -> Option<BrokerId> {
         self.known.lock().predecessor_caller
     }
@@ -165,7 +181,8 @@ impl VoterRegistry {
         all
     }
 
-    /// Sets the durably pinned directories, and the nodes that respond with a voter's id but a different directory.
+    /// Sets the voters' durably stored directory ids, and the nodes that respond with a voter's node id but a different
+    /// directory id.
     pub(crate) fn know(
         &self,
         pinned: BTreeMap<BrokerId, DirectoryId>,
@@ -191,13 +208,14 @@ impl VoterRegistry {
         self.known.lock().removed = why;
     }
 
-    /// The pinned directories, which the log does not record.
+    /// The directory ids that are stored locally (pinned) for voters whose directory id the metadata log does not
+    /// record.
     pub(crate) fn pinned(&self) -> BTreeMap<BrokerId, DirectoryId> {
         self.known.lock().pinned.clone()
     }
 
-    /// Builds the hello for another member. It has the directory that the member must run on, and this controller's
-    /// address. `raft_id` is the addressee of a Raft message.
+    /// Builds the handshake message (hello) for another member. It contains the member's expected directory id and this
+    /// controller's address. `raft_id` is the addressee of a Raft message.
     pub(crate) fn hello(
         &self,
         identity: &NodeIdentity,
@@ -214,9 +232,9 @@ impl VoterRegistry {
         hello
     }
 
-    /// Validates the sender and the addressee of a Raft message. A voter must call from its own directory. A blank
-    /// controller participates only if the caller knows its directory, because a controller that has lost its vote must
-    /// not vote again.
+    /// Validates the sender and the addressee of a Raft message. A calling voter must have its recorded directory id. A
+    /// controller with an empty metadata log participates only if the caller knows its directory id, because a
+    /// controller that has lost its stored vote must not vote again.
     pub(crate) fn check(
         &self,
         caller: &VerifiedPeer,
@@ -268,9 +286,9 @@ impl VoterRegistry {
         }
     }
 
-    /// The directory of a different node that responds in place of `voter`, if there is one. This matters only for a
-    /// voter whose Raft id is its node id. If the Raft id is derived from the directory, any other disk rejects the
-    /// messages, so the voter's other addresses are still tried.
+    /// The directory id of a different node that responds with the node id of `voter`, if there is one. This matters
+    /// only for a voter whose Raft id is its node id. If the Raft id is derived from the directory id, a node with any
+    /// other disk rejects the messages, so the voter's other addresses are still tried.
     pub(crate) fn stranger(&self, voter: BrokerId) -> Option<DirectoryId> {
         let known = self.known.lock();
         let found = known.strangers.get(&voter).copied();

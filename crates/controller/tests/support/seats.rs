@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
-use controller::{Controller, ControllerConfig, ControllerHandle, RaftSettings, StartError};
+use controller::{Controller, ControllerConfig, ControllerHandle, Formatting, RaftSettings, StartError};
 use metadata::configs::NodeDefaults;
 use protocol::{BrokerId, DirectoryId, IncarnationId};
 use storage::format::meta_properties;
@@ -24,6 +24,8 @@ pub(crate) struct Seat {
     listener: Option<TcpListener>,
     pub(crate) address: SocketAddr,
     pub(crate) raft: RaftSettings,
+    pub(crate) bootstrap_servers: Vec<String>,
+    pub(crate) formatting: Formatting,
 }
 
 impl Seat {
@@ -34,6 +36,8 @@ impl Seat {
             listener: None,
             address: SocketAddr::from(([127, 0, 0, 1], 0)),
             raft: raft_settings(),
+            bootstrap_servers: Vec::new(),
+            formatting: Formatting::Manual,
         };
         format(seat.dir.path(), seat.id);
         seat.move_port().await;
@@ -69,7 +73,8 @@ impl Seat {
             log_dir: self.dir.path().to_owned(),
             voters: voters.to_vec(),
             address: self.address.to_string(),
-            bootstrap_servers: Vec::new(),
+            bootstrap_servers: self.bootstrap_servers.clone(),
+            formatting: self.formatting,
             session_timeout: SESSION_TIMEOUT,
             rebalance_interval: None,
             defaults: NodeDefaults::default(),

@@ -22,7 +22,7 @@ const fn fixed(
     }
 }
 
-/// The default of a topic's key, which can be changed while the cluster runs.
+/// Defines a node key that provides a topic key's default and can be changed at runtime.
 const fn topic_default(
     name: &'static str,
     kind: ConfigType,
@@ -860,7 +860,7 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         Some("auto"),
         ValidValues::OneOf(&["auto", "true", "false"]),
         "Whether the inter-broker listener also serves clients and is advertised to them. `true` is Kafka's behaviour. \
-         `auto` serves them unless they would bypass the authentication of another listener.",
+         `auto` serves them unless they could gain access that the other listeners deny them.",
     ),
     fixed(
         "ottla.internal.tls",
@@ -912,6 +912,13 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
         ValidValues::Any,
         "The path of a JAAS file with `KafkaServer` sections. By default, the file that \
          `-Djava.security.auth.login.config` names in `KAFKA_OPTS` is read. `sasl.jaas.config` takes precedence.",
+    ),
+    fixed(
+        "ottla.single.broker",
+        ConfigType::Boolean,
+        Some("false"),
+        ValidValues::Any,
+        "Confirms that a ZooKeeper-mode configuration with a `broker.id` above 1 describes the only broker of its cluster.",
     ),
     fixed(
         "process.roles",

@@ -50,12 +50,13 @@ struct QuorumArguments {
     /// Format a controller that bootstraps a new quorum as its only voter.
     #[arg(long, short)]
     standalone: bool,
-    /// The voters of a new quorum, identical on all of them. Directory ids are accepted and not used, so that a
-    /// reformatted disk cannot pass for the lost one.
+    /// The voters of a new quorum. Use the same list on every controller. Directory ids are accepted but ignored, so
+    /// that a reformatted disk cannot be mistaken for a lost one.
     #[arg(long, short = 'I', value_name = "ID@HOST:PORT[:DIRECTORY],...")]
     initial_controllers: Option<String>,
     /// Format a controller that will join an existing quorum (`ottla quorum add`) and never bootstraps a new one.
-    #[arg(long, short = 'N', env = "OTTLA_NO_INITIAL_CONTROLLERS")]
+    /// OTTLA_NO_INITIAL_CONTROLLERS=true has the same effect.
+    #[arg(long, short = 'N')]
     no_initial_controllers: bool,
 }
 
@@ -82,16 +83,19 @@ impl FormatArgs {
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
         let cluster_id = ClusterId::new(self.cluster_id.trim())?;
         let node = NodeConfig::from_properties(config::load(Some(&self.config), &self.settings)?)?;
+        // clap would count the variable as a conflicting argument even if it is false.
+        let joins = self.quorum.no_initial_controllers || config::no_initial_controllers()?;
+        ensure!(
+            !joins || (!self.quorum.standalone && self.quorum.initial_controllers.is_none()),
+            "OTTLA_NO_INITIAL_CONTROLLERS=true conflicts with --standalone and --initial-controllers; drop one of them"
+        );
         let quorum = match &self.quorum {
             QuorumArguments { standalone: true, .. } => InitialQuorum::standalone(&node)?,
             QuorumArguments {
                 initial_controllers: Some(list),
                 ..
             } => InitialQuorum::of_list(&node, list)?,
-            QuorumArguments {
-                no_initial_controllers: true,
-                ..
-            } => InitialQuorum::Joins,
+            _ if joins => InitialQuorum::Joins,
             _ => InitialQuorum::Configured,
         };
         let credentials = match (self.first_users.credentials()?, &node.properties.auto_format) {
@@ -147,7 +151,8 @@ impl FormatArgs {
     }
 }
 
-/// Writes what a new controller needs besides its identity. Call it first, so that every formatted directory has it.
+/// Writes the files that a new controller needs besides `meta.properties`. Call it before writing `meta.properties`, so
+/// that every formatted directory has these files.
 pub(super) fn prepare_controller(
     dir: &Path,
     quorum: &InitialQuorum,
@@ -176,7 +181,7 @@ pub(super) fn directories(node: &NodeConfig) -> Vec<PathBuf> {
     dirs
 }
 
-/// Fails if any of the node's directories is Kafka's. Call it before writing to any of them.
+/// Fails if any of the node's directories was written by Apache Kafka. Call it before writing to any of them.
 pub(super) fn reject_kafka_directories(node: &NodeConfig) -> anyhow::Result<()> {
     let dirs = directories(node);
     Ok(dirs

@@ -24,22 +24,24 @@ use cli::printable::print_line;
 /// The retry interval of `--wait`.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Asks a node whether it is ready. Exit code 0: it is; 1: it is not, or cannot be reached.
+/// Check whether a node is ready. The exit code is 0 if it is ready, and 1 if it is not ready or cannot be reached.
 ///
 /// Without an address, the port comes from the node's configuration: --config, the arguments of `ottla server` if that is
-/// process 1, or the environment. TLS is detected, and the node's certificate is not verified.
+/// process 1, or the environment. OTTLA_BOOTSTRAP_SERVER applies only if none of these describes a node, because it may
+/// name another one. TLS is detected, and the node's certificate is not verified.
 #[derive(Debug, clap::Args)]
 pub(crate) struct HealthcheckArgs {
     /// A broker's client port, or a controller's internal port. It takes precedence over --bootstrap-server.
     #[arg(long, value_name = "HOST:PORT")]
     address: Option<String>,
-    /// Client ports as host:port,host:port. The first one is checked, because each node answers only for itself.
-    #[arg(long, env = "OTTLA_BOOTSTRAP_SERVER")]
+    /// Client addresses as host:port,host:port. Only the first is checked, because each node reports only its own
+    /// health.
+    #[arg(long)]
     bootstrap_server: Option<String>,
     /// The node's properties file. It takes precedence over --bootstrap-server.
     #[arg(long, short, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// The process whose `ottla server` arguments name the configuration.
+    /// The id of the `ottla server` process from whose arguments the node's configuration is read.
     #[arg(long, default_value_t = 1, value_name = "PID")]
     server_pid: u32,
     /// Check liveness instead of readiness.
@@ -57,39 +59,39 @@ impl HealthcheckArgs {
     /// The address that the user named.
     fn address(&self) -> Option<&str> {
         let servers = self.bootstrap_server.as_deref().filter(|_| self.config.is_none());
-        let first = servers.map(|list| {
-            list.split(',')
-                .map(str::trim)
-                .find(|address| !address.is_empty())
-                .unwrap_or_default()
-        });
-        self.address.as_deref().or(first)
+        self.address.as_deref().or(servers.map(first_server))
     }
 
     /// The configuration of the node. An error is reported only if the user named the file.
-    fn node(&self) -> anyhow::Result<Option<NodeConfig>> {
+    fn node(&self, cmdline: &str) -> anyhow::Result<Option<NodeConfig>> {
         let load = || NodeConfig::from_properties(config::load(self.config.as_deref(), &[])?);
         if self.config.is_some() {
             return load().map(Some);
         }
-        // A container's health check runs beside its first process, and has the same environment.
-        let cmdline =
-            std::fs::read_to_string(format!("/proc/{}/cmdline", self.server_pid)).unwrap_or_default();
-        Ok(port::server_arguments(&cmdline)
+        Ok(port::server_arguments(cmdline)
             .map_or_else(load, |server| server.node())
             .ok())
     }
 
-    fn port(&self) -> anyhow::Result<HealthPort> {
-        let node = self.node()?;
-        Ok(match (self.address(), node.as_ref().and_then(HealthPort::of)) {
+    /// Chooses the port. `cmdline` is that of `--server-pid`, and `variable` is `OTTLA_BOOTSTRAP_SERVER`.
+    fn port(&self, cmdline: &str, variable: Option<&str>) -> anyhow::Result<HealthPort> {
+        let node = self.node(cmdline)?;
+        let is_local =
+            self.config.is_some() || port::runs_node(cmdline) || node.as_ref().is_some_and(is_configured);
+        let address = self
+            .address()
+            .or(variable.filter(|_| !is_local).map(first_server));
+        Ok(match (address, node.as_ref().and_then(HealthPort::of)) {
             (None, Some(configured)) => configured,
             (address, _) => HealthPort::at(address.unwrap_or(DEFAULT_BOOTSTRAP_SERVER), node.as_ref()),
         })
     }
 
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
-        let port = self.port()?;
+        // A container's health check runs beside its first process, and has the same environment.
+        let cmdline =
+            std::fs::read_to_string(format!("/proc/{}/cmdline", self.server_pid)).unwrap_or_default();
+        let port = self.port(&cmdline, std::env::var("OTTLA_BOOTSTRAP_SERVER").ok().as_deref())?;
         let timeout = Duration::from_millis(self.timeout.max(1));
         let path = if self.live { "/livez" } else { "/readyz" };
         let (began, wait) = (Instant::now(), Duration::from_millis(self.wait));
@@ -109,6 +111,26 @@ impl HealthcheckArgs {
             ExitCode::FAILURE
         })
     }
+}
+
+fn first_server(list: &str) -> &str {
+    list.split(',')
+        .map(str::trim)
+        .find(|address| !address.is_empty())
+        .unwrap_or_default()
+}
+
+/// Whether a file or a variable describes the node. Without any, the defaults still make one.
+fn is_configured(node: &NodeConfig) -> bool {
+    let keys = [
+        "process.roles",
+        "listeners",
+        "advertised.listeners",
+        "zookeeper.connect",
+    ];
+    keys.iter()
+        .filter_map(|key| node.properties.sources.get(key))
+        .any(|source| source == "file" || source.starts_with("KAFKA_") || source.starts_with("OTTLA_"))
 }
 
 fn is_yes(response: &str) -> bool {
@@ -211,5 +233,20 @@ mod tests {
             address("healthcheck --bootstrap-server a:1 --config file"),
             "configured"
         );
+    }
+
+    #[test]
+    fn a_local_node_wins_over_the_variable() {
+        let checked = |cmdline: &str| {
+            let args = Command::parse_from(["healthcheck"]).healthcheck;
+            args.port(cmdline, Some("other:1")).expect("a port").address
+        };
+        assert_eq!(
+            checked("/bin/ottla\0server\0--set\0listeners=PLAINTEXT://:5\0"),
+            "127.0.0.1:5"
+        );
+        assert_eq!(checked("ottla\0server\0missing-file\0"), DEFAULT_BOOTSTRAP_SERVER);
+        assert_eq!(checked("ottla\0dev\0"), "127.0.0.1:9092");
+        assert_eq!(checked("/sbin/init\0"), "other:1");
     }
 }

@@ -35,7 +35,7 @@ pub(super) struct RecoverQuorumArgs {
     /// Also read the metadata in this log directory of a stopped broker or controller. May be repeated.
     #[arg(long = "log-dir", value_name = "DIR")]
     log_dirs: Vec<PathBuf>,
-    /// If brokers have followed different quorums, continue the one that this broker has followed.
+    /// If brokers have followed different quorums, recover from the metadata history that this broker has followed.
     #[arg(long, value_name = "ID")]
     from_broker: Option<i32>,
     /// Accept the data loss without a confirmation prompt.
@@ -47,6 +47,7 @@ impl RecoverQuorumArgs {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let properties = config::load(Some(&self.config), &self.settings)?;
         let node = NodeConfig::from_properties(properties)?;
+        super::format::reject_kafka_directories(&node)?;
         tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
@@ -129,15 +130,19 @@ impl RecoverQuorumArgs {
 async fn read_directory(known: &mut KnownNodes, directory: &Path, own: BrokerId) -> anyhow::Result<()> {
     let properties = meta_properties::load(directory)?;
     let node = properties
-        .context("it has no meta.properties; name a directory from log.dirs")?
+        .context("the directory has no meta.properties; specify a directory from log.dirs")?
         .node_id;
     let stored = read_stored_metadata(directory)?;
     let has_log = known.read_log(node, directory).await;
-    let has_log = has_log
-        .with_context(|| format!("stop node {node}, and do not name the directory of controller {own}"))?;
+    let has_log = has_log.with_context(|| {
+        format!(
+            "cannot read the metadata log: stop node {node} first, and do not specify the \
+         directory of controller {own}, which is being recovered"
+        )
+    })?;
     ensure!(
         has_log || stored.is_some(),
-        "node {node} has stored no metadata there"
+        "node {node} has stored no metadata in this directory"
     );
     known.stored.extend(stored.map(|image| (node, Arc::new(image))));
     Ok(())

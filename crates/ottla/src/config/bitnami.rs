@@ -7,11 +7,12 @@ use metadata::configs::{list_items, listener_prefix};
 use security::Secret;
 
 use super::{
-    container_files::ContainerFiles, draft::Draft, kafka_variables::Variables, properties::InitialUser,
+    container_files::ContainerFiles, draft::ConfigDraft, kafka_variables::EnvironmentVariables,
+    properties::InitialUser,
 };
 
-/// Variables that only a set-up for Bitnami's image has. Other `KAFKA_CFG_*` variables and `ALLOW_PLAINTEXT_LISTENER`
-/// prove nothing, because they are often copied into set-ups for other images.
+/// Environment variables that identify a configuration written for Bitnami's Kafka image. Other `KAFKA_CFG_*` variables
+/// and `ALLOW_PLAINTEXT_LISTENER` do not count, because they are often copied into configurations for other images.
 const EVIDENCE: [&str; 9] = [
     "KAFKA_CFG_PROCESS_ROLES",
     "KAFKA_CFG_NODE_ID",
@@ -24,7 +25,8 @@ const EVIDENCE: [&str; 9] = [
     "KAFKA_TLS_TYPE",
 ];
 
-/// Bitnami's variables that are not keys, without `KAFKA_`. Each may also be given as a file, with the suffix `_FILE`.
+/// The Bitnami variables that do not map to a Kafka configuration key, without their `KAFKA_` prefix. Each may also be
+/// given as a file, with the suffix `_FILE`.
 const OWN_VARIABLES: [&str; 15] = [
     "BROKER_PASSWORD",
     "BROKER_USER",
@@ -44,7 +46,8 @@ const OWN_VARIABLES: [&str; 15] = [
     "SKIP_KRAFT_STORAGE_INIT",
 ];
 
-/// The image copies the mounted directory over its own, so the mounted one comes first.
+/// The configuration directories of Bitnami's image, in order of precedence. The image copies the mounted directory
+/// over its own, so the mounted one comes first.
 const CONFIG_DIRS: [&str; 2] = ["/bitnami/kafka/config", "/opt/bitnami/kafka/config"];
 const DEFAULT_PASSWORD: &str = "bitnami";
 const SOURCE: &str = "Bitnami's variables";
@@ -54,7 +57,8 @@ pub(super) fn is_own_variable(variable: &str) -> bool {
     name.starts_with("TLS_") || OWN_VARIABLES.contains(&name.strip_suffix("_FILE").unwrap_or(name))
 }
 
-/// The key's own name for one of Bitnami's older variable names, both without `KAFKA_`.
+/// Maps one of Bitnami's legacy variable names to its current name, both without the `KAFKA_` prefix. Other names are
+/// returned unchanged.
 pub(super) fn current_name(name: &str) -> &str {
     match name {
         "LOGS_DIRS" => "LOG_DIRS",
@@ -65,7 +69,10 @@ pub(super) fn current_name(name: &str) -> &str {
 
 /// Drops the JVM option for the JAAS file that Bitnami's image generates from the user variables, unless that file is mounted.
 /// Without `KAFKA_CLIENT_USERS` the missing file stays an error, so that a forgotten mount does not enable the default user.
-pub(super) fn without_generated_jaas_file(variables: &Variables, files: &ContainerFiles) -> Variables {
+pub(super) fn without_generated_jaas_file(
+    variables: &EnvironmentVariables,
+    files: &ContainerFiles,
+) -> EnvironmentVariables {
     let path = format!("{}/kafka_jaas.conf", CONFIG_DIRS[1]);
     let mut variables = variables.clone();
     if variables
@@ -93,8 +100,11 @@ pub(super) struct Bitnami {
 type Login<'a> = (&'a str, &'a str);
 
 impl Bitnami {
-    /// Reads the variables if the set-up is one for Bitnami's image.
-    pub(super) fn detect(variables: &Variables, files: &ContainerFiles) -> anyhow::Result<Option<Self>> {
+    /// Reads Bitnami's variables, if the environment was written for Bitnami's Kafka image.
+    pub(super) fn detect(
+        variables: &EnvironmentVariables,
+        files: &ContainerFiles,
+    ) -> anyhow::Result<Option<Self>> {
         if !EVIDENCE.iter().any(|name| variables.contains_key(*name)) {
             return Ok(None);
         }
@@ -129,16 +139,19 @@ impl Bitnami {
         self.variables.get(name).map(Secret::expose)
     }
 
-    /// Whether `KAFKA_ENABLE_KRAFT` is on, which made a node combined in the images for Kafka 3.4.
-    pub(super) fn enables_kraft(&self) -> bool {
-        let value = self.get("ENABLE_KRAFT").unwrap_or_default();
-        ["yes", "true", "1"]
-            .iter()
-            .any(|yes| value.eq_ignore_ascii_case(yes))
+    /// Whether `KAFKA_ENABLE_KRAFT` is on. In Bitnami's images for Kafka 3.4, it gave a node both the broker and the
+    /// controller role. `None` if unset.
+    pub(super) fn enables_kraft(&self) -> Option<bool> {
+        let value = self.get("ENABLE_KRAFT")?;
+        Some(
+            ["yes", "true", "1"]
+                .iter()
+                .any(|yes| value.eq_ignore_ascii_case(yes)),
+        )
     }
 
     /// Adds the key store, trust store and client authentication for the TLS listeners.
-    pub(super) fn add_tls(&self, draft: &mut Draft, files: &ContainerFiles) -> anyhow::Result<()> {
+    pub(super) fn add_tls(&self, draft: &mut ConfigDraft, files: &ContainerFiles) -> anyhow::Result<()> {
         let listeners = draft.listeners_with(|protocol| protocol.ends_with("SSL"));
         if listeners.is_empty() {
             return Ok(());
@@ -220,7 +233,7 @@ impl Bitnami {
     /// Adds the JAAS entries for the SASL listeners. Returns the SCRAM users of a new cluster.
     pub(super) fn add_users(
         &self,
-        draft: &mut Draft,
+        draft: &mut ConfigDraft,
         files: &ContainerFiles,
     ) -> anyhow::Result<Vec<InitialUser>> {
         let listeners = draft.listeners_with(|protocol| protocol.starts_with("SASL_"));
@@ -350,7 +363,7 @@ impl Bitnami {
 }
 
 /// The mechanisms of the listener with this key prefix.
-fn mechanisms(draft: &Draft, prefix: &str) -> Vec<String> {
+fn mechanisms(draft: &ConfigDraft, prefix: &str) -> Vec<String> {
     let key = "sasl.enabled.mechanisms";
     let list = draft.get(&format!("{prefix}{key}")).or(draft.get(key));
     let list = list_items(list.unwrap_or_default());

@@ -1,17 +1,20 @@
 //! Translates Kafka's older keys, and adds the defaults that Kafka's container images have.
 
-use super::{draft::Draft, kafka_variables::KafkaVariables, single_node};
+use super::{draft::ConfigDraft, kafka_variables::KafkaVariables, single_node};
 
 const SOURCE: &str = "container default";
 
-/// Completes `draft`. Returns whether it describes no cluster and now runs as a single node.
-pub(super) fn complete(draft: &mut Draft, container: Option<&KafkaVariables>) -> anyhow::Result<bool> {
+/// Adds default values to the configuration `draft`. Returns true if it configures no cluster and was therefore
+/// completed to run as a single node.
+pub(super) fn complete(draft: &mut ConfigDraft, container: Option<&KafkaVariables>) -> anyhow::Result<bool> {
     translate_broker_id(draft);
     if !draft.has("controller.quorum.voters") && single_node::has_quorum(draft) {
         draft.values.remove("controller.quorum.voters");
     }
     let bitnami = container.and_then(|container| container.bitnami.as_ref());
-    if bitnami.is_some_and(|bitnami| bitnami.enables_kraft()) && single_node::has_quorum(draft) {
+    let is_kraft =
+        bitnami.is_some_and(|bitnami| bitnami.enables_kraft().unwrap_or(!draft.has("zookeeper.connect")));
+    if is_kraft && single_node::has_quorum(draft) {
         draft.set_default("process.roles", "broker,controller", SOURCE);
     }
     let is_single_node =
@@ -27,7 +30,11 @@ pub(super) fn complete(draft: &mut Draft, container: Option<&KafkaVariables>) ->
                 SOURCE,
             );
         }
+        let has_listeners = draft.has("listeners");
         add_listeners(draft, is_single_node && bitnami.is_none());
+        if bitnami.is_some() && !has_listeners && single_node::has_quorum(draft) {
+            add_bitnami_listeners(draft);
+        }
     }
     let from_kafka = |key: &&str| container.is_some_and(|container| container.keys.contains_key(*key));
     if is_single_node
@@ -41,7 +48,7 @@ pub(super) fn complete(draft: &mut Draft, container: Option<&KafkaVariables>) ->
         single_node::complete(draft)?;
     } else if bitnami.is_some() && draft.list("process.roles").len() == 2 {
         if !single_node::has_quorum(draft) && draft.has("listeners") {
-            single_node::add_controller(draft)?;
+            single_node::add_controller(draft, false)?;
         }
         // Bitnami's image starts from Kafka's sample file.
         if draft.list("controller.quorum.voters").len() == 1 {
@@ -51,8 +58,9 @@ pub(super) fn complete(draft: &mut Draft, container: Option<&KafkaVariables>) ->
     Ok(is_single_node)
 }
 
-/// `broker.id` stands in for `node.id`. If the two differ, it stays and is reported as having no effect.
-fn translate_broker_id(draft: &mut Draft) {
+/// Uses `broker.id` as `node.id` if that is not set. If the two differ, `broker.id` is kept and is later reported as
+/// having no effect.
+fn translate_broker_id(draft: &mut ConfigDraft) {
     // -1 asks ZooKeeper for an id.
     let Some(id) = draft.get("broker.id").filter(|id| *id != "-1").map(str::to_owned) else {
         return;
@@ -63,9 +71,10 @@ fn translate_broker_id(draft: &mut Draft) {
     }
 }
 
-/// Listens on all interfaces at the advertised ports. Without either key, `is_local` advertises `localhost`, as the Apache
-/// image does, so that a published port works from the host.
-fn add_listeners(draft: &mut Draft, is_local: bool) {
+/// Sets a missing `listeners` key to listen on all interfaces at the advertised ports. If `advertised.listeners` is
+/// missing too and `is_local` is set, it advertises `localhost`, as the Apache Kafka image does, so that a published
+/// port works from the host.
+fn add_listeners(draft: &mut ConfigDraft, is_local: bool) {
     if draft.has("listeners") {
         return;
     }
@@ -82,5 +91,23 @@ fn add_listeners(draft: &mut Draft, is_local: bool) {
     } else if is_local {
         draft.set("advertised.listeners", "PLAINTEXT://localhost:9092", SOURCE);
         draft.set_default("group.initial.rebalance.delay.ms", "0", SOURCE);
+    }
+}
+
+/// Adds the default listener of Bitnami's image for each role that has none.
+fn add_bitnami_listeners(draft: &mut ConfigDraft) {
+    let roles = draft.list("process.roles");
+    let mut listeners: Vec<String> = draft.list("listeners").into_iter().map(str::to_owned).collect();
+    if listeners.is_empty() && roles.contains(&"broker") {
+        listeners.push("PLAINTEXT://:9092".to_owned());
+    }
+    if roles.contains(&"controller")
+        && let Some(name) = draft.controller_listener_names().first()
+        && !draft.listener_names().contains(name)
+    {
+        listeners.push(format!("{name}://:9093"));
+    }
+    if !listeners.is_empty() {
+        draft.set("listeners", &listeners.join(","), SOURCE);
     }
 }

@@ -20,7 +20,8 @@ const INITIAL_CONTROLLERS_VARIABLE: &str = "KAFKA_INITIAL_CONTROLLERS";
 /// Where the Apache and Confluent images look for the files that [`SECRET_FILES`] name.
 const SECRETS_DIR: &str = "/etc/kafka/secrets";
 
-/// Variables that name a file in [`SECRETS_DIR`]. A store's key gets the path, and a password's key gets the content.
+/// Variables that name a file in [`SECRETS_DIR`]. For a key store or trust store, the configuration key is set to the
+/// file's path. For a password, it is set to the file's content.
 const SECRET_FILES: [(&str, &str); 5] = [
     ("KAFKA_SSL_KEYSTORE_FILENAME", "ssl.keystore.location"),
     ("KAFKA_SSL_TRUSTSTORE_FILENAME", "ssl.truststore.location"),
@@ -29,11 +30,12 @@ const SECRET_FILES: [(&str, &str); 5] = [
     ("KAFKA_SSL_TRUSTSTORE_CREDENTIALS", "ssl.truststore.password"),
 ];
 
-/// Keys for which an empty value differs from none. For all others, an empty variable counts as unset.
+/// Keys for which an empty value has a different meaning from an unset one. For all other keys, an empty variable
+/// counts as unset.
 const MAY_BE_EMPTY: [&str; 2] = ["ssl.endpoint.identification.algorithm", "log.cleanup.policy"];
 
 /// The environment, by variable name.
-pub(super) type Variables = BTreeMap<String, String>;
+pub(super) type EnvironmentVariables = BTreeMap<String, String>;
 
 /// The configuration keys that a container's environment variables set.
 #[derive(Clone, Debug, Default)]
@@ -50,7 +52,7 @@ pub(super) struct KafkaVariables {
 }
 
 impl KafkaVariables {
-    pub(super) fn read(variables: &Variables, files: ContainerFiles) -> anyhow::Result<Self> {
+    pub(super) fn read(variables: &EnvironmentVariables, files: ContainerFiles) -> anyhow::Result<Self> {
         let get = |name: &str| Some(variables.get(name)?.trim().to_owned()).filter(|value| !value.is_empty());
         let mut read = Self {
             cluster_id: CLUSTER_ID_VARIABLES.into_iter().find_map(get),
@@ -100,7 +102,7 @@ impl KafkaVariables {
     /// Whether a variable configures the image or the JVM, or was injected by Kubernetes or a Docker link.
     fn is_for_the_image(&self, variable: &str, value: &str) -> bool {
         const PREFIXES: [&str; 7] = ["JMX", "JVM_", "HEAP_", "GC_", "LOG4J", "TOOLS_", "ENV_"];
-        const NAMES: [&str; 5] = ["VERSION", "HOME", "DEBUG", "DATA_DIRS", "NAME"];
+        const NAMES: [&str; 6] = ["CONF_FILE", "VERSION", "HOME", "DEBUG", "DATA_DIRS", "NAME"];
         let name = &variable["KAFKA_".len()..];
         let is_injected = ["tcp://", "udp://", "sctp://"]
             .iter()
@@ -119,8 +121,8 @@ impl KafkaVariables {
             || (self.bitnami.is_some() && bitnami::is_own_variable(variable))
     }
 
-    /// Takes one variable. Kafka ignores unknown variables and real set-ups have many, so an unknown one is a warning,
-    /// unless it is a misspelling of a critical key.
+    /// Adds one environment variable. Kafka ignores unknown variables and real deployments have many, so an unknown
+    /// variable causes only a warning, unless it is a misspelling of a critical key.
     fn add(&mut self, variable: &str, name: &str, value: &str) -> anyhow::Result<()> {
         let key = key_of(name);
         if value.trim().is_empty() && !MAY_BE_EMPTY.iter().any(|known| key.ends_with(known)) {
@@ -153,8 +155,8 @@ fn key_of(name: &str) -> String {
     dotted.replace("...", "-").replace("..", "_")
 }
 
-/// Applies the escapes of a properties file. The images copy values into such a file, so set-ups continue JAAS entries
-/// with `\` and write PEM text with `\n`.
+/// Interprets the escape sequences of a properties file in a variable's value. Kafka's container images copy values
+/// into such a file, so users continue JAAS entries with `\` and write PEM text with `\n`.
 fn unescape(value: &str) -> String {
     let mut text = String::with_capacity(value.len());
     let mut rest = value;

@@ -20,8 +20,8 @@ use metadata::{
 use security::Secret;
 
 use super::{
-    AutoFormat, Ignored, Properties, defaults, draft::Draft, kafka_variables::KafkaVariables, unapplied,
-    unknown_keys,
+    AutoFormat, Ignored, Properties, defaults, draft::ConfigDraft, kafka_variables::KafkaVariables,
+    unapplied, unknown_keys,
 };
 use cli::providers;
 
@@ -38,11 +38,11 @@ const RESERVED: [&str; 6] = [
     "OTTLA_NO_INITIAL_CONTROLLERS",
 ];
 
-/// The sources, in the order in which they override each other.
+/// The sources of a node's configuration, in the order in which they override each other.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ConfigLayers {
     file: BTreeMap<String, String>,
-    /// Present in container mode.
+    /// The keys from the environment variables of Kafka's container images. It is set only in container mode.
     container: Option<KafkaVariables>,
     environment: BTreeMap<String, String>,
     command_line: BTreeMap<String, String>,
@@ -74,7 +74,7 @@ impl ConfigLayers {
         Ok(self)
     }
 
-    /// Turns container mode on.
+    /// Turns on container mode, in which the environment variables of Kafka's container images configure the node.
     pub(super) fn with_container(mut self, variables: KafkaVariables, no_initial_controllers: bool) -> Self {
         self.container = Some(variables);
         self.no_initial_controllers = no_initial_controllers;
@@ -133,7 +133,7 @@ impl ConfigLayers {
         Ok(self)
     }
 
-    /// Lays the sources over each other, resolves placeholders, and validates every key and value.
+    /// Merges the configuration sources by precedence, resolves placeholders, and validates every key and value.
     pub(crate) fn resolve(self) -> anyhow::Result<Properties> {
         let (properties, errors) = self.evaluate();
         errors.into_iter().next().map_or(Ok(properties), Err)
@@ -153,8 +153,19 @@ impl ConfigLayers {
         let mut errors = Vec::from_iter(self.complete(&mut draft, &mut properties).err());
         errors.extend(unapplied::reject_plugins(&draft.values).err());
         errors.extend(unapplied::reject_unmapped_listeners(&draft.values).err());
+        let mut hidden = 0;
         for (key, value) in draft.values {
-            errors.extend(add(&mut properties, key, value).err().map(Into::into));
+            let may_be_secret = draft.sources.get(&key) == Some("file") && unknown_keys::may_be_secret(&key);
+            match add(&mut properties, key, value) {
+                Err(ConfigError::UnknownKey { .. }) if may_be_secret => hidden += 1,
+                added => errors.extend(added.err().map(Into::into)),
+            }
+        }
+        if hidden > 0 {
+            errors.push(anyhow::anyhow!(
+                "lines of the file that do not begin with a key: {hidden}. They are not shown, because they may be part of a \
+                 secret. If a value such as a PEM key has several lines, end each but the last with a backslash"
+            ));
         }
         // An operator who sets this expects ACLs to be enforced.
         let default_rule = "allow.everyone.if.no.acl.found";
@@ -185,8 +196,8 @@ impl ConfigLayers {
         (properties, errors)
     }
 
-    fn merge(&self) -> Draft {
-        let mut draft = Draft::default();
+    fn merge(&self) -> ConfigDraft {
+        let mut draft = ConfigDraft::default();
         for (key, value) in &self.file {
             draft.set(key, value, "file");
         }
@@ -207,7 +218,7 @@ impl ConfigLayers {
     }
 
     /// Adds the keys that follow from others, and decides whether the node formats itself.
-    fn complete(&self, draft: &mut Draft, properties: &mut Properties) -> anyhow::Result<()> {
+    fn complete(&self, draft: &mut ConfigDraft, properties: &mut Properties) -> anyhow::Result<()> {
         let container = self.container.as_ref();
         let is_single_node = defaults::complete(draft, container)?;
         // A key that is respelled must not replace one from a higher layer.
@@ -233,7 +244,7 @@ impl ConfigLayers {
     }
 }
 
-/// Validates one key, and files it as applied, secret or ignored.
+/// Validates one key, and records it as applied, secret or ignored.
 fn add(properties: &mut Properties, key: String, mut value: String) -> Result<(), ConfigError> {
     if is_known_but_absent(&key) {
         properties.without_effect.push(key);

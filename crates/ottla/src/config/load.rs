@@ -11,30 +11,41 @@ use anyhow::bail;
 use super::{
     ConfigLayers, Properties,
     container_files::ContainerFiles,
-    kafka_variables::{KafkaVariables, Variables},
+    kafka_variables::{EnvironmentVariables, KafkaVariables},
 };
 
 /// The variable that turns container mode on or off.
 const SWITCH: &str = "OTTLA_KAFKA_ENV";
+/// The variable that stands for `--no-initial-controllers`.
+const JOINS: &str = "OTTLA_NO_INITIAL_CONTROLLERS";
 
 /// Reads and validates the configuration of the node that this process would run. It changes nothing on disk.
 pub(crate) fn load(file: Option<&Path>, settings: &[String]) -> anyhow::Result<Properties> {
     layers(file, settings)?.resolve()
 }
 
-/// The layers of the node that this process would run.
+/// Collects the configuration sources of the node that this process would run.
 pub(crate) fn layers(file: Option<&Path>, settings: &[String]) -> anyhow::Result<ConfigLayers> {
+    layers_in(file, settings, &environment(), ContainerFiles::of_process())
+}
+
+/// Whether the environment forbids a blank controller to bootstrap a quorum.
+pub(crate) fn no_initial_controllers() -> anyhow::Result<bool> {
+    Ok(flag(&environment(), JOINS)?.unwrap_or(false))
+}
+
+fn environment() -> EnvironmentVariables {
     // Variables that are not UTF-8 belong to other programs.
     let variables = std::env::vars_os();
     let variables =
         variables.filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    layers_in(file, settings, &variables.collect(), ContainerFiles::of_process())
+    variables.collect()
 }
 
 fn layers_in(
     file: Option<&Path>,
     settings: &[String],
-    variables: &Variables,
+    variables: &EnvironmentVariables,
     files: ContainerFiles,
 ) -> anyhow::Result<ConfigLayers> {
     let variables = &super::bitnami::without_generated_jaas_file(variables, &files);
@@ -52,11 +63,11 @@ fn layers_in(
     if !switch.unwrap_or(!is_complete) {
         return Ok(layers);
     }
-    let joins = flag(variables, "OTTLA_NO_INITIAL_CONTROLLERS")?.unwrap_or(false);
+    let joins = flag(variables, JOINS)?.unwrap_or(false);
     Ok(layers.with_container(KafkaVariables::read(variables, files)?, joins))
 }
 
-fn flag(variables: &Variables, name: &str) -> anyhow::Result<Option<bool>> {
+fn flag(variables: &EnvironmentVariables, name: &str) -> anyhow::Result<Option<bool>> {
     match variables
         .get(name)
         .map(|value| value.trim().to_ascii_lowercase())

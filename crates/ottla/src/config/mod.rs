@@ -16,6 +16,7 @@ mod node_security;
 mod own_host;
 mod properties;
 mod reader;
+mod released;
 mod sasl;
 mod security;
 mod single_node;
@@ -24,6 +25,6 @@ mod unapplied;
 mod unknown_keys;
 
 pub(crate) use layers::ConfigLayers;
-pub(crate) use load::{layers, load};
+pub(crate) use load::{layers, load, no_initial_controllers};
 pub(crate) use node::{ControllerSettings, NodeConfig};
 pub(crate) use properties::{AutoFormat, Ignored, InitialUser, Properties};

@@ -3,7 +3,7 @@
 
 use anyhow::{Context, ensure};
 
-use super::{draft::Draft, listeners::parse_list};
+use super::{draft::ConfigDraft, listeners::parse_list};
 
 const SOURCE: &str = "single-node default";
 
@@ -11,23 +11,28 @@ const SOURCE: &str = "single-node default";
 const CONTROLLER_PORT_DISTANCE: u16 = 10_100;
 
 /// Keys that must be 1 for a single broker to work.
-const REPLICA_COUNTS: [&str; 3] = [
+const REPLICA_COUNTS: [&str; 5] = [
     "default.replication.factor",
     "offsets.topic.replication.factor",
     "min.insync.replicas",
+    "transaction.state.log.replication.factor",
+    "transaction.state.log.min.isr",
 ];
 
+/// The first broker id that ZooKeeper generates. Single-broker set-ups often pin it.
+const FIRST_GENERATED_ID: i32 = 1001;
+
 /// Whether the configuration has neither roles nor a quorum.
-pub(super) fn has_no_cluster(draft: &Draft) -> bool {
+pub(super) fn has_no_cluster(draft: &ConfigDraft) -> bool {
     !draft.values.contains_key("process.roles") && !has_quorum(draft)
 }
 
-pub(super) fn has_quorum(draft: &Draft) -> bool {
+pub(super) fn has_quorum(draft: &ConfigDraft) -> bool {
     draft.has("controller.quorum.voters") || draft.has("controller.quorum.bootstrap.servers")
 }
 
 /// Translates the keys that Kafka 2 and older had in place of `listeners` and `advertised.listeners`.
-pub(super) fn translate_host_and_port(draft: &mut Draft) {
+pub(super) fn translate_host_and_port(draft: &mut ConfigDraft) {
     let mut take = |key: &str| draft.values.remove(key).filter(|value| !value.is_empty());
     let (host, port) = (take("host.name"), take("port"));
     let (advertised_host, advertised_port) = (take("advertised.host.name"), take("advertised.port"));
@@ -58,7 +63,7 @@ pub(super) fn translate_host_and_port(draft: &mut Draft) {
 }
 
 /// Makes the node a broker and the only controller.
-pub(super) fn complete(draft: &mut Draft) -> anyhow::Result<()> {
+pub(super) fn complete(draft: &mut ConfigDraft) -> anyhow::Result<()> {
     let is_zookeeper_mode = draft.has("zookeeper.connect");
     for key in REPLICA_COUNTS {
         // Each broker of a larger cluster would otherwise become a separate cluster.
@@ -72,11 +77,14 @@ pub(super) fn complete(draft: &mut Draft) -> anyhow::Result<()> {
              process.roles, node.id and controller.quorum.voters on every node (docs/coming-from-kafka.md), or set {key}=1"
         );
     }
+    if is_zookeeper_mode {
+        reject_further_broker(draft)?;
+    }
     draft.set("process.roles", "broker,controller", SOURCE);
     draft.set_default("node.id", "1", SOURCE);
     draft.set_default("listeners", "PLAINTEXT://:9092", SOURCE);
     set_internal_topic_defaults(draft);
-    let address = add_controller(draft)?;
+    let address = add_controller(draft, is_zookeeper_mode)?;
     draft.notices.push(if is_zookeeper_mode {
         format!(
             "this is a ZooKeeper-mode configuration, and Ottla does not use ZooKeeper: it runs as a cluster of one node, \
@@ -89,8 +97,22 @@ pub(super) fn complete(draft: &mut Draft) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Sets what Kafka's sample files set for a single broker.
-pub(super) fn set_internal_topic_defaults(draft: &mut Draft) {
+/// Rejects a broker whose id suggests that its cluster has other brokers, unless the operator confirms that it has none.
+fn reject_further_broker(draft: &ConfigDraft) -> anyhow::Result<()> {
+    let id = draft.get("node.id").and_then(|id| id.parse().ok()).unwrap_or(1);
+    let confirmation = draft.get("ottla.single.broker").unwrap_or_default();
+    ensure!(
+        id <= 1 || id == FIRST_GENERATED_ID || confirmation.eq_ignore_ascii_case("true"),
+        "broker.id={id} suggests a cluster of several brokers, but each ZooKeeper-mode broker would run as a separate \
+         cluster. Set process.roles, node.id and controller.quorum.voters on every node (docs/coming-from-kafka.md). If \
+         this is the only broker, set ottla.single.broker=true (OTTLA_SINGLE_BROKER=true)"
+    );
+    Ok(())
+}
+
+/// Defaults the internal topics' replication factors and minimum ISR to 1, as Kafka's sample files do for a single
+/// broker.
+pub(super) fn set_internal_topic_defaults(draft: &mut ConfigDraft) {
     for key in [
         "offsets.topic.replication.factor",
         "transaction.state.log.replication.factor",
@@ -101,11 +123,15 @@ pub(super) fn set_internal_topic_defaults(draft: &mut Draft) {
 }
 
 /// Makes this node the only voter, on a new loopback listener unless it has a controller listener. Returns its address.
-pub(super) fn add_controller(draft: &mut Draft) -> anyhow::Result<String> {
+pub(super) fn add_controller(draft: &mut ConfigDraft, is_zookeeper_mode: bool) -> anyhow::Result<String> {
     let text = draft.get("listeners").unwrap_or_default().to_owned();
     let listeners = parse_list("listeners", &text)?;
     let names = draft.controller_listener_names();
     let own = listeners.iter().find(|listener| names.contains(&listener.name));
+    if own.is_some() && !is_zookeeper_mode {
+        // It would otherwise serve clients, usually without the authentication of the other listeners.
+        draft.set_default("controller.listener.names", "CONTROLLER", SOURCE);
+    }
     let address = match own.filter(|_| draft.has("controller.listener.names")) {
         Some(listener) if matches!(listener.address.host.as_str(), "" | "0.0.0.0" | "::") => {
             format!("localhost:{}", listener.address.port)

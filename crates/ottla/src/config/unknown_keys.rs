@@ -18,8 +18,8 @@ const VENDOR_PREFIXES: [&str; 12] = [
     "strimzi.",
 ];
 
-/// Keys of clients and of old Kafka releases that brokers' files often contain. Kafka ignores them too.
-const NOT_BROKER_KEYS: [&str; 31] = [
+/// Keys of clients, images and old Kafka releases that brokers' files often contain. Kafka ignores them too.
+const NOT_BROKER_KEYS: [&str; 38] = [
     "acks",
     "advertised.host.name",
     "advertised.port",
@@ -41,7 +41,9 @@ const NOT_BROKER_KEYS: [&str; 31] = [
     "log.cleanup.interval.mins",
     "max.partition.fetch.bytes",
     "max.poll.interval.ms",
+    "max.poll.records",
     "max.request.size",
+    "metadata.broker.list",
     "offsets.storage",
     "port",
     "quota.consumer.default",
@@ -50,16 +52,23 @@ const NOT_BROKER_KEYS: [&str; 31] = [
     "sasl.mechanism",
     "security.protocol",
     "session.timeout.ms",
+    "ssl.key.credentials",
+    "ssl.keystore.credentials",
+    "ssl.keystore.filename",
+    "ssl.truststore.credentials",
+    "ssl.truststore.filename",
     "unstable.metadata.versions.enable",
 ];
 
-/// Prefixes of keys that protect the cluster or place its data. Ignoring a misspelt one is dangerous.
-const CRITICAL_PREFIXES: [&str; 9] = [
+/// Prefixes of keys that protect the cluster, define its quorum or place its data. Ignoring a misspelt one is dangerous.
+const CRITICAL_PREFIXES: [&str; 11] = [
     "allow.everyone.",
     "authorizer.",
+    "controller.quorum.",
     "listener.",
     "log.dir",
     "metadata.log.dir",
+    "process.roles",
     "sasl.",
     "security.",
     "ssl.",
@@ -87,15 +96,30 @@ pub(super) fn misspelling_of(key: &str) -> Option<&'static str> {
     nearest.map(|(_, known)| known)
 }
 
-/// Whether ignoring a misspelling of this key could leave the cluster unprotected or its data outside its volume.
+/// Whether ignoring a misspelling of this key could leave the cluster unprotected or split, or its data outside its volume.
 pub(super) fn is_critical(key: &str) -> bool {
     CRITICAL_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
 }
 
+/// Whether an unknown key may be a line of a secret, such as a PEM key, whose previous line lacks its backslash.
+pub(super) fn may_be_secret(key: &str) -> bool {
+    let is_dotted = key.contains('.');
+    let fits =
+        |c: char| c.is_ascii_lowercase() || ".-_".contains(c) || (is_dotted && c.is_ascii_alphanumeric());
+    !key.chars().all(fits) && misspelling_of(key).is_none()
+}
+
 /// Why a key that Ottla does not define is ignored. `None` if it looks like a mistake in one of Kafka's keys.
 pub(super) fn reason_to_ignore(key: &str) -> Option<&'static str> {
+    match key {
+        "max.message.bytes" => return Some("a key of topics; a broker's key is message.max.bytes"),
+        "replication.factor" => {
+            return Some("a key of clients; a broker's key is default.replication.factor");
+        }
+        _ => {}
+    }
     if NOT_BROKER_KEYS.contains(&key) {
-        return Some("a key of clients or of an old Kafka release");
+        return Some("a key of clients, of an image's scripts or of an old Kafka release");
     }
     if misspelling_of(key).is_some() {
         return None;
@@ -129,6 +153,11 @@ mod tests {
             "acme.audit.enabled",
             "client.quota.callback.static.produce",
             "max.request.size",
+            "max.message.bytes",
+            "max.poll.records",
+            "metadata.broker.list",
+            "replication.factor",
+            "ssl.keystore.filename",
         ] {
             assert!(reason_to_ignore(key).is_some(), "{key}");
         }

@@ -66,6 +66,11 @@ pub(super) async fn start(
             .iter()
             .map(|controller| controller.address.to_string())
             .collect(),
+        formatting: match node.properties.auto_format {
+            None => controller::Formatting::Manual,
+            Some(_) if address.ip().is_loopback() => controller::Formatting::AutomaticOnLoopback,
+            Some(_) => controller::Formatting::Automatic,
+        },
         address: settings.advertised.to_string(),
         session_timeout: Duration::from_millis(number("broker.session.timeout.ms")?),
         rebalance_interval: if rebalance {

@@ -196,6 +196,10 @@ fn unsupported_options_are_named() {
             "print.epoch",
         ),
         ("kafka-storage info", "\"info\""),
+        (
+            "cub kafka-ready -b 127.0.0.1:1 1 1 -s SASL_SSL -c /dev/null",
+            "security.protocol=SASL_SSL",
+        ),
         ("cub zk-ready zk:2181 5", "zk-ready"),
     ] {
         let message = fails(line);

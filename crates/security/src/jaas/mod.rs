@@ -22,23 +22,23 @@ pub struct LoginModule {
 /// Why a JAAS entry cannot be parsed. An error never includes more of the text than an option's name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidJaas {
-    /// Nothing to read.
-    #[error("it is empty: expected MODULE required NAME=\"VALUE\";")]
+    /// The text is empty.
+    #[error("the JAAS configuration is empty: expected MODULE required NAME=\"VALUE\";")]
     Empty,
     /// The control flag is missing or unknown.
-    #[error("after the module's class comes required, requisite, sufficient or optional")]
+    #[error("expected required, requisite, sufficient or optional after the login module's class name")]
     Flag,
-    /// An option's name without `="…"`.
-    #[error("the option {0} has no value: expected {0}=\"VALUE\"")]
-    NoValue(String),
+    /// A word without `="…"`, by its position among the options. The word may be the rest of an unquoted password.
+    #[error("option number {0} has no value: expected NAME=\"VALUE\", with quotes around the whole value")]
+    NoValue(usize),
     /// A quote that is not closed.
-    #[error("a quoted value does not end")]
+    #[error("a quoted value has no closing quote")]
     OpenQuote,
-    /// No `;`, or something behind it.
-    #[error("it must be one login module that ends with a semicolon")]
+    /// The terminating `;` is missing, or more text follows it.
+    #[error("expected exactly one login module, ending with a semicolon")]
     End,
     /// A `/*` without `*/`.
-    #[error("a comment does not end: add */")]
+    #[error("a comment is not closed: add */")]
     OpenComment,
     /// A file has something other than a section, or a section is not closed.
     #[error("expected a section: NAME {{ MODULE required NAME=\"VALUE\"; }};")]
@@ -69,7 +69,7 @@ impl LoginModule {
             _ => return Err(InvalidJaas::Flag),
         }
         let mut options = BTreeMap::new();
-        loop {
+        for position in 1.. {
             let name = match tokens.read()? {
                 Some(JaasToken::Text(name)) => name,
                 Some(JaasToken::Semicolon) => break,
@@ -79,7 +79,7 @@ impl LoginModule {
                 (Some(JaasToken::Equals), Some(JaasToken::Text(value))) => {
                     options.insert(name, Secret::new(value));
                 }
-                _ => return Err(InvalidJaas::NoValue(name)),
+                _ => return Err(InvalidJaas::NoValue(position)),
             }
         }
         let class = class.rsplit('.').next().unwrap_or_default().to_owned();
@@ -101,7 +101,8 @@ impl LoginModule {
         self.options.get(name)
     }
 
-    /// The users that `PlainLoginModule` is given at a server, as `user_NAME="PASSWORD"`.
+    /// The users and passwords that a server's `PlainLoginModule` defines in options of the form
+    /// `user_NAME="PASSWORD"`.
     pub fn users(&self) -> BTreeMap<String, Secret> {
         let users = self.options.iter().filter_map(|(option, password)| {
             let name = option.strip_prefix("user_").filter(|name| !name.is_empty())?;
@@ -153,16 +154,11 @@ mod tests {
             ("", InvalidJaas::Empty),
             ("Module", InvalidJaas::Flag),
             ("Module user_a=\"SECRET\";", InvalidJaas::Flag),
-            (
-                "Module required password \"SECRET\";",
-                InvalidJaas::NoValue("password".to_owned()),
-            ),
-            (
-                "Module required password=;",
-                InvalidJaas::NoValue("password".to_owned()),
-            ),
+            ("Module required password \"SECRET\";", InvalidJaas::NoValue(1)),
+            ("Module required password=;", InvalidJaas::NoValue(1)),
             ("Module required password=\"SECRET", InvalidJaas::OpenQuote),
             ("Module required password=\"SECRET\"", InvalidJaas::End),
+            ("Module required password=my SECRET;", InvalidJaas::NoValue(2)),
             ("Module required; Other required;", InvalidJaas::End),
         ] {
             assert_eq!(LoginModule::parse(text), Err(error), "{text}");

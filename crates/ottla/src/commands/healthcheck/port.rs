@@ -9,7 +9,7 @@ use security::tls::{ClientAuth, TlsSettings};
 use crate::commands::server::ServerArgs;
 use crate::config::NodeConfig;
 
-/// A port of a node.
+/// The node port that a health check connects to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct HealthPort {
     pub(super) address: String,
@@ -18,8 +18,8 @@ pub(super) struct HealthPort {
 }
 
 impl HealthPort {
-    /// The first client listener that requires no certificate. Otherwise the node's internal port, which answers health
-    /// checks without TLS.
+    /// Chooses the node's first client listener that requires no client certificate. If there is none, chooses the
+    /// internal port, which serves health checks without TLS.
     pub(super) fn of(node: &NodeConfig) -> Option<Self> {
         let is_open = |listener: &&ListenerConfig| {
             listener
@@ -43,7 +43,8 @@ impl HealthPort {
         Some(Self { address, tls })
     }
 
-    /// `address`, with the settings of the node's listener that has its port number.
+    /// Creates the health check port for `address`. It uses the TLS settings of the node's listener with the same port
+    /// number, if there is one.
     pub(super) fn at(address: &str, node: Option<&NodeConfig>) -> Self {
         let port = address.rsplit(':').next().and_then(|port| port.parse().ok());
         let brokers = node.into_iter().filter_map(|node| node.broker.as_ref());
@@ -55,6 +56,14 @@ impl HealthPort {
             tls: listener.and_then(|listener| listener.tls.clone()),
         }
     }
+}
+
+/// Whether a process's `cmdline` runs a node.
+pub(super) fn runs_node(cmdline: &str) -> bool {
+    let words: Vec<&str> = cmdline.split_terminator('\0').collect();
+    let is_node =
+        |pair: &[&str]| Path::new(pair[0]).ends_with("ottla") && ["server", "dev"].contains(&pair[1]);
+    words.windows(2).any(is_node)
 }
 
 /// The arguments of `ottla server` in a process's `cmdline`. An init process such as tini has them after its own.

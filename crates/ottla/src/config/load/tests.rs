@@ -109,6 +109,23 @@ fn a_node_of_a_larger_cluster_never_becomes_a_cluster_of_its_own() {
             "KAFKA_ZOOKEEPER_CONNECT=zk:2181 KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=3",
             "several brokers",
         ),
+        (
+            "KAFKA_ZOOKEEPER_CONNECT=zk:2181 KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR=2",
+            "several brokers",
+        ),
+        (
+            "KAFKA_ZOOKEEPER_CONNECT=zk:2181 KAFKA_TRANSACTION_STATE_LOG_MIN_ISR=2",
+            "several brokers",
+        ),
+        (
+            "KAFKA_ZOOKEEPER_CONNECT=zk:2181 KAFKA_BROKER_ID=2",
+            "ottla.single.broker",
+        ),
+        (
+            "KAFKA_CFG_CONTROLLER_QUORUM_VOTER=1@a:1,2@b:1",
+            "did you mean controller.quorum.voters",
+        ),
+        ("KAFKA_PROCESS_ROLE=broker", "did you mean process.roles"),
     ] {
         let error = from_variables(variables)
             .and_then(NodeConfig::from_properties)
@@ -287,4 +304,46 @@ fn bitnami_s_certificates_are_found() {
         .expect("valid");
     assert_eq!(pem.values["ssl.client.auth"], "none");
     assert_eq!(pem.secrets["ssl.keystore.certificate.chain"].expose(), "CHAIN");
+}
+
+#[test]
+fn a_single_zookeeper_mode_broker_keeps_its_id() {
+    for (id, expected) in [("-1", "1"), ("1001", "1001"), ("2 OTTLA_SINGLE_BROKER=true", "2")] {
+        let properties =
+            from_variables(&format!("KAFKA_ZOOKEEPER_CONNECT=zk:2181 KAFKA_BROKER_ID={id}")).expect(id);
+        assert_eq!(properties.values["node.id"], expected);
+    }
+}
+
+#[test]
+fn bitnami_s_controller_listener_serves_no_clients_even_without_roles_or_listeners() {
+    for variables in [
+        "KAFKA_ENABLE_KRAFT=yes KAFKA_CFG_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093",
+        "KAFKA_CFG_NODE_ID=0 KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=0@a:9093,1@b:9093",
+        "KAFKA_CFG_NODE_ID=0 KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=0@a:9093 KAFKA_CFG_ADVERTISED_LISTENERS=PLAINTEXT://a:9092",
+    ] {
+        let node = from_variables(variables)
+            .and_then(NodeConfig::from_properties)
+            .expect(variables);
+        assert_eq!(node.controller.expect("controller").listen.port, 9093);
+        let broker = node.broker.expect("broker");
+        let ports: Vec<_> = broker
+            .listeners
+            .iter()
+            .map(|listener| listener.bind.port)
+            .collect();
+        assert_eq!(ports, [9092], "{variables}");
+    }
+}
+
+#[test]
+fn the_lines_of_a_pem_key_without_backslashes_are_not_shown() {
+    let pem = "ssl.keystore.key=-----BEGIN PRIVATE KEY-----\nMIIEv+SECRET/64\nSECRET==\n-----END PRIVATE KEY-----\n";
+    let set_up = SetUp::with_files(&[("node.properties", &format!("{COMBINED}{pem}"))]);
+    let layers = ConfigLayers::default().with_file(&set_up.0.path().join("node.properties"));
+    let output = format!("{:?}", layers.expect("readable").evaluate().1);
+    assert!(
+        output.contains("backslash") && !output.contains("SECRET"),
+        "{output}"
+    );
 }
