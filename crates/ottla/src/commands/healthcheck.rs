@@ -59,7 +59,7 @@ impl HealthcheckArgs {
     /// The address that the user named.
     fn address(&self) -> Option<&str> {
         let servers = self.bootstrap_server.as_deref().filter(|_| self.config.is_none());
-        self.address.as_deref().or(servers.map(first_server))
+        self.address.as_deref().or_else(|| servers.map(first_server))
     }
 
     /// The configuration of the node. An error is reported only if the user named the file.
@@ -80,7 +80,7 @@ impl HealthcheckArgs {
             self.config.is_some() || port::runs_node(cmdline) || node.as_ref().is_some_and(is_configured);
         let address = self
             .address()
-            .or(variable.filter(|_| !is_local).map(first_server));
+            .or_else(|| variable.filter(|_| !is_local).map(first_server));
         Ok(match (address, node.as_ref().and_then(HealthPort::of)) {
             (None, Some(configured)) => configured,
             (address, _) => HealthPort::at(address.unwrap_or(DEFAULT_BOOTSTRAP_SERVER), node.as_ref()),

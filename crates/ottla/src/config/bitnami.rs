@@ -345,7 +345,7 @@ impl Bitnami {
 
     fn clients(&self) -> anyhow::Result<Vec<Login<'_>>> {
         let list = |name, older, default| -> Vec<&str> {
-            let text = self.get(name).or(self.get(older)).unwrap_or(default);
+            let text = self.get(name).or_else(|| self.get(older)).unwrap_or(default);
             text.split([',', ';', ' '])
                 .filter(|item| !item.is_empty())
                 .collect()
@@ -365,7 +365,7 @@ impl Bitnami {
 /// The mechanisms of the listener with this key prefix.
 fn mechanisms(draft: &ConfigDraft, prefix: &str) -> Vec<String> {
     let key = "sasl.enabled.mechanisms";
-    let list = draft.get(&format!("{prefix}{key}")).or(draft.get(key));
+    let list = draft.get(&format!("{prefix}{key}")).or_else(|| draft.get(key));
     let list = list_items(list.unwrap_or_default());
     list.into_iter().map(str::to_ascii_uppercase).collect()
 }

@@ -12,8 +12,11 @@ pub(super) fn complete(draft: &mut ConfigDraft, container: Option<&KafkaVariable
         draft.values.remove("controller.quorum.voters");
     }
     let bitnami = container.and_then(|container| container.bitnami.as_ref());
-    let is_kraft =
-        bitnami.is_some_and(|bitnami| bitnami.enables_kraft().unwrap_or(!draft.has("zookeeper.connect")));
+    let is_kraft = bitnami.is_some_and(|bitnami| {
+        bitnami
+            .enables_kraft()
+            .unwrap_or_else(|| !draft.has("zookeeper.connect"))
+    });
     if is_kraft && single_node::has_quorum(draft) {
         draft.set_default("process.roles", "broker,controller", SOURCE);
     }

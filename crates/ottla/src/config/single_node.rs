@@ -105,7 +105,7 @@ fn reject_further_broker(draft: &ConfigDraft) -> anyhow::Result<()> {
         id <= 1 || id == FIRST_GENERATED_ID || confirmation.eq_ignore_ascii_case("true"),
         "broker.id={id} suggests a cluster of several brokers, but each ZooKeeper-mode broker would run as a separate \
          cluster. Set process.roles, node.id and controller.quorum.voters on every node (docs/coming-from-kafka.md). If \
-         this is the only broker, set ottla.single.broker=true (OTTLA_SINGLE_BROKER=true)"
+         this is the only broker, set ottla.single.broker=true (OTTLA_OTTLA_SINGLE_BROKER=true)"
     );
     Ok(())
 }

@@ -252,7 +252,7 @@ fn bitnami_s_default_user_exists_only_in_its_own_set_ups_and_is_reported() {
         own_users
             .secrets
             .values()
-            .map(|entry| entry.expose())
+            .map(security::Secret::expose)
             .collect::<Vec<_>>(),
         ["own"]
     );
@@ -308,7 +308,11 @@ fn bitnami_s_certificates_are_found() {
 
 #[test]
 fn a_single_zookeeper_mode_broker_keeps_its_id() {
-    for (id, expected) in [("-1", "1"), ("1001", "1001"), ("2 OTTLA_SINGLE_BROKER=true", "2")] {
+    for (id, expected) in [
+        ("-1", "1"),
+        ("1001", "1001"),
+        ("2 OTTLA_OTTLA_SINGLE_BROKER=true", "2"),
+    ] {
         let properties =
             from_variables(&format!("KAFKA_ZOOKEEPER_CONNECT=zk:2181 KAFKA_BROKER_ID={id}")).expect(id);
         assert_eq!(properties.values["node.id"], expected);
