@@ -26,7 +26,8 @@ pub struct NodeSecuritySettings {
     pub node_id: i32,
     /// The hosts that the node advertises to other nodes.
     pub hosts: Vec<String>,
-    /// `ottla.internal.tls`, if it is set. It implies node certificates.
+    /// The stage of the migration to TLS between nodes (`ottla.internal.tls`), if it is set. Setting it implies that
+    /// nodes use node certificates.
     pub step: Option<TlsMigrationStage>,
     /// The inter-broker listener.
     pub brokers: NodeListenerSettings,
@@ -47,6 +48,8 @@ pub struct NodeListenerSettings {
     pub login: Option<NodeLogin>,
     /// The logins that the listener accepts, if it is local and uses SASL.
     pub sasl: Option<SaslSettings>,
+    /// Whether a peer's node certificate suffices although the listener's own certificate is an ordinary one.
+    pub accepts_node_certificates: bool,
 }
 
 /// A SASL mechanism with which a node can log in.
@@ -146,7 +149,7 @@ pub struct NodeUsers {
 #[derive(Debug)]
 struct OwnLogin {
     login: NodeLogin,
-    /// The credential for the salt that was used last.
+    /// The cached SCRAM credential that was derived from this login's password with the most recently used salt.
     derived: Mutex<Option<ScramCredential>>,
 }
 
@@ -154,7 +157,7 @@ struct OwnLogin {
 #[derive(Debug)]
 pub struct NodeChallenge {
     stored: ScramChallenge,
-    /// The same challenge, for the passwords that this node uses itself.
+    /// Copies of the challenge that verify the proof against the passwords of this node's own logins.
     own: Vec<ScramChallenge>,
 }
 
@@ -187,7 +190,8 @@ impl NodeUsers {
         logins.find(|login| Principal::user(&login.user) == *principal)
     }
 
-    /// Whether this is one of this node's own PLAIN logins. Does not hash.
+    /// Whether the user and password match one of the PLAIN logins that this node itself uses. It is fast, because no
+    /// password is hashed.
     pub fn is_own_password(&self, user: &str, password: &Secret) -> bool {
         self.own_logins(NodeMechanism::Plain, user).any(|own| {
             let expected = own.login.password.expose().as_bytes();
@@ -195,7 +199,7 @@ impl NodeUsers {
         })
     }
 
-    /// Whether the listener's users accept this PLAIN login.
+    /// Whether this PLAIN user name and password belong to one of the listener's users.
     pub fn is_password(&self, cluster: &ScramCredentials, user: &str, password: &Secret) -> bool {
         self.is_enabled(NodeMechanism::Plain)
             && self.settings.check_password(cluster, user, password) == PasswordCheck::Right
@@ -237,7 +241,8 @@ impl NodeUsers {
 }
 
 impl OwnLogin {
-    /// Derives a credential with the salt and iterations of `model`, because an exchange can offer only one salt.
+    /// Derives a SCRAM credential from this login's password with the salt and iteration count of `model`, because an
+    /// exchange can offer only one salt.
     fn credential_like(&self, mechanism: ScramMechanism, model: &ScramCredential) -> Option<ScramCredential> {
         let mut derived = self.derived.lock().unwrap_or_else(PoisonError::into_inner);
         let fits = |known: &ScramCredential| known.salt == model.salt && known.iterations == model.iterations;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use security::node::{NodeListenerSettings, NodeSecuritySettings, NodeUsers};
 use security::tls::{ClientAuth, NodeTlsSettings, TlsMigrationStage, TlsSettings, TrustStore};
 
-use crate::dialer::{Login, Route};
+use crate::dialer::{Login, OutgoingConnectionSecurity};
 use crate::{Certificate, ClientTls, Dialer, NODE_URI, NodeTls, ServerTls, TlsError};
 
 /// The names of the CAs that `ottla certificates` and `ottla format-quorum` create.
@@ -42,11 +42,13 @@ pub enum NodeAuthentication {
     /// Nodes are not authenticated yet: the listener has a node certificate, but still accepts plaintext
     /// (`ottla.internal.tls`).
     Migrating,
-    /// By a certificate with a node URI.
+    /// Nodes authenticate with a node certificate, which has the node id in a URI alternative name.
     NodeCertificate,
-    /// By the principal of an ordinary certificate.
+    /// Nodes authenticate with an ordinary client certificate, which is mapped to a principal.
     ClientCertificate,
-    /// By a SASL login.
+    /// Nodes authenticate with a node certificate, or else with an ordinary client certificate.
+    NodeOrClientCertificate,
+    /// Nodes authenticate with a SASL login.
     Sasl(Arc<NodeUsers>),
 }
 
@@ -76,9 +78,10 @@ impl NodeListener {
     }
 }
 
-/// Both directions of one listener.
+/// The security that was loaded for one listener: its settings for incoming connections, and the TLS client for
+/// outgoing ones.
 #[derive(Clone, Default)]
-struct Loaded {
+struct LoadedListenerSecurity {
     listener: NodeListener,
     client: Option<Arc<ClientTls>>,
 }
@@ -95,7 +98,7 @@ impl NodeSecurity {
                     return Err(error);
                 }
                 tracing::warn!(error = %error.source, "this controller cannot connect to the inter-broker listener");
-                Ok(Loaded::default())
+                Ok(LoadedListenerSecurity::default())
             })?;
             (brokers, controllers)
         } else {
@@ -103,16 +106,29 @@ impl NodeSecurity {
             let controllers = load_second(settings, &settings.controllers, (&settings.brokers, &brokers))?;
             (brokers, controllers)
         };
-        // A dedicated controller need not know the inter-broker listener's login. Brokers accept its own instead.
-        let borrowed = (settings.controllers.login.clone()).filter(|_| !settings.brokers.is_local);
-        let to_brokers = Route {
-            tls: brokers.client,
-            login: match (settings.brokers.login.clone(), borrowed) {
-                (Some(login), _) => Some(Login::new(login, false)),
-                (None, borrowed) => borrowed.map(|login| Login::new(login, true)),
-            },
+        // A password that is configured for TLS is never sent without it.
+        let keeps_encryption = |owner: &NodeListenerSettings| owner.tls.is_none() || brokers.client.is_some();
+        let login = match (&settings.brokers.login, &settings.controllers.login) {
+            (Some(login), _) => keeps_encryption(&settings.brokers).then(|| Login::new(login.clone(), false)),
+            // A dedicated controller need not know the inter-broker listener's login. Brokers accept its own instead.
+            (None, Some(own)) if !settings.brokers.is_local => {
+                let login = keeps_encryption(&settings.controllers).then(|| Login::new(own.clone(), true));
+                if login.is_none() {
+                    tracing::info!(
+                        listener = settings.brokers.name,
+                        "this controller connects to brokers without TLS, and so without its SASL_SSL login; if the \
+                         inter-broker listener uses SASL, give the controller that listener's sasl.jaas.config"
+                    );
+                }
+                login
+            }
+            (None, _) => None,
         };
-        let to_controllers = Route {
+        let to_brokers = OutgoingConnectionSecurity {
+            tls: brokers.client,
+            login,
+        };
+        let to_controllers = OutgoingConnectionSecurity {
             tls: controllers.client,
             login: (settings.controllers.login.clone()).map(|login| Login::new(login, false)),
         };
@@ -160,12 +176,28 @@ fn with_users(
     listener
 }
 
-/// Loads the listener that a node has besides `first`, or only connects to. It shares the first one's stores if it can.
+/// Loads the security of the node's second internal listener, which the node either hosts or only connects to. It
+/// shares the key and trust stores of `first` if possible.
 fn load_second(
     node: &NodeSecuritySettings,
     second: &NodeListenerSettings,
-    (first, loaded): (&NodeListenerSettings, &Loaded),
-) -> Result<Loaded, NodeSecurityError> {
+    (first, loaded): (&NodeListenerSettings, &LoadedListenerSecurity),
+) -> Result<LoadedListenerSecurity, NodeSecurityError> {
+    // 0.1.0 ignored the protocol of a listener that the node does not have, so its map entry may be a leftover.
+    if !second.is_local
+        && second.tls.is_none()
+        && second.login.is_none()
+        && loaded.listener.has_node_certificate()
+    {
+        if loaded.client.is_some() {
+            tracing::warn!(
+                listener = second.name,
+                "a node with a node certificate connects to other nodes with TLS: map this listener to SSL in \
+                 listener.security.protocol.map on every node"
+            );
+        }
+        return Ok(loaded.clone());
+    }
     if second.tls.is_none() || first.tls.is_none() {
         return load(node, second);
     }
@@ -182,19 +214,22 @@ fn load_second(
     })
 }
 
-fn load(node: &NodeSecuritySettings, listener: &NodeListenerSettings) -> Result<Loaded, NodeSecurityError> {
+fn load(
+    node: &NodeSecuritySettings,
+    listener: &NodeListenerSettings,
+) -> Result<LoadedListenerSecurity, NodeSecurityError> {
     let Some(tls) = &listener.tls else {
-        return Ok(Loaded::default());
+        return Ok(LoadedListenerSecurity::default());
     };
-    load_tls(node, tls, listener.sasl.is_some() || listener.login.is_some()).map_err(|source| {
-        NodeSecurityError {
-            listener: listener.name.clone(),
-            source,
-        }
+    load_tls(node, listener, tls).map_err(|source| NodeSecurityError {
+        listener: listener.name.clone(),
+        source,
     })
 }
 
-/// A certificate of Ottla's own CA that lacks the URI is the wrong file, and must not switch a node to the other mode.
+/// Whether a certificate is intended as a node certificate: it has a node URI, or one of Ottla's own CAs issued it. In
+/// the second case a missing URI means that the wrong file was configured, which must not silently switch the node to
+/// authentication by ordinary certificates.
 fn is_meant_as_node_certificate(certificate: &Certificate) -> bool {
     let has_uri = certificate
         .alternative_names
@@ -203,7 +238,12 @@ fn is_meant_as_node_certificate(certificate: &Certificate) -> bool {
     has_uri || OWN_AUTHORITIES.contains(&certificate.issuer.as_str())
 }
 
-fn load_tls(node: &NodeSecuritySettings, tls: &TlsSettings, has_sasl: bool) -> Result<Loaded, TlsError> {
+fn load_tls(
+    node: &NodeSecuritySettings,
+    listener: &NodeListenerSettings,
+    tls: &TlsSettings,
+) -> Result<LoadedListenerSecurity, TlsError> {
+    let has_sasl = listener.sasl.is_some() || listener.login.is_some();
     if has_sasl || node.step.is_none() {
         let mut ordinary = tls.clone();
         ordinary.trust.get_or_insert(TrustStore::System);
@@ -211,9 +251,10 @@ fn load_tls(node: &NodeSecuritySettings, tls: &TlsSettings, has_sasl: bool) -> R
         if has_sasl || !is_meant_as_node_certificate(&server.certificate()) {
             let authentication = match tls.client_auth {
                 ClientAuth::None => NodeAuthentication::None,
+                _ if listener.accepts_node_certificates => NodeAuthentication::NodeOrClientCertificate,
                 ClientAuth::Requested | ClientAuth::Required => NodeAuthentication::ClientCertificate,
             };
-            return Ok(Loaded {
+            return Ok(LoadedListenerSecurity {
                 client: Some(Arc::new(ClientTls::of_node(Arc::clone(&server)))),
                 listener: NodeListener {
                     tls: Some(server),
@@ -228,7 +269,7 @@ fn load_tls(node: &NodeSecuritySettings, tls: &TlsSettings, has_sasl: bool) -> R
         node_id: node.node_id,
         hosts: node.hosts.clone(),
     })?;
-    Ok(Loaded {
+    Ok(LoadedListenerSecurity {
         client: certified.dialer().route.tls,
         listener: NodeListener {
             tls: certified.credentials(),
@@ -239,4 +280,125 @@ fn load_tls(node: &NodeSecuritySettings, tls: &TlsSettings, has_sasl: bool) -> R
             },
         },
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use protocol::BrokerId;
+    use security::Secret;
+    use security::node::NodeLogin;
+    use security::tls::{CertificateRenewalPolicy, KeyStore, StorePasswords, TlsVersion};
+
+    use super::*;
+    use crate::{CertificateAuthority, CertificateSubject};
+
+    /// A local SSL listener whose certificate has the URI of `node`, if any.
+    fn ssl_listener(node: Option<BrokerId>) -> NodeListenerSettings {
+        let valid = Duration::from_secs(86_400);
+        let authority = CertificateAuthority::create("Example CA", valid).expect("a CA");
+        let subject = CertificateSubject {
+            name: "node".to_owned(),
+            hosts: vec!["localhost".to_owned()],
+            node,
+        };
+        let issued = authority.issue(&subject, valid).expect("a certificate");
+        let tls = TlsSettings {
+            keys: KeyStore::Inline {
+                key: issued.key,
+                chain: Secret::new(issued.certificate),
+            },
+            trust: Some(TrustStore::Inline(Secret::new(authority.certificate()))),
+            passwords: StorePasswords::default(),
+            verify_host_name: true,
+            client_auth: ClientAuth::Requested,
+            versions: TlsVersion::ALL.to_vec(),
+            cipher_suites: Vec::new(),
+            principal_rules: "DEFAULT".to_owned(),
+            renewal: CertificateRenewalPolicy::default(),
+        };
+        NodeListenerSettings {
+            is_local: true,
+            tls: Some(tls),
+            ..NodeListenerSettings::default()
+        }
+    }
+
+    fn loaded(brokers: NodeListenerSettings, controllers: NodeListenerSettings) -> NodeSecurity {
+        let settings = NodeSecuritySettings {
+            node_id: 1,
+            hosts: Vec::new(),
+            step: None,
+            brokers,
+            controllers,
+        };
+        NodeSecurity::load(&settings).expect("usable")
+    }
+
+    #[test]
+    fn a_login_for_tls_is_not_sent_without_it() {
+        let own = NodeListenerSettings {
+            login: Some(NodeLogin::generate()),
+            ..ssl_listener(None)
+        };
+        let logs_in = |brokers, own| loaded(brokers, own).dialer().to_brokers().route.login.is_some();
+        let plain = NodeListenerSettings::default;
+        assert!(!logs_in(plain(), own.clone()));
+        assert!(logs_in(
+            NodeListenerSettings {
+                tls: own.tls.clone(),
+                ..plain()
+            },
+            own.clone()
+        ));
+        assert!(logs_in(
+            plain(),
+            NodeListenerSettings {
+                tls: None,
+                ..own.clone()
+            }
+        ));
+        let mut unreadable = NodeListenerSettings {
+            is_local: false,
+            ..own
+        };
+        unreadable.tls.as_mut().expect("TLS").keys = KeyStore::File("/missing.pem".into());
+        assert!(!logs_in(
+            unreadable,
+            NodeListenerSettings {
+                is_local: true,
+                ..plain()
+            }
+        ));
+    }
+
+    #[test]
+    fn a_node_certificate_overrides_a_plaintext_entry_for_the_other_role() {
+        for node in [Some(BrokerId(1)), None] {
+            let broker = loaded(ssl_listener(node), NodeListenerSettings::default());
+            assert_eq!(
+                broker.dialer().to_controllers().route.tls.is_some(),
+                node.is_some()
+            );
+            let controller = loaded(NodeListenerSettings::default(), ssl_listener(node));
+            assert_eq!(
+                controller.dialer().to_brokers().route.tls.is_some(),
+                node.is_some()
+            );
+        }
+    }
+
+    #[test]
+    fn a_controller_with_an_ordinary_certificate_can_accept_node_certificates() {
+        let own = NodeListenerSettings {
+            accepts_node_certificates: true,
+            ..ssl_listener(None)
+        };
+        let listener = loaded(NodeListenerSettings::default(), own).controllers;
+        assert!(matches!(
+            listener.authentication,
+            NodeAuthentication::NodeOrClientCertificate
+        ));
+    }
 }

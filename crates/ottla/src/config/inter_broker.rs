@@ -1,20 +1,21 @@
 //! Selects a broker's inter-broker listener, and decides whether it also serves clients.
 //!
-//! In Kafka the inter-broker listener is a client listener like any other. Earlier releases of Ottla served only nodes
-//! there, or on a loopback port if none was named. By default, a configuration that worked then gains no way around the
-//! authentication of its client listeners.
+//! In Kafka the inter-broker listener is a client listener like any other. Release 0.1.0 served only nodes there, or on
+//! a loopback port if none was named. By default, a configuration that 0.1.0 accepted keeps its port for nodes, and that
+//! port gains only clients that had as much access before.
 
 use std::net::IpAddr;
 
 use anyhow::{Context, bail, ensure};
 use broker::config::{
-    CertifiedClients, ControllerVoter, HostPort, ListenerConfig, SecurityProtocol, SharedListener,
+    ControllerVoter, HostPort, ListenerConfig, SecurityProtocol, SharedListener, SharedListenerClientPolicy,
 };
 use protocol::BrokerId;
 use security::tls::ClientAuth;
 
-use super::listeners::{Listener, ProtocolMap};
+use super::listeners::{Listener, ProtocolMap, parse_list};
 use super::reader::ConfigReader;
+use super::released::accepted_ssl_listener;
 use super::security::client_listener;
 
 /// The default name of the inter-broker listener.
@@ -22,14 +23,14 @@ pub(super) const INTERNAL: &str = "INTERNAL";
 pub(super) const NAME_KEY: &str = "inter.broker.listener.name";
 pub(super) const PROTOCOL_KEY: &str = "security.inter.broker.protocol";
 const CLIENTS_KEY: &str = "ottla.inter.broker.listener.clients";
-/// The offset of a broker's internal port from its client port if no listener serves nodes.
+/// The distance from a broker's client port to its internal port, if no configured listener serves inter-node traffic.
 const INTERNAL_PORT_DISTANCE: u16 = 10_000;
 
 /// A broker's listeners, by purpose.
 pub(super) struct BrokerListeners {
-    /// The listeners that serve clients. A shared one is last.
+    /// The listeners that serve clients. A listener that also serves other nodes comes last.
     pub(super) clients: Vec<ListenerConfig>,
-    /// The listener that serves nodes.
+    /// The listener that serves connections from other nodes.
     pub(super) inter_broker: Listener,
     /// Set if `inter_broker` is also among `clients`.
     pub(super) shared: Option<SharedListener>,
@@ -46,7 +47,7 @@ pub(super) fn protocol(
     ensure!(
         protocol != SecurityProtocol::Plaintext || wanted == SecurityProtocol::Plaintext,
         "{PROTOCOL_KEY}={wanted} would have no effect, because listener.security.protocol.map makes the inter-broker \
-         listener {name} PLAINTEXT. Map {name} to {wanted}, or remove the key",
+         listener {name} PLAINTEXT. Map {name} to {wanted}, name another listener in {NAME_KEY}, or remove the key",
         wanted = wanted.name()
     );
     Ok(protocol)
@@ -60,7 +61,16 @@ pub(super) fn wanted_protocol(reader: &ConfigReader<'_>) -> SecurityProtocol {
         .unwrap_or(SecurityProtocol::Plaintext)
 }
 
-/// Sorts the `listeners` of broker `node_id`, which exclude the controller's.
+/// `ottla.inter.broker.listener.clients`, or `None` for `auto`.
+pub(super) fn serves_clients(reader: &ConfigReader<'_>) -> anyhow::Result<Option<bool>> {
+    Ok(match reader.or_default(CLIENTS_KEY)?.trim() {
+        "auto" => None,
+        other => Some(other == "true"),
+    })
+}
+
+/// Splits the `listeners` of broker `node_id`, which exclude the controller listener, into client listeners and the
+/// inter-broker listener.
 pub(super) fn sort_listeners(
     reader: &ConfigReader<'_>,
     (node_id, controllers): (BrokerId, &[ControllerVoter]),
@@ -70,10 +80,8 @@ pub(super) fn sort_listeners(
     let Some(first) = listeners.first().cloned() else {
         bail!("listeners has no client listener, such as PLAINTEXT://:9092");
     };
-    let serves_clients = match reader.or_default(CLIENTS_KEY)?.trim() {
-        "auto" => None,
-        other => Some(other == "true"),
-    };
+    let serves_clients = serves_clients(reader)?;
+    let is_wanted = serves_clients == Some(true);
     let build = |listeners: &[Listener]| -> anyhow::Result<Vec<ListenerConfig>> {
         let build = |listener: &Listener| {
             client_listener(reader, listener.clone(), protocols.of_clients(&listener.name))
@@ -89,12 +97,19 @@ pub(super) fn sort_listeners(
             let at = position(&name).with_context(|| format!("{NAME_KEY}={name} is not among listeners"))?;
             (at, false)
         }
-        (None, Some(at), _) if wanted.has_sasl() => (at, true),
+        // If INTERNAL is not mapped, it would become a PLAINTEXT client listener.
+        (None, Some(at), Some(_))
+            if wanted.has_sasl()
+                && protocols
+                    .get(INTERNAL)
+                    .is_some_and(|own| is_wanted || own.has_sasl()) =>
+        {
+            (at, true)
+        }
         (None, _, Some(at)) => (at, false),
         (None, Some(at), None)
-            if serves_clients == Some(true)
-                || loopback_port(reader, &first).is_err()
-                || replaces_loopback(reader, (node_id, controllers), &build(&listeners)?) =>
+            if is_wanted
+                || replaces_loopback(reader, (node_id, controllers), protocols, &build(&listeners)?) =>
         {
             (at, true)
         }
@@ -103,7 +118,7 @@ pub(super) fn sort_listeners(
                 clients: build(&listeners)?,
                 inter_broker: Listener {
                     name: INTERNAL.to_owned(),
-                    address: HostPort::new("127.0.0.1", loopback_port(reader, &first)?),
+                    address: HostPort::new("127.0.0.1", loopback_port(reader, &first.address)?),
                 },
                 shared: None,
             });
@@ -117,7 +132,6 @@ pub(super) fn sort_listeners(
     );
     let protocol = protocol(reader, protocols, &inter_broker.name)?;
     let is_needed = is_client_listener || clients.is_empty();
-    let is_wanted = serves_clients == Some(true);
     let bypasses_logins = protocol == SecurityProtocol::Plaintext && clients.iter().any(authenticates);
     if serves_clients == Some(false) || (bypasses_logins && !is_needed && !is_wanted) {
         return Ok(BrokerListeners {
@@ -132,14 +146,11 @@ pub(super) fn sort_listeners(
         .text("ssl.client.auth")
         .is_some();
     let with_node_certificates = if is_needed || (is_wanted && has_client_auth) {
-        CertifiedClients::AsConfigured
-    } else if is_wanted
-        || !clients.iter().any(authenticates)
-        || clients.iter().any(|other| trusts_alike(other, &listener))
-    {
-        CertifiedClients::CertificateRequired
+        SharedListenerClientPolicy::AsConfigured
+    } else if is_wanted || clients.iter().any(|other| trusts_alike(other, &listener)) {
+        SharedListenerClientPolicy::CertificateRequired
     } else {
-        CertifiedClients::Rejected
+        SharedListenerClientPolicy::Rejected
     };
     clients.push(listener);
     Ok(BrokerListeners {
@@ -159,68 +170,87 @@ fn authenticates(listener: &ListenerConfig) -> bool {
     listener.sasl.is_some() || asks_for_certificates
 }
 
-/// Whether `other` already admits the certificates that `listener` would, as the same principals.
+/// Whether `other` already admits the certificates that `listener` would, on the same interface and as the same
+/// principals. A listener without authentication does not count: only the network protects it, and a monitoring system
+/// may be allowed to reach `listener` alone.
 fn trusts_alike(other: &ListenerConfig, listener: &ListenerConfig) -> bool {
     let both = other.tls.as_ref().zip(listener.tls.as_ref());
     other.sasl.is_none()
         && authenticates(other)
+        && (is_wildcard(&other.bind) || other.bind.host == listener.bind.host)
         && both.is_some_and(|(other, own)| {
             other.trust == own.trust && other.principal_rules == own.principal_rules
         })
 }
 
-/// The port for nodes if no listener serves them.
-fn loopback_port(reader: &ConfigReader<'_>, first: &Listener) -> anyhow::Result<u16> {
-    let client = first.address.port;
+fn is_wildcard(address: &HostPort) -> bool {
+    address.host.is_empty() || address.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
+}
+
+/// The loopback port for inter-node traffic, used if no configured listener serves that traffic. `first` is the address
+/// of the first client listener.
+fn loopback_port(reader: &ConfigReader<'_>, first: &HostPort) -> anyhow::Result<u16> {
+    let (client, listeners) = (
+        first.port,
+        parse_list("listeners", &reader.or_default("listeners")?)?,
+    );
     let is_free = |port: &u16| {
-        !reader
-            .list("listeners")
-            .iter()
-            .any(|other| other.ends_with(&format!(":{port}")))
+        !listeners.iter().any(|Listener { address, .. }| {
+            address.port == *port
+                && (is_wildcard(address) || matches!(address.host.as_str(), "127.0.0.1" | "localhost"))
+        })
     };
     client.checked_add(INTERNAL_PORT_DISTANCE).filter(is_free).with_context(|| {
-        format!("port {client} leaves no room for an internal port {INTERNAL_PORT_DISTANCE} above it: name one with {NAME_KEY}")
+        format!(
+            "port {client} leaves no room for an internal port {INTERNAL_PORT_DISTANCE} above it on 127.0.0.1: name the \
+             listener for nodes in {NAME_KEY}"
+        )
     })
 }
 
-/// Whether Kafka's default, the listener named after the protocol, is used instead of a loopback port.
+/// Whether Kafka's default, the listener named after the protocol, is used instead of a loopback port. `listeners` is not
+/// empty.
 fn replaces_loopback(
     reader: &ConfigReader<'_>,
     (node_id, controllers): (BrokerId, &[ControllerVoter]),
+    protocols: &ProtocolMap,
     listeners: &[ListenerConfig],
 ) -> bool {
-    let has_keys = |prefix: &str| reader.values().keys().any(|key| key.starts_with(prefix));
-    let mut map = reader.list("listener.security.protocol.map").into_iter();
-    let configures_loopback = has_keys("listener.name.internal.")
-        || reader.text("ottla.internal.tls").is_some()
-        || map.any(|entry| entry.to_ascii_uppercase().starts_with("INTERNAL:"));
-    if configures_loopback {
-        return false;
+    let wanted = wanted_protocol(reader);
+    match protocols.of(INTERNAL, wanted) {
+        SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl => return wanted.has_sasl(),
+        SecurityProtocol::Ssl => {
+            let configures_loopback = protocols.get(INTERNAL).is_some()
+                || reader.text("ottla.internal.tls").is_some()
+                || reader
+                    .values()
+                    .keys()
+                    .any(|key| key.starts_with("listener.name.internal."));
+            return !configures_loopback && !accepted_ssl_listener(reader, protocols, INTERNAL);
+        }
+        SecurityProtocol::Plaintext => {}
     }
-    if wanted_protocol(reader) == SecurityProtocol::Ssl {
-        // With two key stores, the general one is the loopback port's node certificate.
-        return !(has_keys("ssl.keystore.location") && has_keys("listener.name.ssl.ssl.keystore."));
-    }
-    // Other machines cannot reach a loopback port, and an open cluster already lets every client do everything.
+    // The one exception: an open cluster already lets every client do everything, so it gives up a loopback port that is
+    // taken, or that the other machines cannot reach.
     let is_remote = |controller: &ControllerVoter| {
         let host = controller.address.host.as_str();
         let is_loopback = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
         controller.id != node_id && !is_loopback
     };
     let is_open = reader.text("authorizer.class.name").is_none() && !listeners.iter().any(authenticates);
-    is_open && controllers.iter().any(is_remote)
+    let is_unreachable = protocols.get(INTERNAL).is_none() && controllers.iter().any(is_remote);
+    is_open && (is_unreachable || loopback_port(reader, &listeners[0].bind).is_err())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::listeners::parse_list;
     use crate::config::reader::tests::properties;
 
     const TLS: &str = "ssl.keystore.type=PEM ssl.keystore.location=/k.pem ssl.truststore.type=PEM ssl.truststore.location=/ca.pem";
 
     /// The port for nodes and its clients, for settings that are separated by spaces.
-    fn sorted(controller: &str, settings: &str) -> anyhow::Result<(u16, Option<CertifiedClients>)> {
+    fn sorted(controller: &str, settings: &str) -> anyhow::Result<(u16, Option<SharedListenerClientPolicy>)> {
         let settings: Vec<_> = settings
             .split(' ')
             .filter_map(|setting| setting.split_once('='))
@@ -251,10 +281,10 @@ mod tests {
 
     #[test]
     fn sharing_opens_no_way_around_another_listeners_authentication() {
-        use CertifiedClients::{AsConfigured, CertificateRequired, Rejected};
+        use SharedListenerClientPolicy::{AsConfigured, CertificateRequired, Rejected};
         let own_ca = "listener.name.internal.ssl.truststore.location=/nodes.pem";
         for (client, internal, more, expected) in [
-            ("PLAINTEXT", "PLAINTEXT", "", Some(CertificateRequired)),
+            ("PLAINTEXT", "PLAINTEXT", "", Some(Rejected)),
             (
                 "PLAINTEXT",
                 "PLAINTEXT",
@@ -269,11 +299,12 @@ mod tests {
                 "ottla.inter.broker.listener.clients=true",
                 Some(CertificateRequired),
             ),
-            ("PLAINTEXT", "SSL", "", Some(CertificateRequired)),
+            ("PLAINTEXT", "SSL", "", Some(Rejected)),
+            ("PLAINTEXT", "SSL", "ssl.client.auth=none", Some(Rejected)),
             (
                 "PLAINTEXT",
                 "SSL",
-                "ssl.client.auth=none",
+                "ottla.inter.broker.listener.clients=true",
                 Some(CertificateRequired),
             ),
             (
@@ -332,10 +363,29 @@ mod tests {
                 "listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2 security.inter.broker.protocol=SASL_PLAINTEXT",
                 2,
             ),
-            ("localhost", &ssl, 1),
+            (
+                "localhost",
+                &format!("{ssl} ottla.inter.broker.listener.clients=true"),
+                1,
+            ),
+            ("localhost", &ssl.replace("=PEM", "=JKS"), 1),
+            ("localhost", &format!("{ssl} ssl.key.password=secret"), 1),
+            (
+                "localhost",
+                &format!(
+                    "{ssl} process.roles=broker,controller listener.security.protocol.map=CONTROLLER:PLAINTEXT"
+                ),
+                1,
+            ),
+            (
+                "localhost",
+                "listeners=PLAINTEXT://:1,OTHER://:10001 listener.security.protocol.map=OTHER:PLAINTEXT",
+                1,
+            ),
             ("localhost", &format!("{ssl} ottla.internal.tls=require"), 10_001),
         ] {
-            let expected = (!(10_000..20_000).contains(&port)).then_some(CertifiedClients::AsConfigured);
+            let expected =
+                (!(10_000..20_000).contains(&port)).then_some(SharedListenerClientPolicy::AsConfigured);
             assert_eq!(
                 sorted(controller, settings).expect("valid"),
                 (port, expected),
@@ -349,5 +399,69 @@ mod tests {
                 .to_string()
                 .contains("no client listener")
         );
+    }
+
+    #[test]
+    fn a_released_configuration_keeps_its_port_for_nodes_and_gains_no_clients() {
+        let map = "listener.security.protocol.map";
+        let ssl = format!("listeners=SSL://:1 {PROTOCOL_KEY}=SSL");
+        let sasl = format!("{PROTOCOL_KEY}=SASL_PLAINTEXT {map}=INTERNAL:SSL");
+        let inline = "ssl.keystore.location= ssl.keystore.key=K ssl.keystore.certificate.chain=C listener.name.ssl.ssl.keystore.key=L";
+        for (settings, port) in [
+            (
+                "listeners=PLAINTEXT://127.0.0.2:1,SASL_PLAINTEXT://127.0.0.2:10001".to_owned(),
+                10_001,
+            ),
+            (format!("listeners=SASL_PLAINTEXT://:1,INTERNAL://:2 {sasl}"), 2),
+            (format!("listeners=SASL_PLAINTEXT://:1 {sasl}"), 10_001),
+            (ssl.clone(), 10_001),
+            (format!("{ssl} {inline}"), 10_001),
+            (
+                format!("{ssl} listener.name.ssl.ssl.truststore.location=/clients.pem"),
+                10_001,
+            ),
+            (
+                format!("listeners=PLAINTEXT://127.0.0.1:1,INTERNAL://:2 {map}=INTERNAL:SSL"),
+                2,
+            ),
+            (
+                format!(
+                    "listeners=SSL://127.0.0.1:1,INTERNAL://:2 {map}=INTERNAL:SSL ssl.client.auth=required"
+                ),
+                2,
+            ),
+        ] {
+            for controller in ["localhost", "far"] {
+                let (found, clients) = sorted(controller, &format!("{TLS} {settings}")).expect(&settings);
+                assert_eq!(found, port, "{settings}");
+                assert!(
+                    matches!(clients, None | Some(SharedListenerClientPolicy::Rejected)),
+                    "{settings}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn a_protected_broker_fails_instead_of_opening_a_port() {
+        for (settings, needle) in [
+            ("listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:10001", "no room"),
+            (
+                "listeners=PLAINTEXT://:1,SASL_PLAINTEXT://127.0.0.1:10001",
+                "no room",
+            ),
+            (
+                "listeners=PLAINTEXT://:60000 authorizer.class.name=kafka.security.authorizer.AclAuthorizer",
+                "no room",
+            ),
+            (
+                "listeners=SASL_PLAINTEXT://:1,INTERNAL://:2 security.inter.broker.protocol=SASL_PLAINTEXT \
+                 listener.security.protocol.map=INTERNAL:PLAINTEXT",
+                "would have no effect",
+            ),
+        ] {
+            let error = sorted("far", settings).expect_err(settings).to_string();
+            assert!(error.contains(needle) && error.contains(NAME_KEY), "{error}");
+        }
     }
 }

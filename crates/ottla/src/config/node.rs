@@ -60,7 +60,8 @@ pub(crate) struct NodeConfig {
 }
 
 impl NodeConfig {
-    /// Reads the node's keys. Values have been validated one by one; here they must fit each other.
+    /// Builds the node's configuration from its keys. Each value has already been validated on its own, and this checks
+    /// that they are consistent with each other.
     pub(crate) fn from_properties(properties: Properties) -> anyhow::Result<Self> {
         let reader = ConfigReader::new(&properties);
         let node_id = BrokerId(reader.number("node.id")?);
@@ -162,7 +163,7 @@ fn voters(reader: &ConfigReader<'_>) -> anyhow::Result<Vec<ControllerVoter>> {
     Ok(voters)
 }
 
-/// Controllers whose ids are not known here.
+/// Parses `controller.quorum.bootstrap.servers` into controllers whose node ids are unknown.
 fn bootstrap_servers(reader: &ConfigReader<'_>) -> anyhow::Result<Vec<ControllerVoter>> {
     let key = "controller.quorum.bootstrap.servers";
     let server = |entry: &String| {
@@ -187,7 +188,7 @@ fn log_dirs(reader: &ConfigReader<'_>) -> anyhow::Result<Vec<PathBuf>> {
     Ok(dirs.into_iter().map(PathBuf::from).collect())
 }
 
-fn controller_listener_names(reader: &ConfigReader<'_>) -> Vec<String> {
+pub(super) fn controller_listener_names(reader: &ConfigReader<'_>) -> Vec<String> {
     let names = reader.list("controller.listener.names");
     let names = if names.is_empty() {
         vec!["CONTROLLER".to_owned()]

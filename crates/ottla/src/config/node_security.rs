@@ -7,11 +7,12 @@ use broker::config::SecurityProtocol;
 use protocol::BrokerId;
 use security::jaas::LoginModule;
 use security::node::{NodeListenerSettings, NodeLogin, NodeMechanism, NodeSecuritySettings};
-use security::tls::TlsMigrationStage;
+use security::tls::{ClientAuth, TlsMigrationStage};
 
 use super::inter_broker::{self, INTERNAL, NAME_KEY, PROTOCOL_KEY};
 use super::listeners::ProtocolMap;
 use super::reader::ConfigReader;
+use super::released::accepted_ssl_listener;
 use super::sasl::node_sasl;
 use super::security::listener_tls;
 
@@ -19,7 +20,7 @@ const STEP_KEY: &str = "ottla.internal.tls";
 const BROKER_MECHANISM_KEY: &str = "sasl.mechanism.inter.broker.protocol";
 const CONTROLLER_MECHANISM_KEY: &str = "sasl.mechanism.controller.protocol";
 
-/// The roles of a node, as far as they concern connections between nodes.
+/// The listener names and other properties of a node that determine how it secures connections to and from other nodes.
 pub(super) struct NodeListeners<'a> {
     pub(super) node_id: BrokerId,
     /// The hosts that the node advertises to other nodes.
@@ -33,7 +34,7 @@ pub(super) struct NodeListeners<'a> {
     pub(super) is_standalone: bool,
 }
 
-/// Reads the settings of both listeners.
+/// Reads the security settings of the inter-broker listener and the controller listener.
 pub(super) fn node_security(
     reader: &ConfigReader<'_>,
     protocols: &ProtocolMap,
@@ -76,7 +77,12 @@ pub(super) fn node_security(
         }
         None => {
             let protocol = protocols.of(node.controller, wanted);
-            let controllers = read(node.controller, protocol, CONTROLLER_MECHANISM_KEY, true)?;
+            let mut controllers = read(node.controller, protocol, CONTROLLER_MECHANISM_KEY, true)?;
+            if inter_broker::serves_clients(reader)? != Some(true)
+                && accepted_ssl_listener(reader, protocols, node.controller)
+            {
+                keep_requiring_certificates(reader, &mut controllers);
+            }
             (
                 brokers_of_controller(reader, protocols, &controllers),
                 controllers,
@@ -105,8 +111,21 @@ pub(super) fn node_security(
     })
 }
 
-/// How a dedicated controller connects to brokers. Kafka's never do, so any of these settings may be missing. The
-/// controller listener's settings then stand in.
+/// In 0.1.0, a dedicated controller served the holders of node certificates even if its own certificate had no node URI.
+fn keep_requiring_certificates(reader: &ConfigReader<'_>, listener: &mut NodeListenerSettings) {
+    listener.accepts_node_certificates = true;
+    let is_unset = reader
+        .of_listener(&listener.name)
+        .text("ssl.client.auth")
+        .is_none();
+    if let Some(tls) = listener.tls.as_mut().filter(|_| is_unset) {
+        // Health checks need no certificate. The node services reject callers without one.
+        tls.client_auth = ClientAuth::Requested;
+    }
+}
+
+/// The settings with which a dedicated controller connects to brokers. Kafka's controllers never connect to brokers, so
+/// any of these settings may be missing. The controller listener's settings are then used instead.
 fn brokers_of_controller(
     reader: &ConfigReader<'_>,
     protocols: &ProtocolMap,
@@ -120,7 +139,8 @@ fn brokers_of_controller(
     };
     let reader = reader.of_listener(&name);
     brokers.tls = listener_tls(&reader, protocol).unwrap_or(brokers.tls);
-    if protocol.has_sasl() {
+    // Without stores, the password of a SASL_SSL listener would be sent unencrypted.
+    if protocol.has_sasl() && (brokers.tls.is_some() || !protocol.has_tls()) {
         brokers.login = login(&reader, &name, BROKER_MECHANISM_KEY, false).ok();
     }
     brokers
@@ -152,6 +172,7 @@ fn listener(
             .then(|| login(&reader, name, mechanism_key, is_standalone))
             .transpose()?,
         sasl: (has_sasl && is_local).then(|| node_sasl(&reader)).transpose()?,
+        accepts_node_certificates: false,
     })
 }
 
@@ -287,6 +308,55 @@ mod tests {
             let alone = read("standalone", &settings).expect("valid");
             assert!(alone.brokers.login.expect("a login").is_generated);
             assert_eq!(read("controller", &settings).expect("valid").brokers.login, None);
+        }
+    }
+
+    #[test]
+    fn a_controller_with_pem_stores_asks_for_certificates_unless_told_otherwise() {
+        let stores = [
+            (MAP, "CONTROLLER:SSL"),
+            ("ssl.keystore.type", "PEM"),
+            ("ssl.truststore.type", "PEM"),
+            ("ssl.keystore.location", "/k.pem"),
+            ("ssl.truststore.location", "/ca.pem"),
+        ];
+        for (more, expected) in [
+            (("node.id", "1"), (ClientAuth::Requested, true)),
+            (("ssl.client.auth", "required"), (ClientAuth::Required, true)),
+            (("ssl.client.auth", "none"), (ClientAuth::None, true)),
+            (("ssl.keystore.type", "JKS"), (ClientAuth::None, false)),
+            (
+                ("ottla.inter.broker.listener.clients", "true"),
+                (ClientAuth::None, false),
+            ),
+        ] {
+            let own = read("controller", &[&stores[..], &[more]].concat())
+                .expect("valid")
+                .controllers;
+            assert_eq!(
+                (own.tls.expect("TLS").client_auth, own.accepts_node_certificates),
+                expected,
+                "{more:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_controller_without_stores_has_no_login_for_a_sasl_ssl_listener() {
+        for (map, has_login) in [("INTERNAL:SASL_SSL", false), ("INTERNAL:SASL_PLAINTEXT", true)] {
+            let settings = [
+                (MAP, map),
+                (BROKER_MECHANISM_KEY, "SCRAM-SHA-512"),
+                ("listener.name.internal.scram-sha-512.sasl.jaas.config", LOGIN),
+            ];
+            assert_eq!(
+                read("controller", &settings)
+                    .expect("valid")
+                    .brokers
+                    .login
+                    .is_some(),
+                has_login
+            );
         }
     }
 }

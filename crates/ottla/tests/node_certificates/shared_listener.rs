@@ -374,7 +374,9 @@ fn a_listener_with_node_certificates_admits_no_anonymous_client() {
         "--out",
         guest.to_str().unwrap(),
     ]);
-    let mut cluster = Cluster::start(tls_settings(&certificates), dir);
+    let mut settings = tls_settings(&certificates);
+    settings.push(("ottla.inter.broker.listener.clients", "true".to_owned()));
+    let mut cluster = Cluster::start(settings, dir);
     let internal = cluster.internal(1);
     let lists_topics = |settings: String| {
         let file = cluster.path("client.properties");

@@ -35,16 +35,19 @@ pub struct PeerPolicy {
     pub(super) listener: NodeListener,
     authorizer: Option<Arc<Authorizer>>,
     images: Option<Box<dyn ImageSource>>,
-    /// The users that apply until the image reaches this offset.
+    /// The SCRAM users that are accepted during startup, and the offset that the metadata image must reach before its
+    /// users replace them.
     startup_users: (ScramCredentials, Option<Offset>),
     failures: LoginFailures,
-    /// Lets a flood of logins occupy only one core with password hashing.
-    hashing: Arc<Semaphore>,
+    /// Lets a flood of node logins occupy only one core with password hashing.
+    login_hashing: Arc<Semaphore>,
+    /// The same limit for Basic requests. It is separate, so that they cannot queue ahead of nodes' logins.
+    basic_hashing: Arc<Semaphore>,
 }
 
 /// Why a peer may not call the node services.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Denial {
+pub(super) enum NodeAccessDenial {
     #[error("this listener requires TLS: set security.protocol to SSL or SASL_SSL")]
     NoTls,
     #[error("this port requires a node certificate from the cluster's CA")]
@@ -56,17 +59,18 @@ pub(super) enum Denial {
     #[error(
         "{0} is not allowed ClusterAction on the cluster: add the nodes' principals to super.users on every node"
     )]
-    NoClusterAction(Principal),
+    ClusterActionDenied(Principal),
 }
 
-impl Denial {
-    /// Never FAILED_PRECONDITION: a controller that receives that code considers the probed node dead.
+impl NodeAccessDenial {
+    /// Converts the denial to a response. Its gRPC status is never FAILED_PRECONDITION, because a controller that
+    /// receives that code considers the probed node dead.
     pub(super) fn into_response(self, is_grpc: bool) -> Response<Body> {
         let text = self.to_string();
         match (is_grpc, self) {
-            (true, Self::NoClusterAction(_)) => Status::permission_denied(text).into_http(),
+            (true, Self::ClusterActionDenied(_)) => Status::permission_denied(text).into_http(),
             (true, _) => Status::unauthenticated(text).into_http(),
-            (false, Self::NoClusterAction(_)) => (StatusCode::FORBIDDEN, text + "\n").into_response(),
+            (false, Self::ClusterActionDenied(_)) => (StatusCode::FORBIDDEN, text + "\n").into_response(),
             (false, Self::NoLogin) => {
                 let challenge = [(header::WWW_AUTHENTICATE, "Basic realm=\"ottla\"")];
                 (StatusCode::UNAUTHORIZED, challenge, text + "\n").into_response()
@@ -85,7 +89,8 @@ impl PeerPolicy {
             images: None,
             startup_users: (ScramCredentials::new(), None),
             failures: LoginFailures::default(),
-            hashing: Arc::new(Semaphore::new(1)),
+            login_hashing: Arc::new(Semaphore::new(1)),
+            basic_hashing: Arc::new(Semaphore::new(1)),
         }
     }
 
@@ -96,7 +101,8 @@ impl PeerPolicy {
         self
     }
 
-    /// Accepts `users` until the cluster's metadata exists, and has reached `offset` if there is one.
+    /// Accepts logins of `users` during startup: until the cluster's metadata is available and, if `offset` is given,
+    /// has reached that offset.
     #[must_use]
     pub fn with_startup_users(mut self, users: ScramCredentials, offset: Option<Offset>) -> Self {
         self.startup_users = (users, offset);
@@ -104,38 +110,41 @@ impl PeerPolicy {
     }
 
     /// Whether `peer` may call the node services. `login` is its SASL principal.
-    pub(super) fn check_node(&self, peer: &Peer, login: Option<&Principal>) -> Result<(), Denial> {
-        if let NodeAuthentication::NodeCertificate = self.listener.authentication {
-            return match peer.membership {
-                VerifiedMembership::Node(_) => Ok(()),
-                _ => Err(Denial::NoNodeCertificate),
-            };
+    pub(super) fn check_node(&self, peer: &Peer, login: Option<&Principal>) -> Result<(), NodeAccessDenial> {
+        match (&self.listener.authentication, peer.membership) {
+            (
+                NodeAuthentication::NodeCertificate | NodeAuthentication::NodeOrClientCertificate,
+                VerifiedMembership::Node(_),
+            ) => return Ok(()),
+            (NodeAuthentication::NodeCertificate, _) => return Err(NodeAccessDenial::NoNodeCertificate),
+            _ => {}
         }
         match self.authenticate(peer, login)? {
             Some(principal) if !self.has_cluster_action(principal, peer.address) => {
-                Err(Denial::NoClusterAction(principal.clone()))
+                Err(NodeAccessDenial::ClusterActionDenied(principal.clone()))
             }
             _ => Ok(()),
         }
     }
 
-    /// The principal of `peer`, or `None` if the listener does not authenticate. This suffices for `/metrics`.
+    /// Returns the principal of `peer`, or `None` if the listener does not authenticate. `/metrics` requires only this
+    /// authentication, not authorization as a node.
     pub(super) fn authenticate<'a>(
         &self,
         peer: &'a Peer,
         login: Option<&'a Principal>,
-    ) -> Result<Option<&'a Principal>, Denial> {
+    ) -> Result<Option<&'a Principal>, NodeAccessDenial> {
         match &self.listener.authentication {
             NodeAuthentication::Migrating => Ok(None),
-            _ if self.lacks_tls(peer) => Err(Denial::NoTls),
+            _ if self.lacks_tls(peer) => Err(NodeAccessDenial::NoTls),
             NodeAuthentication::None => Ok(None),
-            NodeAuthentication::Sasl(_) => login.map(Some).ok_or(Denial::NoLogin),
+            NodeAuthentication::Sasl(_) => login.map(Some).ok_or(NodeAccessDenial::NoLogin),
             _ if peer.has_certificate() => Ok(Some(&peer.principal)),
-            _ => Err(Denial::NoCertificate),
+            _ => Err(NodeAccessDenial::NoCertificate),
         }
     }
 
-    /// Whether the connection is plaintext on a TLS listener, which accepts that for health checks.
+    /// Whether this is a plaintext connection to a TLS listener. Such connections are accepted only for health checks.
     pub(super) fn lacks_tls(&self, peer: &Peer) -> bool {
         self.listener.tls.is_some() && peer.membership == VerifiedMembership::Plain
     }
@@ -189,9 +198,17 @@ impl PeerPolicy {
         current.map_or_else(|| users.clone(), |image| image.scram_credentials.clone())
     }
 
-    /// Runs a password check on a blocking thread.
+    /// Runs the password check of a node's login on a blocking thread.
     pub(super) async fn hash(&self, check: impl FnOnce(&ScramCredentials) -> bool + Send + 'static) -> bool {
-        let turn = Arc::clone(&self.hashing).acquire_owned().await;
+        self.hash_within(&self.login_hashing, check).await
+    }
+
+    async fn hash_within(
+        &self,
+        limit: &Arc<Semaphore>,
+        check: impl FnOnce(&ScramCredentials) -> bool + Send + 'static,
+    ) -> bool {
+        let turn = Arc::clone(limit).acquire_owned().await;
         let cluster = self.cluster_users();
         let checked = tokio::task::spawn_blocking(move || {
             let _turn = turn;
@@ -221,7 +238,7 @@ impl PeerPolicy {
                 .check_basic_password(cluster, &user, &password)
                 == PasswordCheck::Right
         };
-        if self.hash(check).await {
+        if self.hash_within(&self.basic_hashing, check).await {
             return Some(principal);
         }
         self.delay_failure(users, peer.address.ip()).await;
@@ -302,6 +319,10 @@ mod tests {
             (By::ClientCertificate, Guest, "alice", false),
             (By::ClientCertificate, node, "alice", false),
             (By::ClientCertificate, NoCertificate, "admin", false),
+            (By::NodeOrClientCertificate, node, "alice", true),
+            (By::NodeOrClientCertificate, Guest, "admin", true),
+            (By::NodeOrClientCertificate, Guest, "alice", false),
+            (By::NodeOrClientCertificate, NoCertificate, "admin", false),
         ] {
             let policy = policy(authentication.clone(), Some(NoAclPolicy::Reject));
             let result = policy.check_node(&peer(membership, user), None);
@@ -327,7 +348,7 @@ mod tests {
             let mut image = ClusterImage::default();
             image.cluster_id = has_metadata.then(|| ClusterId::new("test").expect("valid"));
             let policy = policy(sasl.clone(), without_acl).following(Fixed(Arc::new(image)));
-            assert_eq!(policy.check_node(&peer, None), Err(Denial::NoLogin));
+            assert_eq!(policy.check_node(&peer, None), Err(NodeAccessDenial::NoLogin));
             let is_node = |user: &&str| policy.check_node(&peer, Some(&Principal::user(user))).is_ok();
             ["admin", "own", "alice"]
                 .into_iter()
@@ -342,10 +363,17 @@ mod tests {
 
     #[test]
     fn a_denial_is_not_mistaken_for_a_dead_node() {
-        let response = Denial::NoNodeCertificate.into_response(true);
+        let response = NodeAccessDenial::NoNodeCertificate.into_response(true);
         let code = Status::from_header_map(response.headers())
             .expect("a status")
             .code();
         assert_eq!(code, tonic::Code::Unauthenticated);
+    }
+
+    #[tokio::test]
+    async fn a_login_does_not_wait_for_basic_requests() {
+        let policy = policy(NodeAuthentication::None, None);
+        let _busy = policy.basic_hashing.acquire().await.expect("open");
+        assert!(policy.hash(|_| true).await);
     }
 }

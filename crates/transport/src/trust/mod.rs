@@ -21,31 +21,33 @@ use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{CertificateError, Error, RootCertStore};
 use security::Secret;
 use security::tls::TrustStore;
-use x509_parser::prelude::{X509Certificate, X509Version};
+use x509_parser::prelude::{GeneralName, X509Certificate, X509Version};
 
 use crate::StoreContents;
 use crate::material::{TlsError, provider};
 use crate::source::{TlsFileContents, TlsMaterialSource};
 use crate::validation::{CertificateUsage, check_usage, is_issuer, parse};
 
-pub(crate) use verifiers::{AnyServer, ClientVerifier, HostCheck, ServerVerifier};
+pub(crate) use verifiers::{AcceptAnyServerVerifier, ClientVerifier, HostCheck, ServerVerifier};
+
+const PEM_START: &[u8] = b"-----BEGIN ";
 
 /// The contents of a trust store.
 #[derive(Debug)]
 pub(crate) struct TrustAnchors {
-    /// In the order of the store.
+    /// All certificates, in the order in which the store lists them.
     pub(crate) certificates: Vec<CertificateDer<'static>>,
     pinned: HashSet<Vec<u8>>,
     /// The certificates that may issue others.
     authorities: Vec<CertificateDer<'static>>,
     roots: Arc<RootCertStore>,
-    /// `None` if there are no authorities.
+    /// The verifier for client certificates, or `None` if the store has no CA certificates.
     client_verifier: Option<Arc<dyn ClientCertVerifier>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl TrustAnchors {
-    /// `None` if no trust store is configured.
+    /// Reads the trust store. Returns `None` if none is configured.
     pub(crate) fn read(
         source: &TlsMaterialSource,
         texts: &TlsFileContents,
@@ -69,10 +71,16 @@ impl TrustAnchors {
                 }
             }
         };
-        Self::new(certificates, place).map(|trust| Some(Arc::new(trust)))
+        let is_pem = |bytes: &[u8]| bytes.windows(PEM_START.len()).any(|window| window == PEM_START);
+        let is_pem = texts.trust.as_ref().is_some_and(|bytes| is_pem(bytes));
+        Self::new(certificates, place, is_pem).map(|trust| Some(Arc::new(trust)))
     }
 
-    fn new(certificates: Vec<CertificateDer<'static>>, place: String) -> Result<Self, TlsError> {
+    fn new(
+        certificates: Vec<CertificateDer<'static>>,
+        place: String,
+        is_pem: bool,
+    ) -> Result<Self, TlsError> {
         if certificates.is_empty() {
             return Err(TlsError::NoCertificate(place));
         }
@@ -84,7 +92,9 @@ impl TrustAnchors {
             };
             let parsed = parse(der).ok_or_else(|| damaged(&"it is not X.509"))?;
             // A version 1 certificate cannot say that it is a CA, so only a root counts as one.
-            if is_authority(&parsed) || (parsed.version() == X509Version::V1 && is_issuer(der, der)) {
+            let may_be_root =
+                parsed.version() == X509Version::V1 || (is_pem && is_unmarked_authority(&parsed));
+            if is_authority(&parsed) || (may_be_root && is_issuer(der, der)) {
                 roots.add(der.clone()).map_err(|error| damaged(&error))?;
                 authorities.push(der.clone());
             }
@@ -155,10 +165,23 @@ impl TrustAnchors {
 
 /// Whether the certificate's extensions allow it to issue certificates.
 fn is_authority(certificate: &X509Certificate<'_>) -> bool {
-    let may_sign = certificate.key_usage();
-    certificate.version() == X509Version::V3
-        && certificate.is_ca()
-        && may_sign.is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
+    certificate.version() == X509Version::V3 && certificate.is_ca() && may_sign_certificates(certificate)
+}
+
+/// Whether the certificate looks like a CA that lacks basic constraints. Release 0.1.0, which read only PEM, trusted
+/// those. One that names a host is a pinned peer's, and must not be able to issue other identities.
+fn is_unmarked_authority(certificate: &X509Certificate<'_>) -> bool {
+    let is_host =
+        |name: &GeneralName<'_>| matches!(name, GeneralName::DNSName(_) | GeneralName::IPAddress(_));
+    let names = certificate.subject_alternative_name();
+    matches!(certificate.basic_constraints(), Ok(None))
+        && may_sign_certificates(certificate)
+        && names.is_ok_and(|names| names.is_none_or(|names| !names.value.general_names.iter().any(is_host)))
+}
+
+fn may_sign_certificates(certificate: &X509Certificate<'_>) -> bool {
+    let usage = certificate.key_usage();
+    usage.is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
 }
 
 fn has_name_constraints(certificate: &X509Certificate<'_>) -> bool {

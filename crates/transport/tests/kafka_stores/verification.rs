@@ -157,6 +157,10 @@ async fn a_pinned_certificate_is_trusted_and_issues_others_only_as_a_ca() {
     for (issuer, extensions, may_issue) in [
         ("pinned", CA, true),
         ("pinned", LOCALHOST, false),
+        ("pinned", "subjectKeyIdentifier=hash", true),
+        ("pinned", "basicConstraints=CA:FALSE", false),
+        ("pinned", "keyUsage=digitalSignature", false),
+        ("ca", "subjectKeyIdentifier=hash", false),
         ("ca", "", false),
     ] {
         pki.issue("pinned", issuer, extensions);
@@ -170,6 +174,12 @@ async fn a_pinned_certificate_is_trusted_and_issues_others_only_as_a_ca() {
             may_issue
         );
     }
+    // keytool's self-signed certificates have no basic constraints either, and Java only pins them.
+    pki.issue("pinned", "pinned", "subjectKeyIdentifier=hash");
+    pki.issue("child", "pinned", LOCALHOST);
+    pki.keytool("-keystore pinned.jks -storetype JKS -importcert -file pinned.crt");
+    assert!(accepts(&pki, "pinned.jks", "pinned.crt", "pinned.key").await);
+    assert!(!accepts(&pki, "pinned.jks", "child.crt", "child.key").await);
     pki.issue_expired("pinned", "pinned", CA);
     assert!(!accepts(&pki, "pinned.crt", "pinned.crt", "pinned.key").await);
     pki.issue("localhost", "localhost", CA);
