@@ -52,7 +52,7 @@ fn keep_encoded(descriptors: &mut FileDescriptorSet, message: &str, field: &str)
     Ok(())
 }
 
-/// `impl BoundedMessage` for every message.
+/// `impl DecodedSizeEstimate` for every message.
 fn bounds(pool: &DescriptorPool) -> Result<String, Box<dyn Error>> {
     let mut requests = BTreeMap::new();
     for (name, bound) in PUBLIC {
@@ -70,7 +70,7 @@ fn bounds(pool: &DescriptorPool) -> Result<String, Box<dyn Error>> {
         };
         let parts: String = message.fields().filter_map(|field| part(&field)).collect();
         format!(
-            "impl crate::grpc::footprint::BoundedMessage for {name} {{\n    \
+            "impl crate::grpc::footprint::DecodedSizeEstimate for {name} {{\n    \
                  const BOUND: Option<usize> = {bound};\n    \
                  const PARTS: &'static [crate::grpc::footprint::MessageField] = &[{parts}];\n}}\n",
             name = message.name(),
@@ -105,7 +105,7 @@ fn part(field: &FieldDescriptor) -> Option<String> {
 
 fn parts_of(message: &MessageDescriptor) -> String {
     format!(
-        "<{} as crate::grpc::footprint::BoundedMessage>::PARTS",
+        "<{} as crate::grpc::footprint::DecodedSizeEstimate>::PARTS",
         message.name()
     )
 }

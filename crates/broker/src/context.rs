@@ -14,7 +14,7 @@ use crate::config::BrokerConfig;
 use crate::control_plane::clock::ClusterClock;
 use crate::control_plane::controller_client::ControllerClient;
 use crate::control_plane::producer_ids::ProducerIdAllocator;
-use crate::control_plane::session::ImageStore;
+use crate::control_plane::session::MetadataImageStore;
 use crate::coordinators::{GroupCoordinator, TransactionCoordinator};
 use crate::monitoring::diagnosis::BrokerDiagnostics;
 use crate::monitoring::group_lag::LagHistory;
@@ -28,13 +28,13 @@ use crate::peers::shutdown::NodeShutdown;
 pub struct BrokerContext {
     /// The static configuration.
     pub config: Arc<BrokerConfig>,
-    /// The broker's image of the cluster.
-    pub images: ImageStore,
+    /// The broker's current metadata image.
+    pub images: MetadataImageStore,
     /// The logs in this broker's directories.
     pub logs: Arc<LogManager>,
     /// The replicas on this broker.
     pub replicas: Arc<ReplicaManager>,
-    /// Leaders that this broker follows, or followed, and whose streams broke a moment ago.
+    /// The partition leaders to which this broker's replication streams recently broke.
     pub lost_leaders: DisconnectedLeaders,
     /// Validates and appends produced batches.
     pub(crate) appender: ProduceAppender,

@@ -13,11 +13,12 @@
 //! 3. `service`
 //! 4. `relay`
 //! 5. `context`
-//! 6. `coordinators`, `monitoring`, `partitions`
-//! 7. `clients`
-//! 8. `peers`
-//! 9. `control_plane`
-//! 10. `config`, `metric_names`
+//! 6. `monitoring`
+//! 7. `coordinators`, `partitions`
+//! 8. `clients`
+//! 9. `peers`
+//! 10. `control_plane`
+//! 11. `config`, `metric_names`
 
 pub mod api;
 pub mod clients;

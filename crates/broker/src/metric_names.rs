@@ -20,9 +20,9 @@ pub const TOPIC_BYTES_OUT: &str = "ottla_bytes_out_total";
 pub const RECORDS_IN: &str = "ottla_messages_in_total";
 /// [`TOPIC_BYTES_IN`] by `topic`. These series disappear with their topics, so they bypass the metrics recorder.
 pub const BYTES_IN_BY_TOPIC: &str = "ottla_topic_bytes_in_total";
-/// [`TOPIC_BYTES_OUT`] by `topic`, as above.
+/// [`TOPIC_BYTES_OUT`] by `topic`. These series disappear with their topics, so they bypass the metrics recorder.
 pub const BYTES_OUT_BY_TOPIC: &str = "ottla_topic_bytes_out_total";
-/// [`RECORDS_IN`] by `topic`, as above.
+/// [`RECORDS_IN`] by `topic`. These series disappear with their topics, so they bypass the metrics recorder.
 pub const RECORDS_IN_BY_TOPIC: &str = "ottla_topic_messages_in_total";
 /// Logins at SASL listeners, by `outcome`: `succeeded`, `failed`, or `abandoned` by the client. HTTP and gRPC
 /// authenticate every request, so only their failures are counted.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use broker::control_plane::controller_client::{ControllerClient, ControllerError};
 use broker::control_plane::producer_ids::ProducerIdAllocator;
-use broker::control_plane::session::ImageStore;
+use broker::control_plane::session::MetadataImageStore;
 use fake_controller::{CreateTopicsScript, FakeController, SOON, broker};
 use metadata::ClusterImage;
 use protocol::grpc::v1::{ControllerReplyHeader, CreateTopicsReply, CreateTopicsRequest, KafkaError};
@@ -47,7 +47,7 @@ async fn it_follows_the_active_controller_and_waits_for_its_own_image() {
     }
     old.script_create_topics(CreateTopicsScript::Reply(moved));
     new.script_create_topics(CreateTopicsScript::Reply(reply(ErrorCode::None, 9)));
-    let images = ImageStore::new();
+    let images = MetadataImageStore::new();
     let client = ControllerClient::new(locator, images.clone());
 
     let call = tokio::spawn({
@@ -70,7 +70,7 @@ async fn an_unknown_outcome_is_not_repeated() {
     controller.say_active(Some(controller.active_in(1)));
     controller.script_create_topics(CreateTopicsScript::BreakConnection);
     let (_, locator) = broker(1, &[&controller]);
-    let client = ControllerClient::new(locator, ImageStore::new());
+    let client = ControllerClient::new(locator, MetadataImageStore::new());
     let error = client
         .create_topics(CreateTopicsRequest::default(), Instant::now() + SOON)
         .await
@@ -94,7 +94,7 @@ async fn a_controller_that_cannot_be_reached_is_tried_again() {
     controller.script_create_topics(CreateTopicsScript::Reply(reply(ErrorCode::PolicyViolation, 0)));
     let (_, locator) = broker(1, &[&controller]);
     locator.learn(&dead);
-    let client = ControllerClient::new(locator, ImageStore::new());
+    let client = ControllerClient::new(locator, MetadataImageStore::new());
     let error = client
         .create_topics(CreateTopicsRequest::default(), Instant::now() + SOON)
         .await
@@ -106,7 +106,7 @@ async fn a_controller_that_cannot_be_reached_is_tried_again() {
 async fn without_a_controller_the_deadline_ends_the_call() {
     let controller = FakeController::start(101).await;
     let (_, locator) = broker(1, &[&controller]);
-    let client = ControllerClient::new(locator, ImageStore::new());
+    let client = ControllerClient::new(locator, MetadataImageStore::new());
     let deadline = Instant::now() + Duration::from_millis(200);
     let error = client
         .create_topics(CreateTopicsRequest::default(), deadline)
@@ -121,7 +121,7 @@ async fn a_result_that_this_broker_does_not_show_in_time_is_said_so() {
     let controller = FakeController::start(101).await;
     controller.say_active(Some(controller.active_in(1)));
     let (_, locator) = broker(1, &[&controller]);
-    let client = ControllerClient::new(locator, ImageStore::new());
+    let client = ControllerClient::new(locator, MetadataImageStore::new());
     // On a busy machine the controller's answer itself may need longer than the shortest of these.
     for seconds in [1, 5, 25] {
         controller.script_create_topics(CreateTopicsScript::Reply(reply(ErrorCode::None, 9)));
@@ -145,7 +145,7 @@ async fn producer_ids_are_unique_over_blocks() {
     let ids = ProducerIdAllocator::start(
         BrokerId(1),
         receiver,
-        ControllerClient::new(locator, ImageStore::new()),
+        ControllerClient::new(locator, MetadataImageStore::new()),
     );
     assert_eq!(
         ids.next().await,

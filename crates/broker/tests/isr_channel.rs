@@ -4,7 +4,7 @@ mod fake_controller;
 
 use broker::control_plane::controller_client::ControllerClient;
 use broker::control_plane::isr_channel::ControllerIsrChannel;
-use broker::control_plane::session::ImageStore;
+use broker::control_plane::session::MetadataImageStore;
 use fake_controller::{FakeController, SOON, broker};
 use futures::future::join_all;
 use protocol::{
@@ -28,7 +28,7 @@ async fn proposals_travel_together_and_are_responded_one_by_one() {
     controller.say_active(Some(controller.active_in(1)));
     let (_, locator) = broker(1, &[&controller]);
     let (_epoch, receiver) = watch::channel(Some(BrokerEpoch(7)));
-    let client = ControllerClient::new(locator, ImageStore::new());
+    let client = ControllerClient::new(locator, MetadataImageStore::new());
     let channel = ControllerIsrChannel::start(BrokerId(1), receiver, client);
     let topic = TopicId::random();
     let proposals = (0..100).map(|index| {
@@ -58,7 +58,7 @@ async fn a_broker_that_is_not_registered_asks_nothing() {
     let controller = FakeController::start(101).await;
     let (_, locator) = broker(1, &[&controller]);
     let (_epoch, receiver) = watch::channel(None);
-    let client = ControllerClient::new(locator, ImageStore::new());
+    let client = ControllerClient::new(locator, MetadataImageStore::new());
     let channel = ControllerIsrChannel::start(BrokerId(1), receiver, client);
     let partition = TopicPartition::new(TopicId::random(), PartitionIndex(0));
     assert_eq!(

@@ -75,6 +75,13 @@ impl Port {
             tonic::service::Routes::new(health),
         );
         let stop = CancellationToken::new();
+        let listener_of_nodes = match &tls {
+            TlsMode::Either(server) => NodeListener {
+                tls: Some(Arc::clone(server)),
+                authentication: transport::NodeAuthentication::Migrating,
+            },
+            _ => NodeListener::default(),
+        };
         let services = ListenerServices {
             tls,
             clients: kafka.then(|| ClientServices {
@@ -87,7 +94,7 @@ impl Port {
             }),
             nodes: (!kafka).then(|| NodeServices {
                 web,
-                policy: PeerPolicy::new(NodeListener::default(), None),
+                policy: PeerPolicy::new(listener_of_nodes, None),
             }),
         };
         let served = tokio::spawn(serve(listener, services, stop.clone()));

@@ -8,12 +8,13 @@ use std::path::{Path, PathBuf};
 use regex::Regex;
 
 /// From the lowest layer to the highest, as listed in `src/lib.rs`.
-const LAYERS: [&[&str]; 10] = [
+const LAYERS: [&[&str]; 11] = [
     &["config", "metric_names"],
     &["control_plane"],
     &["peers"],
     &["clients"],
-    &["coordinators", "monitoring", "partitions"],
+    &["coordinators", "partitions"],
+    &["monitoring"],
     &["context"],
     &["relay"],
     &["service"],

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use broker::control_plane::session;
 use broker::control_plane::session::{
-    BrokerRegistrationInfo, ImageStore, MetadataImageListener, RegistrationRejected, SessionDependencies,
-    SessionHandle, SessionStatus, SessionTimings,
+    BrokerRegistrationInfo, MetadataImageListener, MetadataImageStore, RegistrationRejected,
+    SessionDependencies, SessionHandle, SessionStatus, SessionTimings,
 };
 use fake_controller::{FakeController, SOON, SessionPeer, broker};
 use futures::future::BoxFuture;
@@ -75,7 +75,7 @@ impl MetadataImageListener for Recorder {
 struct Broker {
     session: SessionHandle,
     epoch: watch::Receiver<Option<BrokerEpoch>>,
-    images: ImageStore,
+    images: MetadataImageStore,
     told: mpsc::UnboundedReceiver<Told>,
     recorder: Arc<Recorder>,
     _stop: DropGuard,
@@ -88,7 +88,7 @@ impl Broker {
 
     fn with_timeout(controllers: &[&FakeController], timeout: Duration) -> Self {
         let (identity, locator) = broker(1, controllers);
-        let images = ImageStore::new();
+        let images = MetadataImageStore::new();
         let (sender, told) = mpsc::unbounded_channel();
         let stop = CancellationToken::new();
         let introduction = BrokerRegistrationInfo {

@@ -50,8 +50,8 @@ fn add_jaas_login(properties: &mut HashMap<String, String>, jvm_options: &str) -
     Ok(())
 }
 
-/// `flag` (which is `--bootstrap-server`), or else the file's `bootstrap.servers`, or else the default. As in Kafka, an address
-/// in the file may begin with a listener's name.
+/// The bootstrap servers: `flag` (which is `--bootstrap-server`), or else the file's `bootstrap.servers`, or else the
+/// default. As in Kafka, an address in the file may begin with a listener's name.
 pub fn bootstrap_servers(flag: Option<&str>, configured: Option<&str>) -> String {
     match (flag, configured.filter(|list| !list.is_empty())) {
         (Some(flag), _) => flag.to_owned(),
@@ -65,7 +65,7 @@ pub fn bootstrap_servers(flag: Option<&str>, configured: Option<&str>) -> String
     }
 }
 
-/// The `ssl.*` keys. Without a trust store, the system's is used.
+/// Reads the TLS settings from the `ssl.*` keys. Without a configured trust store, the system's is used.
 pub(crate) fn tls_settings(properties: &HashMap<String, String>) -> ClientTlsSettings {
     let secret = |key: &str| value(properties, key).map(Secret::new);
     let file = |key: &str| value(properties, key).map(Into::into);
@@ -90,7 +90,7 @@ pub(crate) fn tls_settings(properties: &HashMap<String, String>) -> ClientTlsSet
     }
 }
 
-/// A value that is set and not empty.
+/// Returns a property's value if it is set and not empty.
 fn value<'a>(properties: &'a HashMap<String, String>, key: &str) -> Option<&'a str> {
     properties
         .get(key)

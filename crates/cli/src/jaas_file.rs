@@ -5,10 +5,11 @@ use std::{collections::BTreeMap, fmt, path::PathBuf};
 use anyhow::Context;
 use security::jaas::{JAAS_FILE_PROPERTY, JaasFile, system_properties};
 
-/// The configuration key that names the file without JVM options.
+/// The configuration key that gives the JAAS file's path, as an alternative to a JVM option.
 pub const JAAS_FILE_KEY: &str = "ottla.sasl.jaas.file";
 
-/// The variables that reach the JVM through Kafka's start scripts. A later one overrides an earlier one.
+/// The environment variables that Kafka's start scripts pass to the JVM as options. A later one overrides an earlier
+/// one.
 const JVM_OPTION_VARIABLES: [&str; 7] = [
     "JAVA_TOOL_OPTIONS",
     "JDK_JAVA_OPTIONS",
@@ -62,7 +63,7 @@ impl fmt::Display for JaasSource {
     }
 }
 
-/// System properties can be passwords.
+/// Omits the values of system properties, because they can be passwords.
 impl fmt::Debug for JaasSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("JaasSource")

@@ -9,13 +9,14 @@ use regex::{Captures, Regex};
 static INVISIBLE: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]").expect("a valid pattern"));
 
-/// The text on one line, with such characters written out: `\n`, `\u{202e}`.
+/// Returns the text on one line, with control and other invisible characters escaped, as in `\n` or `\u{202e}`.
 pub fn printable(text: &str) -> String {
     let escape = |found: &Captures<'_>| found[0].escape_default().to_string();
     INVISIBLE.replace_all(text, escape).into_owned()
 }
 
-/// A record for a terminal. Its tabs and line breaks stay, and other such characters are escaped.
+/// Formats a record for a terminal. Tabs and line breaks are kept, and other control or invisible characters are
+/// escaped.
 pub fn printable_record(bytes: &[u8]) -> String {
     let escape = |found: &Captures<'_>| match &found[0] {
         kept @ ("\t" | "\n") => kept.to_owned(),
@@ -26,7 +27,8 @@ pub fn printable_record(bytes: &[u8]) -> String {
         .into_owned()
 }
 
-/// Indented JSON in which such characters are `\u` escapes. `serde_json` itself escapes only those below U+0020.
+/// Formats indented JSON in which control and other invisible characters are `\u` escapes. `serde_json` itself escapes
+/// only those below U+0020.
 pub fn printable_json(value: &serde_json::Value) -> String {
     let escape = |found: &Captures<'_>| match &found[0] {
         "\n" => "\n".to_owned(),
@@ -46,7 +48,7 @@ pub fn write_line(mut output: impl Write, text: &str) {
     let _ = writeln!(output, "{}", printable(text));
 }
 
-/// Prints a report of several lines to standard error. Only its line breaks are not escaped.
+/// Prints a multi-line report to standard error, escaping all invisible characters except line breaks.
 pub fn eprint_report(report: &str) {
     for line in report.lines() {
         write_line(std::io::stderr(), line);

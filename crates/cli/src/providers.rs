@@ -124,7 +124,7 @@ impl ConfigProvider {
         let own = format!("{PREFIX}{name}.");
         let class = settings.get(&format!("{own}class"));
         let class = class
-            .with_context(|| format!("{LIST_KEY} names {name:?}, and {own}class is not set"))?
+            .with_context(|| format!("{LIST_KEY} lists the provider {name:?}, but {own}class is not set"))?
             .trim();
         // A misspelt allow-list would allow everything, so no other parameter is accepted.
         let parameter = |known: &str| {
@@ -188,7 +188,7 @@ impl ConfigProvider {
             Self::Environment(pattern) => {
                 ensure!(
                     path.is_empty(),
-                    "an environment variable has no path; write ${{provider:NAME}}"
+                    "a placeholder for an environment variable has no path part; write ${{provider:NAME}}"
                 );
                 ensure!(
                     pattern.as_ref().is_none_or(|pattern| pattern.is_match(key)),

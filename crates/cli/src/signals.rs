@@ -7,7 +7,7 @@ use tokio_util::sync::CancellationToken;
 /// The exit code after a second signal, which shells use for termination by SIGTERM.
 const FORCED_EXIT_CODE: i32 = 128 + 15;
 
-/// Cancelled by the first signal.
+/// Listens for SIGTERM and SIGINT, and returns a token that the first signal cancels.
 pub fn watch() -> anyhow::Result<CancellationToken> {
     let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;

@@ -8,7 +8,8 @@ use protocol::{
 
 use crate::decisions::BalancerStatus;
 
-/// Converts `balance`, taking topic names from `image`. Deleted topics are omitted.
+/// Converts the balancer's report to its wire format, taking topic names from the metadata `image`. Deleted topics are
+/// omitted.
 pub(crate) fn describe(balance: &BalancerStatus, image: &ClusterImage) -> v1::Balance {
     let name = |tp: TopicPartition| Some(image.topics.get(&tp.topic_id)?.name.to_string());
     let ids = |ids: &[BrokerId]| ids.iter().map(|id| id.get()).collect();

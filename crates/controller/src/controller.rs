@@ -22,13 +22,13 @@ use transport::Dialer;
 
 use crate::controller_service::ControllerService;
 use crate::event_loop::{ActiveControllerView, EventLoop, EventLoopSettings};
-use crate::first_credentials::{FirstCredentials, FirstCredentialsError};
+use crate::first_credentials::{InitialScramCredentials, InitialScramCredentialsError};
 use crate::identity::NodeIdentity;
-use crate::joins_quorum::{BootstrapChecks, Formatting};
+use crate::joins_quorum::{BootstrapChecks, StorageFormatMode};
 use crate::metric;
 use crate::node_service::NodeService;
 use crate::quorum_recovery::AppliedMetadataService;
-use crate::raft::{RaftNode, RaftSettings, RaftStartError, StartupUsers};
+use crate::raft::{RaftNode, RaftSettings, RaftStartError, StartupScramCredentials};
 use crate::session_service::SessionService;
 
 /// The largest request from a broker.
@@ -50,7 +50,7 @@ pub struct ControllerConfig {
     /// `controller.quorum.bootstrap.servers`, as `host:port`. With manual formatting, they are used only if `voters` is empty.
     pub bootstrap_servers: Vec<String>,
     /// Who formats `log_dir` if it is empty.
-    pub formatting: Formatting,
+    pub formatting: StorageFormatMode,
     /// The `host:port` at which other nodes reach this controller.
     pub address: String,
     /// `broker.session.timeout.ms`.
@@ -95,7 +95,7 @@ pub enum StartError {
     },
     /// The credentials stored by `ottla format --add-scram` cannot be used.
     #[error(transparent)]
-    FirstCredentials(#[from] FirstCredentialsError),
+    FirstCredentials(#[from] InitialScramCredentialsError),
     /// Raft did not start.
     #[error(transparent)]
     Raft(#[from] RaftStartError),
@@ -121,7 +121,7 @@ impl Controller {
         );
         let identity = Arc::new(identity.await?);
         let log_dir = config.log_dir.clone();
-        let first_credentials = tokio::task::spawn_blocking(move || FirstCredentials::load(&log_dir))
+        let first_credentials = tokio::task::spawn_blocking(move || InitialScramCredentials::load(&log_dir))
             .await
             .map_err(|error| RaftStartError::Storage(Box::new(error)))??;
         let (voters, servers) = if config.voters.is_empty() {
@@ -136,7 +136,7 @@ impl Controller {
         } else {
             let mut servers = config.bootstrap_servers;
             servers.retain(|server| {
-                config.formatting != Formatting::Manual
+                config.formatting != StorageFormatMode::Manual
                     && config.voters.iter().all(|(_, voter)| voter != server)
             });
             (config.voters, servers)
@@ -219,7 +219,7 @@ pub struct ControllerHandle {
     identity: Arc<NodeIdentity>,
     active: watch::Receiver<ActiveControllerView>,
     images: watch::Receiver<Arc<ClusterImage>>,
-    startup_users: StartupUsers,
+    startup_users: StartupScramCredentials,
     routes: Routes,
     node_service: NodeService,
     waits: watch::Receiver<Option<String>>,
@@ -265,7 +265,7 @@ impl ControllerHandle {
     }
 
     /// The users that other nodes can log in as until this controller's committed metadata image has caught up.
-    pub fn startup_users(&self) -> StartupUsers {
+    pub fn startup_users(&self) -> StartupScramCredentials {
         self.startup_users.clone()
     }
 

@@ -30,8 +30,8 @@ use tonic::{Request, Response, Status};
 use crate::balance_description;
 use crate::decisions::{self, BalancerStatus, ControllerResult, DecisionContext, StoppingVoters};
 use crate::event_loop::{
-    ActiveController, ActiveControllerView, AppliedOffsetsByBroker, AwaitedOperation, CallError, CallResult,
-    ControllerEvent, EventLoopPublishers,
+    ActiveController, ActiveControllerView, AppliedOffsetsByBroker, CallError, CallResult, ControllerEvent,
+    EventLoopPublishers, OperationWithReplyChannel,
 };
 use crate::feature_survey;
 use crate::identity::NodeIdentity;
@@ -52,9 +52,10 @@ pub(crate) struct ControllerService {
     applied: watch::Receiver<AppliedOffsetsByBroker>,
     balance: watch::Receiver<BalancerStatus>,
     images: watch::Receiver<Arc<ClusterImage>>,
-    /// Held while a voter's shutdown or removal is decided, so that two requests cannot count on each other's voter.
+    /// The voters that are shutting down. The lock is held while a voter's shutdown or removal is decided, so that two
+    /// concurrent requests cannot each assume that the other's voter stays up.
     stopping: Arc<Mutex<StoppingVoters>>,
-    /// The origin of the times in `stopping`.
+    /// The instant from which the times in `stopping` are measured.
     started: Instant,
 }
 
@@ -86,13 +87,14 @@ impl ControllerService {
         &self,
         decision: impl FnOnce(DecisionContext<'_>) -> DecisionResult<R> + Send + 'static,
     ) -> Result<(ControllerReplyHeader, Option<R>), Status> {
-        let (call, result) = AwaitedOperation::new(|view: DecisionContext<'_>| match decision(view) {
-            Ok(outcome) => ControllerResult {
-                records: outcome.records,
-                reply: Ok(outcome.reply),
-            },
-            Err(error) => ControllerResult::unchanged(Err(error)),
-        });
+        let (call, result) =
+            OperationWithReplyChannel::new(|view: DecisionContext<'_>| match decision(view) {
+                Ok(outcome) => ControllerResult {
+                    records: outcome.records,
+                    reply: Ok(outcome.reply),
+                },
+                Err(error) => ControllerResult::unchanged(Err(error)),
+            });
         let responded = async {
             if self.events.send(ControllerEvent::Operation(call)).await.is_err() {
                 return Err(CallError::Stopping);

@@ -17,7 +17,7 @@ use crate::raft::QuorumView;
 /// A node that takes longer to respond counts as down.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Returns every node's response, including this node's.
+/// Asks the nodes for their supported feature levels. Returns every node's response, including this node's.
 pub(crate) async fn query_all_brokers(
     identity: &NodeIdentity,
     image: &ClusterImage,

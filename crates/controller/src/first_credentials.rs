@@ -22,11 +22,11 @@ pub const FILE_NAME: &str = "first-credentials";
 
 /// The SCRAM credentials that a new cluster starts with.
 #[derive(Clone, Default)]
-pub struct FirstCredentials(Vec<MetadataRecord>);
+pub struct InitialScramCredentials(Vec<MetadataRecord>);
 
 /// Why an existing credentials file cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub enum FirstCredentialsError {
+pub enum InitialScramCredentialsError {
     /// The file cannot be read.
     #[error("cannot read {}", path.display())]
     Io {
@@ -47,7 +47,7 @@ pub enum FirstCredentialsError {
     },
 }
 
-impl FirstCredentials {
+impl InitialScramCredentials {
     /// Collects the given users' credentials.
     pub fn new<'a>(
         credentials: impl IntoIterator<Item = (&'a str, ScramMechanism, &'a ScramCredential)>,
@@ -66,12 +66,12 @@ impl FirstCredentials {
     }
 
     /// Loads the credentials from a directory. They are empty if there is no file.
-    pub(crate) fn load(dir: &Path) -> Result<Self, FirstCredentialsError> {
+    pub(crate) fn load(dir: &Path) -> Result<Self, InitialScramCredentialsError> {
         let path = dir.join(FILE_NAME);
         let bytes = match storage::read_if_present(&path) {
             Ok(Some(bytes)) => bytes,
             Ok(None) => return Ok(Self::default()),
-            Err(source) => return Err(FirstCredentialsError::Io { path, source }),
+            Err(source) => return Err(InitialScramCredentialsError::Io { path, source }),
         };
         let entry = MetadataEntry::decode(&*bytes).ok();
         let entry = entry.filter(|entry| {
@@ -82,7 +82,7 @@ impl FirstCredentials {
         });
         entry
             .map(|entry| Self(entry.records))
-            .ok_or(FirstCredentialsError::Malformed { path })
+            .ok_or(InitialScramCredentialsError::Malformed { path })
     }
 
     /// The records to write together with the cluster id.
@@ -137,7 +137,7 @@ impl FirstCredentials {
 }
 
 /// Shows only the count, because the credentials are secret.
-impl fmt::Debug for FirstCredentials {
+impl fmt::Debug for InitialScramCredentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "FirstCredentials({})", self.0.len())
     }
@@ -153,7 +153,7 @@ mod tests {
     fn they_are_read_as_they_were_stored_and_by_their_owner_alone() {
         use std::os::unix::fs::PermissionsExt;
         let dir = tempfile::tempdir().expect("temp dir");
-        let load = || FirstCredentials::load(dir.path());
+        let load = || InitialScramCredentials::load(dir.path());
         assert_eq!(load().expect("no file").records(), []);
         let credential = ScramCredential {
             salt: vec![1],
@@ -161,7 +161,7 @@ mod tests {
             server_key: vec![3; 32],
             iterations: 4096,
         };
-        let stored = FirstCredentials::new([("admin", ScramMechanism::Sha256, &credential)]);
+        let stored = InitialScramCredentials::new([("admin", ScramMechanism::Sha256, &credential)]);
         stored.store(dir.path()).expect("written");
         assert_eq!(load().expect("our own").records(), stored.records());
         let path = dir.path().join(FILE_NAME);

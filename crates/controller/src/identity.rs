@@ -13,27 +13,27 @@ pub struct NodeIdentity {
     pub cluster_id: ClusterId,
     /// Its `node.id`.
     pub node_id: BrokerId,
-    /// The directory that holds its vote and its log.
+    /// The id of the directory that stores this controller's Raft vote and metadata log.
     pub directory_id: DirectoryId,
-    /// This run of the process.
+    /// The id of this run of the process.
     pub incarnation: IncarnationId,
     /// Opens connections to other nodes.
     pub dialer: Dialer,
 }
 
-/// Why a peer's hello is rejected.
+/// Why a peer's handshake message (hello) is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HandshakeError {
-    /// The message has no hello.
+    /// The request has no handshake message (hello).
     #[error("the first message from a node must have a handshake (hello)")]
     Missing,
-    /// The hello does not match this node.
+    /// The peer's handshake message is incompatible with this node, for example because it names another cluster.
     #[error(transparent)]
     Mismatch(#[from] HandshakeMismatch),
-    /// The hello and the certificate name different nodes.
+    /// The peer's handshake message and its TLS certificate name different node ids.
     #[error(transparent)]
     NodeIdMismatch(#[from] NodeIdMismatch),
-    /// A node that claims this controller's own id.
+    /// Another node presents this controller's own node id.
     #[error(
         "node {0} uses this controller's own node.id; node.id must be unique among all brokers and controllers"
     )]
@@ -41,7 +41,7 @@ pub enum HandshakeError {
     /// One of the ids is not sixteen bytes.
     #[error("node {0} sent an id that is not 16 bytes long")]
     MalformedId(BrokerId),
-    /// The caller runs on a different directory from the one that holds its vote.
+    /// The calling controller's directory id differs from the one that the quorum has recorded for that voter.
     #[error(
         "controller {caller} has directory id {found}, but the quorum knows it by directory id {expected}. Mount \
          the disk whose meta.properties has that id, and start controller {caller} on it"
@@ -49,15 +49,15 @@ pub enum HandshakeError {
     OtherDirectory {
         /// The calling controller.
         caller: BrokerId,
-        /// The directory that it runs on.
+        /// The directory id that the caller reported.
         found: DirectoryId,
-        /// The directory that holds its vote.
+        /// The directory id that the quorum has recorded for the caller.
         expected: DirectoryId,
     },
     /// The message is addressed to an earlier quorum member that had this controller's id and a different disk.
     #[error(
-        "controller {caller} knows controller {own} by another directory id, so directory {directory} is not a \
-         voter in its quorum"
+        "controller {caller} has another directory id on record for controller {own}, so the disk with directory \
+         id {directory} is not a voter in that controller's quorum"
     )]
     OtherMember {
         /// The calling controller.
@@ -67,8 +67,8 @@ pub enum HandshakeError {
         /// This controller's directory.
         directory: DirectoryId,
     },
-    /// This controller has no vote or log, and the caller does not know its directory, so it may have lost an earlier
-    /// vote.
+    /// This controller has no stored vote or metadata log, and the caller does not know its directory id. It may
+    /// therefore have lost a disk with an earlier vote.
     #[error(
         "controller {own} has an empty metadata log, and controller {caller} does not know its directory id \
          {directory}. If controller {own} has run before, mount its original disk"
@@ -87,7 +87,7 @@ pub enum HandshakeError {
     FeatureLevel {
         /// The calling controller.
         caller: BrokerId,
-        /// The level that it does not support, and what to do.
+        /// A message that names the feature level that the caller does not support, and the remedy.
         why: String,
     },
 }
@@ -101,7 +101,7 @@ impl From<HandshakeError> for tonic::Status {
     }
 }
 
-/// A peer whose hello is valid.
+/// A peer whose handshake message has been validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VerifiedPeer {
     /// Its `node.id`.
@@ -113,12 +113,13 @@ pub struct VerifiedPeer {
 }
 
 impl NodeIdentity {
-    /// Builds the hello for a peer. `expected` is the node that this controller expects to reach.
+    /// Builds the handshake message (hello) for a peer. `expected` is the node that this controller expects to reach.
     pub fn hello(&self, expected: Option<BrokerId>) -> InternalHello {
         self.local().hello(expected)
     }
 
-    /// Validates a received hello. A broker that has never reached its quorum sends no cluster id, which is allowed.
+    /// Validates a peer's handshake message (hello). A broker that has never reached its quorum sends no cluster id,
+    /// which is allowed.
     pub fn check(&self, hello: Option<&InternalHello>) -> Result<VerifiedPeer, HandshakeError> {
         let hello = hello.ok_or(HandshakeError::Missing)?;
         check_caller(BrokerId(hello.node_id))?;

@@ -33,28 +33,29 @@ pub fn join_only(dir: &Path) -> io::Result<()> {
 /// Who formats a controller's empty directory. A node that formats itself cannot tell a new cluster from a lost volume, so
 /// it needs more evidence before it bootstraps a quorum.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Formatting {
+pub enum StorageFormatMode {
     /// An operator runs `ottla format`.
     #[default]
     Manual,
-    /// The node formats itself. Every bootstrap server must respond as blank, and a sole voter first waits for calls from
-    /// an existing quorum.
+    /// The node formats its own empty directory. Before it bootstraps a quorum, every bootstrap server must report that
+    /// it has no metadata log, and a sole voter first waits for calls from an existing quorum.
     Automatic,
     /// Like `Automatic`, but no other machine can call the controller, so it waits only if it has bootstrap servers.
     AutomaticOnLoopback,
 }
 
-/// What a blank controller checks, besides its voters, before it bootstraps a quorum.
+/// The checks that a controller with no vote and no metadata log makes before it bootstraps a quorum, in addition to
+/// probing the configured voters.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BootstrapChecks {
     /// The addresses to probe, from `controller.quorum.bootstrap.servers`.
     pub(crate) servers: Vec<String>,
-    pub(crate) formatting: Formatting,
+    pub(crate) formatting: StorageFormatMode,
 }
 
 impl BootstrapChecks {
     /// Whether there is nothing to check, so that a sole voter may bootstrap immediately.
     pub(crate) fn is_empty(&self) -> bool {
-        self.servers.is_empty() && self.formatting != Formatting::Automatic
+        self.servers.is_empty() && self.formatting != StorageFormatMode::Automatic
     }
 }

@@ -17,12 +17,12 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
-use transport::VerifiedMembership;
+use transport::PeerCertificateIdentity;
 
 use crate::decisions::SessionId;
 use crate::event_loop::{
-    ActiveController, ActiveControllerView, ControllerEvent, OpenSessionError, OpenSessionRequest,
-    OpenedSession, SessionEndReason, SessionEvent, SessionSignal,
+    ActiveController, ActiveControllerView, BrokerSessionStatusUpdate, ControllerEvent, OpenSessionError,
+    OpenSessionRequest, OpenedSession, SessionEndReason, SessionEvent,
 };
 use crate::identity::NodeIdentity;
 use crate::raft::CommittedLog;
@@ -47,7 +47,7 @@ pub(crate) struct SessionService {
     voters: watch::Receiver<Vec<QuorumVoter>>,
 }
 
-/// The stream's receiver has gone, or the log cannot be read.
+/// The error that ends a session's stream, because the broker has disconnected or the metadata log cannot be read.
 struct StreamClosed;
 
 type ControllerMessageSender = mpsc::Sender<Result<ControllerMessage, Status>>;
@@ -71,7 +71,7 @@ impl SessionService {
         }
     }
 
-    /// Runs one session from its first message to its end.
+    /// Runs one broker's session from its first message to its end.
     async fn run_session(self, mut inbound: Streaming<BrokerMessage>, outbound: ControllerMessageSender) {
         let register = match self.introduction(&mut inbound).await {
             Ok(register) => register,
@@ -115,9 +115,9 @@ impl SessionService {
         Ok(register)
     }
 
-    /// Rejects a broker whose last entry differs from the committed entry at that offset. Either it has followed
-    /// another quorum, or this quorum has lost entries. If the log starts after that offset, the entries cannot be
-    /// compared, and a snapshot replaces the broker's metadata.
+    /// Rejects a broker whose last applied metadata entry differs from the committed entry at that offset. Either the
+    /// broker has followed another quorum, or this quorum has lost entries. If the log starts after that offset, the
+    /// entries cannot be compared, and a snapshot replaces the broker's metadata.
     async fn diverges(&self, register: &Register) -> Option<OpenSessionError> {
         let offset = Offset(register.metadata_offset);
         let image = self.images.borrow().clone();
@@ -240,7 +240,7 @@ impl SessionService {
             tokio::select! {
                 biased;
                 changed = signal.changed() => {
-                    let SessionSignal { state, end, .. } = signal.borrow_and_update().clone();
+                    let BrokerSessionStatusUpdate { state, end, .. } = signal.borrow_and_update().clone();
                     if let (Err(_), None) = (changed, &end) {
                         // The event loop stopped without ending the session.
                         return Ok(());
@@ -302,7 +302,7 @@ async fn listen(
     }
 }
 
-/// The sending half of a session.
+/// The sending half of a broker's session, which streams metadata and state changes to the broker.
 struct MetadataSender<'a> {
     log: &'a CommittedLog,
     images: watch::Receiver<Arc<ClusterImage>>,
@@ -319,9 +319,9 @@ impl MetadataSender<'_> {
         self.outbound.send(Ok(message)).await.map_err(|_| StreamClosed)
     }
 
-    /// Sends the broker's state. An unfenced state lets the broker lead for another session timeout, so it is sent only
-    /// while no other controller can be active (see the event loop's leadership). Otherwise the heartbeat gets only a
-    /// keepalive.
+    /// Tells the broker whether it is fenced. An unfenced state lets the broker lead for another session timeout, so it
+    /// is sent only while no other controller can be active (see the event loop's leadership). Otherwise the broker's
+    /// heartbeat gets only a keepalive in response.
     async fn state(&self, state: BrokerState) -> Result<(), StreamClosed> {
         if state.fenced || self.active.borrow().is_sole() {
             return self.log_message(ToBroker::State(state)).await;
@@ -406,7 +406,7 @@ impl BrokerSession for SessionService {
         let (outbound, stream) = mpsc::channel(OUTBOUND);
         // The task ends when the stream closes or the event loop ends the session.
         let session_future = self.clone().run_session(request.into_inner(), outbound);
-        tokio::spawn(VerifiedMembership::of_caller().scope(session_future));
+        tokio::spawn(PeerCertificateIdentity::of_caller().scope(session_future));
         Ok(Response::new(ReceiverStream::new(stream)))
     }
 }

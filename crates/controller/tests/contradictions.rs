@@ -90,7 +90,7 @@ async fn a_log_with_a_contradiction_opens_and_is_whole_but_for_it() {
         quorum.image(i, |image| image.offset >= Some(Offset(7))).await;
     }
     let mut told = std::mem::take(&mut *ERRORS.lock().unwrap());
-    told.retain(|error| error.contains("contradict"));
+    told.retain(|error| error.contains("conflict"));
     assert_eq!(told.len(), 3, "{told:?}");
     for error in told {
         assert!(

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use controller::first_credentials::{FILE_NAME, FirstCredentials};
+use controller::first_credentials::{FILE_NAME, InitialScramCredentials};
 use controller::{Controller, ControllerConfig, RaftSettings, StartError};
 use metadata::ClusterImage;
 use metadata::configs::NodeDefaults;
@@ -36,7 +36,7 @@ fn config(dir: &Path) -> ControllerConfig {
         voters: vec![(BrokerId(101), "127.0.0.1:1".to_owned())],
         address: "127.0.0.1:1".to_owned(),
         bootstrap_servers: Vec::new(),
-        formatting: controller::Formatting::Manual,
+        formatting: controller::StorageFormatMode::Manual,
         session_timeout: SESSION_TIMEOUT,
         rebalance_interval: None,
         defaults: NodeDefaults::default(),
@@ -250,7 +250,7 @@ async fn users_after_a_start(dir: &Path, user: &str) -> Vec<String> {
         server_key: vec![3; 32],
         iterations: 4096,
     };
-    let left = FirstCredentials::new([(user, ScramMechanism::Sha256, &credential)]);
+    let left = InitialScramCredentials::new([(user, ScramMechanism::Sha256, &credential)]);
     left.store(dir).unwrap();
     let stop = CancellationToken::new();
     let handle = Controller::start(config(dir), stop.clone()).await.unwrap();
@@ -286,7 +286,7 @@ async fn first_users_come_with_the_founding_and_at_no_other_time() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reachable_controller_that_formats_itself_waits_for_calls_before_it_bootstraps() {
     let mut seat = support::seats::Seat::new(101).await;
-    seat.formatting = controller::Formatting::Automatic;
+    seat.formatting = controller::StorageFormatMode::Automatic;
     let started = std::time::Instant::now();
     let running = seat.start(&support::seats::list([&seat])).await.unwrap();
     running.active().await;

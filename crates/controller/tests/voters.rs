@@ -5,7 +5,7 @@
 
 mod support;
 
-use controller::{Formatting, RaftStartError, StartError};
+use controller::{RaftStartError, StartError, StorageFormatMode};
 use storage::format::meta_properties;
 use support::TIMEOUT;
 use support::seats::{Seat, format, founded, list};
@@ -176,7 +176,7 @@ async fn a_controller_that_formats_itself_needs_every_bootstrap_server_to_be_bla
     for is_in_voters_key in [true, false] {
         let (mut first, mut second) = (Seat::new(101).await, Seat::new(102).await);
         let servers = vec![first.address.to_string(), second.address.to_string()];
-        (first.formatting, first.bootstrap_servers) = (Formatting::Automatic, servers);
+        (first.formatting, first.bootstrap_servers) = (StorageFormatMode::Automatic, servers);
         let mut voters = list([&first]);
         if !is_in_voters_key {
             controller::initial_controllers::store(first.dir.path(), &std::mem::take(&mut voters)).unwrap();
@@ -197,8 +197,14 @@ async fn a_sole_voter_on_a_new_disk_yields_to_the_quorum_of_its_predecessor() {
     let (mut seats, mut running) = founded().await;
     // It bootstraps before it serves its port, or else waits for calls. A slow caller may come after either.
     for (formatting, reason) in [
-        (Formatting::AutomaticOnLoopback, "bootstrapped a second quorum"),
-        (Formatting::Automatic, "has an earlier disk of this controller"),
+        (
+            StorageFormatMode::AutomaticOnLoopback,
+            "bootstrapped a second quorum",
+        ),
+        (
+            StorageFormatMode::Automatic,
+            "has an earlier disk of this controller",
+        ),
     ] {
         running.pop().unwrap().stop().await;
         seats[2].wipe();

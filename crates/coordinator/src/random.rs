@@ -1,6 +1,6 @@
 //! A seeded random number generator for tests.
 
-/// `SplitMix64`.
+/// A small pseudo-random number generator that uses the `SplitMix64` algorithm.
 #[derive(Debug)]
 pub(crate) struct SplitMix64(pub(super) u64);
 

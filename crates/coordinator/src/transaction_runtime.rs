@@ -13,8 +13,8 @@ use crate::runtime::{
 };
 use crate::transaction::record::{self, RecordError};
 use crate::transaction::{
-    MarkerCommand, TransactionConfig, TransactionFeatureLevel, TransactionOutcome, TransactionRequest,
-    TransactionResult, TransactionShard,
+    MarkerCommand, TransactionConfig, TransactionCoordinatorResult, TransactionFeatureLevel,
+    TransactionReplyResult, TransactionRequest, TransactionShard,
 };
 
 /// Keeps the transaction configuration up to date with the finalized level of [`TRANSACTION_VERSION`].
@@ -49,7 +49,7 @@ impl ShardContextSource for TransactionContextSource {
 impl CoordinatorShard for TransactionShard {
     const TOPIC: &'static str = TRANSACTION_STATE;
     type Request = TransactionRequest;
-    type Reply = TransactionResult;
+    type Reply = TransactionReplyResult;
     type Command = MarkerCommand;
     type Context = TransactionConfig;
     type RecordError = RecordError;
@@ -83,7 +83,7 @@ impl CoordinatorShard for TransactionShard {
         now: EventTime,
         token: ReplyToken,
         request: TransactionRequest,
-    ) -> TransactionOutcome {
+    ) -> TransactionCoordinatorResult {
         Self::handle(self, now, token, request)
     }
 
@@ -91,14 +91,14 @@ impl CoordinatorShard for TransactionShard {
         Self::next_deadline(self)
     }
 
-    fn tick(&mut self, now: EventTime) -> TransactionOutcome {
+    fn tick(&mut self, now: EventTime) -> TransactionCoordinatorResult {
         Self::tick(self, now)
     }
 
     /// Does nothing. The marker writer detects deleted partitions from the metadata when it writes. By then the topic
     /// may have been recreated and may contain records of the same transaction.
-    fn topics_deleted(&mut self, _: EventTime, _: &[String]) -> TransactionOutcome {
-        TransactionOutcome::default()
+    fn topics_deleted(&mut self, _: EventTime, _: &[String]) -> TransactionCoordinatorResult {
+        TransactionCoordinatorResult::default()
     }
 
     fn report_load(seconds: f64) {
@@ -119,7 +119,7 @@ impl CoordinatorShard for TransactionShard {
         }
     }
 
-    fn report_response(_: &TransactionResult) {}
+    fn report_response(_: &TransactionReplyResult) {}
 }
 
 #[cfg(test)]

@@ -96,7 +96,7 @@ impl<'a> WireReader<'a> {
         Ok((self.varint()? as usize).checked_sub(1))
     }
 
-    /// `None` for a length of −1.
+    /// Reads a length. Returns `None` for a length of −1, which means null.
     fn length(length: i32) -> Result<Option<usize>, WireError> {
         match length {
             -1 => Ok(None),

@@ -5,19 +5,21 @@ use protocol::{BrokerId, grpc::v1};
 
 use crate::records;
 
-/// Why a partition's target replicas last changed, and which of them an operator named.
+/// Why a partition's target replicas last changed, and which of their brokers an operator chose explicitly.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AssignmentOrigin {
     /// Why the target last changed.
     pub reason: v1::MoveReason,
-    /// Brokers that an operator named. It may list brokers that have been replaced since.
+    /// Brokers that an operator explicitly assigned to the partition. The list may include brokers that have been
+    /// replaced since.
     pub pinned: Vec<BrokerId>,
-    /// Pinned brokers that were already drained when the operator named them. That drain leaves their replicas alone.
+    /// Brokers that were already marked as drained when an operator explicitly assigned the partition to them. The
+    /// drain does not move these replicas.
     pub named_while_drained: Vec<BrokerId>,
 }
 
 impl AssignmentOrigin {
-    /// The form that records carry.
+    /// Converts to the form that is stored in metadata records.
     pub fn to_record(&self) -> v1::AssignmentOrigin {
         v1::AssignmentOrigin {
             reason: self.reason.into(),
@@ -26,7 +28,8 @@ impl AssignmentOrigin {
         }
     }
 
-    /// A reason that only a newer version knows reads as an operator's, which the balancer never reverts.
+    /// Converts from the form in a metadata record. An unknown reason from a newer version is treated as an operator's
+    /// reassignment, which the balancer never reverts.
     pub(crate) fn from_record(record: &v1::AssignmentOrigin) -> Self {
         Self {
             reason: record.reason(),

@@ -5,15 +5,18 @@ use imbl::OrdMap;
 use protocol::grpc::v1::ClaimChange;
 use protocol::{ClaimId, LeaderEpoch, Offset};
 
-/// How many changes are kept. Each change of the active controller makes two.
+/// The maximum number of history entries that are kept. An entry is a change of the controller epoch or of the
+/// leadership claim (the log entry that makes a controller active), so each change of the active controller adds two.
 const LIMIT: usize = 1_024;
 
-/// The epoch and claim in effect from each offset on.
+/// The recent history of the controller epoch and the leadership claim id, by the metadata offset at which each value
+/// took effect. A leadership claim is the log entry that makes a controller active.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ControllerClaimHistory(OrdMap<Offset, (LeaderEpoch, ClaimId)>);
+pub(crate) struct ControllerLeadershipHistory(OrdMap<Offset, (LeaderEpoch, ClaimId)>);
 
-impl ControllerClaimHistory {
-    /// Records the state after the entry at `offset`.
+impl ControllerLeadershipHistory {
+    /// Records the controller epoch and the id of the leadership claim (the log entry that made the controller active)
+    /// that are in effect after the entry at `offset`.
     pub(crate) fn record(&mut self, offset: Offset, state: (LeaderEpoch, ClaimId)) {
         if self.0.get_max().is_none_or(|(_, last)| *last != state) {
             self.0.insert(offset, state);
@@ -23,7 +26,8 @@ impl ControllerClaimHistory {
         }
     }
 
-    /// The state after the entry at `offset`; `None` if the history does not reach back that far.
+    /// The controller epoch and the id of the leadership claim (the log entry that made the controller active) in
+    /// effect after the entry at `offset`; `None` if the history does not reach back that far.
     pub(crate) fn at(&self, offset: Offset) -> Option<(LeaderEpoch, ClaimId)> {
         self.0.get_prev(&offset).map(|(_, state)| *state)
     }
@@ -37,7 +41,8 @@ impl ControllerClaimHistory {
         changes.collect()
     }
 
-    /// `None` if a claim is not an id.
+    /// Decodes the history of controller epochs and leadership claims (the log entries that make a controller active).
+    /// Returns `None` if a claim id is malformed.
     pub(crate) fn decode(changes: &[ClaimChange]) -> Option<Self> {
         let mut history = Self::default();
         for change in changes {

@@ -13,8 +13,8 @@ pub struct DeletedTopics {
 }
 
 impl DeletedTopics {
-    /// How many deletions are kept. They take 1 MiB in a snapshot's header. A broker that missed more than this keeps the
-    /// replicas of the oldest ones as strays.
+    /// The maximum number of topic deletions that are kept. They take 1 MiB in a snapshot's header. A broker that
+    /// missed more deletions than this keeps the replicas of the oldest deleted topics as stray logs.
     pub const LIMIT: usize = 65_536;
 
     /// Whether the topic is known to be deleted.

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use imbl::ordmap::{DiffItem, OrdMap};
 use protocol::{BrokerId, PartitionIndex, TopicId, TopicPartition};
 
-use crate::{ClusterImage, ConfigResource, MetadataLineage, PartitionRegistration, Topic};
+use crate::{ClusterImage, ConfigResource, MetadataLogIdentity, PartitionRegistration, Topic};
 
 type PartitionMap = OrdMap<PartitionIndex, Arc<PartitionRegistration>>;
 
-/// The difference from one image to a later one.
+/// The difference between one metadata image and a later one.
 #[derive(Clone, Debug, Default)]
 pub struct ImageDelta {
     /// Topics that are only in the older image.
@@ -21,12 +21,13 @@ pub struct ImageDelta {
     pub changed_brokers: BTreeSet<BrokerId>,
     /// Resources whose configuration differs.
     pub changed_configs: BTreeSet<ConfigResource>,
-    /// The lineage, if only the newer image has it.
-    pub new_lineage: Option<MetadataLineage>,
+    /// The id that identifies the metadata log (its lineage), if only the newer image has it.
+    pub new_lineage: Option<MetadataLogIdentity>,
 }
 
 impl ImageDelta {
-    /// Compares two images. Shared parts are skipped by pointer, so the cost is that of the change.
+    /// Compares two metadata images. Parts that both share are skipped by pointer comparison, so the cost is
+    /// proportional to the size of the change.
     pub fn between(older: &ClusterImage, newer: &ClusterImage) -> Self {
         let mut delta = Self {
             new_lineage: newer.lineage.filter(|_| newer.lineage != older.lineage),

@@ -8,12 +8,12 @@ use protocol::{LeaderEpoch, LineageId, Offset};
 
 use crate::ClusterImage;
 
-/// One `ottla quorum recover` in the history of the metadata log.
+/// The record of one quorum recovery (`ottla quorum recover`) in the history of the metadata log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct QuorumRecoveryMark {
-    /// The last entry that was kept.
+pub struct QuorumRecoveryHistoryEntry {
+    /// The offset of the last metadata entry that the recovery kept.
     pub base: Offset,
-    /// The controller epoch of that entry.
+    /// The controller epoch of the entry at `base`.
     pub base_epoch: LeaderEpoch,
     /// The offset at which the recovered log continues. It identifies the recovery.
     pub start: Offset,
@@ -21,8 +21,8 @@ pub struct QuorumRecoveryMark {
     pub time_ms: i64,
 }
 
-impl QuorumRecoveryMark {
-    /// Whether this recovery wins against `other`.
+impl QuorumRecoveryHistoryEntry {
+    /// Whether this recovery supersedes `other`, because it has a later timestamp or, on a tie, a higher start offset.
     pub fn is_later_than(&self, other: &Self) -> bool {
         (self.time_ms, self.start) > (other.time_ms, other.start)
     }
@@ -32,7 +32,7 @@ impl QuorumRecoveryMark {
     }
 }
 
-impl From<&QuorumRecovery> for QuorumRecoveryMark {
+impl From<&QuorumRecovery> for QuorumRecoveryHistoryEntry {
     fn from(wire: &QuorumRecovery) -> Self {
         Self {
             base: Offset(wire.base_offset),
@@ -43,8 +43,8 @@ impl From<&QuorumRecovery> for QuorumRecoveryMark {
     }
 }
 
-impl From<&QuorumRecoveryMark> for QuorumRecovery {
-    fn from(recovery: &QuorumRecoveryMark) -> Self {
+impl From<&QuorumRecoveryHistoryEntry> for QuorumRecovery {
+    fn from(recovery: &QuorumRecoveryHistoryEntry) -> Self {
         Self {
             base_offset: recovery.base.get(),
             base_epoch: recovery.base_epoch.get(),
@@ -57,7 +57,7 @@ impl From<&QuorumRecoveryMark> for QuorumRecovery {
 /// The position of an entry in the metadata log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MetadataPosition {
-    /// The log's lineage; `None` if it had none yet.
+    /// The random id that identifies the metadata log (its lineage id); `None` if the log had no id yet at this entry.
     pub lineage: Option<LineageId>,
     /// The controller epoch of the entry.
     pub epoch: LeaderEpoch,
@@ -84,8 +84,9 @@ impl MetadataPosition {
         })
     }
 
-    /// The report of a node at this position, whose metadata has `recovery` as its latest one.
-    pub fn to_status(self, recovery: Option<&QuorumRecoveryMark>) -> MetadataStatus {
+    /// Builds the `MetadataStatus` that a node at this position reports. `recovery` is the latest quorum recovery in
+    /// the node's metadata.
+    pub fn to_status(self, recovery: Option<&QuorumRecoveryHistoryEntry>) -> MetadataStatus {
         MetadataStatus {
             lineage_id: self.lineage.map(LineageId::to_vec).unwrap_or_default().into(),
             offset: Some(self.offset.get()),
@@ -111,16 +112,19 @@ impl MetadataPosition {
 }
 
 impl ClusterImage {
-    /// The id of the log's lineage.
+    /// The random id that identifies the metadata log (its lineage id), if it has one.
     pub fn lineage_id(&self) -> Option<LineageId> {
         self.lineage.map(|lineage| lineage.id)
     }
 
-    /// Whether this image can result from applying further entries to `older`.
+    /// Whether this metadata image extends the history of `older`, that is, it can result from applying further log
+    /// entries to `older`.
     ///
-    /// Offsets alone do not decide it: controllers that were restored from a backup write other entries at the same offsets.
-    /// So the claim at that offset must be the same. An older version does not record claims, so in addition nothing that only
-    /// grows may have shrunk. The cost is linear in the number of partitions.
+    /// Comparing offsets is not enough, because controllers that were restored from a backup write different entries at
+    /// the same offsets. At the offset of `older`, both metadata images must therefore have the same id of the
+    /// leadership claim (the log entry that made the controller active). Older versions do not record these ids, so the
+    /// function also checks that no monotonically increasing value has decreased. The cost is linear in the number of
+    /// partitions.
     pub fn continues(&self, older: &Self) -> bool {
         let Some(position) = MetadataPosition::of(older) else {
             return true;
@@ -169,7 +173,7 @@ mod tests {
     use protocol::ProducerId;
 
     use super::*;
-    use crate::MetadataLineage;
+    use crate::MetadataLogIdentity;
 
     fn at(lineage: Option<LineageId>, offset: i64) -> MetadataPosition {
         MetadataPosition {
@@ -183,7 +187,7 @@ mod tests {
         ClusterImage {
             offset: Some(Offset(offset)),
             epoch: LeaderEpoch(3),
-            lineage: lineage.map(|(id, since)| MetadataLineage {
+            lineage: lineage.map(|(id, since)| MetadataLogIdentity {
                 id,
                 since: Offset(since),
             }),
@@ -212,7 +216,7 @@ mod tests {
     #[test]
     fn the_offsets_that_a_recovery_skipped_are_not_in_its_log() {
         let mut recovered = image(None, 5_010);
-        recovered.recoveries.push(QuorumRecoveryMark {
+        recovered.recoveries.push(QuorumRecoveryHistoryEntry {
             base: Offset(100),
             base_epoch: LeaderEpoch(3),
             start: Offset(5_000),

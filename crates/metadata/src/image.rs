@@ -15,7 +15,7 @@ use security::{
     scram::{ScramCredential, ScramMechanism},
 };
 
-use crate::{AssignmentOrigin, DeletedTopics, LeaderCounts, QuorumRecoveryMark, ReplicaCounts};
+use crate::{AssignmentOrigin, DeletedTopics, LeaderCounts, QuorumRecoveryHistoryEntry, ReplicaCounts};
 
 /// One address that a broker advertises to clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,7 +47,8 @@ pub struct BrokerRegistration {
     pub rack: Option<String>,
     /// Online log directories.
     pub log_dirs: Vec<DirectoryId>,
-    /// A fenced broker leads nothing, is in no ISR that changes, and is not shown to clients.
+    /// Whether the broker is fenced. A fenced broker leads no partition, is left out of every ISR that changes, and is
+    /// not advertised to clients.
     pub fenced: bool,
     /// Whether the broker is handing over its leaderships in order to shut down.
     pub in_controlled_shutdown: bool,
@@ -78,8 +79,8 @@ pub struct Topic {
     pub partitions: OrdMap<PartitionIndex, Arc<PartitionRegistration>>,
 }
 
-/// The directory of a topic's replica on its broker.
-pub type TopicDirectory = DirectoryId;
+/// The id of the log directory that holds a replica on its broker.
+pub type ReplicaDirectoryId = DirectoryId;
 
 /// A partition's replicas, leader and ISR.
 ///
@@ -93,7 +94,7 @@ pub struct PartitionRegistration {
     /// In order of preference: the first is the preferred leader.
     pub replicas: Vec<BrokerId>,
     /// Log directory of each replica, in the order of `replicas`; zero where not assigned.
-    pub directories: Vec<TopicDirectory>,
+    pub directories: Vec<ReplicaDirectoryId>,
     /// In-sync replicas.
     pub isr: Vec<BrokerId>,
     /// Eligible leader replicas outside the ISR (KIP-966).
@@ -131,14 +132,15 @@ impl PartitionRegistration {
         without(&self.replicas, &self.adding)
     }
 
-    /// The number of replicas that can hold every acknowledged record, both now and after the ongoing reassignment.
+    /// The effective replication factor. During a reassignment, it is the smaller of the original and the target
+    /// replica counts.
     pub fn replication_factor(&self) -> usize {
         self.target().len().min(self.original().len())
     }
 
     /// The log directory of the broker's replica, zero where none is assigned; `None` where the broker
     /// holds no replica.
-    pub fn directory_of(&self, broker: BrokerId) -> Option<TopicDirectory> {
+    pub fn directory_of(&self, broker: BrokerId) -> Option<ReplicaDirectoryId> {
         let position = self.replicas.iter().position(|&id| id == broker)?;
         self.directories.get(position).copied()
     }
@@ -199,12 +201,14 @@ pub enum ConfigResource {
     Group(String),
 }
 
-/// Identifies one metadata log. Two logs that were bootstrapped with the same cluster id have different lineages.
+/// The identity (lineage) of one metadata log. It distinguishes two logs that were bootstrapped separately with the
+/// same cluster id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MetadataLineage {
-    /// A random id that never changes.
+pub struct MetadataLogIdentity {
+    /// The random id that identifies the metadata log. It never changes.
     pub id: LineageId,
-    /// The offset of the entry that set the lineage. A node that has only earlier entries cannot know it.
+    /// The offset of the entry that assigned this id to the log. A node that has applied only earlier entries does not
+    /// know the id.
     pub since: Offset,
 }
 
@@ -213,20 +217,24 @@ pub struct MetadataLineage {
 pub struct ClusterImage {
     /// The offset of the last entry in this image; `None` before the first.
     pub offset: Option<Offset>,
-    /// The controller epoch (Raft term) of that entry.
+    /// The controller epoch (Raft term) of the last entry in this image.
     pub epoch: LeaderEpoch,
-    /// The claim under which entries currently have an effect.
+    /// The id of the active controller's leadership claim, the log entry that made it active. Only entries that carry
+    /// this id take effect.
     pub claim: ClaimId,
-    /// `MetadataEntry.sequence` of the claim's last entry that had an effect; 0 while its entries have none.
+    /// The `MetadataEntry.sequence` of the last entry that took effect since the current leadership claim (the log
+    /// entry that made the controller active); 0 while entries are not numbered.
     pub claim_sequence: u64,
-    /// The recent values of `epoch` and `claim`.
-    pub(crate) claim_history: crate::claim_history::ControllerClaimHistory,
+    /// The recent values of the controller epoch and of the id of the leadership claim (the log entry that makes a
+    /// controller active), by offset.
+    pub(crate) claim_history: crate::claim_history::ControllerLeadershipHistory,
     /// The cluster's identity, once it is recorded.
     pub cluster_id: Option<ClusterId>,
-    /// The log's lineage; `None` in a log that has not reached `metadata.version` 2.
-    pub lineage: Option<MetadataLineage>,
+    /// The id that identifies this metadata log (its lineage); `None` in a log that has not reached `metadata.version`
+    /// 2.
+    pub lineage: Option<MetadataLogIdentity>,
     /// Every quorum recovery in the log's history, oldest first.
-    pub recoveries: Vec<QuorumRecoveryMark>,
+    pub recoveries: Vec<QuorumRecoveryHistoryEntry>,
     /// The most recent topic deletions.
     pub deleted_topics: DeletedTopics,
     /// Registered brokers, fenced ones included.
@@ -237,16 +245,17 @@ pub struct ClusterImage {
     pub topic_ids: OrdMap<TopicName, TopicId>,
     /// The partitions that have a replica on each broker. A change of that broker affects exactly these.
     pub partitions_by_broker: OrdMap<BrokerId, OrdSet<TopicPartition>>,
-    /// Partitions whose replicas are being exchanged.
+    /// Partitions with a reassignment in progress.
     pub reassigned: OrdSet<TopicPartition>,
-    /// Who chose each partition's replicas. Older controllers record none.
+    /// Whether an operator or the balancer chose each partition's replicas. Older controller versions do not record
+    /// this.
     pub assignment_origins: OrdMap<TopicPartition, AssignmentOrigin>,
-    /// The partitions that a recovery restarted with an empty log on another broker, each with the leader epoch of its last
-    /// such restart. The current replicas have no record of an earlier epoch.
+    /// The partitions that an operator recovered with an empty log on another broker, each with the leader epoch of its
+    /// last such recovery. Their current replicas contain no records from earlier leader epochs.
     pub log_resets: OrdMap<TopicPartition, LeaderEpoch>,
-    /// How much brokers and directories hold.
+    /// Replica counts per log directory, and preferred leader counts per broker.
     pub replica_counts: ReplicaCounts,
-    /// How partitions are led.
+    /// The number of partitions in total, without a leader, and not led by their preferred leader.
     pub leader_counts: LeaderCounts,
     /// Configuration set at runtime, by resource.
     pub configs: OrdMap<ConfigResource, OrdMap<String, String>>,
@@ -260,7 +269,8 @@ pub struct ClusterImage {
     pub next_producer_id: ProducerId,
     /// Finalized feature levels.
     pub features: OrdMap<String, i16>,
-    /// Records of a metadata transaction that has begun and not ended; none of them shows yet.
+    /// The buffered records of a metadata transaction that has begun and not ended. They are not visible in the image
+    /// yet.
     pub(crate) pending: Option<Vec<protocol::grpc::v1::MetadataRecord>>,
 }
 
@@ -286,8 +296,8 @@ impl ClusterImage {
         self.brokers.values().filter(|broker| !broker.fenced)
     }
 
-    /// Whether nothing can be had from the broker's replica of the partition: the broker is fenced or
-    /// unknown, or the replica's log directory is offline (KIP-858).
+    /// Whether the broker's replica of the partition is offline: the broker is fenced or unknown, or the replica's log
+    /// directory is offline (KIP-858).
     pub fn is_replica_offline(&self, partition: &PartitionRegistration, broker: BrokerId) -> bool {
         self.brokers
             .get(&broker)

@@ -87,7 +87,8 @@ impl From<String> for RecordApplyError {
 pub(crate) enum RecordDecodeError {
     /// Describes the invalid value. The caller adds the record's position.
     Damaged(String),
-    /// A newer version wrote the record. The remedy does not depend on its position.
+    /// A newer version of Ottla wrote the record. The error omits the record's position, because the remedy does not
+    /// depend on it.
     Newer(ApplyError),
 }
 
@@ -197,8 +198,8 @@ impl ClusterImage {
         Ok(folded)
     }
 
-    /// Whether `sequence` is the next sequence number of the image's claim. Unnumbered entries are accepted until the
-    /// first numbered one.
+    /// Whether `sequence` is the next expected entry sequence number since the current leadership claim (the log entry
+    /// that made the controller active). Unnumbered entries are accepted until the first numbered one.
     fn is_followed_by(&self, sequence: u64) -> bool {
         match (self.claim_sequence, sequence) {
             (0, 0) => true,
@@ -206,9 +207,10 @@ impl ClusterImage {
         }
     }
 
-    /// The speculative image after `records` are applied under the current claim. The offset and epoch do not change.
-    /// The active controller uses it to build on uncommitted records and to batch many changes into one entry. Records
-    /// that cause an error must not be proposed.
+    /// Returns the speculative metadata image that results from applying the uncommitted `records`. The offset, the
+    /// controller epoch and the id of the active controller's leadership claim entry do not change. The active
+    /// controller uses it to build on uncommitted records and to batch many changes into one entry. Records that cause
+    /// an error must not be proposed.
     pub fn speculate(&self, records: &[MetadataRecord]) -> Result<Self, ApplyError> {
         let offset = self.offset.map_or(Offset::ZERO, Offset::next);
         let mut next = self.clone();

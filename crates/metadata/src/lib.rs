@@ -26,15 +26,15 @@ mod snapshot;
 
 pub use assignment_origin::AssignmentOrigin;
 pub use deleted_topics::DeletedTopics;
-pub use history::{MetadataPosition, QuorumRecoveryMark};
+pub use history::{MetadataPosition, QuorumRecoveryHistoryEntry};
 pub use image::{
-    BrokerRegistration, ClusterImage, ConfigResource, Endpoint, MetadataLineage, PartitionRegistration,
-    Topic, TopicDirectory,
+    BrokerRegistration, ClusterImage, ConfigResource, Endpoint, MetadataLogIdentity, PartitionRegistration,
+    ReplicaDirectoryId, Topic,
 };
 pub use image_apply::{AppliedEntry, ApplyError};
 pub use leader_counts::LeaderCounts;
 pub use records::METADATA_FORMAT_VERSION;
-pub use recovered_image::{RecoveredImageError, recovered_image, with_epochs_of};
+pub use recovered_image::{QuorumRecoveryImageError, recovered_image, with_epochs_of};
 pub use replica_counts::ReplicaCounts;
 pub use snapshot::{
     SNAPSHOT_FORMAT_VERSION, SnapshotError, SnapshotReader, snapshot_chunks, snapshot_entries,

@@ -12,14 +12,15 @@ use protocol::{
 };
 
 use crate::{
-    BrokerRegistration, ConfigResource, Endpoint, MetadataLineage, PartitionRegistration,
+    BrokerRegistration, ConfigResource, Endpoint, MetadataLogIdentity, PartitionRegistration,
     image_apply::RecordSource,
 };
 
 /// The version of [`MetadataEntry`] that this binary writes, and the newest it reads.
 pub const METADATA_FORMAT_VERSION: u32 = 1;
 
-/// An entry with `records`, written under `claim`.
+/// Builds a metadata log entry with `records`, tagged with `claim`, the id of the log entry that made the proposing
+/// controller active (its leadership claim).
 pub fn entry(claim: ClaimId, records: Vec<MetadataRecord>) -> MetadataEntry {
     MetadataEntry {
         format_version: METADATA_FORMAT_VERSION,
@@ -30,8 +31,9 @@ pub fn entry(claim: ClaimId, records: Vec<MetadataRecord>) -> MetadataEntry {
     }
 }
 
-/// The no-op entry with which a new active controller makes `claim` the current leadership claim. Entries of earlier
-/// claims that are committed after it have no effect, and an open metadata transaction is dropped.
+/// Builds the leadership claim: the no-op entry with which a Raft leader becomes the active controller, under the id
+/// `claim`. Entries with an earlier claim id that are committed after it have no effect, and an open metadata
+/// transaction is dropped.
 pub fn claim_entry(claim: ClaimId) -> MetadataEntry {
     MetadataEntry {
         makes_claim: true,
@@ -39,12 +41,12 @@ pub fn claim_entry(claim: ClaimId) -> MetadataEntry {
     }
 }
 
-/// One record of an entry.
+/// Wraps a record for inclusion in a metadata log entry.
 pub fn record(record: Record) -> MetadataRecord {
     MetadataRecord { record: Some(record) }
 }
 
-/// The record that names the cluster and, with `lineage`, gives its log one.
+/// The record that sets the cluster id and, if `lineage` is given, the random id that identifies the metadata log.
 pub fn cluster_record(cluster_id: &ClusterId, lineage: Option<LineageId>) -> MetadataRecord {
     record(Record::Cluster(ClusterRecord {
         cluster_id: cluster_id.to_string(),
@@ -53,11 +55,11 @@ pub fn cluster_record(cluster_id: &ClusterId, lineage: Option<LineageId>) -> Met
     }))
 }
 
-/// The lineage that a record sets, if any.
+/// The metadata log identity (lineage) that a cluster record sets, if any.
 pub(crate) fn lineage_from_record(
     record: &ClusterRecord,
     source: RecordSource,
-) -> Result<Option<MetadataLineage>, String> {
+) -> Result<Option<MetadataLogIdentity>, String> {
     if record.lineage_id.is_empty() {
         return Ok(None);
     }
@@ -67,7 +69,7 @@ pub(crate) fn lineage_from_record(
         RecordSource::Entry(offset) => offset,
         RecordSource::Snapshot => Offset(record.lineage_since),
     };
-    Ok(Some(MetadataLineage { id, since }))
+    Ok(Some(MetadataLogIdentity { id, since }))
 }
 
 /// Encodes broker ids for a record.

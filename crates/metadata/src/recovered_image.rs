@@ -10,36 +10,44 @@ use protocol::LeaderEpoch;
 use protocol::grpc::v1::MetadataRecord;
 use protocol::grpc::v1::metadata_record::Record;
 
-use crate::{ClusterImage, QuorumRecoveryMark, SnapshotError, SnapshotReader, snapshot_entries};
+use crate::{ClusterImage, QuorumRecoveryHistoryEntry, SnapshotError, SnapshotReader, snapshot_entries};
 
-/// More changes than a partition can have had in the lost entries.
+/// The minimum amount by which a quorum recovery raises every partition's epochs. It exceeds the number of changes that
+/// a partition can have had in the lost metadata entries.
 const EPOCHS_AHEAD: i32 = 1 << 16;
-/// The time from which seconds are counted for a log's first recovery: 2026-01-01, in milliseconds since 1970.
+/// The reference time for a log's first quorum recovery: 2026-01-01, in milliseconds since 1970. A recovery also raises
+/// epochs by the number of seconds since the previous recovery, or since this time if there was none.
 const FIRST_TIME_MS: i64 = 1_767_225_600_000;
-/// The most seconds that count, in case a clock is far off.
+/// The cap on the elapsed seconds by which a quorum recovery raises epochs, in case a clock is far off.
 const MAX_SECONDS: i64 = 1 << 29;
-/// More producer ids than the lost entries can have allocated.
+/// The minimum number of producer ids that a quorum recovery skips. It exceeds the number that the lost metadata
+/// entries can have allocated.
 const PRODUCER_IDS_AHEAD: i64 = 10_000_000;
-/// The bound of the further producer ids that are skipped, chosen by the recovery's random start offset.
+/// The upper bound on the additional producer ids that a quorum recovery skips. The actual number is derived from the
+/// recovery's random start offset.
 const RANDOM_PRODUCER_IDS: i64 = 1 << 40;
 
-/// Why an image cannot be continued.
+/// Why the metadata image of a recovered quorum cannot be built.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum RecoveredImageError {
+pub enum QuorumRecoveryImageError {
     /// The metadata cannot be rebuilt.
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
     /// An epoch would not fit in Kafka's 32 bits.
-    #[error("the quorum was recovered too often: another recovery would overflow its epochs")]
+    #[error(
+        "the quorum was recovered too many times with `ottla quorum recover`: another recovery would overflow \
+     the epoch numbers"
+    )]
     Exhausted,
 }
 
-/// Continues `base` at the start of `recovery`, in controller epoch `epoch`.
+/// Builds the first metadata image of a recovered quorum from `base`, at the start offset of `recovery` and in
+/// controller epoch `epoch`. Epochs and the next producer id are raised beyond any that the lost entries can have used.
 pub fn recovered_image(
     base: &ClusterImage,
-    recovery: QuorumRecoveryMark,
+    recovery: QuorumRecoveryHistoryEntry,
     epoch: LeaderEpoch,
-) -> Result<ClusterImage, RecoveredImageError> {
+) -> Result<ClusterImage, QuorumRecoveryImageError> {
     let (mut header, entries) = snapshot_entries(base);
     header.last_offset = recovery.start.get();
     header.last_epoch = epoch.get();
@@ -63,8 +71,9 @@ pub fn recovered_image(
     Ok(image)
 }
 
-/// Returns `base` with every partition's epochs and the next producer id at least as high as in `other`. A recovery
-/// starts from this if it discards `other`, whose records may still be on a broker that rejoins later.
+/// Returns `base` with every partition's epochs and the next producer id raised to at least their values in `other`. A
+/// quorum recovery that discards the metadata image `other` starts from this result, because a broker that rejoins
+/// later may still have records written under those epochs.
 pub fn with_epochs_of(mut base: ClusterImage, other: &ClusterImage) -> ClusterImage {
     base.next_producer_id = base.next_producer_id.max(other.next_producer_id);
     for theirs in other.topics.values() {
@@ -81,10 +90,10 @@ pub fn with_epochs_of(mut base: ClusterImage, other: &ClusterImage) -> ClusterIm
     base
 }
 
-fn raise_epochs(record: &mut MetadataRecord, by: i32) -> Result<(), RecoveredImageError> {
+fn raise_epochs(record: &mut MetadataRecord, by: i32) -> Result<(), QuorumRecoveryImageError> {
     if let Some(Record::Partition(partition)) = &mut record.record {
         for epoch in [&mut partition.leader_epoch, &mut partition.partition_epoch] {
-            *epoch = epoch.checked_add(by).ok_or(RecoveredImageError::Exhausted)?;
+            *epoch = epoch.checked_add(by).ok_or(QuorumRecoveryImageError::Exhausted)?;
         }
     }
     Ok(())
@@ -120,7 +129,7 @@ mod tests {
         base.offset = Some(Offset(9));
         let deleted = TopicId::random();
         base.deleted_topics.insert(deleted);
-        let recovery = QuorumRecoveryMark {
+        let recovery = QuorumRecoveryHistoryEntry {
             base: Offset(9),
             base_epoch: LeaderEpoch(0),
             start: Offset(1 << 40),
@@ -142,7 +151,7 @@ mod tests {
         assert_eq!(again.next_producer_id.get(), 2 * PRODUCER_IDS_AHEAD);
         assert_eq!(again.recoveries.len(), 2);
 
-        let competing = QuorumRecoveryMark {
+        let competing = QuorumRecoveryHistoryEntry {
             start: Offset(recovery.start.get() + 5_000),
             time_ms: FIRST_TIME_MS + 5_000_000,
             ..recovery

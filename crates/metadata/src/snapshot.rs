@@ -11,7 +11,7 @@ use protocol::{
 
 use crate::{
     ApplyError, AssignmentOrigin, ClusterImage, DeletedTopics, access,
-    claim_history::ControllerClaimHistory,
+    claim_history::ControllerLeadershipHistory,
     image_apply::{self, RecordDecodeError, RecordSource},
     records,
 };
@@ -207,7 +207,7 @@ impl SnapshotReader {
         };
         let deleted_topics = DeletedTopics::decode(&header.deleted_topics)
             .ok_or_else(|| SnapshotError::Damaged("the list of deleted topics is truncated".to_owned()))?;
-        let claim_history = ControllerClaimHistory::decode(&header.claim_changes).ok_or_else(|| {
+        let claim_history = ControllerLeadershipHistory::decode(&header.claim_changes).ok_or_else(|| {
             SnapshotError::Damaged("an earlier leadership claim has an invalid id".to_owned())
         })?;
         Ok(Self {

@@ -1,7 +1,7 @@
 //! Which entries have an effect: those of the claim, without a gap, but for records that contradict the image.
 
 use metadata::{
-    AppliedEntry, ApplyError, ClusterImage, MetadataLineage, SnapshotReader, delta::ImageDelta, records,
+    AppliedEntry, ApplyError, ClusterImage, MetadataLogIdentity, SnapshotReader, delta::ImageDelta, records,
     snapshot_entries,
 };
 use proptest::prelude::*;
@@ -217,7 +217,7 @@ fn a_log_has_one_lineage_for_good() {
     let older = next(&claimed(), &entry(None)).image;
     assert_eq!((&older.cluster_id, older.lineage), (&Some(cluster.clone()), None));
     let given = next(&older, &entry(Some(first))).image;
-    let lineage = MetadataLineage {
+    let lineage = MetadataLogIdentity {
         id: first,
         since: Offset(2),
     };

@@ -13,7 +13,7 @@ mod roles;
 use std::process::ExitCode;
 
 use clap::Parser;
-use cli::kafka_tools::Invocation;
+use cli::kafka_tools::ToolDispatchOutcome;
 
 use commands::Command;
 
@@ -28,8 +28,8 @@ struct Arguments {
 /// Parses the command line and runs the command.
 pub fn run() -> ExitCode {
     let arguments = match cli::kafka_tools::dispatch(std::env::args_os().collect()) {
-        Invocation::Ottla(arguments) => Arguments::parse_from(arguments),
-        Invocation::Finished(code) => return code,
+        ToolDispatchOutcome::Ottla(arguments) => Arguments::parse_from(arguments),
+        ToolDispatchOutcome::Finished(code) => return code,
     };
     match arguments.command.run() {
         Ok(code) => code,

@@ -64,9 +64,11 @@ fn anchors(page: &str) -> BTreeSet<String> {
 #[test]
 fn links_lead_somewhere() {
     let link = Regex::new(r"\]\(([^)\s]+)\)").unwrap();
+    let code = Regex::new(r"(?s)```.*?```|`[^`]*`").unwrap();
     let mut broken = Vec::new();
     for page in files(&root(), ".md") {
         let text = fs::read_to_string(&page).unwrap();
+        let text = code.replace_all(&text, "code");
         for target in link.captures_iter(&text).map(|found| found[1].to_owned()) {
             if target.contains("://") || target.starts_with("mailto:") {
                 continue;

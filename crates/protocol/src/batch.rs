@@ -289,7 +289,8 @@ pub fn placed_prefix(batch: &[u8], base_offset: Offset, leader_epoch: LeaderEpoc
     prefix
 }
 
-/// Makes `batch` a LogAppendTime batch of `timestamp` (ms since 1970) and renews its checksum.
+/// Sets the timestamp type of `batch` to LogAppendTime and its max timestamp to `timestamp` (ms since 1970), and
+/// recomputes its checksum.
 ///
 /// # Panics
 /// When `batch` is shorter than a header; callers hold a parsed batch.

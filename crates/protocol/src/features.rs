@@ -16,7 +16,8 @@ use crate::grpc::v1::SupportedFeature;
 /// | 4 | recovery of a partition with an empty log on another broker (`PartitionRecord.log_reset_epoch`) |
 pub const METADATA_VERSION: &str = "metadata.version";
 
-/// The level of `metadata.version` from which a claim's entries are numbered and the log has a lineage.
+/// The level of `metadata.version` from which the active controller's log entries have sequence numbers, and the
+/// metadata log has a random id (its lineage id).
 pub const NUMBERED_ENTRIES: i16 = 2;
 
 /// The level of `metadata.version` that adds ACLs, SCRAM credentials and client quotas.
@@ -26,8 +27,9 @@ pub const ACCESS_CONTROL: i16 = 3;
 /// must have a record while a partition is being reassigned.
 pub const REASSIGNMENT: i16 = 3;
 
-/// The level of `metadata.version` that lets a partition restart with an empty log on another broker. An older node's
-/// snapshot drops the record of that, and a returning broker would then delete the only copy of the old log.
+/// The level of `metadata.version` that lets a partition be recovered with an empty log on another broker. An older
+/// node's snapshot would omit the record of that recovery, and a returning broker would then delete the only copy of
+/// the old log.
 pub const LOG_RESET: i16 = 4;
 
 /// The level of `metadata.version` that new clusters start with.

@@ -11,11 +11,11 @@ const FOREIGN_TEXT: usize = 64;
 /// The identity that this process sends to its peers.
 #[derive(Clone, Copy, Debug)]
 pub struct LocalNode<'a> {
-    /// Its cluster id. A broker that has never reached its quorum has none yet.
+    /// The local node's cluster id. A broker that has never reached its quorum has none yet.
     pub cluster_id: Option<&'a ClusterId>,
     /// Its `node.id`.
     pub node_id: BrokerId,
-    /// The directory that holds its identity.
+    /// The id of the directory whose `meta.properties` holds this node's identity.
     pub directory_id: DirectoryId,
     /// The id of this run of the process.
     pub incarnation: IncarnationId,
@@ -68,7 +68,7 @@ pub enum HandshakeMismatch {
         peer: BrokerId,
         /// This node's id.
         own: BrokerId,
-        /// The directory that the peer expects to hold this node's vote.
+        /// The directory id that the peer's quorum has recorded for this node.
         expected: DirectoryId,
         /// This node's directory.
         found: DirectoryId,

@@ -155,11 +155,13 @@ uuid_id! {
     IncarnationId
 }
 uuid_id! {
-    /// The id of an active controller's claim. Entries decided under another claim have no effect.
+    /// The id of a leadership claim, the metadata log entry with which a controller becomes active. Later entries carry
+    /// this id, and have no effect if it is not the current claim's id.
     ClaimId
 }
 uuid_id! {
-    /// Distinguishes the metadata logs of quorums that were bootstrapped with the same cluster id.
+    /// The random id of one metadata log. It distinguishes the logs of quorums that were bootstrapped separately with
+    /// the same cluster id.
     LineageId
 }
 
@@ -253,7 +255,7 @@ pub struct ClusterId(String);
 /// A cluster id that is empty or too long, or that `meta.properties` could not store.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "cluster id {0:?} is not valid: it must have 1 to 32767 bytes, no control characters, and no blank at either end"
+    "cluster id {0:?} is not valid: it must have 1 to 32767 bytes, no control characters, and no leading or trailing whitespace"
 )]
 pub struct InvalidClusterId(String);
 

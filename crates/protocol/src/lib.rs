@@ -29,6 +29,6 @@ pub use topic_name::{CONSUMER_OFFSETS, InvalidTopicName, TRANSACTION_STATE, Topi
 /// The lowest version of the internal gRPC protocol that this binary supports. Commit b4c8e7f supports only version 1,
 /// and rejects handshakes whose lowest version differs.
 pub const LOWEST_INTERNAL_VERSION: u32 = 1;
-/// The highest supported version. A peer with no version in common is rejected, by name, before anything else is
-/// exchanged.
+/// The highest version of the internal gRPC protocol that this binary supports. A peer with no version in common is
+/// rejected during the handshake, with an error that names the peer.
 pub const HIGHEST_INTERNAL_VERSION: u32 = 1;

@@ -13,23 +13,24 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-/// Operations smaller than this never wait.
+/// The size, in bytes, from which an operation counts as a large copy and must wait in the queue. Smaller operations
+/// never wait.
 const BULK_BYTES: usize = 64 << 10;
 /// The number of waiters that keeps a worker busy for a whole time slice.
 const BUSY_WAITERS: usize = 16;
 
 /// A queue that admits large copies one at a time. Clones share the same queue.
 #[derive(Clone, Debug, Default)]
-pub struct BulkCopyQueue(Arc<Mutex<BulkCopyQueueState>>);
+pub struct ReplicaCopyAdmissionQueue(Arc<Mutex<ReplicaCopyAdmissionState>>);
 
 #[derive(Debug, Default)]
-struct BulkCopyQueueState {
+struct ReplicaCopyAdmissionState {
     waiting: VecDeque<oneshot::Sender<()>>,
     /// The number of tasks that wake waiters. It is at least one while any waiter is queued.
     dispatchers: usize,
 }
 
-impl BulkCopyQueue {
+impl ReplicaCopyAdmissionQueue {
     /// Waits until an operation on `bytes` bytes may run. The caller must run it before it awaits anything else.
     pub async fn turn(&self, bytes: usize) {
         if bytes < BULK_BYTES {
@@ -83,7 +84,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_small_step_overtakes_hundreds_of_large_ones_which_keep_their_order() {
-        let (queue, taken) = (BulkCopyQueue::default(), Arc::new(Mutex::new(Vec::new())));
+        let (queue, taken) = (
+            ReplicaCopyAdmissionQueue::default(),
+            Arc::new(Mutex::new(Vec::new())),
+        );
         let sizes: Vec<_> = (BULK_BYTES..BULK_BYTES + 500).collect();
         let steps = sizes.iter().chain(&[100]).map(|&bytes| {
             let (queue, taken) = (queue.clone(), Arc::clone(&taken));
@@ -98,7 +102,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_waiter_that_is_not_polled_holds_up_nobody() {
-        let queue = BulkCopyQueue::default();
+        let queue = ReplicaCopyAdmissionQueue::default();
         let mut forgotten = Box::pin(queue.turn(BULK_BYTES));
         assert!(poll!(&mut forgotten).is_pending());
         queue.turn(BULK_BYTES).await;

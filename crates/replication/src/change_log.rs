@@ -28,7 +28,7 @@ pub(crate) enum PartitionChange {
     InSyncSet,
 }
 
-/// The number of info lines allowed per burst, and the length of a burst.
+/// The number of partition changes that may be logged at info level in one rate limit window.
 const LINES: u32 = 50;
 const BURST: Duration = Duration::from_secs(10);
 
@@ -57,7 +57,7 @@ impl PartitionChangeLogLimiter {
         self.0.lock().take(change, Instant::now())
     }
 
-    /// Logs the number of suppressed changes once the current burst has ended.
+    /// Logs the number of suppressed changes once the current rate limit window has ended.
     pub(crate) fn log_suppressed(&self) {
         let Some(suppressed) = self.0.lock().end(Instant::now()) else {
             return;

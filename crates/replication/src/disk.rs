@@ -19,7 +19,7 @@ use crate::metric_names;
 #[error("the disk queue is full")]
 pub(crate) struct DiskQueueFull;
 
-/// A strand yields its thread to others after this many jobs.
+/// The number of jobs that a serial executor runs before it yields its pool thread to other work.
 const JOBS_PER_TURN: usize = 16;
 
 /// The maximum number of queued jobs per partition. Broker-wide memory is limited earlier, by the bytes of requests in
@@ -29,15 +29,15 @@ const JOBS_PER_STRAND_MAX: usize = 4096;
 type DiskJob = Box<dyn FnOnce() + Send>;
 type SerialJob = Box<dyn FnOnce() -> Option<FollowUpJob> + Send>;
 
-/// Follow-up work that a strand's job returns. It does not need to run in order with other jobs.
+/// Follow-up work that a serial executor's job returns. It does not need to run in order with other jobs.
 pub(crate) type FollowUpJob = Box<dyn FnOnce(BlockingMode)>;
 
-/// Whether an [`FollowUpJob`] may block on the disk.
+/// Whether a [`FollowUpJob`] may block on the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BlockingMode {
-    /// The strand has been released, and at least half of the pool is idle.
+    /// The job may block, because its serial executor has been released and at least half of the pool is idle.
     Allowed,
-    /// Other jobs need the thread.
+    /// The job must not block, because other jobs need the thread.
     Forbidden,
 }
 
@@ -55,7 +55,7 @@ struct ReadyTaskQueue {
     closed: bool,
 }
 
-struct DiskPoolInner {
+struct DiskThreadPoolInner {
     ready: Mutex<ReadyTaskQueue>,
     threads: usize,
     jobs_max: usize,
@@ -69,24 +69,25 @@ struct SerialExecutorInner {
 #[derive(Default)]
 struct SerialExecutorState {
     jobs: VecDeque<SerialJob>,
-    /// Whether the strand is in the pool's queue, on one of its threads, or parked.
+    /// Whether the serial executor is in the pool's queue, running on a pool thread, or parked because it is paused.
     scheduled: bool,
-    /// Whether a `StrandHold` exists. No job starts while it does.
+    /// Whether a [`SerialExecutorPause`] guard exists. No job starts while it does.
     held: bool,
-    /// Whether a thread found the strand held and left it. Dropping the hold then reschedules the strand.
+    /// Whether a pool thread found the executor paused and left it unscheduled. Dropping the pause guard then
+    /// reschedules the executor.
     parked: bool,
 }
 
 /// A fixed number of threads for disk work.
 pub(crate) struct DiskThreadPool {
-    shared: Arc<DiskPoolInner>,
+    shared: Arc<DiskThreadPoolInner>,
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
 /// A queue of jobs that run one at a time, in order, on a [`DiskThreadPool`].
 #[derive(Clone)]
 pub(crate) struct SerialExecutor {
-    pool: Arc<DiskPoolInner>,
+    pool: Arc<DiskThreadPoolInner>,
     queue: Arc<SerialExecutorInner>,
 }
 
@@ -103,10 +104,10 @@ impl std::fmt::Debug for SerialExecutor {
 }
 
 impl DiskThreadPool {
-    /// Starts `threads` threads (at least one), named `name-N`. At most `jobs_max` jobs may be queued outside of
-    /// strands.
+    /// Starts `threads` threads (at least one), named `name-N`. At most `jobs_max` jobs may be queued, not counting the
+    /// jobs of serial executors.
     pub(crate) fn new(name: &str, threads: usize, jobs_max: usize) -> std::io::Result<Self> {
-        let shared = Arc::new(DiskPoolInner {
+        let shared = Arc::new(DiskThreadPoolInner {
             ready: Mutex::default(),
             threads: threads.max(1),
             jobs_max,
@@ -125,7 +126,7 @@ impl DiskThreadPool {
         Ok(pool)
     }
 
-    /// Creates an empty strand.
+    /// Creates a [`SerialExecutor`] with an empty queue that runs its jobs on this pool.
     pub(crate) fn strand(&self) -> SerialExecutor {
         SerialExecutor {
             pool: Arc::clone(&self.shared),
@@ -165,7 +166,7 @@ impl Drop for DiskThreadPool {
     }
 }
 
-impl DiskPoolInner {
+impl DiskThreadPoolInner {
     fn push_job(&self, job: DiskJob) -> Result<(), DiskQueueFull> {
         let ready = self.ready.lock();
         if ready.closed || ready.tasks.len() >= self.jobs_max {
@@ -240,8 +241,8 @@ impl DiskPoolInner {
 }
 
 impl SerialExecutorInner {
-    /// Releases the strand if it has no queued job, and returns whether it did. The next job is then scheduled
-    /// separately.
+    /// Marks the serial executor as unscheduled if it has no queued job, and returns whether it did. Its next job is
+    /// then scheduled separately.
     fn release_if_empty(&self) -> bool {
         let mut state = self.state.lock();
         state.scheduled = !state.jobs.is_empty();
@@ -258,7 +259,8 @@ fn push_task(mut ready: MutexGuard<'_, ReadyTaskQueue>, task: DiskTask) {
     }
 }
 
-/// Runs a job and catches its panic, so that the thread and the strand survive. The caller then receives no result.
+/// Runs a job and catches its panic, so that the pool thread and the serial executor survive. The caller then receives
+/// no result.
 fn run<T: Default>(job: impl FnOnce() -> T) -> T {
     catch_unwind(AssertUnwindSafe(job)).unwrap_or_else(|_| {
         tracing::error!("a disk job panicked");
@@ -267,7 +269,7 @@ fn run<T: Default>(job: impl FnOnce() -> T) -> T {
 }
 
 impl SerialExecutor {
-    /// Queues a job. Fails if the strand's queue is full.
+    /// Queues a job. Fails if this executor's queue is full.
     pub(crate) fn submit(
         &self,
         job: impl FnOnce() -> Option<FollowUpJob> + Send + 'static,
@@ -293,8 +295,8 @@ impl SerialExecutor {
         result.await.map_err(|_| DiskQueueFull)
     }
 
-    /// Waits for all queued jobs, and then pauses the strand until the guard is dropped. New jobs are queued in the
-    /// meantime. This is for slow work that runs elsewhere and needs the log to stay unchanged.
+    /// Waits for all queued jobs, and then pauses this executor until the returned guard is dropped. New jobs are
+    /// queued in the meantime. This is for slow work that runs elsewhere and needs the log to stay unchanged.
     pub(crate) async fn hold(&self) -> Result<SerialExecutorPause, DiskQueueFull> {
         let strand = self.clone();
         self.run(move || {
@@ -323,7 +325,7 @@ impl SerialExecutor {
     }
 }
 
-/// A guard that keeps a strand from running jobs. See [`SerialExecutor::hold`].
+/// A guard that keeps a serial executor from running jobs. See [`SerialExecutor::hold`].
 #[derive(Debug)]
 pub(crate) struct SerialExecutorPause(SerialExecutor);
 

@@ -67,10 +67,12 @@ pub enum FollowerFetchError {
         log_start: Offset,
     },
     /// The follower's log starts later than the leader's. The follower retries after the leader has applied retention.
-    #[error("the leader is checking whether the records below the follower's log start have expired")]
+    #[error(
+        "the follower's log starts later than the leader's; retry after the leader has applied retention"
+    )]
     RetentionPending,
-    /// The follower is in the ELR, and its log starts later than the leader's. It must leave the ELR before it is
-    /// copied again, because it could otherwise be elected while it is empty.
+    /// The follower is in the ELR, and its log starts later than the leader's. It must leave the ELR before its log is
+    /// copied again from the leader, because it could otherwise be elected while its log is empty.
     #[error("the follower is in the ELR but lacks the start of the leader's log")]
     IncompleteLog,
 }
@@ -206,7 +208,7 @@ pub enum ReplicationError {
     #[error(transparent)]
     Role(#[from] RoleError),
     /// The batches do not start at the log end offset. The follower opens a new stream generation at its log end.
-    #[error("the batches continue at offset {previous}, but the log ends at {log_end}")]
+    #[error("the replicated batches expect the log to end at offset {previous}, but it ends at {log_end}")]
     NotNext {
         /// The log end offset that the batches expect.
         previous: Offset,

@@ -97,13 +97,13 @@ pub struct LeaderOffsets {
     pub high_watermark: Offset,
     /// The log start offset.
     pub log_start: Offset,
-    /// Which markers and tombstones its followers may remove.
+    /// The bounds up to which followers may remove transaction markers and tombstones during compaction.
     pub removal: TombstoneRemovalBounds,
 }
 
 /// Batches read for a follower.
 #[derive(Clone, Debug)]
-pub struct ReplicaRead {
+pub struct BatchesForFollower {
     /// Complete batches as stored in the log. Empty if there are no records after `base`.
     pub batches: Bytes,
     /// The base offset of the first batch, or the requested offset if there is no batch.
@@ -185,9 +185,9 @@ pub trait IsrChannel: Send + Sync {
     ) -> BoxFuture<'static, Result<AlteredPartition, IsrError>>;
 }
 
-/// The reason why the controller has not confirmed a replica's log directory.
+/// The reason why the controller has not confirmed the assignment of a replica to a log directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum AssignError {
+pub enum DirectoryAssignmentError {
     /// The controller rejected the request and recorded nothing.
     #[error("the controller rejected the log directory assignment: {0}")]
     Refused(ErrorCode),
@@ -204,5 +204,5 @@ pub trait DirectoryChannel: Send + Sync {
         &self,
         partition: TopicPartition,
         directory: DirectoryId,
-    ) -> BoxFuture<'static, Result<(), AssignError>>;
+    ) -> BoxFuture<'static, Result<(), DirectoryAssignmentError>>;
 }

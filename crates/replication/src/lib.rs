@@ -33,18 +33,18 @@ mod throttles;
 mod time;
 mod waiters;
 
-pub use bulk_queue::BulkCopyQueue;
+pub use bulk_queue::ReplicaCopyAdmissionQueue;
 pub use error::{FollowerFetchError, PartitionAppendError, PartitionReadError, ReplicationError, RoleError};
 pub use exchange::{
-    AlterIsr, AlteredPartition, AssignError, DirectoryChannel, FollowerFetch, FollowerFetchDecision,
-    FollowerSnapshot, FollowerStatus, IsrChannel, IsrError, LeaderOffsets, LogPosition, ProgressListener,
-    ReplicaFetcher, ReplicaRead,
+    AlterIsr, AlteredPartition, BatchesForFollower, DirectoryAssignmentError, DirectoryChannel,
+    FollowerFetch, FollowerFetchDecision, FollowerSnapshot, FollowerStatus, IsrChannel, IsrError,
+    LeaderOffsets, LogPosition, ProgressListener, ReplicaFetcher,
 };
 pub use listeners::ListenerSubscription;
-pub use manager::{LogDirectory, LogInDirectory, ReplicaManager, ReplicaManagerConfig};
+pub use manager::{LogDirectory, ReplicaLogDescription, ReplicaManager, ReplicaManagerConfig};
 pub use partition::{
-    Acks, AppendTicket, ClientReadRequest, DiskFullError, EndTransaction, EpochEndOffset, FetchIsolation,
-    FetchedRecords, Partition, PartitionOffsets, PartitionStatus, ProduceAppend, ReplicaRole,
+    Acks, ClientReadRequest, DiskFullError, EndTransaction, EpochEndOffset, FetchIsolation, FetchedRecords,
+    Partition, PartitionOffsets, PartitionStatus, PendingAppendHandle, ProduceAppendRequest, ReplicaRole,
     TrafficCounters, TrafficCounts,
 };
 pub use shared::LeadershipLease;
@@ -54,7 +54,7 @@ pub use state::{
 };
 pub use storage::{
     AbortedTransaction, AppendOrigin, CompactionProgress, OpenTransaction, ProducerEntry, TimestampedOffset,
-    TombstoneRemovalBounds, TransactionPermit, TransactionVerification, VerificationGuard,
+    TombstoneRemovalBounds, TransactionBeginPermission, TransactionVerification, VerificationGuard,
 };
 pub use time::MonotonicTime;
 pub use waiters::AppendResult;

@@ -9,11 +9,11 @@ use protocol::TopicPartition;
 
 use crate::ProgressListener;
 
-/// The kind of change that a listener subscribes to. A listener is also notified of every kind that is listed after its
-/// own.
+/// The kind of partition change that a listener subscribes to. A listener is also notified of the kinds that are
+/// declared after the one that it subscribed to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum ChangeKind {
-    /// The durable offset has advanced. Only a follower's leader needs to know this.
+pub(crate) enum ProgressChangeKind {
+    /// The durable (flushed) offset has advanced. Only a follower needs this event, to report the offset to its leader.
     Durable,
     /// The log start or end offset has changed, or the disk has become full or has space again.
     Log,
@@ -21,7 +21,7 @@ pub(crate) enum ChangeKind {
     HighWatermark,
 }
 
-type ListenerEntry = (ChangeKind, Arc<dyn ProgressListener>);
+type ListenerEntry = (ProgressChangeKind, Arc<dyn ProgressListener>);
 
 /// A partition's listeners. Thousands of fetches may wait on one partition, and each subscribes and unsubscribes with
 /// every append, so neither operation scans the other listeners.
@@ -49,7 +49,7 @@ impl std::fmt::Debug for ListenerSubscription {
 impl ProgressListeners {
     pub(crate) fn subscribe(
         self: &Arc<Self>,
-        interest: ChangeKind,
+        interest: ProgressChangeKind,
         listener: Arc<dyn ProgressListener>,
     ) -> ListenerSubscription {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
@@ -61,7 +61,7 @@ impl ProgressListeners {
     }
 
     /// Notifies the listeners that subscribed to this kind of change.
-    pub(crate) fn notify(&self, partition: TopicPartition, moved: ChangeKind) {
+    pub(crate) fn notify(&self, partition: TopicPartition, moved: ProgressChangeKind) {
         for (interest, listener) in self.by_id.lock().values() {
             if moved >= *interest {
                 listener.progressed(partition);

@@ -15,12 +15,12 @@ use crate::{
 
 /// The number of bytes copied in one step.
 const CHUNK: usize = 1 << 20;
-/// The maximum number of steps for making two paused logs equal. It is enough for a log of one terabyte. Needing more
-/// means that the logs will never converge.
+/// The maximum number of copy steps for making the future log equal to the paused current log. It is enough for a log
+/// of one terabyte. Needing more means that the logs will never converge.
 const STEPS_MAX: usize = 1 << 20;
 
-/// The offsets and epochs of one of the two logs.
-pub(crate) struct LogSummary<'a> {
+/// The offsets and leader epochs of the current log or the future log in a log directory move.
+pub(crate) struct LogOffsetsAndEpochs<'a> {
     pub(crate) start: Offset,
     pub(crate) end: Offset,
     /// Epoch of the last batch.
@@ -42,7 +42,10 @@ pub(crate) enum FutureLogCopyStep {
 }
 
 /// Compares the logs and returns the next step. Each step reduces the difference while the current log is unchanged.
-pub(crate) fn next_step(current: &LogSummary<'_>, future: &LogSummary<'_>) -> FutureLogCopyStep {
+pub(crate) fn next_step(
+    current: &LogOffsetsAndEpochs<'_>,
+    future: &LogOffsetsAndEpochs<'_>,
+) -> FutureLogCopyStep {
     if future.end < current.start || future.start > current.start {
         return FutureLogCopyStep::Restart(current.start);
     }
@@ -59,7 +62,7 @@ pub(crate) fn next_step(current: &LogSummary<'_>, future: &LogSummary<'_>) -> Fu
 }
 
 /// Returns the highest offset up to which the future log can match the current log (KIP-101, KIP-279).
-fn agreed_end(current: &LogSummary<'_>, future: &LogSummary<'_>) -> Offset {
+fn agreed_end(current: &LogOffsetsAndEpochs<'_>, future: &LogOffsetsAndEpochs<'_>) -> Offset {
     let Some(epoch) = future.last_epoch else {
         return future.end;
     };
@@ -85,7 +88,7 @@ pub(crate) enum FutureLogCopyProgress {
     Same,
 }
 
-/// The reason why a future log cannot be filled.
+/// Why the current log cannot be copied to the future log during a log directory move.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LogDirMoveError {
     /// A disk operation failed, or the current log is corrupt.
@@ -94,11 +97,11 @@ pub(crate) enum LogDirMoveError {
     /// The future log rejected the batches. Their order in the current log should make this impossible.
     #[error(transparent)]
     Append(AppendError),
-    /// The copy would use the target disk's reserve.
+    /// The copy would use the reserved space of the target disk.
     #[error("{0}")]
     Full(FullDisk),
     /// The logs did not converge although the replica was paused.
-    #[error("the future log does not converge with the current log")]
+    #[error("the future log did not catch up with the current log, although the replica was paused")]
     Stuck,
 }
 
@@ -124,7 +127,7 @@ impl LogDirMoveError {
     }
 }
 
-/// Takes one step. Blocks on the disk.
+/// Performs one step of copying the current log to the future log. Blocks on the disk.
 pub(crate) fn take_step(current: &Log, future: &Log) -> Result<FutureLogCopyProgress, LogDirMoveError> {
     // Read the generation before comparing the logs.
     let generation = current.generation();
@@ -174,9 +177,10 @@ fn copy(
     Ok(FutureLogCopyProgress::Copied { bytes, whole_chunk })
 }
 
-/// Returns the offset at which the future log diverges although the last epochs match: it has a batch of an earlier
-/// epoch where the current log is already in a later one. Older releases made such copies, because they did not check
-/// for truncation during a read. Their unfinished moves are resumed by this release.
+/// Returns the offset at which the future log diverges from the current log even though their last leader epochs match.
+/// At that offset, the future log has a batch of an earlier epoch than the current log. Older releases produced such
+/// future logs, because they did not check for truncation during a read, and this release resumes their unfinished log
+/// directory moves.
 fn divergence_offset(current: &Log, future: &Log) -> Result<Option<Offset>, LogDirMoveError> {
     let start = current.log_start_offset().max(future.log_start_offset());
     let mut divergence_offset = None;
@@ -209,9 +213,9 @@ fn has_batch(log: &Log, from: Offset, upper: Offset) -> Result<bool, StorageErro
     Ok(read.first.is_some())
 }
 
-fn side<'a>(log: &Log, epochs: &'a LogEpochs<'_>) -> LogSummary<'a> {
+fn side<'a>(log: &Log, epochs: &'a LogEpochs<'_>) -> LogOffsetsAndEpochs<'a> {
     let end = log.log_end_offset();
-    LogSummary {
+    LogOffsetsAndEpochs {
         start: log.log_start_offset(),
         end,
         last_epoch: last_epoch(log, end),
@@ -219,8 +223,9 @@ fn side<'a>(log: &Log, epochs: &'a LogEpochs<'_>) -> LogSummary<'a> {
     }
 }
 
-/// Makes the future log equal to the paused current log, including the log start offset and an epoch that has no batch
-/// yet, and flushes it. Returns the number of bytes copied. Blocks on the disk.
+/// Finishes the copy of a log directory move: makes the future log equal to the paused current log, including the log
+/// start offset and a leader epoch that has no batch yet, and flushes it. Returns the number of bytes copied. Blocks on
+/// the disk.
 pub(crate) fn settle(current: &Log, future: &Log) -> Result<u64, LogDirMoveError> {
     let mut steps = 0..STEPS_MAX;
     let mut copied = 0;
@@ -256,7 +261,7 @@ pub(crate) fn settle(current: &Log, future: &Log) -> Result<u64, LogDirMoveError
 mod tests {
     use bytes::Bytes;
     use protocol::batch::BatchBuilder;
-    use storage::{AppendOrigin, LeaderAppend, LogConfig, OpenOptions, TransactionPermit};
+    use storage::{AppendOrigin, LeaderAppend, LogConfig, OpenOptions, TransactionBeginPermission};
     use tempfile::TempDir;
 
     use super::*;
@@ -300,7 +305,7 @@ mod tests {
                 last.map(|&(epoch, _)| LeaderEpoch(epoch)),
             )
         };
-        let with = |(start, end, last_epoch), epochs| LogSummary {
+        let with = |(start, end, last_epoch), epochs| LogOffsetsAndEpochs {
             start,
             end,
             last_epoch,
@@ -326,7 +331,7 @@ mod tests {
             leader_epoch: LeaderEpoch(epoch),
             now_ms: 0,
             log_append_time: None,
-            origin: AppendOrigin::Client(TransactionPermit::Inside),
+            origin: AppendOrigin::Client(TransactionBeginPermission::Inside),
         };
         log.append_as_leader(append).expect("appended");
     }

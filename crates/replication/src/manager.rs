@@ -7,7 +7,7 @@ mod moves;
 mod reconcile;
 mod unassigned;
 
-pub use directories::{LogDirectory, LogInDirectory};
+pub use directories::{LogDirectory, ReplicaLogDescription};
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::AtomicBool;
@@ -17,7 +17,7 @@ use std::time::Duration;
 use metadata::{ClusterImage, configs::NodeDefaults};
 use parking_lot::{Mutex, RwLock};
 use protocol::{BrokerEpoch, BrokerId, DirectoryId, ErrorCode, TopicPartition};
-use storage::{LogManager, hints::HighWatermarkHintStore};
+use storage::{LogManager, hints::PersistentHighWatermarkCache};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -41,7 +41,7 @@ pub struct ReplicaManagerConfig {
     /// The broker's static configuration, which topic configurations override.
     pub node_defaults: NodeDefaults,
     /// The store that keeps high watermarks across restarts, if it could be opened.
-    pub hints: Option<HighWatermarkHintStore>,
+    pub hints: Option<PersistentHighWatermarkCache>,
 }
 
 /// The state of a replica that this broker hosts.
@@ -58,15 +58,16 @@ pub struct ReplicaManager {
     shared: Arc<SharedReplicaContext>,
     lag_max: Duration,
     node_defaults: NodeDefaults,
-    hints: Option<Arc<HighWatermarkHintStore>>,
+    hints: Option<Arc<PersistentHighWatermarkCache>>,
     partitions: RwLock<HashMap<TopicPartition, HostedReplica>>,
     /// Held while a metadata image is applied, so that images are applied one at a time.
     applying: tokio::sync::Mutex<reconcile::LastAppliedImage>,
-    /// Whether high watermarks are being written to the hint store.
+    /// Whether high watermarks are currently being saved to their on-disk store.
     saving_hints: AtomicBool,
     /// Replicas whose log directory is being reported to the controller.
     reporting_directory: Mutex<HashSet<TopicPartition>>,
-    /// Replicas that were assigned to this broker in its last run, until the first image is applied.
+    /// The replicas, with their log directories, that were assigned to this broker before it restarted. The set is used
+    /// only until the first metadata image is applied.
     earlier_assignment: Mutex<HashSet<(DirectoryId, TopicPartition)>>,
     moves: moves::LogDirMoves,
     stop: CancellationToken,
@@ -142,7 +143,7 @@ impl ReplicaManager {
 
     /// Returns the queue for large reads. Other code that copies many bytes on this broker's workers uses the same
     /// queue.
-    pub fn bulk_queue(&self) -> &crate::BulkCopyQueue {
+    pub fn bulk_queue(&self) -> &crate::ReplicaCopyAdmissionQueue {
         &self.shared.bulk
     }
 
@@ -202,12 +203,13 @@ impl ReplicaManager {
         failed.iter().copied().collect()
     }
 
-    /// Returns how many of `partitions` partitions one tick processes.
+    /// Returns how many partitions, out of a total of `partitions`, one maintenance tick processes.
     pub(crate) fn share_of_tick(&self, partitions: usize) -> usize {
         crate::sweep::share(partitions, self.lag_max)
     }
 
-    /// Returns the current leadership lease. Take it when an image is received, and pass it on with that image.
+    /// Returns the current leadership lease, a token that becomes invalid when the broker resigns its leaderships. Take
+    /// it when a metadata image is received, and pass it on with that image.
     pub fn lease(&self) -> LeadershipLease {
         self.shared.lease()
     }

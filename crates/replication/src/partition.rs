@@ -36,14 +36,14 @@ use parking_lot::Mutex;
 use protocol::{LeaderEpoch, Offset, TopicName, TopicPartition};
 use storage::{FlushFailed, FlushListener, Log, StorageError};
 
-pub use append::{Acks, AppendTicket, ProduceAppend};
+pub use append::{Acks, PendingAppendHandle, ProduceAppendRequest};
 pub use disk_space::DiskFullError;
 pub use read::{ClientReadRequest, EpochEndOffset, FetchIsolation, FetchedRecords};
 pub(crate) use replicate::append_following;
 pub(crate) use role::RoleAssignment;
 pub(crate) use status::ReplicaCounts;
 pub use status::{PartitionOffsets, PartitionStatus, ReplicaRole};
-pub(crate) use tail::TailBudget;
+pub(crate) use tail::TailCacheMemoryBudget;
 pub(crate) use throttling::ThrottleConfig;
 pub use traffic::{TrafficCounters, TrafficCounts};
 pub use transactions::EndTransaction;
@@ -53,53 +53,54 @@ use crate::{
     PartitionState, ProgressListener, RoleError,
     change_log::log_change,
     disk::{BlockingMode, SerialExecutor},
-    listeners::{ChangeKind, ListenerSubscription, ProgressListeners},
+    listeners::{ListenerSubscription, ProgressChangeKind, ProgressListeners},
     metric_names,
     shared::SharedReplicaContext,
     waiters::{ProduceWaiters, ReadyResponse},
 };
-use delete::PendingDeletion;
+use delete::PendingDeleteRecords;
 use tail::TailCache;
 
 /// A partition's replica on this broker.
 pub struct Partition {
     tp: TopicPartition,
     topic: TopicName,
-    /// The replica's log. A move to another log directory replaces it with a log that has the same contents.
+    /// The replica's log. A log directory move replaces it with a log that has the same contents.
     log: ArcSwap<Log>,
     strand: SerialExecutor,
     shared: Arc<SharedReplicaContext>,
-    core: Mutex<PartitionCore>,
+    core: Mutex<PartitionMutableState>,
     listeners: Arc<ProgressListeners>,
     traffic: TrafficCounters,
     me: Weak<Self>,
 }
 
-struct PartitionCore {
+struct PartitionMutableState {
     state: PartitionState,
     /// The log end offset as of the last completed change, and the durable offset.
     end: Offset,
     durable: Offset,
-    /// The log start offset as of the last event. Retention advances it without an event, so the next tick announces
-    /// that.
+    /// The log start offset as of the last state machine event. Retention advances the offset without an event, so
+    /// listeners are notified of that at the next tick.
     start: Offset,
     /// Epoch of the last batch; changes together with `end`.
     last_epoch: Option<LeaderEpoch>,
-    /// `acks=all`: waiting for the high watermark.
+    /// The `acks=all` produce requests that wait for the high watermark.
     committed: ProduceWaiters,
-    /// `acks=1`: waiting for the leader's durable offset.
+    /// The `acks=1` produce requests that wait for the leader's durable offset.
     durable_here: ProduceWaiters,
-    /// DeleteRecords: waiting for the followers.
-    deletions: Vec<PendingDeletion>,
+    /// The DeleteRecords requests that wait for the followers to delete the records too.
+    deletions: Vec<PendingDeleteRecords>,
     /// The cache of the newest batches, from which a leader serves its followers.
     tail: TailCache,
     /// Whether the disk accepts writes.
     room: DiskStatus,
     copying: ThrottleConfig,
-    /// The high watermark that was last given to the hint store. Having no hint is equivalent to a hint of zero.
+    /// The high watermark that was last saved to the high watermark hint store. A partition without a saved value
+    /// counts as zero.
     hinted: Offset,
-    /// The leader epoch and the highest follower log start offset for which retention was applied ahead of its
-    /// schedule.
+    /// The leader epoch and the offset of the last unscheduled retention check. Such a check runs when a follower
+    /// reports a log start offset above the leader's.
     retention_checked: Option<(LeaderEpoch, Offset)>,
 }
 
@@ -118,7 +119,7 @@ impl DiskStatus {
     }
 }
 
-/// Actions that run after the core's lock is released.
+/// Actions that are collected under the partition's state lock and run after it is released.
 #[derive(Default)]
 struct DeferredActions {
     due: Vec<ReadyResponse>,
@@ -138,7 +139,7 @@ impl std::fmt::Debug for Partition {
     }
 }
 
-/// Gives the pure core access to a log's leader epochs.
+/// An adapter that lets the partition state machine look up a log's leader epochs.
 pub(crate) struct LogEpochs<'a>(pub(crate) &'a Log);
 
 impl EpochLookup for LogEpochs<'_> {
@@ -147,7 +148,7 @@ impl EpochLookup for LogEpochs<'_> {
     }
 }
 
-impl PartitionCore {
+impl PartitionMutableState {
     fn view(&self, log: &Log) -> LogView {
         LogView {
             // Retention can advance it at any time, but never past the high watermark.
@@ -157,10 +158,11 @@ impl PartitionCore {
         }
     }
 
-    /// Updates the view from the log. Call it only on the strand, between two changes of the log.
+    /// Updates the cached offsets and last epoch from the log. Call it only on the partition's serial executor, between
+    /// two changes of the log.
     ///
-    /// If this picks up the result of a completed flush, it also notifies the listeners. The flush callback would find
-    /// no change, and a follower's leader would wait forever for the acknowledgement.
+    /// If the durable offset has advanced, this also notifies the listeners. Otherwise the flush callback would later
+    /// find no change and notify nobody, and the leader would wait forever for this follower's acknowledgement.
     fn refresh(&mut self, log: &Log, after: &mut DeferredActions) {
         let before = (self.end, self.durable);
         self.end = log.log_end_offset();
@@ -209,7 +211,7 @@ impl PartitionCore {
         self.release_deletions(&facts);
     }
 
-    /// Picks up the log's durable offset, and completes the `acks=1` requests that it covers.
+    /// Reads the log's current durable offset, and completes the `acks=1` requests that it covers.
     fn durable_moved(&mut self, log: &Log, after: &mut DeferredActions) {
         let durable = log.durable_offset().min(self.end);
         if durable > self.durable {
@@ -240,7 +242,7 @@ impl PartitionCore {
 }
 
 /// Returns the leader epoch of the batch before `end`. An epoch that starts at `end` and has no records is ignored: a
-/// follower that reported it would claim a history that it does not have.
+/// follower that reported it would appear to have a history that it does not have.
 pub(crate) fn last_epoch(log: &Log, end: Offset) -> Option<LeaderEpoch> {
     if end <= log.log_start_offset() {
         return None;
@@ -249,7 +251,7 @@ pub(crate) fn last_epoch(log: &Log, end: Offset) -> Option<LeaderEpoch> {
 }
 
 impl Partition {
-    /// Creates a replica without a role. `remembered` is the saved hint of its high watermark.
+    /// Creates a replica without a role. `remembered` is its last saved high watermark, which may be out of date.
     pub(crate) fn new(
         tp: TopicPartition,
         topic: TopicName,
@@ -271,7 +273,7 @@ impl Partition {
             topic,
             strand: shared.writes.strand(),
             shared: Arc::clone(shared),
-            core: Mutex::new(PartitionCore {
+            core: Mutex::new(PartitionMutableState {
                 state,
                 end: view.end,
                 durable: view.durable,
@@ -319,7 +321,7 @@ impl Partition {
             .expect("a partition lives in an Arc, and `self` keeps it alive")
     }
 
-    /// Runs the actions that an event produced. It must not be called under the core's lock.
+    /// Runs the actions that an event produced. It must not be called under the partition's state lock.
     fn run_deferred(&self, after: DeferredActions) {
         for due in after.due {
             due.send();
@@ -328,11 +330,11 @@ impl Partition {
             self.flush(BlockingMode::Forbidden);
         }
         if after.high_watermark_moved {
-            self.listeners.notify(self.tp, ChangeKind::HighWatermark);
+            self.listeners.notify(self.tp, ProgressChangeKind::HighWatermark);
         } else if after.moved {
-            self.listeners.notify(self.tp, ChangeKind::Log);
+            self.listeners.notify(self.tp, ProgressChangeKind::Log);
         } else if after.durable_moved {
-            self.listeners.notify(self.tp, ChangeKind::Durable);
+            self.listeners.notify(self.tp, ProgressChangeKind::Durable);
         }
         if let Some(change) = after.propose {
             self.propose(change);
@@ -404,17 +406,18 @@ impl Partition {
 
     /// Subscribes to every change of the log end offset, the durable offset, the high watermark and the role.
     pub fn subscribe_append(&self, listener: Arc<dyn ProgressListener>) -> ListenerSubscription {
-        self.listeners.subscribe(ChangeKind::Durable, listener)
+        self.listeners.subscribe(ProgressChangeKind::Durable, listener)
     }
 
     /// Subscribes to the changes that a leader sends to its followers, which exclude the durable offset.
     pub(crate) fn subscribe_log(&self, listener: Arc<dyn ProgressListener>) -> ListenerSubscription {
-        self.listeners.subscribe(ChangeKind::Log, listener)
+        self.listeners.subscribe(ProgressChangeKind::Log, listener)
     }
 
     /// Subscribes to changes of the high watermark and the role, which is what a waiting fetch needs.
     pub fn subscribe_high_watermark(&self, listener: Arc<dyn ProgressListener>) -> ListenerSubscription {
-        self.listeners.subscribe(ChangeKind::HighWatermark, listener)
+        self.listeners
+            .subscribe(ProgressChangeKind::HighWatermark, listener)
     }
 }
 
@@ -432,7 +435,7 @@ impl FlushListener for Partition {
                 self.core.lock().room.rejects_flushes = true;
                 self.want_next_tick();
                 // Report this to the leader, so that it does not wait for this replica.
-                self.listeners.notify(self.tp, ChangeKind::Log);
+                self.listeners.notify(self.tp, ProgressChangeKind::Log);
             }
             return;
         }

@@ -38,13 +38,14 @@ impl ReplicaRemovalDecision {
     }
 }
 
-/// Whether a copy whose last record has `last_epoch` predates the partition's `reset` (see [`ClusterImage::log_resets`]). No
-/// replica has its records, so it must be neither deleted nor used as a replica, which would truncate it.
+/// Whether a copy whose last record has `last_epoch` was written before the partition's `reset` to an empty log (see
+/// [`ClusterImage::log_resets`]). No current replica has the copy's records, so it must not be deleted. It must not be
+/// used as a replica either, because that would truncate it.
 pub(crate) fn is_superseded(reset: Option<LeaderEpoch>, last_epoch: Option<LeaderEpoch>) -> bool {
     last_epoch.is_some() && last_epoch < reset
 }
 
-/// Decides what `broker` does with `copy`.
+/// Decides whether `broker` uses its local `copy` of a partition, keeps it as a stray, or removes it.
 pub fn decide_copy(image: &ClusterImage, broker: BrokerId, copy: LocalReplicaCopy) -> ReplicaRemovalDecision {
     if image.is_topic_deleted(copy.partition.topic_id) {
         return ReplicaRemovalDecision::TopicDeleted;

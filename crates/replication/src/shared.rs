@@ -13,10 +13,10 @@ use storage::LogManager;
 use tokio::sync::watch;
 
 use crate::{
-    BulkCopyQueue, DirectoryChannel, IsrChannel, MonotonicTime, ReplicaFetcher,
+    DirectoryChannel, IsrChannel, MonotonicTime, ReplicaCopyAdmissionQueue, ReplicaFetcher,
     change_log::PartitionChangeLogLimiter,
     disk::{DiskQueueFull, DiskThreadPool},
-    partition::TailBudget,
+    partition::TailCacheMemoryBudget,
     throttles::ReplicationThrottles,
 };
 
@@ -29,22 +29,22 @@ pub struct LeadershipLease(u64);
 pub(crate) struct SharedReplicaContext {
     pub(crate) broker: BrokerId,
     pub(crate) logs: Arc<LogManager>,
-    /// The pool whose strands run appends, truncations and role changes.
+    /// The thread pool for appends, truncations and role changes, which run serially for each partition.
     pub(crate) writes: DiskThreadPool,
     /// The pool for reads. It is separate, so that slow cold reads never delay a write.
     pub(crate) reads: DiskThreadPool,
     /// The queue for large reads that are served from the page cache on a tokio worker.
-    pub(crate) bulk: BulkCopyQueue,
+    pub(crate) bulk: ReplicaCopyAdmissionQueue,
     pub(crate) isr_channel: Arc<dyn IsrChannel>,
-    /// For tasks that are started from disk threads.
+    /// The runtime handle with which disk threads spawn async tasks.
     pub(crate) runtime: tokio::runtime::Handle,
     /// The memory budget of the leaders' tail caches.
-    pub(crate) tails: Arc<TailBudget>,
+    pub(crate) tails: Arc<TailCacheMemoryBudget>,
     /// The replication throttles for out-of-sync replicas.
     pub(crate) throttles: ReplicationThrottles,
-    /// `ottla.follower.page.cache.bytes`.
+    /// How many bytes of a follower's log stay in the page cache (`ottla.follower.page.cache.bytes`).
     pub(crate) follower_cache_bytes: AtomicU64,
-    /// The latest image that was handed to the manager.
+    /// The latest metadata image that was passed to the replica manager.
     pub(crate) image: ArcSwap<ClusterImage>,
     my_epoch: AtomicI64,
     leases_ended: AtomicU64,
@@ -55,7 +55,8 @@ pub(crate) struct SharedReplicaContext {
     /// Replicas that have failed. Some may have been replaced since. A replica is added after it fails and before
     /// watchers are notified.
     pub(crate) failed: Mutex<HashSet<TopicPartition>>,
-    /// Replicas that may have a retry pending. The next tick processes them out of turn.
+    /// Replicas that may have an ISR proposal to retry. The next tick checks them in addition to its regular share of
+    /// the partitions.
     pub(crate) retrying: Mutex<HashSet<TopicPartition>>,
     /// The rate limiter for logging role and ISR changes.
     pub(crate) changes: PartitionChangeLogLimiter,
@@ -75,7 +76,7 @@ impl SharedReplicaContext {
             logs,
             writes,
             reads,
-            bulk: BulkCopyQueue::default(),
+            bulk: ReplicaCopyAdmissionQueue::default(),
             isr_channel,
             runtime,
             tails: Arc::default(),
@@ -127,8 +128,8 @@ impl SharedReplicaContext {
         LeadershipLease(self.leases_ended.load(Ordering::Acquire))
     }
 
-    /// Ends the current lease. Call it before resigning the replicas: a replica that takes a role concurrently then
-    /// either sees the new lease or is resigned with the others.
+    /// Ends the current leadership lease. Call it before resigning the replicas' leaderships: a replica that takes a
+    /// role concurrently then either sees the new lease or is resigned with the others.
     pub(crate) fn end_lease(&self) {
         self.leases_ended.fetch_add(1, Ordering::AcqRel);
     }

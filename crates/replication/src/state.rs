@@ -33,9 +33,10 @@ pub struct PartitionAssignment<'a> {
     pub registration: &'a PartitionRegistration,
     /// The epoch of this broker's own registration.
     pub my_epoch: BrokerEpoch,
-    /// Whether this process may lead if the registration names this broker as the leader. It is false if the image is
-    /// older than this process's registration, because no process resumes an epoch that it did not start. It is also
-    /// false if the broker has resigned its leaderships since it received the image.
+    /// Whether this process may lead if the partition registration names this broker as the leader. It is false if the
+    /// metadata image predates this process's broker registration, because a process never resumes a leader epoch that
+    /// an earlier process started. It is also false if the broker has resigned its leaderships since it received the
+    /// image.
     pub may_lead: bool,
     /// The topic's `min.insync.replicas`.
     pub min_isr: usize,
@@ -66,7 +67,7 @@ pub enum RoleTransition {
     Failed,
 }
 
-/// The actions that the shell must take after an event.
+/// The actions that the caller of the partition state machine must take after an event.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionEffects {
     /// The new high watermark, if it has advanced.
@@ -76,7 +77,8 @@ pub struct PartitionEffects {
     /// Whether the committed ISR has just become too small for `acks=all`. Requests that wait for the high watermark
     /// would be stuck until it grows again.
     pub fell_under_min_isr: bool,
-    /// The leader's [`PartitionState::removal_bounds`] have changed: its followers need them.
+    /// Whether the leader's [`PartitionState::removal_bounds`] have changed, so that they must be sent to its
+    /// followers.
     pub removal_bounds_changed: bool,
 }
 
@@ -337,8 +339,9 @@ impl PartitionState {
         self.truncate_compaction(log);
     }
 
-    /// The offset below which retention may delete. Only the leader moves the log start, because a follower whose
-    /// log starts later than its leader's cannot join the ISR. Other replicas free the segments below their start.
+    /// Returns the offset below which retention may delete records. Only the leader advances the log start offset,
+    /// because a follower whose log starts later than its leader's cannot join the ISR. Other replicas only free the
+    /// segments below their log start offset.
     pub fn retention_limit(&self, log: LogView) -> Offset {
         match self.role {
             Role::Leader(_) => self.high_watermark.max(log.start),
@@ -528,7 +531,7 @@ impl PartitionState {
         self.known_epochs().map(|(leader_epoch, _)| leader_epoch)
     }
 
-    /// Whether this replica leads in exactly this epoch, or did until the broker resigned.
+    /// Whether this replica is the leader in exactly this epoch, or was until the broker resigned its leaderships.
     fn led_in(&self, epoch: LeaderEpoch) -> bool {
         matches!(&self.role, Role::Leader(leader) | Role::Resigned(leader) if leader.epoch() == epoch)
     }

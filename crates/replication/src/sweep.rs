@@ -7,10 +7,11 @@ use std::time::Duration;
 
 /// The interval between ticks, which is also the interval between a follower's heartbeats.
 pub(crate) const TICK: Duration = Duration::from_millis(500);
-/// Up to this many partitions are all checked in every tick, which takes about a millisecond.
+/// The minimum number of partitions that one tick checks, which takes about a millisecond. A broker with no more than
+/// this checks all of them in every tick.
 const SHARE_MIN: usize = 1024;
-/// A round takes at most eight ticks, and at most an eighth of the allowed follower lag. Lag is therefore detected to
-/// within an eighth of the limit (in Kafka, to within a half).
+/// The maximum number of ticks in which all partitions are checked once. Such a pass also takes at most an eighth of
+/// the allowed follower lag, so lag is detected to within an eighth of the limit (in Kafka, to within a half).
 const PARTS: u32 = 8;
 
 /// Returns how many of `partitions` one tick checks if followers may lag for `lag_max`.

@@ -9,7 +9,7 @@ use crate::metric_names;
 
 /// The shortest throttle delay. It costs no throughput, because the throttle makes up for a short pause.
 const WAIT_MIN: Duration = Duration::from_millis(20);
-/// The longest throttle delay. The rate limit may have changed by then.
+/// The longest throttle delay. Longer waits are capped, so that a change of the rate limit takes effect.
 pub(crate) const WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// The kind of throttle that applies to a replica.
@@ -17,7 +17,7 @@ pub(crate) const WAIT_MAX: Duration = Duration::from_millis(500);
 pub(crate) enum ThrottleKind {
     /// An administrator has listed the replica as throttled (KIP-73).
     Listed,
-    /// The replica is being added and is not listed as throttled.
+    /// A reassignment is adding the replica, and no administrator has listed it as throttled.
     Recovery,
 }
 

@@ -55,7 +55,7 @@ pub(crate) struct ProduceWaiters {
 const PRUNE_MIN: usize = 256;
 
 impl ProduceWaiters {
-    /// Registers a request that completes with `result` once `until` is reached.
+    /// Registers a produce request that completes with `result` once the offset `until` is reached.
     pub(crate) fn wait(&mut self, until: Offset, result: AppendResult, reply: AppendResultSender) {
         // Requests that timed out are removed when their offset is reached. Until then, pruning keeps the total within
         // twice the number of live requests, at constant amortized cost.

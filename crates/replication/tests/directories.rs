@@ -15,8 +15,9 @@ use protocol::{
     ProducerId, TopicName, TopicPartition,
 };
 use replication::{
-    Acks, AppendOrigin, AssignError, DirectoryChannel, EndTransaction, Partition, PartitionAppendError,
-    ProduceAppend, RoleError, TransactionPermit, TransactionVerification,
+    Acks, AppendOrigin, DirectoryAssignmentError, DirectoryChannel, EndTransaction, Partition,
+    PartitionAppendError, ProduceAppendRequest, RoleError, TransactionBeginPermission,
+    TransactionVerification,
 };
 use support::{Broker, Cluster, ONE, TWO, append, eventually, produce, read_from, soon};
 use tokio::time::{Instant, timeout_at};
@@ -38,7 +39,7 @@ impl DirectoryChannel for RecordingController {
         &self,
         tp: TopicPartition,
         directory: DirectoryId,
-    ) -> BoxFuture<'static, Result<(), AssignError>> {
+    ) -> BoxFuture<'static, Result<(), DirectoryAssignmentError>> {
         self.cluster.change(tp, |record| {
             let at = record.replicas.iter().position(|&id| id == self.broker);
             record.directories[at.expect("a replica")] = directory;
@@ -50,7 +51,7 @@ impl DirectoryChannel for RecordingController {
             .lost
             .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |lost| lost.checked_sub(1));
         Box::pin(std::future::ready(match lost {
-            Ok(_) => Err(AssignError::Unknown),
+            Ok(_) => Err(DirectoryAssignmentError::Unknown),
             Err(_) => Ok(()),
         }))
     }
@@ -541,11 +542,14 @@ async fn a_batch_that_was_verified_before_its_abort_is_rejected_after_a_move() {
         base_sequence: 0,
         ..BatchBuilder::default()
     };
-    let late = ProduceAppend {
+    let late = ProduceAppendRequest {
         batches: builder.build_records(&[(None, Some(b"late"))]).into(),
         ..produce(&["unused"], Acks::All)
     };
-    let appended = partition.append_from(AppendOrigin::Client(TransactionPermit::Begin(guard)), late);
+    let appended = partition.append_from(
+        AppendOrigin::Client(TransactionBeginPermission::Begin(guard)),
+        late,
+    );
     let error = appended.committed(soon()).await.unwrap_err();
     assert_eq!(error.code(), ErrorCode::InvalidTxnState);
     assert_eq!(partition.open_transactions().unwrap(), []);
@@ -563,9 +567,9 @@ impl DirectoryChannel for RejectsRetry {
         &self,
         tp: TopicPartition,
         directory: DirectoryId,
-    ) -> BoxFuture<'static, Result<(), AssignError>> {
+    ) -> BoxFuture<'static, Result<(), DirectoryAssignmentError>> {
         if self.calls.fetch_add(1, Ordering::SeqCst) == 1 {
-            return Box::pin(std::future::ready(Err(AssignError::Refused(
+            return Box::pin(std::future::ready(Err(DirectoryAssignmentError::Refused(
                 ErrorCode::UnknownServerError,
             ))));
         }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use protocol::{BrokerEpoch, ErrorCode, LeaderEpoch, Offset, TopicPartition, batch::BatchBuilder};
 use replication::{
-    Acks, FetchIsolation, PartitionAppendError, PartitionReadError, ProduceAppend, ProgressListener,
+    Acks, FetchIsolation, PartitionAppendError, PartitionReadError, ProduceAppendRequest, ProgressListener,
     ReplicaRole, RoleError,
 };
 use support::{Broker, Cluster, ONE, TWO, append, batch, eventually, produce, read_from, soon};
@@ -71,7 +71,7 @@ async fn a_duplicate_is_responded_with_its_first_offset() {
     let (broker, tp) = with_topic().await;
     let partition = broker.partition(tp);
     append(&partition, &["before"], Acks::All).await.unwrap();
-    let request = |base_sequence| ProduceAppend {
+    let request = |base_sequence| ProduceAppendRequest {
         batches: BatchBuilder {
             producer_id: 7,
             producer_epoch: 0,
@@ -131,7 +131,7 @@ async fn positions_by_time_and_by_name() {
         }
         .build_records(&[(None, Some(b"x"))])
         .into();
-        let request = ProduceAppend {
+        let request = ProduceAppendRequest {
             batches,
             acks: Acks::All,
             leader_epoch: Some(LeaderEpoch(0)),

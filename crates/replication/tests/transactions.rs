@@ -7,9 +7,9 @@ use protocol::{
     batch::{BatchBuilder, EndMarker, TransactionEnd, TransactionVersion},
 };
 use replication::{
-    AbortedTransaction, Acks, AppendOrigin, AppendResult, AppendTicket, ClientReadRequest, EndTransaction,
-    FetchIsolation, Partition, PartitionAppendError, ProduceAppend, RoleError, TransactionPermit,
-    TransactionVerification,
+    AbortedTransaction, Acks, AppendOrigin, AppendResult, ClientReadRequest, EndTransaction, FetchIsolation,
+    Partition, PartitionAppendError, PendingAppendHandle, ProduceAppendRequest, RoleError,
+    TransactionBeginPermission, TransactionVerification,
 };
 use support::{Broker, Cluster, ONE, TWO, append, read_from, replicate, soon};
 
@@ -28,21 +28,21 @@ async fn brokers(ids: &[BrokerId]) -> (Vec<Broker>, TopicPartition) {
 }
 
 /// Appends a record in the producer's transaction, as if the coordinator had verified it.
-fn write(partition: &Partition, epoch: i16, base_sequence: i32) -> AppendTicket {
+fn write(partition: &Partition, epoch: i16, base_sequence: i32) -> PendingAppendHandle {
     let joined = partition.join_transaction(PRODUCER, ProducerEpoch(epoch), TransactionVersion::V2);
     let permit = match joined.expect("the producer's epoch is current") {
-        TransactionVerification::Open => TransactionPermit::Inside,
-        TransactionVerification::Ask(guard) => TransactionPermit::Begin(guard),
+        TransactionVerification::Open => TransactionBeginPermission::Inside,
+        TransactionVerification::Ask(guard) => TransactionBeginPermission::Begin(guard),
     };
     write_by(partition, permit, epoch, base_sequence)
 }
 
 fn write_by(
     partition: &Partition,
-    permit: TransactionPermit,
+    permit: TransactionBeginPermission,
     producer_epoch: i16,
     base_sequence: i32,
-) -> AppendTicket {
+) -> PendingAppendHandle {
     let builder = BatchBuilder {
         attributes: 0x10,
         producer_id: PRODUCER.0,
@@ -52,7 +52,7 @@ fn write_by(
         max_timestamp: 9,
         ..BatchBuilder::default()
     };
-    let request = ProduceAppend {
+    let request = ProduceAppendRequest {
         batches: builder.build_records(&[(None, Some(b"x"))]).into(),
         acks: Acks::All,
         leader_epoch: None,
@@ -61,7 +61,7 @@ fn write_by(
     partition.append_from(AppendOrigin::Client(permit), request)
 }
 
-fn end(partition: &Partition, end: TransactionEnd, epoch: i16, coordinator: i32) -> AppendTicket {
+fn end(partition: &Partition, end: TransactionEnd, epoch: i16, coordinator: i32) -> PendingAppendHandle {
     partition.end_transaction(EndTransaction {
         producer_id: PRODUCER,
         producer_epoch: ProducerEpoch(epoch),
@@ -74,7 +74,7 @@ fn end(partition: &Partition, end: TransactionEnd, epoch: i16, coordinator: i32)
     })
 }
 
-async fn done(ticket: AppendTicket) -> Result<AppendResult, PartitionAppendError> {
+async fn done(ticket: PendingAppendHandle) -> Result<AppendResult, PartitionAppendError> {
     ticket.committed(soon()).await
 }
 
@@ -148,7 +148,7 @@ async fn rejections_have_kafkas_codes() {
     let (brokers, tp) = brokers(&[ONE]).await;
     let partition = brokers[0].partition(tp);
     let code = async |ticket| done(ticket).await.map_err(PartitionAppendError::code);
-    let unannounced = write_by(&partition, TransactionPermit::Inside, 0, 0);
+    let unannounced = write_by(&partition, TransactionBeginPermission::Inside, 0, 0);
     assert_eq!(code(unannounced).await, Err(ErrorCode::InvalidTxnState));
     done(write(&partition, 4, 0)).await.unwrap();
     let early = write(&partition, 5, 0);
@@ -164,7 +164,7 @@ async fn rejections_have_kafkas_codes() {
         end: TransactionEnd::Commit,
         coordinator_epoch: CoordinatorEpoch(3),
     };
-    let control = ProduceAppend {
+    let control = ProduceAppendRequest {
         batches: marker.batch(PRODUCER, ProducerEpoch(5), 0).into(),
         ..support::produce(&[], Acks::All)
     };
@@ -228,7 +228,7 @@ async fn a_guard_ends_with_the_leadership() {
         one.catch_up().await;
         two.catch_up().await;
     }
-    let late = write_by(&partition, TransactionPermit::Begin(guard), 0, 0);
+    let late = write_by(&partition, TransactionBeginPermission::Begin(guard), 0, 0);
     assert_eq!(done(late).await, Err(RoleError::NotLeader.into()));
     let mut again = write(&partition, 0, 0);
     again.appended().await.unwrap();

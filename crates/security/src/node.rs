@@ -54,14 +54,14 @@ pub struct NodeListenerSettings {
 
 /// A SASL mechanism with which a node can log in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NodeMechanism {
+pub enum NodeSaslMechanism {
     /// PLAIN.
     Plain,
     /// SCRAM-SHA-256 or SCRAM-SHA-512.
     Scram(ScramMechanism),
 }
 
-impl NodeMechanism {
+impl NodeSaslMechanism {
     /// All mechanisms.
     pub const ALL: [Self; 3] = [
         Self::Plain,
@@ -80,11 +80,11 @@ impl NodeMechanism {
     }
 }
 
-impl From<NodeMechanism> for SaslMechanism {
-    fn from(mechanism: NodeMechanism) -> Self {
+impl From<NodeSaslMechanism> for SaslMechanism {
+    fn from(mechanism: NodeSaslMechanism) -> Self {
         match mechanism {
-            NodeMechanism::Plain => Self::Plain,
-            NodeMechanism::Scram(scram) => Self::Scram(scram),
+            NodeSaslMechanism::Plain => Self::Plain,
+            NodeSaslMechanism::Scram(scram) => Self::Scram(scram),
         }
     }
 }
@@ -93,7 +93,7 @@ impl From<NodeMechanism> for SaslMechanism {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeLogin {
     /// The SASL mechanism.
-    pub mechanism: NodeMechanism,
+    pub mechanism: NodeSaslMechanism,
     /// The JAAS option `username`.
     pub user: String,
     /// The JAAS option `password`.
@@ -106,7 +106,7 @@ impl NodeLogin {
     /// Generates a login for the connections between the broker and the controller of one process.
     pub fn generate() -> Self {
         Self {
-            mechanism: NodeMechanism::Scram(ScramMechanism::Sha256),
+            mechanism: NodeSaslMechanism::Scram(ScramMechanism::Sha256),
             user: format!("node-{}", nonce()),
             password: Secret::new(nonce()),
             is_generated: true,
@@ -143,11 +143,11 @@ pub fn nonce() -> String {
 #[derive(Debug)]
 pub struct NodeUsers {
     settings: SaslSettings,
-    own: Vec<OwnLogin>,
+    own: Vec<LocalNodeCredentials>,
 }
 
 #[derive(Debug)]
-struct OwnLogin {
+struct LocalNodeCredentials {
     login: NodeLogin,
     /// The cached SCRAM credential that was derived from this login's password with the most recently used salt.
     derived: Mutex<Option<ScramCredential>>,
@@ -155,7 +155,7 @@ struct OwnLogin {
 
 /// A SCRAM exchange that waits for the other node's proof.
 #[derive(Debug)]
-pub struct NodeChallenge {
+pub struct NodeScramChallenge {
     stored: ScramChallenge,
     /// Copies of the challenge that verify the proof against the passwords of this node's own logins.
     own: Vec<ScramChallenge>,
@@ -164,7 +164,7 @@ pub struct NodeChallenge {
 impl NodeUsers {
     /// Accepts the users of a listener with these `settings`, and this node's `own` logins.
     pub fn new(settings: SaslSettings, own: impl IntoIterator<Item = NodeLogin>) -> Self {
-        let own = own.into_iter().map(|login| OwnLogin {
+        let own = own.into_iter().map(|login| LocalNodeCredentials {
             login,
             derived: Mutex::new(None),
         });
@@ -180,7 +180,7 @@ impl NodeUsers {
     }
 
     /// Whether any login can succeed with this mechanism.
-    pub fn supports(&self, mechanism: NodeMechanism) -> bool {
+    pub fn supports(&self, mechanism: NodeSaslMechanism) -> bool {
         self.is_enabled(mechanism) || self.own.iter().any(|own| own.login.mechanism == mechanism)
     }
 
@@ -193,7 +193,7 @@ impl NodeUsers {
     /// Whether the user and password match one of the PLAIN logins that this node itself uses. It is fast, because no
     /// password is hashed.
     pub fn is_own_password(&self, user: &str, password: &Secret) -> bool {
-        self.own_logins(NodeMechanism::Plain, user).any(|own| {
+        self.own_logins(NodeSaslMechanism::Plain, user).any(|own| {
             let expected = own.login.password.expose().as_bytes();
             expected.ct_eq(password.expose().as_bytes()).into()
         })
@@ -201,7 +201,7 @@ impl NodeUsers {
 
     /// Whether this PLAIN user name and password belong to one of the listener's users.
     pub fn is_password(&self, cluster: &ScramCredentials, user: &str, password: &Secret) -> bool {
-        self.is_enabled(NodeMechanism::Plain)
+        self.is_enabled(NodeSaslMechanism::Plain)
             && self.settings.check_password(cluster, user, password) == PasswordCheck::Right
     }
 
@@ -212,37 +212,41 @@ impl NodeUsers {
         mechanism: ScramMechanism,
         message: &[u8],
         nonce: &str,
-    ) -> Result<NodeChallenge, ScramError> {
+    ) -> Result<NodeScramChallenge, ScramError> {
         let server = ScramServer::begin(mechanism, message)?;
-        let stored = if self.is_enabled(NodeMechanism::Scram(mechanism)) {
+        let stored = if self.is_enabled(NodeSaslMechanism::Scram(mechanism)) {
             scram::credential_for(cluster, server.user(), mechanism)
         } else {
             ScramCredential::decoy(mechanism, server.user(), None)
         };
         let own = self
-            .own_logins(NodeMechanism::Scram(mechanism), server.user())
+            .own_logins(NodeSaslMechanism::Scram(mechanism), server.user())
             .filter_map(|own| own.credential_like(mechanism, &stored))
             .map(|credential| server.clone().challenge(credential, nonce))
             .collect();
-        Ok(NodeChallenge {
+        Ok(NodeScramChallenge {
             stored: server.challenge(stored, nonce),
             own,
         })
     }
 
-    fn is_enabled(&self, mechanism: NodeMechanism) -> bool {
+    fn is_enabled(&self, mechanism: NodeSaslMechanism) -> bool {
         self.settings.mechanisms.contains(&mechanism.into())
     }
 
-    fn own_logins(&self, mechanism: NodeMechanism, user: &str) -> impl Iterator<Item = &OwnLogin> {
+    fn own_logins(
+        &self,
+        mechanism: NodeSaslMechanism,
+        user: &str,
+    ) -> impl Iterator<Item = &LocalNodeCredentials> {
         let all = self.own.iter();
         all.filter(move |own| own.login.mechanism == mechanism && own.login.user == user)
     }
 }
 
-impl OwnLogin {
-    /// Derives a SCRAM credential from this login's password with the salt and iteration count of `model`, because an
-    /// exchange can offer only one salt.
+impl LocalNodeCredentials {
+    /// Derives a SCRAM credential from this login's password with the salt and iteration count of `model`, because a
+    /// SCRAM exchange can offer the client only one salt.
     fn credential_like(&self, mechanism: ScramMechanism, model: &ScramCredential) -> Option<ScramCredential> {
         let mut derived = self.derived.lock().unwrap_or_else(PoisonError::into_inner);
         let fits = |known: &ScramCredential| known.salt == model.salt && known.iterations == model.iterations;
@@ -258,13 +262,13 @@ impl OwnLogin {
     }
 }
 
-impl NodeChallenge {
+impl NodeScramChallenge {
     /// The server-first message.
     pub fn message(&self) -> &[u8] {
         self.stored.message()
     }
 
-    /// The claimed user name.
+    /// The user name that the peer sent, which is not authenticated yet.
     pub fn user(&self) -> &str {
         self.stored.user()
     }
@@ -282,7 +286,7 @@ mod tests {
     use crate::scram::ScramClient;
     use crate::scram::ScramMechanism::Sha256;
 
-    fn users(enabled: SaslMechanism, own: NodeMechanism) -> NodeUsers {
+    fn users(enabled: SaslMechanism, own: NodeSaslMechanism) -> NodeUsers {
         let settings = listener_settings(vec![enabled], None, Duration::ZERO);
         let login = NodeLogin {
             mechanism: own,
@@ -313,7 +317,7 @@ mod tests {
 
     #[test]
     fn the_configured_login_works_without_metadata_and_beside_a_stored_password() {
-        let users = users(SaslMechanism::Scram(Sha256), NodeMechanism::Scram(Sha256));
+        let users = users(SaslMechanism::Scram(Sha256), NodeSaslMechanism::Scram(Sha256));
         let (empty, cluster) = (ScramCredentials::new(), cluster());
         for (cluster, user, password, accepted) in [
             (&empty, "node", "configured", true),
@@ -332,12 +336,12 @@ mod tests {
 
     #[test]
     fn a_mechanism_that_is_not_enabled_accepts_only_the_configured_login() {
-        let scram = users(SaslMechanism::Plain, NodeMechanism::Scram(Sha256));
+        let scram = users(SaslMechanism::Plain, NodeSaslMechanism::Scram(Sha256));
         assert!(logs_in(&scram, &cluster(), "node", "configured"));
         assert!(!logs_in(&scram, &cluster(), "other", "stored"));
         assert!(!scram.is_own_password("node", &Secret::new("configured")));
 
-        let plain = users(SaslMechanism::Scram(Sha256), NodeMechanism::Plain);
+        let plain = users(SaslMechanism::Scram(Sha256), NodeSaslMechanism::Plain);
         assert!(plain.is_own_password("node", &Secret::new("configured")));
         assert!(!plain.is_own_password("node", &Secret::new("wrong")));
         assert!(!plain.is_password(&cluster(), "other", &Secret::new("stored")));

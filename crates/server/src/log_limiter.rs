@@ -22,12 +22,12 @@ struct LimiterState {
 
 /// Permission to log one line. It displays as a suffix with the number of suppressed lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LogPermit {
+pub struct LogLinePermit {
     /// Lines that were not written since the last one that was.
     pub suppressed: u64,
 }
 
-impl fmt::Display for LogPermit {
+impl fmt::Display for LogLinePermit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.suppressed {
             0 => Ok(()),
@@ -53,7 +53,7 @@ impl LogRateLimiter {
     }
 
     /// Returns a permit if a line may be logged now. Otherwise counts the line as suppressed.
-    pub fn may_log(&self) -> Option<LogPermit> {
+    pub fn may_log(&self) -> Option<LogLinePermit> {
         let limiter_state = &self.0;
         let now = limiter_state.began.elapsed().as_millis() as u64;
         let next = limiter_state.next_ms.load(Ordering::Relaxed);
@@ -64,7 +64,7 @@ impl LogRateLimiter {
                 .is_ok();
         if mine {
             let suppressed = limiter_state.suppressed.swap(0, Ordering::Relaxed);
-            Some(LogPermit { suppressed })
+            Some(LogLinePermit { suppressed })
         } else {
             limiter_state.suppressed.fetch_add(1, Ordering::Relaxed);
             None
@@ -81,11 +81,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn one_line_in_a_while_tells_of_the_others() {
         let log_limiter = LogRateLimiter::new();
-        assert_eq!(log_limiter.may_log(), Some(LogPermit { suppressed: 0 }));
+        assert_eq!(log_limiter.may_log(), Some(LogLinePermit { suppressed: 0 }));
         assert_eq!(log_limiter.clone().may_log(), None);
         assert_eq!(log_limiter.may_log(), None);
         tokio::time::advance(Duration::from_millis(LOG_INTERVAL_MS)).await;
         let turn = log_limiter.may_log().expect("it has been a while");
-        assert!(turn.to_string().contains("2 more"), "{turn}");
+        assert!(turn.to_string().contains("2 similar messages"), "{turn}");
     }
 }

@@ -24,7 +24,7 @@ mod producers;
 pub struct DumpOptions {
     /// `--deep-iteration`: a line for each record.
     pub deep: bool,
-    /// `--print-data-log`: each record's key and value too; means `deep`.
+    /// `--print-data-log`: also print each record's key and value. Implies `deep`.
     pub print_data: bool,
     /// `--verify-index-only`: print only the index entries that do not match the log.
     pub verify_only: bool,

@@ -38,7 +38,7 @@ pub enum CorruptionKind {
         found: LeaderEpoch,
     },
     /// A batch has offsets beyond the log end offset.
-    #[error("batch claims offset {offset}, but the log ends at {log_end}")]
+    #[error("batch has offset {offset}, but the log ends at {log_end}")]
     BeyondEnd {
         /// The log end offset.
         log_end: Offset,
@@ -121,7 +121,7 @@ pub enum StorageError {
         directory: DirectoryId,
     },
     /// The log that should replace another is not, or is no longer, an exact copy of it.
-    #[error("{} is not an exact copy of the log that it should replace", path.display())]
+    #[error("the future log {} is not an exact copy of the current log that it should replace", path.display())]
     NotTheSame {
         /// The directory of the copy.
         path: PathBuf,

@@ -49,16 +49,17 @@ struct FlusherInner {
 #[derive(Default)]
 struct FlusherState {
     /// Logs with a flush to begin, in the order of their requests.
-    queue: VecDeque<LogPointerKey>,
-    logs: HashMap<LogPointerKey, FlushRequests>,
-    /// How many more flushes may run now, on whatever threads.
+    queue: VecDeque<FlushQueueLogId>,
+    logs: HashMap<FlushQueueLogId, FlushRequests>,
+    /// The number of additional flushes that may start now, on flusher threads or on callers' threads.
     free: usize,
     shut_down: bool,
 }
 
-/// A log's address. It is stable because the same map holds an `Arc` of the log.
+/// A map key that identifies a log by its memory address. The address is stable because the same map holds an `Arc` of
+/// the log.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-struct LogPointerKey(usize);
+struct FlushQueueLogId(usize);
 
 struct FlushRequests {
     log: Arc<Log>,
@@ -68,7 +69,7 @@ struct FlushRequests {
 
 /// A flush to run and its listeners.
 struct FlushJob {
-    key: LogPointerKey,
+    key: FlushQueueLogId,
     log: Arc<Log>,
     listeners: Vec<Arc<dyn FlushListener>>,
 }
@@ -114,7 +115,7 @@ impl Flusher {
             done.flushed(Err(FlushFailed::ShutDown));
             return;
         }
-        let key = LogPointerKey(Arc::as_ptr(&log) as usize);
+        let key = FlushQueueLogId(Arc::as_ptr(&log) as usize);
         let requests = state.logs.entry(key).or_insert_with(|| FlushRequests {
             log,
             listeners: Vec::with_capacity(1),
@@ -136,10 +137,10 @@ impl Flusher {
         }
     }
 
-    /// As [`Flusher::request`], for a thread that has nothing else to do: where the flush could begin at once, the caller runs it
-    /// itself, and no other thread has to wake.
+    /// Like [`Flusher::request`], but if the flush can start immediately, the calling thread runs it itself, so that no
+    /// other thread has to wake up. Use it on a thread that has nothing else to do.
     pub fn run_or_request(&self, log: Arc<Log>, done: Arc<dyn FlushListener>) {
-        let key = LogPointerKey(Arc::as_ptr(&log) as usize);
+        let key = FlushQueueLogId(Arc::as_ptr(&log) as usize);
         let mut state = self.shared.state.lock();
         if state.shut_down || state.free <= state.queue.len() || state.logs.contains_key(&key) {
             drop(state);
@@ -180,7 +181,7 @@ impl Drop for Flusher {
 }
 
 impl FlusherState {
-    fn begin(&mut self, key: LogPointerKey) -> FlushJob {
+    fn begin(&mut self, key: FlushQueueLogId) -> FlushJob {
         self.free -= 1;
         let requests = self.logs.get_mut(&key).expect("a queued log has requests");
         requests.running = true;
@@ -232,7 +233,7 @@ impl FlusherInner {
         }
     }
 
-    fn ended(&self, key: LogPointerKey) {
+    fn ended(&self, key: FlushQueueLogId) {
         let mut state = self.state.lock();
         let requests = state.logs.get_mut(&key).expect("a running log has requests");
         requests.running = false;

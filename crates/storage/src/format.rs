@@ -140,7 +140,7 @@ impl OffsetIndexEntry {
 pub struct TimeIndexEntry {
     /// The largest timestamp so far, in milliseconds since 1970.
     pub timestamp: i64,
-    /// The last offset of the first batch that has it, relative to the segment's base offset.
+    /// The last offset of the first batch with that timestamp, relative to the segment's base offset.
     pub relative: u32,
 }
 
@@ -175,7 +175,7 @@ pub struct TransactionIndexEntry {
     pub first_offset: Offset,
     /// The offset of the transaction's abort marker.
     pub last_offset: Offset,
-    /// The last stable offset when it was aborted.
+    /// The last stable offset at the time when the transaction was aborted.
     pub last_stable_offset: Offset,
 }
 

@@ -19,11 +19,12 @@ use std::{
 use crate::error::StorageError;
 use crate::fs::disk;
 
-/// A multiple of the largest folio where pages have [`PAGE_BYTES`].
+/// The number of bytes that each truncation step frees. It is a multiple of the kernel's largest folio size if the page
+/// size is [`PAGE_BYTES`].
 const STEP_BYTES: u64 = 4 << 20;
 const PAGE_BYTES: usize = 4096;
 
-/// A file of more than one step, held open while it loses its name.
+/// A large file that is held open while it is unlinked, so that its space can then be freed in steps.
 #[derive(Debug)]
 pub(crate) struct GraduallyRemovedFile {
     file: File,
@@ -56,7 +57,7 @@ impl GraduallyRemovedFile {
     }
 }
 
-/// [`disk::remove`] for a file in `dir` that nobody reads.
+/// Like [`disk::remove`], but frees a large file in steps. The file must be in `dir` and have no readers.
 pub(crate) fn remove(dir: &Path, path: &Path) -> Result<(), StorageError> {
     let large = GraduallyRemovedFile::open(path);
     disk::remove(path)?;

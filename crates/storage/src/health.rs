@@ -96,7 +96,7 @@ impl DirectoryHealth {
         self.space.total_bytes()
     }
 
-    /// Bytes that may be copied there without touching the reserve.
+    /// The number of bytes that can be copied to this directory without using its reserved disk space.
     pub(crate) fn spare_bytes(&self) -> u64 {
         self.space.spare_bytes()
     }
@@ -118,9 +118,12 @@ impl DirectoryHealth {
     fn report_space(&self) {
         match self.full() {
             Some(full) if self.room() == SpaceLevel::Exhausted => {
-                tracing::error!(%full, "all appends are rejected");
+                tracing::error!(%full, "the disk is full; all appends are rejected");
             }
-            Some(full) => tracing::warn!(%full, "clients' records are rejected or go to other brokers"),
+            Some(full) => {
+                tracing::warn!(%full, "the disk is nearly full; clients' records are rejected or go to \
+             other brokers");
+            }
             None => tracing::info!(dir = %self.path.display(), "the disk has free space again"),
         }
         self.notifier.ring();

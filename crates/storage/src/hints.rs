@@ -8,48 +8,54 @@ use std::{fs, io, panic, path::Path};
 
 use protocol::{Offset, TopicPartition};
 
-/// Bytes of cache; sled's own default is a gibibyte.
+/// The size of sled's cache in bytes. Its default would be a gibibyte.
 const CACHE_BYTES: u64 = 4 << 20;
 /// The format of keys and values. A store with another format is recreated.
 const FORMAT: &[u8] = b"hints-1";
 const FORMAT_KEY: &[u8] = b"format";
 
-/// An error of the hint store. The caller continues without hints.
+/// An error of the store for last known high watermarks. The caller continues without the stored values.
 #[derive(Debug, thiserror::Error)]
-pub enum HintError {
+pub enum HighWatermarkCacheError {
     /// sled reported an error.
     #[error("hint store: {0}")]
     Sled(#[from] sled::Error),
-    /// sled gave up on the store with a panic.
-    #[error("hint store: sled panicked")]
+    /// sled panicked while accessing the store.
+    #[error("the on-disk high watermark cache failed: its database (sled) panicked")]
     Panicked,
     /// The damaged store could not be removed.
-    #[error("the damaged hint store cannot be removed: {0}")]
+    #[error("the damaged on-disk high watermark cache cannot be removed: {0}")]
     Remove(#[source] io::Error),
 }
 
 /// Last known high watermarks, by partition.
 #[derive(Debug)]
-pub struct HighWatermarkHintStore {
+pub struct PersistentHighWatermarkCache {
     db: sled::Db,
 }
 
-impl HighWatermarkHintStore {
+impl PersistentHighWatermarkCache {
     /// Opens or creates the store in `path`, a directory that nothing else uses. A store that fails to open or has
     /// another format is recreated.
-    pub fn open(path: &Path) -> Result<Self, HintError> {
+    pub fn open(path: &Path) -> Result<Self, HighWatermarkCacheError> {
         // sled may panic on damaged files, so a panic counts as a failure to open.
-        match panic::catch_unwind(|| Self::open_existing(path)).unwrap_or(Err(HintError::Panicked)) {
+        match panic::catch_unwind(|| Self::open_existing(path))
+            .unwrap_or(Err(HighWatermarkCacheError::Panicked))
+        {
             Ok(Some(store)) => return Ok(store),
             Ok(None) => {
-                tracing::info!(path = %path.display(), "the hint store has another format; recreating it");
+                tracing::info!(path = %path.display(), "the on-disk high watermark cache has another format version; \
+                 recreating it");
             }
             Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "recreated the high watermark hint store")
+                tracing::warn!(path = %path.display(), %error, "recreated the on-disk high watermark cache, which could not \
+                 be opened");
             }
         }
         match fs::remove_dir_all(path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(HintError::Remove(error)),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                return Err(HighWatermarkCacheError::Remove(error));
+            }
             _ => {}
         }
         let db = open_db(path)?;
@@ -57,7 +63,7 @@ impl HighWatermarkHintStore {
         Ok(Self { db })
     }
 
-    fn open_existing(path: &Path) -> Result<Option<Self>, HintError> {
+    fn open_existing(path: &Path) -> Result<Option<Self>, HighWatermarkCacheError> {
         let db = open_db(path)?;
         if !db.was_recovered() {
             db.insert(FORMAT_KEY, FORMAT)?;
@@ -67,7 +73,7 @@ impl HighWatermarkHintStore {
     }
 
     /// The high watermark last noted for a partition.
-    pub fn get(&self, partition: TopicPartition) -> Result<Option<Offset>, HintError> {
+    pub fn get(&self, partition: TopicPartition) -> Result<Option<Offset>, HighWatermarkCacheError> {
         let value = self.db.get(key(partition))?;
         let offset = value.and_then(|value| Some(i64::from_be_bytes(value.as_ref().try_into().ok()?)));
         Ok(offset.filter(|&offset| offset >= 0).map(Offset))
@@ -75,7 +81,10 @@ impl HighWatermarkHintStore {
 
     /// Stores high watermarks one at a time. In a batch, sled would keep a copy of a page for each key until the batch
     /// ends.
-    pub fn set(&self, hints: impl IntoIterator<Item = (TopicPartition, Offset)>) -> Result<(), HintError> {
+    pub fn set(
+        &self,
+        hints: impl IntoIterator<Item = (TopicPartition, Offset)>,
+    ) -> Result<(), HighWatermarkCacheError> {
         for (partition, offset) in hints {
             self.db.insert(key(partition), &offset.0.to_be_bytes())?;
         }
@@ -83,13 +92,13 @@ impl HighWatermarkHintStore {
     }
 
     /// Forgets a partition that is deleted.
-    pub fn remove(&self, partition: TopicPartition) -> Result<(), HintError> {
+    pub fn remove(&self, partition: TopicPartition) -> Result<(), HighWatermarkCacheError> {
         self.db.remove(key(partition))?;
         Ok(())
     }
 
     /// Flushes the hints to disk, and blocks until sled has finished.
-    pub fn flush(&self) -> Result<(), HintError> {
+    pub fn flush(&self) -> Result<(), HighWatermarkCacheError> {
         self.db.flush()?;
         Ok(())
     }
@@ -125,7 +134,7 @@ mod tests {
     }
 
     /// sled's threads let go of its lock some time after the drop; a restart would have ended them.
-    fn close(store: HighWatermarkHintStore, path: &Path) {
+    fn close(store: PersistentHighWatermarkCache, path: &Path) {
         drop(store);
         let file = fs::File::open(path.join("db")).expect("sled's file");
         flock(&file, FlockOperation::LockExclusive).expect("lock");
@@ -135,7 +144,7 @@ mod tests {
     fn hints_are_there_after_a_restart() {
         let dir = tempfile::tempdir().expect("temp dir");
         let path = dir.path().join("hints");
-        let store = HighWatermarkHintStore::open(&path).expect("open");
+        let store = PersistentHighWatermarkCache::open(&path).expect("open");
         store
             .set([(partition(0), Offset(7)), (partition(1), Offset(9))])
             .expect("set");
@@ -143,7 +152,7 @@ mod tests {
         store.remove(partition(1)).expect("remove");
         store.flush().expect("flush");
         close(store, &path);
-        let store = HighWatermarkHintStore::open(&path).expect("open again");
+        let store = PersistentHighWatermarkCache::open(&path).expect("open again");
         assert_eq!(store.get(partition(0)).expect("get"), Some(Offset(8)));
         assert_eq!(store.get(partition(1)).expect("get"), None);
     }
@@ -152,7 +161,7 @@ mod tests {
     fn a_damaged_store_is_begun_again() {
         let dir = tempfile::tempdir().expect("temp dir");
         let path = dir.path().join("hints");
-        let store = HighWatermarkHintStore::open(&path).expect("open");
+        let store = PersistentHighWatermarkCache::open(&path).expect("open");
         store.set([(partition(0), Offset(7))]).expect("set");
         store.flush().expect("flush");
         close(store, &path);
@@ -162,7 +171,7 @@ mod tests {
                 fs::write(&file, [0xa5; 4096]).expect("damage");
             }
         }
-        let store = HighWatermarkHintStore::open(&path).expect("begun anew");
+        let store = PersistentHighWatermarkCache::open(&path).expect("begun anew");
         assert_eq!(store.get(partition(0)).expect("get"), None);
         store.set([(partition(0), Offset(1))]).expect("works");
     }
@@ -171,12 +180,12 @@ mod tests {
     fn a_store_of_another_format_is_begun_again() {
         let dir = tempfile::tempdir().expect("temp dir");
         let path = dir.path().join("hints");
-        let store = HighWatermarkHintStore::open(&path).expect("open");
+        let store = PersistentHighWatermarkCache::open(&path).expect("open");
         store.set([(partition(0), Offset(7))]).expect("set");
         store.db.insert(FORMAT_KEY, "hints-9").expect("another format");
         store.flush().expect("flush");
         close(store, &path);
-        let store = HighWatermarkHintStore::open(&path).expect("begun anew");
+        let store = PersistentHighWatermarkCache::open(&path).expect("begun anew");
         assert_eq!(store.get(partition(0)).expect("get"), None);
     }
 }

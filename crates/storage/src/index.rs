@@ -73,8 +73,8 @@ impl SegmentIndexes {
         }))
     }
 
-    /// Indexes the batch at `position`. A batch that the last entry already covers only counts towards the next
-    /// interval.
+    /// Adds the batch at `position` to the indexes. A batch that the last index entry already covers gets no entry, but
+    /// its bytes count towards the index interval.
     pub(crate) fn add(&mut self, header: &BatchHeader, position: u64) {
         let last = header.last_offset();
         // A batch that compaction has emptied has no record with its timestamp.
@@ -172,8 +172,8 @@ impl SegmentIndexes {
         if end > position { end } else { limit }
     }
 
-    /// The offset up to which no batch has a timestamp of `timestamp` or more, except perhaps the
-    /// batch that ends with it.
+    /// Returns the offset at which to start searching for `timestamp`. No batch before the one that ends at this offset
+    /// has that timestamp or a later one.
     pub(crate) fn offset_before_time(&self, timestamp: i64) -> Offset {
         let after = self.times.partition_point(|e| e.timestamp <= timestamp);
         after

@@ -29,7 +29,7 @@
 //!   [`LogManager::create`] restores it if the metadata assigns it again. Until then, [`LogManager::aside`] lists it
 //!   with its size and the reason. [`LogManager::topic_deleted`] removes it with its topic, and
 //!   [`LogManager::remove_stray`] removes it by name.
-//! - The system clock may be wrong. Time-based deletion uses a [`DeletionClock`], and pauses while that clock returns
+//! - The system clock may be wrong. Time-based deletion uses a [`RetentionClock`], and pauses while that clock returns
 //!   no time.
 //! - A log directory may be an old copy. [`StartupReport::log_dir_epochs`] gives the broker epoch in which each
 //!   directory was last used, as recorded by [`LogManager::note_broker_epoch`].
@@ -73,19 +73,19 @@ pub use format::clean_shutdown::boot_id;
 pub use fs::durable_file::{read_if_present, remove_durably, sync_dir, write_atomically, write_for_owner};
 pub use fs::paced_file::IncrementallySyncedFile;
 pub use log::{
-    AbortedTransaction, AppendError, AppendInfo, AppendOutcome, CachedRead, CommittedRead, CompactError,
-    CompactionResources, CompactionStats, FileRange, LeaderAppend, Log, OpenOptions, ReadOutcome,
-    ReadRequest, Records, TimestampedOffset, TransferMode,
+    AbortedTransaction, AppendError, AppendInfo, AppendOutcome, CompactError, CompactionResources,
+    CompactionStats, FileRange, LeaderAppend, Log, OpenOptions, PreparedLogRead, ReadCommittedResult,
+    ReadOutcome, ReadRequest, Records, TimestampedOffset, TransferMode,
 };
 pub use log_config::LogConfig;
 pub use manager::{
-    CleanerConfig, CleanupBounds, DeletionClock, DirectorySpace, DirectoryStatus, LogDirLookup, LogManager,
-    LogManagerConfig, NewLog, OpenError, RemoveStrayError, ReplicaSize, StartupReport, StrayLog, StrayReason,
-    WallClock,
+    CleanerConfig, CleanupBounds, DirectorySpace, DirectoryStatus, LogCreationRequest, LogDirLookup,
+    LogManager, LogManagerConfig, OpenError, RemoveStrayError, ReplicaSize, RetentionClock, StartupReport,
+    StrayLog, StrayReason, WallClock,
 };
 pub use producers::{
     AppendOrigin, OpenTransaction, ProducerBatch, ProducerEntry, ProducerError, ProducerState, SequenceCheck,
-    SequenceError, TransactionError, TransactionPermit, TransactionVerification, VerificationGuard,
+    SequenceError, TransactionBeginPermission, TransactionError, TransactionVerification, VerificationGuard,
 };
 pub use recovery::RecoveryReport;
 pub use space::FullDisk;

@@ -48,13 +48,13 @@ use parking_lot::{Mutex, RwLock};
 use protocol::{LeaderEpoch, Offset, ProducerId};
 
 pub use append::{AppendError, AppendInfo, AppendOutcome, LeaderAppend};
-pub use cached_read::{CachedRead, TransferMode};
+pub use cached_read::{PreparedLogRead, TransferMode};
 pub use compact::{CompactError, CompactionResources, CompactionStats};
 pub use file_range::{FileRange, Records};
 pub use open::OpenOptions;
 pub use read::{ReadOutcome, ReadRequest};
 pub use timestamps::TimestampedOffset;
-pub use transactions::{AbortedTransaction, CommittedRead};
+pub use transactions::{AbortedTransaction, ReadCommittedResult};
 
 use self::checkpoint_override::{CheckpointOffsets, LogOffsetsCheckpoint};
 use crate::error::StorageError;
@@ -80,7 +80,7 @@ pub struct Log {
     durable: AtomicI64,
     recovery_point: AtomicI64,
     own_checkpoint: LogOffsetsCheckpoint,
-    /// Whether the log's recovery point is absent from all directory checkpoint files.
+    /// Whether this is a standalone log, whose recovery point is not stored in a log directory's checkpoint files.
     is_alone: bool,
     /// The offset at which compaction resumes.
     first_dirty: compact::FirstDirtyOffset,
@@ -91,9 +91,9 @@ pub struct Log {
     /// reading the last stable offset does not wait for appends.
     producers: Mutex<ProducerState>,
     read_hints: Mutex<read::ReadPositionCache>,
-    verified: Mutex<verified::VerifiedRangeCache>,
+    verified: Mutex<verified::ChecksumVerifiedRangeCache>,
     evicted: Mutex<page_cache::EvictionProgress>,
-    /// Held for the length of one flush: one runs at a time.
+    /// Held for the duration of a flush, so that only one runs at a time.
     flushing: Mutex<()>,
     failure: OnceLock<String>,
     /// Whether the log's directory has a data-loss marker.
@@ -105,7 +105,7 @@ pub struct Log {
     /// Segments that were removed from the segment list but whose files have not been renamed yet.
     unlisted: Mutex<VecDeque<Arc<Segment>>>,
     deleted: Mutex<Vec<retention::PendingFileDeletion>>,
-    /// See [`pending`].
+    /// Whether the log may have a flush due or files to remove. See [`pending`].
     pending_work: AtomicBool,
     /// Held while removing segments from the list or replacing their files, and taken before the writer lock. Appends
     /// do not take it, so they do not wait for that disk I/O.
@@ -116,15 +116,16 @@ pub struct Log {
 /// The state that the writer lock protects.
 #[derive(Debug)]
 struct LogWriterState {
-    /// Sealed since the last flush began: their batches, indexes and snapshots are to be synced.
+    /// The segments that were sealed since the last flush began. Their batches, indexes and snapshots still need to be
+    /// synced.
     unsynced: Vec<Arc<Segment>>,
-    /// Producer snapshots written since then.
+    /// The offsets of the producer snapshots that were written since the last flush began.
     unsynced_snapshots: Vec<Offset>,
     /// Batches were written to the active segment since the last flush began.
     active_dirty: bool,
-    /// A file was created in the log's directory since then.
+    /// Whether a file was created in the log's directory since the last flush began.
     directory_dirty: bool,
-    /// The log's directory was created.
+    /// Whether the log's directory was newly created, so that its parent directory needs a sync.
     parent_dirty: bool,
     epochs_dirty: bool,
     /// Whether a sync of indexes or snapshots failed on a full disk. They must be rewritten before the next sync.
@@ -154,7 +155,7 @@ impl Log {
         Offset(self.end.load(Ordering::Acquire))
     }
 
-    /// Everything below this offset is as durable as `flush.messages` promises. Not blocking.
+    /// The offset below which all records meet the durability guarantee of `flush.messages`. Not blocking.
     pub fn durable_offset(&self) -> Offset {
         Offset(self.durable.load(Ordering::Acquire))
     }
@@ -214,7 +215,8 @@ impl Log {
         self.config.load_full()
     }
 
-    /// Replaces the configuration. If it does not require fsync before acknowledgement, the whole log becomes durable.
+    /// Replaces the configuration. If the new one does not require fsync before acknowledgement, the durable offset
+    /// advances to the log end offset.
     pub fn set_config(&self, config: LogConfig) {
         let _writer = self.writer.lock();
         if !config.syncs_before_ack() {
@@ -254,8 +256,8 @@ impl Log {
         self.epochs.read().epoch_at(offset)
     }
 
-    /// The epoch of the last record, even if retention or DeleteRecords has emptied the log since. `None`: the
-    /// log never had a record at that offset.
+    /// The leader epoch of the last record, even if retention or DeleteRecords has emptied the log since. Returns
+    /// `None` if the log never had a record just before its end offset.
     pub fn last_epoch(&self) -> Option<LeaderEpoch> {
         self.epoch_at(Offset(self.log_end_offset().get() - 1))
     }
@@ -277,8 +279,8 @@ impl Log {
         self.producers.lock().get(producer_id).cloned()
     }
 
-    /// Forgets producers that were idle for `after`; `now_ms` is as for [`ProducerState::expire`].
-    /// Returns how many.
+    /// Removes the state of producers that have been idle for `after`, and returns their number. `now_ms` is as for
+    /// [`ProducerState::expire`].
     pub fn expire_producers(&self, now_ms: i64, after: std::time::Duration) -> usize {
         self.producers.lock().expire(now_ms, after)
     }
@@ -296,7 +298,7 @@ impl Log {
     }
 
     /// Returns the details if the disk is too full for clients' records. Internal writes that keep the cluster running
-    /// are accepted for longer.
+    /// are still accepted until the disk is even fuller.
     pub fn full_disk(&self) -> Option<FullDisk> {
         self.home.get()?.full()
     }

@@ -6,7 +6,7 @@ use protocol::batch::TimestampType;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// A log's settings. Defaults are Kafka's, but for `flush_messages`.
+/// A log's settings. The defaults are Kafka's, except for `flush_messages`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogConfig {
     /// `segment.bytes`: a segment is rolled before it grows past this many bytes.
@@ -23,24 +23,24 @@ pub struct LogConfig {
     pub retention_bytes: Option<u64>,
     /// `max.message.bytes`: the largest batch that clients may append, in bytes.
     pub max_message_bytes: u32,
-    /// `flush.messages`: 1 (Ottla's default) makes a record durable by fdatasync before it is
-    /// acknowledged; `u64::MAX` (Kafka's default) calls the page cache durable; between them, the
-    /// page cache is durable and a flush is due after this many records.
+    /// `flush.messages`. With 1 (Ottla's default), a record is synced with fdatasync before it is acknowledged. With
+    /// any higher value, a record counts as durable once it is in the page cache, and a flush is due after this many
+    /// records. Kafka's default is `u64::MAX`.
     pub flush_messages: u64,
-    /// `flush.ms`: a flush is due when a record is this long unflushed; `None`: never by time.
+    /// `flush.ms`: a flush is due when a record has been unflushed for this long. `None` disables time-based flushes.
     pub flush_ms: Option<Duration>,
     /// `cleanup.policy` contains `delete`: retention applies.
     pub delete: bool,
     /// `cleanup.policy` contains `compact`: of each key, the last record is kept.
     pub compact: bool,
-    /// `min.cleanable.dirty.ratio`: the dirty share, 0 to 1, from which on a log is compacted.
+    /// `min.cleanable.dirty.ratio`: the dirty fraction of a log, from 0 to 1, at which it is compacted.
     pub min_cleanable_dirty_ratio: f64,
     /// `min.compaction.lag.ms`: segments with a younger record are not compacted.
     pub min_compaction_lag: Duration,
-    /// `max.compaction.lag.ms`: a log with an older dirty record is compacted however little of it is
-    /// dirty; `None`: never for that.
+    /// `max.compaction.lag.ms`: a log with a dirty record older than this is compacted regardless of its dirty ratio.
+    /// `None` means no limit.
     pub max_compaction_lag: Option<Duration>,
-    /// `delete.retention.ms`: how long a tombstone stays after a compaction has met it.
+    /// `delete.retention.ms`: how long a tombstone is retained after the first compaction that processes it.
     pub delete_retention: Duration,
     /// `file.delete.delay.ms`: how long a deleted segment's files stay, renamed `.deleted`. Zero
     /// removes them at once.
@@ -78,7 +78,7 @@ impl Default for LogConfig {
 }
 
 impl LogConfig {
-    /// Whether an acknowledged record has been through fdatasync.
+    /// Whether records are synced with fdatasync before they are acknowledged.
     pub fn syncs_before_ack(&self) -> bool {
         self.flush_messages <= 1
     }

@@ -50,11 +50,11 @@ mod strays;
 
 pub use background::CleanupBounds;
 pub use cleaner::CleanerConfig;
-pub use deletion_clock::{DeletionClock, WallClock};
+pub use deletion_clock::{RetentionClock, WallClock};
 pub use describe::{DirectorySpace, DirectoryStatus, ReplicaSize};
 pub use error::OpenError;
 pub use log_dir_move::LogDirLookup;
-pub use new_logs::NewLog;
+pub use new_logs::LogCreationRequest;
 pub use startup::StartupReport;
 pub use strays::{RemoveStrayError, StrayLog, StrayReason};
 
@@ -97,7 +97,7 @@ pub struct LogManagerConfig {
     /// The initial compaction settings. [`LogManager::set_cleaner_config`] changes them.
     pub cleaner: CleanerConfig,
     /// The clock for time-based deletion.
-    pub deletion_clock: Arc<dyn DeletionClock>,
+    pub deletion_clock: Arc<dyn RetentionClock>,
 }
 
 impl LogManagerConfig {
@@ -146,7 +146,8 @@ struct OfflineReplica {
 struct ReplicaRegistry {
     hosted: hosted_logs::HostedLogs,
     offline: HashMap<TopicPartition, OfflineReplica>,
-    /// Replicas found in several log directories, until the metadata selects one copy. They are in neither map above.
+    /// Replicas found in several log directories, until the metadata selects one copy. They count as neither open nor
+    /// offline.
     contested: HashMap<TopicPartition, Vec<ReplicaCopy>>,
     /// Future logs: the partial copies of replicas that are moving to another log directory.
     futures: HashMap<TopicPartition, HostedLog>,
@@ -208,7 +209,7 @@ impl LogManager {
         self.unusable.len() + self.directories.iter().filter(|home| home.is_offline()).count()
     }
 
-    /// Whether no log directory is left.
+    /// Whether all log directories are offline.
     pub fn all_offline(&self) -> bool {
         self.directories.iter().all(DataDirectory::is_offline)
     }
@@ -399,21 +400,24 @@ impl LogManager {
         .count();
         let path = self.directories[directory].path();
         if let Err(error) = self.checkpoint_directory(directory) {
-            tracing::error!(%error, "the final checkpoint failed; the next start will run log recovery");
+            tracing::error!(%error, "cannot write the checkpoint files at shutdown; the next start will run log \
+             recovery");
             return;
         }
         if self.directories[directory].is_offline() {
             return;
         }
         if failures + offline > 0 {
-            tracing::warn!(dir = %path.display(), failures, offline, "the log directory is not marked as cleanly shut down");
+            tracing::warn!(dir = %path.display(), failures, offline, "not writing the log directory's clean shutdown marker, \
+             because some of its logs are offline or failed to close");
             return;
         }
         let segments = closed_segments::store(path, named.iter().map(|(name, log)| (name, log)));
         let marker = clean_shutdown::CleanShutdown {
             broker_epoch,
             segments: segments
-                .inspect_err(|error| tracing::warn!(dir = %path.display(), %error, "cannot record the list of segments"))
+                .inspect_err(|error| tracing::warn!(dir = %path.display(), %error, "cannot write the list of segments at shutdown; the next \
+                 start cannot detect removed segment files"))
                 .ok(),
         };
         if let Err(error) = clean_shutdown::write_marker(path, &marker) {

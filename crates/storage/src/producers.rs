@@ -16,11 +16,11 @@ use protocol::{
 };
 
 pub use admission::{
-    AppendOrigin, ProducerError, TransactionError, TransactionPermit, TransactionVerification,
+    AppendOrigin, ProducerError, TransactionBeginPermission, TransactionError, TransactionVerification,
     VerificationGuard,
 };
 
-use self::undecided::UndecidedTransactions;
+use self::undecided::UnstableTransactions;
 use crate::format::TransactionIndexEntry;
 
 /// Batches remembered per producer: Kafka's bound on `max.in.flight.requests.per.connection` for
@@ -75,7 +75,7 @@ pub struct ProducerBatch {
     pub last_sequence: i32,
     /// Offset of the batch's last record.
     pub last_offset: Offset,
-    /// Offsets from its first record to its last.
+    /// The batch's last offset minus its first offset.
     pub offset_delta: i32,
     /// Its max timestamp, ms since 1970, −1 for none.
     pub timestamp: i64,
@@ -117,22 +117,23 @@ impl ProducerEntry {
         }
     }
 
-    /// The newest epoch that wrote.
+    /// The newest producer epoch that has written to the partition.
     pub fn epoch(&self) -> ProducerEpoch {
         self.epoch
     }
 
-    /// The last batches of that epoch, oldest first, at most [`BATCHES_KEPT`].
+    /// The producer's last batches in its current epoch, oldest first, at most [`BATCHES_KEPT`].
     pub fn batches(&self) -> &[ProducerBatch] {
         &self.batches
     }
 
-    /// Sequence of the last record of that epoch, `None` when the epoch has no data yet.
+    /// The sequence of the producer's last record in its current epoch, or `None` if the epoch has no data yet.
     pub fn last_sequence(&self) -> Option<i32> {
         self.batches.last().map(|batch| batch.last_sequence)
     }
 
-    /// Timestamp of the last batch, or, where there is none, of the last marker; ms since 1970, −1 for none.
+    /// The timestamp of the producer's last batch or, if there is none, of its last marker. In ms since 1970, or −1 if
+    /// there is neither.
     pub fn last_timestamp(&self) -> i64 {
         self.batches
             .last()
@@ -192,11 +193,13 @@ impl ProducerEntry {
 #[derive(Clone, Debug)]
 struct TrackedProducer {
     entry: ProducerEntry,
-    /// When a sweep first found the producer idle; `None` since its last batch.
+    /// When an expiration check first found the producer idle. Each new batch resets it to `None`.
     idle_since_ms: Option<i64>,
-    /// When a sweep first found its transaction open; `None` since it began.
+    /// When an expiration check first found the producer's transaction open. `None` until a check has seen the current
+    /// transaction.
     open_since_ms: Option<i64>,
-    /// Guards of this epoch that were taken at or below this offset are invalid.
+    /// The offset at or below which transaction verification guards of this producer epoch are invalid, because a
+    /// marker has ended the transaction that they verified.
     guards_void_at: Option<Offset>,
     /// The offset of the producer's last marker, if one was applied since the state was loaded.
     last_marker: Option<Offset>,
@@ -219,14 +222,14 @@ impl TrackedProducer {
 pub struct OpenTransaction {
     /// The producer id.
     pub producer_id: ProducerId,
-    /// The epoch that wrote last.
+    /// The producer epoch of the transaction's latest write.
     pub epoch: ProducerEpoch,
     /// The offset of the transaction's first record, which may already have been deleted.
     pub first_offset: Offset,
-    /// Timestamp of its last batch, ms since 1970, −1 for none: the client's clock.
+    /// The timestamp of the transaction's last batch by the client's clock, in ms since 1970, or −1 if it has none.
     pub last_timestamp: i64,
-    /// A lower bound on how long it has been open, by this broker's clock. It is zero until the second sweep that finds
-    /// it ([`ProducerState::expire`]).
+    /// A lower bound on how long the transaction has been open, by this broker's clock. It is zero until two expiration
+    /// checks ([`ProducerState::expire`]) have seen it.
     pub open_for: Duration,
 }
 
@@ -234,12 +237,13 @@ pub struct OpenTransaction {
 #[derive(Clone, Debug, Default)]
 pub struct ProducerState {
     producers: HashMap<ProducerId, TrackedProducer>,
-    undecided: UndecidedTransactions,
+    undecided: UnstableTransactions,
     /// The offset after the last batch that was applied.
     end: Offset,
-    /// The time of the last sweep.
+    /// The time of the last check for expired producers.
     swept_ms: i64,
-    /// The last marker of any producer that has expired. Guards taken up to there are void for unknown producers.
+    /// The offset of the latest transaction marker of any expired producer. For an unknown producer, transaction
+    /// verification guards taken at or below this offset are invalid.
     expired_marker: Option<Offset>,
 }
 
@@ -368,11 +372,10 @@ impl ProducerState {
         *self = Self::new();
     }
 
-    /// Forgets the producers that were idle for `after`, and returns how many. `now_ms` is any clock
-    /// that runs evenly, ideally a monotonic one: a producer is idle from the first call that finds
-    /// no batch of it since the call before. (Kafka goes by the batches' timestamps, which are the
-    /// client's to choose, and a client with an old clock loses its protection at once.) A producer
-    /// with an open transaction stays.
+    /// Removes the producers that have been idle for `after`, and returns how many. A producer with an open transaction
+    /// is kept. `now_ms` may come from any steady clock, ideally a monotonic one. A producer counts as idle from the
+    /// first call that finds no new batch from it. Kafka uses the batches' timestamps instead, so a client whose clock
+    /// is behind loses duplicate detection immediately.
     pub fn expire(&mut self, now_ms: i64, after: Duration) -> usize {
         let after_ms = i64::try_from(after.as_millis()).unwrap_or(i64::MAX);
         let before = self.producers.len();
@@ -429,9 +432,9 @@ impl ProducerState {
     /// The last stable offset for `high_watermark`. No transaction below it is open or has a marker that could still be
     /// truncated. It may be below the log start offset.
     ///
-    /// The high watermark decreases only with a truncation, which rebuilds the producer state, so markers below it are
-    /// final. So are transactions that ended before a restart, because the coordinator repeats the same decision if it
-    /// must resend a marker.
+    /// Markers below the high watermark are final, because it decreases only with a truncation, which rebuilds the
+    /// producer state. Transactions that ended before a restart are final too, because the coordinator repeats the same
+    /// decision if it must resend a marker.
     pub fn last_stable_offset(&mut self, high_watermark: Offset) -> Offset {
         self.undecided.settle_below(high_watermark);
         let first = self.undecided.first();
@@ -473,7 +476,7 @@ impl ProducerState {
     pub(crate) fn find_open_transactions(&mut self) {
         let starts = self.producers.values();
         let starts = starts.filter_map(|producer| producer.entry.transaction_start);
-        self.undecided = UndecidedTransactions::of(starts);
+        self.undecided = UnstableTransactions::of(starts);
     }
 }
 

@@ -29,7 +29,7 @@ use crate::segment::Segment;
 /// The result of a log's recovery.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryReport {
-    /// Bytes cut from the end of the log.
+    /// The number of bytes that were truncated from the end of the log.
     pub bytes_cut: u64,
     /// The number of bytes that were scanned and verified.
     pub scanned_bytes: u64,
@@ -44,17 +44,18 @@ pub struct RecoveryReport {
 pub(crate) struct LogRecovery {
     /// The offset below which all data was synced, if known.
     pub(crate) synced_below: Option<Offset>,
-    /// Batches from here on are replayed into the producers.
+    /// The offset from which batches are replayed to rebuild the producer state.
     pub(crate) replay_from: Offset,
     pub(crate) producers: ProducerState,
     pub(crate) epochs: EpochCache,
     /// The offsets at which producer snapshots were written. They are not synced yet.
     pub(crate) snapshots: Vec<Offset>,
-    /// Whether the log was in a directory checkpoint. Its own checkpoint may be much older, so above that, only crash
-    /// damage is truncated, except in the last segment.
+    /// Whether the log directory's checkpoint file listed this log. If not, the recovery point in the per-log
+    /// checkpoint file may be far out of date. Outside the last segment, recovery then truncates only damage that a
+    /// crash can explain.
     pub(crate) is_checkpointed: bool,
-    /// Whether segments were removed. Even empty ones may reappear until the directory is synced, so nothing may be
-    /// appended before then, or they would overlap the new data.
+    /// Whether recovery removed segments. If so, the directory must be synced before anything is appended. Otherwise
+    /// the removed segments, even empty ones, could reappear after a power loss and overlap the new data.
     pub(crate) removed: bool,
     pub(crate) index_interval: u32,
     /// Whether to write the data-loss marker. A standalone log has no controller to report to.
@@ -145,8 +146,8 @@ impl LogRecovery {
         Ok(tail)
     }
 
-    /// Sets the transactions that were aborted in segment `at`, by what was replayed. A sealed segment that begins below
-    /// the replay keeps its index.
+    /// Sets the aborted transactions of segment `at` to those found during replay. A sealed segment that begins before
+    /// the replayed range keeps its existing transaction index.
     fn set_replayed_aborted(
         &self,
         segments: &[Arc<Segment>],
@@ -182,7 +183,8 @@ impl LogRecovery {
                     return Err(error);
                 }
                 // The error may come from an earlier write-back that has not been reported yet.
-                tracing::warn!(segment = %path.display(), %error, "retrying the rewrite of the end of the log");
+                tracing::warn!(segment = %path.display(), %error, "cannot rewrite the unsynced end of the log during recovery; \
+                 retrying");
                 again()?;
             }
         }
@@ -201,9 +203,9 @@ impl LogRecovery {
     /// Returns the inconsistency between this segment and the next, if any. A segment begins at the log end offset at
     /// which it was rolled, and a compacted segment ends where its sources did.
     ///
-    /// A segment that begins earlier was truncated away, and its removal was lost. If one begins later, the batches in
-    /// between may have been unsynced. Below the recovery point, such a gap comes from interrupted retention and is not
-    /// a loss.
+    /// If the next segment begins before this one ends, it was removed by a truncation, and the crash undid the
+    /// removal. If it begins later, the batches in between may have been unsynced. Below the recovery point, such a gap
+    /// comes from interrupted retention and is not data loss.
     fn classify_gap(&self, walk: &SegmentScan, next: &Segment) -> Option<CorruptionKind> {
         if next.base() < walk.next {
             return Some(CorruptionKind::OffsetWentBack {

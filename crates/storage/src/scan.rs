@@ -4,11 +4,13 @@ use std::{fs::File, io, os::unix::fs::FileExt};
 
 use protocol::batch::{BatchError, BatchHeader, EndMarker, HEADER_LEN, verify_crc};
 
-/// The read size: large enough for efficient disk I/O, and small enough for a thousand recoveries.
+/// The read size: large enough for efficient disk I/O, and small enough that recovering a thousand logs uses little
+/// memory.
 const CHUNK: u64 = 256 * 1024;
 /// The maximum number of bytes read from a control batch. A transaction marker has 78.
 const MARKER_MAX: usize = 256;
-/// The batch size from which reading the batch costs more than an extra system call.
+/// The minimum size of a batch that is skipped instead of read. From this size on, reading it costs more than an extra
+/// system call.
 const WORTH_SKIPPING: usize = 8 << 10;
 
 /// Why a scan stopped before the end of the file.
@@ -45,7 +47,7 @@ pub(crate) struct BatchScanner<'a> {
 }
 
 impl<'a> BatchScanner<'a> {
-    /// Walks `file` from `position`, where a batch begins, to `end`.
+    /// Creates a scanner for `file` from `position`, which must be the start of a batch, to `end`.
     pub(crate) fn new(file: &'a File, position: u64, end: u64) -> Self {
         Self {
             file,
@@ -70,7 +72,7 @@ impl<'a> BatchScanner<'a> {
         self.position
     }
 
-    /// The next batch's header and position, its bytes unread where they can be skipped.
+    /// Returns the next batch's header and position. The batch's records are skipped without reading them if possible.
     pub(crate) fn next_header(&mut self) -> Result<Option<(BatchHeader, u64)>, ScanError> {
         let Some(header) = self.header()? else {
             return Ok(None);

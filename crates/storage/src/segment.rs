@@ -28,14 +28,14 @@ use self::max_timestamp::CachedMaxTimestamp;
 pub(crate) use self::replay::close_compacted_transactions;
 use self::summary::SegmentSummary;
 pub(crate) use self::summary::summary_base;
-use self::truncation::HighestSentPosition;
+use self::truncation::SocketSendPositionLock;
 use crate::error::{CorruptionKind, StorageError};
 use crate::format::{FileKind, TransactionIndexEntry};
 use crate::fs::disk;
 use crate::index::SegmentIndexes;
 use crate::scan::{BatchScanner, ScanError};
 
-/// Sealed segments whose files a log keeps open after a read.
+/// The maximum number of sealed segments whose files a log keeps open after a read.
 const SEALED_FILES_OPEN: usize = 2;
 
 /// The state that a log's segments share: their directory and the open files of sealed segments.
@@ -45,11 +45,12 @@ pub(crate) struct LogFiles {
     /// Held while any segment's index files are written. A per-segment lock is not enough: after a truncation, a new
     /// segment may reuse the name of one that is still being read.
     index_files: Mutex<()>,
-    /// Open files, most recently read first. They are keyed by id, because a compacted segment reuses an older one's
-    /// name.
+    /// The open files of sealed segments, most recently read first. They are keyed by segment id, because a compacted
+    /// segment reuses an older segment's file name.
     sealed: Mutex<Vec<(SegmentId, Arc<File>)>>,
     next_id: AtomicU64,
-    /// The log's segments, once it is open: a transaction index is rebuilt with the help of earlier segments.
+    /// The log's segment list, set once the log is open. Rebuilding a segment's transaction index needs the earlier
+    /// segments.
     segments: OnceLock<Weak<ArcSwap<Vec<Arc<Segment>>>>>,
 }
 
@@ -68,7 +69,8 @@ impl LogFiles {
         }
     }
 
-    /// Makes `segments` the log's list, which the log keeps up to date from here on.
+    /// Creates the log's shared segment list from `segments`, and keeps a weak reference to it. The log updates the
+    /// returned list from then on.
     pub(crate) fn list(&self, segments: Vec<Arc<Segment>>) -> Arc<ArcSwap<Vec<Arc<Segment>>>> {
         let list = Arc::new(ArcSwap::from_pointee(segments));
         let is_first = self.segments.set(Arc::downgrade(&list)).is_ok();
@@ -117,12 +119,12 @@ pub(crate) struct Segment {
     id: SegmentId,
     base: Offset,
     files: Arc<LogFiles>,
-    /// The file stays open while the segment is active and until its writes are synced, because a descriptor opened
-    /// later might not report a failed write-back.
+    /// The open `.log` file. It stays open while the segment is active and until its writes are synced, because a
+    /// descriptor opened later might not report a failed write-back.
     file: ArcSwapOption<File>,
     /// Bytes of whole batches that readers may see.
     size: AtomicU64,
-    /// In memory while the segment is active.
+    /// The offset and time indexes, which are kept in memory while the segment is active.
     indexes: RwLock<Option<SegmentIndexes>>,
     aborted: RwLock<AbortedTransactionIndex>,
     /// The last stable offset when the segment began, once its producer snapshot was read.
@@ -137,7 +139,7 @@ pub(crate) struct Segment {
     newest: Mutex<Option<CachedMaxTimestamp>>,
     /// Set when compaction replaces the segment, so that remaining readers can still use its unlinked files.
     pinned: ArcSwapOption<PinnedSegmentResources>,
-    sent: HighestSentPosition,
+    sent: SocketSendPositionLock,
 }
 
 /// The resources that a replaced segment keeps for its remaining readers.
@@ -158,7 +160,7 @@ impl Segment {
             files: Arc::clone(files),
             file: ArcSwapOption::from_pointee(file),
             size: AtomicU64::new(0),
-            sent: HighestSentPosition::new(0),
+            sent: SocketSendPositionLock::new(0),
             indexes: RwLock::new(Some(SegmentIndexes::new(base, interval))),
             aborted: RwLock::new(AbortedTransactionIndex::InMemory(Vec::new())),
             stable_at_base: OnceLock::new(),
@@ -178,7 +180,7 @@ impl Segment {
             files: Arc::clone(files),
             file: ArcSwapOption::empty(),
             size: AtomicU64::new(size),
-            sent: HighestSentPosition::new(size),
+            sent: SocketSendPositionLock::new(size),
             indexes: RwLock::new(None),
             aborted: RwLock::new(AbortedTransactionIndex::InFile),
             stable_at_base: OnceLock::new(),
@@ -257,7 +259,8 @@ impl Segment {
         self.gone.load(Ordering::Acquire)
     }
 
-    /// Stops readers from writing this segment's index files.
+    /// Marks the segment as removed, so that readers no longer write its index files, whose names another segment may
+    /// reuse.
     fn give_up_names(&self) {
         let _files = self.files.index_files.lock();
         if !self.gone.swap(true, Ordering::AcqRel) {
@@ -361,7 +364,8 @@ impl Segment {
         }
     }
 
-    /// [`SegmentIndexes::position_for`], where that needs no file. Not blocking: the lock is held while indexes are written.
+    /// Like [`SegmentIndexes::position_for`], but returns a position only if no file has to be read. It does not wait
+    /// for the index lock, which is held while indexes are written.
     pub(crate) fn position_if_known(&self, offset: Offset) -> Option<u64> {
         if offset == self.base {
             return Some(0);
@@ -369,7 +373,7 @@ impl Segment {
         Some(self.indexes.try_read()?.as_ref()?.position_for(offset))
     }
 
-    /// [`SegmentIndexes::read_end`], where the indexes are in memory; else `limit`. Not blocking.
+    /// Returns [`SegmentIndexes::read_end`] if the indexes are in memory, and otherwise `limit`. Not blocking.
     pub(crate) fn read_end(&self, position: u64, limit: u64, size: u64, upper: Offset) -> u64 {
         let Some(indexes) = self.indexes.try_read() else {
             return limit;
@@ -433,7 +437,7 @@ impl Segment {
         }
     }
 
-    /// Damage at a position of this segment.
+    /// Builds the error for corruption at a position in this segment.
     pub(crate) fn corrupt(&self, position: u64, damage: impl Into<CorruptionKind>) -> StorageError {
         StorageError::Corrupt {
             path: self.path(FileKind::Log),

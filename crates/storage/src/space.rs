@@ -21,7 +21,8 @@ use crate::manager::DirectorySpace;
 /// The default reserve. A small disk reserves a fraction of its size instead.
 const DEFAULT_BYTES: u64 = 2 << 30;
 const DEFAULT_SHARE: u64 = 20;
-/// All appends are rejected below the reserve divided by this number.
+/// The divisor for the last part of the disk reserve. All appends are rejected once free space falls below the reserve
+/// divided by this number.
 const LAST_PART: u64 = 8;
 
 /// The disk space level, which determines the writes that are accepted.
@@ -85,7 +86,7 @@ impl fmt::Display for FullDisk {
 #[derive(Debug, Default)]
 pub(crate) struct FreeSpaceMonitor {
     state: Mutex<FreeSpaceState>,
-    /// A lock-free fast path, because every append checks the level and there is almost always space.
+    /// Whether free space is low. It lets every append check for space without a lock in the usual case.
     is_short: AtomicBool,
 }
 
@@ -168,7 +169,8 @@ impl FreeSpaceMonitor {
         self.state.lock().found.map(|found| found.total_bytes)
     }
 
-    /// Bytes that may be copied there without touching the reserve, as far as is known.
+    /// The number of bytes that can be copied to the directory without using its reserved disk space, as of the last
+    /// measurement.
     pub(crate) fn spare_bytes(&self) -> u64 {
         let state = self.state.lock();
         state.found.map_or(u64::MAX, |found| {
@@ -226,7 +228,7 @@ mod tests {
         let full = space.full(Path::new("/d")).expect("full");
         assert_eq!(
             full.to_string(),
-            "the disk of log directory /d is full: 50 bytes are free, and ottla.disk.reserve.bytes keeps 60"
+            "the disk of log directory /d is full: 50 bytes are free, and ottla.disk.reserve.bytes reserves 60"
         );
         assert!(
             space.set_reserve(Some(50)),

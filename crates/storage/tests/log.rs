@@ -7,7 +7,8 @@ use protocol::{
     batch::{BatchBuilder, BatchIterator, TimestampType, put_record, verify_crc},
 };
 use storage::{
-    AppendError, AppendOrigin, AppendOutcome, LeaderAppend, LogConfig, StorageError, TransactionPermit,
+    AppendError, AppendOrigin, AppendOutcome, LeaderAppend, LogConfig, StorageError,
+    TransactionBeginPermission,
 };
 use support::*;
 
@@ -275,7 +276,7 @@ fn the_leaders_clock_renews_the_checksum() {
         leader_epoch: LeaderEpoch(0),
         now_ms: 1234,
         log_append_time: Some(1234),
-        origin: AppendOrigin::Client(TransactionPermit::Inside),
+        origin: AppendOrigin::Client(TransactionBeginPermission::Inside),
     };
     let AppendOutcome::Appended(info) = log.append_as_leader(append).expect("append") else {
         panic!("new batch");

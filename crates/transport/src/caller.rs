@@ -9,7 +9,7 @@ use crate::Certificate;
 
 /// The cluster membership that a peer has proved. Meaningful only on internal ports, which trust the cluster's own CA.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum VerifiedMembership {
+pub enum PeerCertificateIdentity {
     /// Unauthenticated: the connection has no TLS.
     Plain,
     /// Unauthenticated: the connection has TLS, but the peer presented no certificate.
@@ -32,10 +32,10 @@ pub struct NodeIdMismatch {
 
 tokio::task_local! {
     /// The peer whose request is being handled.
-    static CALLER: VerifiedMembership;
+    static CALLER: PeerCertificateIdentity;
 }
 
-impl VerifiedMembership {
+impl PeerCertificateIdentity {
     /// The membership that a TLS peer's certificate proves.
     pub fn of(certificate: Option<&Certificate>) -> Self {
         match certificate {
@@ -55,16 +55,17 @@ impl VerifiedMembership {
     }
 }
 
-/// Validates the current caller's claim to be `node`. A caller without a node certificate passes if the port admitted
-/// it.
+/// Checks that the current caller, which claims to be `node`, did not present another node's certificate. A caller
+/// without a node certificate passes, because the port has already admitted it.
 pub fn check_caller(node: BrokerId) -> Result<(), NodeIdMismatch> {
-    match VerifiedMembership::of_caller() {
-        VerifiedMembership::Node(shown) if shown != node => Err(NodeIdMismatch { claimed: node, shown }),
+    match PeerCertificateIdentity::of_caller() {
+        PeerCertificateIdentity::Node(shown) if shown != node => Err(NodeIdMismatch { claimed: node, shown }),
         _ => Ok(()),
     }
 }
 
-/// Avoids FAILED_PRECONDITION, because a controller that receives that status considers the target node dead.
+/// Converts the error to a gRPC status other than FAILED_PRECONDITION, because a controller that receives that status
+/// considers the target node dead.
 impl From<NodeIdMismatch> for Status {
     fn from(mismatch: NodeIdMismatch) -> Self {
         Self::unauthenticated(mismatch.to_string())
@@ -79,16 +80,16 @@ mod tests {
 
     #[test]
     fn a_node_is_who_its_certificate_says() {
-        let says = |caller: VerifiedMembership, node: i32| {
+        let says = |caller: PeerCertificateIdentity, node: i32| {
             let checked = caller.scope(async move { check_caller(BrokerId(node)) });
             checked.now_or_never().expect("nothing to wait for")
         };
-        let two = VerifiedMembership::Node(BrokerId(2));
+        let two = PeerCertificateIdentity::Node(BrokerId(2));
         assert_eq!(says(two, 2), Ok(()));
         let (claimed, shown) = (BrokerId(1), BrokerId(2));
         assert_eq!(says(two, 1), Err(NodeIdMismatch { claimed, shown }));
         assert_eq!(
-            says(VerifiedMembership::Plain, 1),
+            says(PeerCertificateIdentity::Plain, 1),
             Ok(()),
             "while the port lets it in"
         );

@@ -47,7 +47,7 @@ impl Certificate {
         })
     }
 
-    /// Reads the first certificate of a store that needs no password for that: PEM or JKS.
+    /// Reads the first certificate of a PEM or JKS store. These formats need no password to read certificates.
     pub fn first_of(store: &[u8]) -> Result<Self, UnreadableCertificate> {
         let contents = StoreContents::of_trust_store(store, None)
             .map_err(|error| UnreadableCertificate(format!("its store {error}")))?;

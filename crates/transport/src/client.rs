@@ -19,7 +19,7 @@ use crate::keys::KeyEntry;
 use crate::material::{TlsError, provider, versions};
 use crate::renewable::{ReloadOutcome, Reloadable};
 use crate::source::{TlsFileContents, TlsMaterialSource};
-use crate::trust::{AnyServer, HostCheck, ServerVerifier, TrustAnchors};
+use crate::trust::{AcceptAnyServerVerifier, HostCheck, ServerVerifier, TrustAnchors};
 use crate::validation::{CertificateUsage, parse};
 
 /// A TLS client's current trust store and key store.
@@ -27,7 +27,8 @@ pub struct ClientTls(ClientTlsSource);
 
 enum ClientTlsSource {
     Files(Box<Reloadable<Arc<ClientConfig>>>, HostCheck),
-    /// A node presents the same certificate at both ends, so one validation decides for both.
+    /// The stores of the node's own listener. A node presents the same certificate as a server and as a client, so it
+    /// is validated only once.
     Node(Arc<ServerTls>),
 }
 
@@ -100,7 +101,7 @@ impl HealthCheckTls {
             passwords,
         };
         let entries = KeyEntry::read(&source, &source.read()?, CertificateUsage::Client)?;
-        let verifier = AnyServer(provider(&[])?.signature_verification_algorithms);
+        let verifier = AcceptAnyServerVerifier(provider(&[])?.signature_verification_algorithms);
         Ok(Self(Arc::new(config(Arc::new(verifier), &entries)?)))
     }
 
@@ -157,8 +158,8 @@ fn config(verifier: Arc<dyn ServerCertVerifier>, entries: &[KeyEntry]) -> Result
         .with_client_cert_resolver(Arc::new(IssuerCertificateResolver(entries))))
 }
 
-/// Presents the first entry that comes from a CA that the server names, as Java does. If none does, it presents the first
-/// entry, so that the server can log why it is rejected.
+/// Selects the client certificate to present: the first key store entry that was issued by a CA that the server names,
+/// as in Java. If there is none, it presents the first entry, so that the server can log why it is rejected.
 #[derive(Debug)]
 struct IssuerCertificateResolver(Vec<Arc<CertifiedKey>>);
 

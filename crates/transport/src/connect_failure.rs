@@ -25,7 +25,7 @@ pub enum ConnectFailure {
     /// The port is plaintext, but the connection used TLS.
     #[error("the port has no TLS")]
     LacksTls,
-    /// The server does not speak HTTP/2, as every Ottla port does.
+    /// The server is not Ottla, because it does not speak HTTP/2, which every Ottla port supports.
     #[error("the server at that address is not Ottla")]
     OtherService,
     /// Both sides speak TLS, and the handshake failed.
@@ -50,7 +50,7 @@ pub enum TlsFailure {
     /// The server's chain leads to no CA of the trust store.
     #[error("the certificate is not signed by a trusted CA")]
     UnknownIssuer,
-    /// The certificate is not valid yet according to this machine's clock.
+    /// The certificate has expired according to this machine's clock.
     #[error("the certificate has expired")]
     Expired,
     /// The certificate is not valid yet according to this machine's clock.
@@ -112,7 +112,8 @@ impl TlsFailure {
     }
 }
 
-/// rustls reports alternative names as `DnsName("b2")` and `IpAddress(10.0.0.2)`; other kinds name no host.
+/// Extracts the host from an alternative name as rustls formats it, such as `DnsName("b2")` or `IpAddress(10.0.0.2)`.
+/// Other kinds of name contain no host.
 fn host_name(presented: &str) -> Option<String> {
     let (kind, name) = presented.strip_suffix(')')?.split_once('(')?;
     matches!(kind, "DnsName" | "IpAddress").then(|| name.trim_matches('"').to_owned())

@@ -20,10 +20,11 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 const SETTINGS: u8 = 4;
 
 impl Dialer {
-    /// Whether a new connection to `address` (`host:port`) works; with TLS, the certificate that the port presents.
+    /// Checks that a new connection to `address` (`host:port`) works. With TLS, returns the certificate that the port
+    /// presents.
     ///
-    /// If only one side uses TLS, a node closes the connection without a message, so such a port is also tried in the
-    /// other mode. Only handshakes are sent.
+    /// If only one side uses TLS, a node closes the connection without an error message. To diagnose that, the port is
+    /// then tried again with TLS switched on or off. Only handshakes are sent.
     pub async fn check(
         &self,
         address: &str,

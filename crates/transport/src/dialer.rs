@@ -29,19 +29,19 @@ const WARN_INTERVAL: Duration = Duration::from_secs(10);
 /// [`Dialer::to_brokers`] or [`Dialer::to_controllers`].
 #[derive(Clone, Debug, Default)]
 pub struct Dialer {
-    pub(crate) route: Route,
-    /// The routes to brokers and to controllers.
-    by_role: Option<Arc<(Route, Route)>>,
+    pub(crate) route: OutgoingConnectionSecurity,
+    /// The TLS and login settings for connections to brokers and to controllers.
+    by_role: Option<Arc<(OutgoingConnectionSecurity, OutgoingConnectionSecurity)>>,
 }
 
 /// How connections to one kind of listener are secured.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Route {
+pub(crate) struct OutgoingConnectionSecurity {
     pub(crate) tls: Option<Arc<ClientTls>>,
     pub(crate) login: Option<Arc<Login>>,
 }
 
-/// The SASL login of a route.
+/// The SASL login that is performed on each new connection.
 #[derive(Debug)]
 pub(crate) struct Login {
     credentials: NodeLogin,
@@ -67,7 +67,7 @@ impl Dialer {
 
     const fn with_tls(tls: Option<Arc<ClientTls>>) -> Self {
         Self {
-            route: Route { tls, login: None },
+            route: OutgoingConnectionSecurity { tls, login: None },
             by_role: None,
         }
     }
@@ -79,7 +79,10 @@ impl Dialer {
         self
     }
 
-    pub(crate) fn of_node(brokers: Route, controllers: Route) -> Self {
+    pub(crate) fn of_node(
+        brokers: OutgoingConnectionSecurity,
+        controllers: OutgoingConnectionSecurity,
+    ) -> Self {
         Self {
             route: brokers.clone(),
             by_role: Some(Arc::new((brokers, controllers))),
@@ -98,7 +101,10 @@ impl Dialer {
         self.select(|(_, controllers)| controllers)
     }
 
-    fn select(&self, role: fn(&(Route, Route)) -> &Route) -> Self {
+    fn select(
+        &self,
+        role: fn(&(OutgoingConnectionSecurity, OutgoingConnectionSecurity)) -> &OutgoingConnectionSecurity,
+    ) -> Self {
         Self {
             route: self.by_role.as_deref().map_or(&self.route, role).clone(),
             by_role: self.by_role.clone(),
@@ -146,7 +152,7 @@ impl Dialer {
     }
 }
 
-impl Route {
+impl OutgoingConnectionSecurity {
     fn is_plain(&self) -> bool {
         self.tls.is_none() && self.login.is_none()
     }
@@ -193,7 +199,8 @@ impl Login {
         timeout(LOGIN_TIMEOUT, login).await?
     }
 
-    /// Callers retry, and see only tonic's "transport error", so the reason is logged here.
+    /// Logs a failed login. Callers see only tonic's generic "transport error" and retry, so the reason would otherwise
+    /// be lost.
     fn warn(&self, to: &Uri, error: &io::Error) {
         let mut last = self.last_warning.lock();
         if error.kind() == io::ErrorKind::PermissionDenied
@@ -206,7 +213,7 @@ impl Login {
     }
 }
 
-/// Returns the host too, as TLS needs it.
+/// Opens a TCP connection to the URI's address. Also returns the host name, which the TLS handshake needs.
 async fn connect_tcp(to: &Uri) -> io::Result<(&str, TcpStream)> {
     let no_address = || {
         io::Error::new(

@@ -18,7 +18,7 @@ const SHORT_NAMES: [(&str, &str); 9] = [
     ("0.9.2342.19200300.100.1.25", "DC"),
 ];
 
-/// The name, its last part first.
+/// Formats a distinguished name as Java does, with its last component first.
 pub(crate) fn as_java(name: &X509Name<'_>) -> String {
     let parts: Vec<_> = name.iter_rdn().collect();
     let written = parts.iter().rev().map(|part| {
@@ -38,7 +38,7 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
     }
 }
 
-/// The value, where it is one of the kinds of text.
+/// Returns an attribute's value as text, if it has one of the ASN.1 string types.
 fn text(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
     let value = attribute.attr_value();
     match value.header.tag().0 {
@@ -58,7 +58,7 @@ fn text(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
     }
 }
 
-/// The value as it is encoded, in hexadecimal digits.
+/// Returns an attribute's DER-encoded value in hexadecimal.
 fn encoded(attribute: &AttributeTypeAndValue<'_>) -> String {
     let value = attribute.attr_value();
     let (tag, length) = (value.header.tag().0 as u8, value.data.len());

@@ -18,7 +18,7 @@ use crate::{Certificate, CertificateProblem, StoreContents};
 
 /// A private key with its certificates.
 pub(crate) struct KeyEntry {
-    /// As the store has it, which is a form that OpenSSL reads.
+    /// The private key in the encoding that the store uses, which OpenSSL can also read.
     pub(crate) key: PrivateKeyDer<'static>,
     /// The signer, and the chain in the order that TLS requires.
     pub(crate) certified: Arc<CertifiedKey>,
@@ -89,7 +89,8 @@ impl KeyEntry {
         })
     }
 
-    /// The sort key among several entries, with the most serious drawback first.
+    /// The sort key for choosing among key store entries: one flag for each defect, such as a wrong key usage or an
+    /// expired certificate, with the most serious first.
     fn drawbacks(&self, usage: CertificateUsage, now: i64) -> [bool; 5] {
         let leaf = &self.certified.cert[0];
         [

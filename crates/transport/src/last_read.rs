@@ -15,7 +15,7 @@ use tokio::time::Instant;
 pub struct LastReadTime(Arc<Mutex<Option<Instant>>>);
 
 impl LastReadTime {
-    /// `None` until the first byte has arrived.
+    /// Returns the time of the last read, or `None` until the first byte has arrived.
     pub fn get(&self) -> Option<Instant> {
         *self.0.lock()
     }

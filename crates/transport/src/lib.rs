@@ -2,7 +2,7 @@
 //!
 //! **Owns** TLS: certificates and keys from JKS, PKCS12 and PEM stores, their renewal while a node runs ([`ServerTls`],
 //! [`ClientTls`]), the identity in a certificate ([`Certificate`]), connections between nodes ([`NodeSecurity`], [`Dialer`],
-//! [`VerifiedMembership`]), and the diagnosis of failed connections ([`ConnectFailure`]).
+//! [`PeerCertificateIdentity`]), and the diagnosis of failed connections ([`ConnectFailure`]).
 //!
 //! **Never** authorizes a peer; it only authenticates it. Connections use only rustls with ring; RustCrypto decrypts stores.
 
@@ -33,7 +33,7 @@ mod trust;
 mod validation;
 
 pub use authority::{AuthorityError, CertificateAuthority, CertificateSubject, IssuedCertificate};
-pub use caller::{NodeIdMismatch, VerifiedMembership, check_caller};
+pub use caller::{NodeIdMismatch, PeerCertificateIdentity, check_caller};
 pub use certificate::{Certificate, NODE_URI, UnreadableCertificate};
 pub use client::{ClientTls, HealthCheckTls};
 pub use connect_failure::{ConnectFailure, TlsFailure};
@@ -48,4 +48,4 @@ pub use pem_export::{key_store_as_pem, trust_store_as_pem};
 pub use problem::CertificateProblem;
 pub use renewable::ReloadOutcome;
 pub use server::ServerTls;
-pub use store::{StoreContents, StoreError};
+pub use store::{CertificateStoreError, StoreContents};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use rustls::crypto::{CryptoProvider, ring};
 use security::tls::TlsVersion;
 
-use crate::{CertificateProblem, StoreError};
+use crate::{CertificateProblem, CertificateStoreError};
 
 /// Why TLS cannot be set up, or a renewed certificate is rejected.
 #[derive(Debug, thiserror::Error)]
@@ -20,12 +20,12 @@ pub enum TlsError {
         #[source]
         source: std::io::Error,
     },
-    /// There is no private key where one should be.
+    /// The key store has no private key.
     #[error(
         "{0} has no private key: use a JKS or PKCS12 key store, or PEM with the key beside the certificates"
     )]
     NoKey(String),
-    /// There is no certificate where one should be.
+    /// The store has no certificate.
     #[error(
         "{0} has no certificate: use a JKS or PKCS12 store with one, or PEM with `-----BEGIN CERTIFICATE-----`"
     )]
@@ -38,15 +38,15 @@ pub enum TlsError {
     /// A store cannot be opened.
     #[error("{place} {problem}")]
     Store {
-        /// The file, or the configuration key.
+        /// The store's file path, or the configuration key that holds it inline.
         place: String,
         /// The problem and its remedy.
-        problem: StoreError,
+        problem: CertificateStoreError,
     },
     /// A certificate in a store is damaged.
     #[error("{place} is damaged ({why}): replace it with a complete store")]
     Damaged {
-        /// The file, or the configuration key.
+        /// The store's file path, or the configuration key that holds it inline.
         place: String,
         /// A description of the damage.
         why: String,
@@ -54,7 +54,7 @@ pub enum TlsError {
     /// A certificate that cannot be used.
     #[error("{place}: the certificate {certificate} {problem}")]
     Invalid {
-        /// The file, or the configuration key.
+        /// The store's file path, or the configuration key that holds it inline.
         place: Box<str>,
         /// Its subject and serial number.
         certificate: Box<str>,
@@ -67,7 +67,7 @@ pub enum TlsError {
     /// The cipher suite is not supported.
     #[error("ssl.cipher.suites: {name} is not among {known}")]
     CipherSuite {
-        /// The one that was asked for.
+        /// The name of the requested cipher suite.
         name: String,
         /// The supported cipher suites.
         known: String,
@@ -75,7 +75,7 @@ pub enum TlsError {
     /// Settings that rustls rejects, such as cipher suites that fit no enabled version.
     #[error("{place}: {source}")]
     Refused {
-        /// The file, or the configuration key.
+        /// The store's file path, or the configuration key that holds it inline.
         place: String,
         /// The error from rustls.
         #[source]
@@ -121,12 +121,13 @@ pub fn cipher_suite_names(version: TlsVersion) -> Vec<String> {
         .collect()
 }
 
-/// Java writes the suites of TLS 1.3 without the version.
+/// Returns a cipher suite's name as Java spells it. Unlike rustls, Java omits the version from the names of TLS 1.3
+/// suites.
 fn java_name(suite: &rustls::SupportedCipherSuite) -> String {
     format!("{:?}", suite.suite()).replacen("TLS13_", "TLS_", 1)
 }
 
-/// rustls' names of versions.
+/// Converts TLS versions to rustls' protocol versions.
 pub(crate) fn versions(versions: &[TlsVersion]) -> Vec<&'static rustls::SupportedProtocolVersion> {
     let versions = versions.iter().map(|version| match version {
         TlsVersion::V1_2 => &rustls::version::TLS12,

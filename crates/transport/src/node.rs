@@ -5,7 +5,7 @@ use std::sync::Arc;
 use protocol::BrokerId;
 use security::tls::{ClientAuth, NodeTlsSettings, TlsMigrationStage};
 
-use crate::validation::ExpectedNode;
+use crate::validation::ExpectedNodeIdentity;
 use crate::{ClientTls, Dialer, ServerTls, TlsError};
 
 /// A node's TLS configuration for incoming and outgoing internal connections.
@@ -25,8 +25,8 @@ impl NodeTls {
         Self(None)
     }
 
-    /// Reads the node's certificate and those of the cluster's CA. Fails if other nodes require a certificate that
-    /// identifies this node, and it does not.
+    /// Reads the node's certificate and the cluster's CA certificates. Fails if other nodes require a node certificate
+    /// and this certificate does not identify this node.
     pub fn new(settings: &NodeTlsSettings) -> Result<Self, TlsError> {
         let mut tls = settings.tls.clone();
         // Health checks need no certificate. Other calls are authorized per request.
@@ -34,7 +34,7 @@ impl NodeTls {
         if tls.trust.is_none() {
             return Err(TlsError::NoAuthority);
         }
-        let node = ExpectedNode {
+        let node = ExpectedNodeIdentity {
             id: BrokerId(settings.node_id),
             hosts: settings.hosts.clone(),
         };
@@ -69,7 +69,8 @@ impl NodeTls {
             .is_some_and(|both| both.step == TlsMigrationStage::Require)
     }
 
-    /// The stores of both directions, for renewal; `None` without TLS.
+    /// The key store and trust store that serve both incoming and outgoing connections, so that the caller can reload
+    /// them. `None` without TLS.
     pub fn credentials(&self) -> Option<Arc<ServerTls>> {
         self.server().cloned()
     }

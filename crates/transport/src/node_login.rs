@@ -6,11 +6,12 @@
 
 use std::io;
 
-use security::node::{NodeLogin, NodeMechanism, nonce};
+use security::node::{NodeLogin, NodeSaslMechanism, nonce};
 use security::scram::ScramClient;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// The first bytes of a login. As the length of a Kafka request they would exceed a gigabyte.
+/// The first bytes of a node login. They cannot be mistaken for a Kafka request, because as its length prefix they
+/// would exceed a gigabyte.
 pub const MAGIC: &[u8; 4] = b"OTLA";
 
 /// The server's response to a message.
@@ -94,14 +95,14 @@ pub(crate) async fn log_in(
         Reply::read(stream).await
     };
     match login.mechanism {
-        NodeMechanism::Plain => {
+        NodeSaslMechanism::Plain => {
             let message = format!("\0{}\0{}", login.user, login.password.expose());
             match exchange(message.as_bytes()).await? {
                 Reply::Accepted(_) => Ok(()),
                 other => Err(unexpected(other)),
             }
         }
-        NodeMechanism::Scram(mechanism) => {
+        NodeSaslMechanism::Scram(mechanism) => {
             let client = ScramClient::new(mechanism, &login.user, login.password.clone(), &nonce());
             let challenge = match exchange(&client.message()).await? {
                 Reply::Challenge(challenge) => challenge,
@@ -144,7 +145,7 @@ mod tests {
 
     /// Logs in to a server that sends `replies`. Returns the result and all that the client sent.
     async fn attempt(
-        mechanism: NodeMechanism,
+        mechanism: NodeSaslMechanism,
         replies: &[Reply],
         is_optional: bool,
     ) -> (io::Result<()>, String) {
@@ -169,7 +170,7 @@ mod tests {
     #[tokio::test]
     async fn a_listener_without_sasl_gets_no_password() {
         for is_optional in [false, true] {
-            let (result, sent) = attempt(NodeMechanism::Plain, &[Reply::NoSasl], is_optional).await;
+            let (result, sent) = attempt(NodeSaslMechanism::Plain, &[Reply::NoSasl], is_optional).await;
             assert_eq!(result.is_ok(), is_optional);
             assert_eq!(sent, "OTLA\0\x05PLAIN");
         }
@@ -178,7 +179,7 @@ mod tests {
     #[tokio::test]
     async fn scram_rejects_a_server_that_skips_its_proof() {
         let replies = [Reply::Challenge(Vec::new()), Reply::Accepted(Vec::new())];
-        let (result, sent) = attempt(NodeMechanism::Scram(ScramMechanism::Sha512), &replies, false).await;
+        let (result, sent) = attempt(NodeSaslMechanism::Scram(ScramMechanism::Sha512), &replies, false).await;
         assert_eq!(result.unwrap_err().kind(), io::ErrorKind::PermissionDenied);
         assert!(sent.contains("n=node") && !sent.contains("MARKER"), "{sent}");
     }

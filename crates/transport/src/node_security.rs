@@ -116,8 +116,9 @@ impl NodeSecurity {
                 if login.is_none() {
                     tracing::info!(
                         listener = settings.brokers.name,
-                        "this controller connects to brokers without TLS, and so without its SASL_SSL login; if the \
-                         inter-broker listener uses SASL, give the controller that listener's sasl.jaas.config"
+                        "this controller connects to brokers without TLS, so it does not use its SASL_SSL \
+                         credentials; if the inter-broker listener uses SASL, give the controller that listener's \
+                         sasl.jaas.config"
                     );
                 }
                 login

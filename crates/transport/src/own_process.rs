@@ -7,7 +7,7 @@ use protocol::grpc::v1::NodeProcess;
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 
-/// This process, now.
+/// Returns this process's version, current time, number of open files and open file limit.
 pub async fn own_process() -> NodeProcess {
     let max_open_files = getrlimit(Resource::Nofile).current;
     // A broker may have a hundred thousand.

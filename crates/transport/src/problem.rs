@@ -8,13 +8,14 @@ use crate::NODE_URI;
 /// Why a certificate cannot be used. It is displayed as a clause that follows the certificate's name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CertificateProblem {
-    /// The certificate is not valid yet according to this machine's clock.
+    /// The certificate has expired according to this machine's clock.
     #[error("expired on {0}: replace it with a renewed certificate, or correct this machine's clock")]
     Expired(String),
     /// The certificate is not valid yet according to this machine's clock.
     #[error("is not valid before {0}: wait until then, or correct this machine's clock")]
     NotValidYet(String),
-    /// Usually SHA-1, the default of old versions of OpenSSL and keytool.
+    /// The signature algorithm is not supported. It is usually SHA-1, the default of old versions of OpenSSL and
+    /// keytool.
     #[error(
         "is signed with an obsolete or unsupported algorithm: issue it and its intermediates again with SHA-256"
     )]
@@ -24,19 +25,19 @@ pub enum CertificateProblem {
         "does not match the private key: store the certificate together with the key that it was issued for"
     )]
     KeyMismatch,
-    /// ring cannot sign with the key.
+    /// The private key is damaged or has a type that the ring crypto library cannot sign with.
     #[error(
         "has a private key that is damaged or of an unsupported type: issue it for an RSA key of 2048 to 4096 bits, or a \
          P-256, P-384 or Ed25519 key (`keytool -genkeypair` needs `-keyalg RSA` or `-keyalg EC`)"
     )]
     UnsupportedKey,
-    /// It names no node, another one, or several.
+    /// The certificate does not identify this node: it has no node URI, another node's URI, or several.
     #[error(
         "must have {NODE_URI}{expected} as its only node URI among the alternative names, and has {found}: use this node's \
          own certificate, or make one with `ottla certificates issue --node {expected}`"
     )]
     WrongNode {
-        /// This node.
+        /// This node's id.
         expected: BrokerId,
         /// The node URIs that it has.
         found: String,
@@ -53,10 +54,11 @@ pub enum CertificateProblem {
     Untrusted {
         /// The issuer's distinguished name.
         issuer: String,
-        /// The file, or the configuration key.
+        /// The trust store's file path, or the configuration key that holds it inline.
         trust_store: String,
     },
-    /// The trust store vouched for a client listener's previous certificate, and does not for this one.
+    /// A client listener's renewed certificate does not chain to a CA in the trust store, although the previous
+    /// certificate did.
     #[error(
         "is issued by {issuer:?}, which does not lead to a CA in {trust_store} as the current certificate does: use a \
          certificate of that CA with its intermediate certificates, or restart the node if clients trust the new CA"
@@ -64,10 +66,10 @@ pub enum CertificateProblem {
     OtherAuthority {
         /// The issuer's distinguished name.
         issuer: String,
-        /// The file, or the configuration key.
+        /// The trust store's file path, or the configuration key that holds it inline.
         trust_store: String,
     },
-    /// The previous key store had its certificate's issuer, and this one does not.
+    /// The renewed key store lacks the issuer's certificate, which the previous key store included.
     #[error(
         "is not signed by any certificate in its key store: append the certificate of its issuer {0:?} that the CA delivered \
          with it, since an earlier one of that name may have another key"
@@ -79,11 +81,17 @@ pub enum CertificateProblem {
          ssl.allow.dn.changes=true and restart"
     )]
     OtherSubject(String),
-    /// Alternative names of the current certificate are missing.
-    #[error("is no longer for {0}: issue it with these names, or set ssl.allow.san.changes=true and restart")]
+    /// The renewed certificate lacks some of the current certificate's alternative names.
+    #[error(
+        "no longer has the alternative names {0}: issue it with these names, or set \
+     ssl.allow.san.changes=true and restart"
+    )]
     MissingNames(String),
-    /// Other nodes would reject it.
-    #[error("is not for {0}, where other nodes connect to this one: issue it with that alternative name")]
+    /// The certificate is not valid for a host at which other nodes connect to this node, so they would reject it.
+    #[error(
+        "is not valid for {0}, the host at which other nodes connect to this node: issue it with that \
+     alternative name"
+    )]
     MissingHost(String),
     /// Anything else, with rustls' reason.
     #[error(

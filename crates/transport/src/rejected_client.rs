@@ -10,7 +10,8 @@ use crate::CertificateProblem;
 use crate::validation::{CertificateUsage, check_dates, check_usage, describe, issuer};
 
 tokio::task_local! {
-    /// The explanation for the handshake that is being polled. Putting it into rustls' error would change the alert.
+    /// The reason why the client's certificate was rejected in the handshake that is being polled. It is passed
+    /// separately, because putting it into rustls' error would change the TLS alert that is sent.
     static EXPLANATION: RefCell<Option<String>>;
 }
 

@@ -19,7 +19,8 @@ pub enum ReloadOutcome {
     Refused(TlsError),
 }
 
-/// The most recent `T` that was built successfully.
+/// A value that is built from TLS files and rebuilt when they change. It holds the most recent `T` that was built
+/// successfully.
 pub(crate) struct Reloadable<T> {
     source: TlsMaterialSource,
     current: ArcSwap<T>,

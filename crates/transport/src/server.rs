@@ -20,7 +20,7 @@ use crate::rejected_client::explained;
 use crate::renewable::{ReloadOutcome, Reloadable};
 use crate::source::{TlsFileContents, TlsMaterialSource};
 use crate::trust::{ClientVerifier, HostCheck, TrustAnchors};
-use crate::validation::{CertificateUsage, ExpectedNode, StoreCertificates, unix_seconds};
+use crate::validation::{CertificateUsage, ExpectedNodeIdentity, StoreCertificates, unix_seconds};
 
 /// The ALPN protocols offered to HTTP clients. Kafka clients do not use ALPN.
 const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
@@ -29,8 +29,8 @@ const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 pub struct ServerTls {
     settings: TlsSettings,
     mapping: PrincipalMapping,
-    /// Set for the internal port.
-    node: Option<ExpectedNode>,
+    /// The node that the certificate must identify. Set only for the internal port.
+    node: Option<ExpectedNodeIdentity>,
     material: Reloadable<CurrentServerTls>,
 }
 
@@ -60,11 +60,18 @@ impl ServerTls {
         Self::build(settings, None, true)
     }
 
-    pub(crate) fn for_node(settings: TlsSettings, node: Option<ExpectedNode>) -> Result<Self, TlsError> {
+    pub(crate) fn for_node(
+        settings: TlsSettings,
+        node: Option<ExpectedNodeIdentity>,
+    ) -> Result<Self, TlsError> {
         Self::build(settings, node, true)
     }
 
-    fn build(settings: TlsSettings, node: Option<ExpectedNode>, has_client: bool) -> Result<Self, TlsError> {
+    fn build(
+        settings: TlsSettings,
+        node: Option<ExpectedNodeIdentity>,
+        has_client: bool,
+    ) -> Result<Self, TlsError> {
         let source = TlsMaterialSource {
             keys: Some(settings.keys.clone()),
             trust: settings.trust.clone(),

@@ -25,7 +25,7 @@ impl From<&ClientTlsSettings> for TlsMaterialSource {
     }
 }
 
-/// The contents as last read. Unchanged contents need not be validated again.
+/// The contents of the key store and the trust store as last read. Unchanged contents need not be validated again.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct TlsFileContents {
     /// Private key and certificates.

@@ -15,14 +15,14 @@ use crate::{Certificate, CertificateProblem, NODE_URI, distinguished_name};
 
 /// The node that a key store has to identify.
 #[derive(Clone, Debug)]
-pub(crate) struct ExpectedNode {
+pub(crate) struct ExpectedNodeIdentity {
     pub(crate) id: BrokerId,
     pub(crate) hosts: Vec<String>,
 }
 
 /// The certificates of a key store and a trust store.
 pub(crate) struct StoreCertificates {
-    /// Begins with the certificate of the private key.
+    /// The certificate chain, starting with the certificate that belongs to the private key.
     pub(crate) chain: Vec<CertificateDer<'static>>,
     /// The parsed leaf certificate.
     pub(crate) certificate: Certificate,
@@ -30,12 +30,13 @@ pub(crate) struct StoreCertificates {
 }
 
 impl StoreCertificates {
-    /// Whether peers would accept the key store at `now`, in seconds since 1970. A client listener's trust store is for the
-    /// clients' CAs, so only a node's chain is verified against it.
+    /// Checks that peers would accept the key store's certificate at `now`, in seconds since 1970. The chain is
+    /// verified against the trust store only for a node certificate, because a client listener's trust store holds the
+    /// CAs of its clients.
     pub(crate) fn validate(
         &self,
         source: &TlsMaterialSource,
-        node: Option<&ExpectedNode>,
+        node: Option<&ExpectedNodeIdentity>,
         now: i64,
     ) -> Result<(), TlsError> {
         let place = source.keys_place();
@@ -80,7 +81,7 @@ impl StoreCertificates {
         &self,
         old: &Self,
         source: &TlsMaterialSource,
-        node: Option<&ExpectedNode>,
+        node: Option<&ExpectedNodeIdentity>,
         allowed: CertificateRenewalPolicy,
         now: i64,
     ) -> Result<(), TlsError> {
@@ -104,7 +105,7 @@ impl StoreCertificates {
     fn check_names(
         &self,
         old: &Self,
-        node: Option<&ExpectedNode>,
+        node: Option<&ExpectedNodeIdentity>,
         allowed: CertificateRenewalPolicy,
     ) -> Result<(), CertificateProblem> {
         let (before, after) = (&old.certificate, &self.certificate);
@@ -125,7 +126,8 @@ impl StoreCertificates {
         }
     }
 
-    /// The CAs that clients trust are unknown, so the old stores are the evidence of what a chain needs.
+    /// Checks that a client listener's renewed chain is as complete and as trusted as the old one. The CAs that clients
+    /// trust are unknown, so the old stores serve as the reference.
     fn check_client_listener_chain(
         &self,
         old: &Self,
@@ -177,7 +179,7 @@ impl StoreCertificates {
     }
 }
 
-/// The end of a connection that presents a certificate.
+/// Whether a certificate is used to authenticate a TLS server or a TLS client.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum CertificateUsage {
     Server,
@@ -193,7 +195,8 @@ pub(crate) fn invalid(place: &str, der: &[u8], problem: CertificateProblem) -> T
     }
 }
 
-/// Subject and serial number, because a renewed certificate has the subject of the old one.
+/// Describes a certificate by its subject and serial number. The subject alone would not distinguish a renewed
+/// certificate from the old one.
 pub(crate) fn describe(der: &[u8]) -> String {
     parse(der).map_or_else(
         || "that cannot be parsed".to_owned(),
@@ -241,7 +244,8 @@ pub(crate) fn check_dates(der: &[u8], now: i64) -> Result<(), CertificateProblem
     }
 }
 
-/// A certificate without the extension may be used for everything.
+/// Checks that the certificate's extended key usage allows this use. A certificate without that extension may be used
+/// for everything.
 pub(crate) fn check_usage(der: &[u8], usage: CertificateUsage) -> Result<(), CertificateProblem> {
     let parsed = parse(der);
     let extension = parsed

@@ -1,7 +1,7 @@
 //! Runs the controller's balancer alongside the other faults, while a broker joins, brokers are drained, and one is
 //! lost permanently.
 
-use controller::decisions::{self, ControllerResult, DecisionContext, MoveObstacle};
+use controller::decisions::{self, ControllerResult, DecisionContext, ReassignmentObstacle};
 use metadata::{ConfigResource, records};
 use protocol::BrokerId;
 use protocol::features::REASSIGNMENT;
@@ -83,7 +83,7 @@ impl World {
 fn cancel_reassignments_to(view: DecisionContext<'_>, lost: BrokerId) -> ControllerResult<()> {
     let stalled = decisions::stalled_reassignments(view).into_iter();
     let cancellations = stalled
-        .filter(|stuck| stuck.why == MoveObstacle::DestinationGone(lost))
+        .filter(|stuck| stuck.why == ReassignmentObstacle::DestinationGone(lost))
         .map(|stuck| AlterReassignment {
             partition: Some(PartitionRef {
                 topic_id: stuck.partition.topic_id.to_vec().into(),

@@ -9,9 +9,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use controller::quorum_recovery::activation::{ActivationBlocked, NodeState, PendingRecovery};
-use controller::quorum_recovery::selection::{ControllerMetadata, SelectionError, select_base};
-use metadata::{ClusterImage, MetadataPosition, QuorumRecoveryMark, recovered_image};
+use controller::quorum_recovery::activation::{
+    PendingQuorumRecovery, ProbedNodeState, RecoveryActivationBlocked,
+};
+use controller::quorum_recovery::selection::{ControllerMetadata, MetadataSelectionError, select_base};
+use metadata::{ClusterImage, MetadataPosition, QuorumRecoveryHistoryEntry, recovered_image};
 use protocol::grpc::v1::MetadataEntry;
 use protocol::{BrokerId, Offset, TopicPartition};
 
@@ -46,7 +48,7 @@ pub(crate) enum QuorumLoss {
 /// The state that the command has written for the recovered controller's start.
 pub(crate) struct Recovered {
     image: ClusterImage,
-    pending: PendingRecovery,
+    pending: PendingQuorumRecovery,
 }
 
 impl World {
@@ -112,13 +114,13 @@ impl World {
     }
 
     /// The state of each broker, as the command's probes find it.
-    fn probe_brokers(&self) -> BTreeMap<BrokerId, NodeState> {
+    fn probe_brokers(&self) -> BTreeMap<BrokerId, ProbedNodeState> {
         let states = self.brokers.iter().map(|broker| {
             let stored = &broker.disk.metadata;
             let state = match broker.process {
-                None => NodeState::Down,
-                Some(_) if self.paused.contains_key(&broker.id) => NodeState::Unresponsive,
-                Some(_) => NodeState::Up {
+                None => ProbedNodeState::Down,
+                Some(_) if self.paused.contains_key(&broker.id) => ProbedNodeState::Unresponsive,
+                Some(_) => ProbedNodeState::Up {
                     position: MetadataPosition::of(stored),
                     recovery: stored.recoveries.last().map(|recovery| recovery.start.get()),
                 },
@@ -134,7 +136,9 @@ impl World {
             .brokers
             .iter()
             .map(|broker| (BrokerId(broker.id), &broker.disk.metadata))
-            .filter(|(id, stored)| matches!(states[id], NodeState::Up { .. }) && stored.offset.is_some())
+            .filter(|(id, stored)| {
+                matches!(states[id], ProbedNodeState::Up { .. }) && stored.offset.is_some()
+            })
             .map(|(id, stored)| (id, Arc::new(stored.clone())))
             .collect();
         let controller = survivor.map(|offset| ControllerMetadata {
@@ -143,7 +147,7 @@ impl World {
         });
         let controllers = controller.as_slice();
         let (base, has_diverged) = match select_base(&offered, controllers, None) {
-            Err(SelectionError::Diverged(newest, _)) => {
+            Err(MetadataSelectionError::Diverged(newest, _)) => {
                 (select_base(&offered, controllers, Some(newest)), true)
             }
             selected => (selected, false),
@@ -161,7 +165,7 @@ impl World {
             );
             self.context.checker.fail("RecoveryKeepsMetadata", what);
         }
-        let recovery = QuorumRecoveryMark {
+        let recovery = QuorumRecoveryHistoryEntry {
             base: base.offset.unwrap_or_default(),
             base_epoch: base.epoch,
             start: Offset(self.context.random.between(1 << 32, 1 << 33) as i64),
@@ -173,7 +177,9 @@ impl World {
         let start = Offset(self.log.len() as i64 + 1);
         image.offset = Some(start);
         image.recoveries.pop();
-        image.recoveries.push(QuorumRecoveryMark { start, ..recovery });
+        image
+            .recoveries
+            .push(QuorumRecoveryHistoryEntry { start, ..recovery });
         if self.lowers_leader_epochs(&image) {
             return self.after(RETRY, Event::QuorumLoss(QuorumLoss::Recover { survivor }));
         }
@@ -188,7 +194,7 @@ impl World {
             .keys()
             .chain(&required)
             .map(|&id| (id, String::new()));
-        let pending = PendingRecovery {
+        let pending = PendingQuorumRecovery {
             brokers: addresses.collect(),
             replaces: seen.map(|recovery| recovery.start.get()).collect(),
             required,
@@ -221,9 +227,9 @@ impl World {
         states.retain(|id, _| pending.brokers.contains_key(id));
         match pending.brokers_to_ask(&image, &states, &[]) {
             Ok(_) => self.start_recovered_quorum(image),
-            Err(ActivationBlocked::WaitingForBrokers(_) | ActivationBlocked::Unresponsive(_))
-                if self.context.random.chance(70) =>
-            {
+            Err(
+                RecoveryActivationBlocked::WaitingForBrokers(_) | RecoveryActivationBlocked::Unresponsive(_),
+            ) if self.context.random.chance(70) => {
                 self.recovered = Some(Recovered { image, pending });
                 self.after(RETRY, Event::QuorumLoss(QuorumLoss::Activate { survivor }));
             }

@@ -3,13 +3,14 @@
 
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use replication::streams::stream_state::{
-    FollowerAppendJob, FollowerReadRequest, FollowerStream, FollowerPartitionLookup, LeaderAction, LeaderStream,
-    LeaderPartitionLookup, LogOperation, LogRepair, LogRepairJob, ReplicationLane,
+    FollowerAppendJob, FollowerPartitionLookup, FollowerReadRequest, FollowerStream, FollowerTruncation,
+    FollowerTruncationJob, LeaderAction, LeaderPartitionLookup, LeaderStream, LogOperation,
+    ReplicationStreamKind,
 };
 use replication::streams::{HEARTBEAT, IDLE_TIMEOUT};
 use replication::{
-    FollowerFetch, FollowerFetchDecision, FollowerFetchError, FollowerSnapshot, FollowerStatus,
-    LeaderOffsets, MonotonicTime, PartitionEffects, ReplicaRead, RoleError,
+    BatchesForFollower, FollowerFetch, FollowerFetchDecision, FollowerFetchError, FollowerSnapshot,
+    FollowerStatus, LeaderOffsets, MonotonicTime, PartitionEffects, RoleError,
 };
 
 use crate::broker::{Broker, Following};
@@ -153,7 +154,7 @@ impl Broker {
         validated: Validated,
         context: &mut Context,
     ) {
-        let mut read = ReplicaRead {
+        let mut read = BatchesForFollower {
             batches: bytes::Bytes::new(),
             base: order.from,
             next: order.from,
@@ -355,7 +356,7 @@ impl Broker {
                 let following = process.following.entry(leader).or_insert_with(|| Following {
                     stream: FollowerStream::new(
                         BrokerId(leader),
-                        ReplicationLane::InSync,
+                        ReplicationStreamKind::InSync,
                         WINDOW,
                         MonotonicTime(now),
                     ),
@@ -466,7 +467,7 @@ impl Broker {
     }
 
     /// Truncates or restarts a log by the rules of `Partition::truncate_for` and `Partition::restart_at`.
-    fn repair(&mut self, work: &LogRepairJob, context: &mut Context) -> bool {
+    fn repair(&mut self, work: &FollowerTruncationJob, context: &mut Context) -> bool {
         let tp = work.partition;
         // Truncation needs a little disk space.
         let is_full = context.now < self.full_until;
@@ -478,19 +479,19 @@ impl Broker {
         };
         let now = log.position(self.pretends);
         let target = match work.repair {
-            LogRepair::Truncate { .. }
+            FollowerTruncation::Truncate { .. }
                 if (now.last_epoch, now.log_end) != (work.validated.last_epoch, work.validated.log_end) =>
             {
                 return false;
             }
-            LogRepair::Restart { log_start } if log.end() >= log_start => return false,
-            LogRepair::Truncate { epoch, end_offset } => {
+            FollowerTruncation::Restart { log_start } if log.end() >= log_start => return false,
+            FollowerTruncation::Truncate { epoch, end_offset } => {
                 let own = epoch.and_then(|epoch| log.epochs.end_offset(epoch, log.end()));
                 let own_end = own.map_or(now.log_start, |(_, end)| end);
                 log.end().min(end_offset).min(own_end)
             }
-            LogRepair::Restart { log_start } => log_start,
-            LogRepair::LeaveElr => unreachable!("the leader's retention check always succeeds"),
+            FollowerTruncation::Restart { log_start } => log_start,
+            FollowerTruncation::LeaveElr => unreachable!("the leader's retention check always succeeds"),
         };
         context.checker.counts.truncations += u64::from(target < log.end());
         if (now.log_start..=now.log_end).contains(&target) {

@@ -1,7 +1,8 @@
-//! The client-facing protocols. Each decodes a request, calls the service layer and encodes the response.
+//! The protocols that clients and other brokers use. Each decodes a request, calls the service layer and encodes the response.
 
 pub mod admin;
 pub(crate) mod auth;
 pub(crate) mod console;
 pub mod kafka;
 pub mod records;
+pub(crate) mod relay;

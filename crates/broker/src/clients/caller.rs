@@ -22,16 +22,17 @@ pub(crate) struct Caller {
     pub(crate) connection: Arc<ClientConnection>,
     /// The unauthenticated client id, or empty if the client sent none.
     pub(crate) client_id: StrBytes,
-    /// How its mutations are handled while it exceeds its quota.
+    /// How the caller's topic and partition changes are handled while it exceeds its controller mutation quota.
     pub(crate) quota_policy: QuotaViolationPolicy,
 }
 
 /// How to handle mutations from a client that exceeds its controller mutation quota (KIP-599).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum QuotaViolationPolicy {
-    /// Reject them with `THROTTLING_QUOTA_EXCEEDED`.
+    /// Reject the mutations with `THROTTLING_QUOTA_EXCEEDED`.
     Refused,
-    /// Apply them and then throttle the client, whose request version predates that error.
+    /// Apply the mutations and then throttle the client, because its request version predates
+    /// `THROTTLING_QUOTA_EXCEEDED`.
     Delayed,
 }
 
@@ -120,7 +121,7 @@ impl fmt::Display for Caller {
     }
 }
 
-/// Uses Kafka's principal format.
+/// Formats the identity as a Kafka principal.
 impl fmt::Display for CallerIdentity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -148,7 +149,7 @@ mod tests {
         };
         assert_eq!(
             caller("").to_string(),
-            "User:ANONYMOUS at 10.0.0.7:4321 by PLAINTEXT"
+            "User:ANONYMOUS at 10.0.0.7:4321 on listener PLAINTEXT"
         );
         // A client id must not be able to forge a log line.
         assert!(caller("a\nb").to_string().ends_with(r#", client id "a\nb""#));

@@ -5,15 +5,15 @@ use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::ApiKey;
 use parking_lot::Mutex;
-use security::quota::{self, EffectiveQuota, QuotaKey, QuotaUsage, ThrottleMode};
+use security::quota::{self, EffectiveQuota, QuotaKey, QuotaUsage, ThrottleDecision};
 
 use crate::clients::caller::{Caller, CallerIdentity, QuotaViolationPolicy};
-use crate::control_plane::session::ImageStore;
+use crate::control_plane::session::MetadataImageStore;
 
 /// The cluster's quotas, and their usage on this broker.
 #[derive(Debug)]
 pub struct ClientQuotas {
-    images: ImageStore,
+    images: MetadataImageStore,
     usage: Mutex<QuotaUsage>,
 }
 
@@ -31,7 +31,7 @@ pub(crate) struct RequestQuotaUsage {
 }
 
 impl ClientQuotas {
-    pub(crate) fn new(images: ImageStore) -> Self {
+    pub(crate) fn new(images: MetadataImageStore) -> Self {
         Self {
             images,
             usage: Mutex::default(),
@@ -51,11 +51,12 @@ impl ClientQuotas {
         quota::limit(&image.client_quotas, key, principal.name(), &caller.client_id)
     }
 
-    /// Records a request's usage. Returns whether the response may be sent now, and the throttle time.
-    pub(crate) fn settle(&self, caller: &Caller, used: RequestQuotaUsage) -> ThrottleMode {
+    /// Charges a request's usage to the caller's quotas. Returns whether the response may be sent now, and the throttle
+    /// time.
+    pub(crate) fn settle(&self, caller: &Caller, used: RequestQuotaUsage) -> ThrottleDecision {
         let now = Instant::now();
         let mut waits = vec![self.charge_time(caller, used, now)];
-        let mut given = ThrottleMode::Now(Duration::ZERO);
+        let mut given = ThrottleDecision::Now(Duration::ZERO);
         match (used.api, used.response_bytes) {
             (ApiKey::Produce, _) => {
                 waits.push(self.charge_bytes(QuotaKey::ProducerByteRate, caller, used.request_bytes));
@@ -73,7 +74,7 @@ impl ClientQuotas {
             }
             _ => {}
         }
-        waits.into_iter().fold(given, ThrottleMode::at_least)
+        waits.into_iter().fold(given, ThrottleDecision::at_least)
     }
 
     /// Charges bytes to a rate quota and returns the throttle time.

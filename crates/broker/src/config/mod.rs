@@ -44,13 +44,14 @@ pub struct ListenerConfig {
 /// An inter-broker listener that also serves clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SharedListener {
-    /// Applies if the listener has a node certificate, which is known only once its key store has been read.
-    pub with_node_certificates: CertifiedClients,
+    /// The clients to admit if the listener has a node certificate. Whether it has one is known only once its key store
+    /// has been read.
+    pub with_node_certificates: SharedListenerClientPolicy,
 }
 
 /// The clients that an inter-broker listener with a node certificate admits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CertifiedClients {
+pub enum SharedListenerClientPolicy {
     /// Clients are admitted according to `ssl.client.auth`.
     AsConfigured,
     /// Clients need a certificate from the cluster's CA.
@@ -67,13 +68,13 @@ impl BrokerConfig {
             .shared_listener
             .filter(|_| node_security.brokers.has_node_certificate());
         match certified.map(|shared| shared.with_node_certificates) {
-            None | Some(CertifiedClients::AsConfigured) => {}
-            Some(CertifiedClients::CertificateRequired) => {
+            None | Some(SharedListenerClientPolicy::AsConfigured) => {}
+            Some(SharedListenerClientPolicy::CertificateRequired) => {
                 if let Some(tls) = self.listeners.last_mut().and_then(|shared| shared.tls.as_mut()) {
                     tls.client_auth = ClientAuth::Required;
                 }
             }
-            Some(CertifiedClients::Rejected) => {
+            Some(SharedListenerClientPolicy::Rejected) => {
                 self.shared_listener = None;
                 self.listeners.pop();
                 self.advertised.pop();
@@ -140,7 +141,7 @@ pub struct GroupSettings {
 }
 
 /// The settings for KIP-848 consumer groups. All of them are Kafka's. The session timeout and heartbeat interval can
-/// also be set per group: see [`metadata::configs::GroupOverrides`].
+/// also be set per group: see [`metadata::configs::GroupTimingOverrides`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerGroupSettings {
     /// `group.consumer.assignors`: the assignors that members may request. The first is the default.

@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status};
 use crate::control_plane::identity::NodeIdentity;
 use crate::control_plane::session::MetadataStore;
 
-/// The AppliedMetadata service of a broker.
+/// The broker's implementation of the `AppliedMetadata` gRPC service, which `ottla quorum recover` calls.
 #[derive(Debug)]
 pub(crate) struct AppliedMetadataService {
     identity: Arc<NodeIdentity>,
@@ -59,15 +59,16 @@ impl AppliedMetadata for AppliedMetadataService {
         self.check(request.hello.as_ref())?;
         let store = Arc::clone(&self.store);
         let replaces: Vec<Offset> = request.replaces.into_iter().map(Offset).collect();
-        let accepted =
-            tokio::task::spawn_blocking(move || store.accept_recovery(Offset(request.recovery), replaces))
-                .await
-                .unwrap_or_else(|error| Err(error.into()))
-                .map_err(|error| {
-                    Status::unavailable(format!(
-                        "failed to store this broker's acceptance of the quorum recovery: {error}"
-                    ))
-                })?;
+        let accepted = tokio::task::spawn_blocking(move || {
+            store.accept_recovery(Offset(request.recovery), replaces)
+        })
+        .await
+        .unwrap_or_else(|error| Err(error.into()))
+        .map_err(|error| {
+            Status::unavailable(format!(
+                "failed to record on disk that this broker has accepted `ottla quorum recover`: {error}"
+            ))
+        })?;
         Ok(Response::new(AcceptRecoveryResponse { accepted }))
     }
 }

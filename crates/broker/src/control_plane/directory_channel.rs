@@ -6,7 +6,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use protocol::grpc::v1::{AssignDirectoriesReply, AssignDirectoriesRequest, DirectoryAssignment};
 use protocol::{BrokerEpoch, BrokerId, DirectoryId, ErrorCode, TopicPartition};
-use replication::{AssignError, DirectoryChannel};
+use replication::{DirectoryAssignmentError, DirectoryChannel};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -15,7 +15,7 @@ use crate::control_plane::controller_client::{ControllerClient, ControllerError}
 /// The request timeout. The request is then retried.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The channel over `AssignDirectories` of the active controller.
+/// Sends replicas' log directory assignments to the active controller through `AssignDirectories`.
 #[derive(Debug)]
 pub(crate) struct ControllerDirectoryChannel {
     broker_id: BrokerId,
@@ -43,12 +43,12 @@ impl DirectoryChannel for ControllerDirectoryChannel {
         &self,
         partition: TopicPartition,
         directory: DirectoryId,
-    ) -> BoxFuture<'static, Result<(), AssignError>> {
+    ) -> BoxFuture<'static, Result<(), DirectoryAssignmentError>> {
         let (epoch, controller) = (*self.broker_epoch.borrow(), self.controller.clone());
         let broker_id = self.broker_id.get();
         async move {
             // The broker is not registered. A retry will use the epoch of its next registration.
-            let epoch = epoch.ok_or(AssignError::Unknown)?;
+            let epoch = epoch.ok_or(DirectoryAssignmentError::Unknown)?;
             let request = AssignDirectoriesRequest {
                 broker_id,
                 broker_epoch: epoch.get(),
@@ -68,11 +68,15 @@ impl DirectoryChannel for ControllerDirectoryChannel {
     }
 }
 
-/// Extracts the result of a request with one assignment.
-fn verdict(reply: Result<AssignDirectoriesReply, ControllerError>) -> Result<(), AssignError> {
+/// Extracts the result from the reply to an `AssignDirectories` request that had a single assignment.
+fn verdict(reply: Result<AssignDirectoriesReply, ControllerError>) -> Result<(), DirectoryAssignmentError> {
     let code = match reply {
         Ok(reply) => {
-            let result = reply.results.into_iter().next().ok_or(AssignError::Unknown)?;
+            let result = reply
+                .results
+                .into_iter()
+                .next()
+                .ok_or(DirectoryAssignmentError::Unknown)?;
             i16::try_from(result.code)
                 .ok()
                 .and_then(ErrorCode::from_code)
@@ -82,19 +86,19 @@ fn verdict(reply: Result<AssignDirectoriesReply, ControllerError>) -> Result<(),
         Err(ControllerError::Refused {
             code: ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered,
             ..
-        }) => return Err(AssignError::Unknown),
+        }) => return Err(DirectoryAssignmentError::Unknown),
         Err(ControllerError::Refused { code, .. }) => code,
         Err(
             ControllerError::Unreachable(_)
             | ControllerError::OutcomeUnknown(_)
             | ControllerError::NotSeenYet
             | ControllerError::Malformed(_),
-        ) => return Err(AssignError::Unknown),
+        ) => return Err(DirectoryAssignmentError::Unknown),
     };
     if code.is_none() {
         Ok(())
     } else {
-        Err(AssignError::Refused(code))
+        Err(DirectoryAssignmentError::Refused(code))
     }
 }
 
@@ -118,17 +122,19 @@ mod tests {
     #[test]
     fn what_may_have_happened_is_asked_again_and_what_was_rejected_is_not() {
         assert_eq!(verdict(Ok(reply(&[0]))), Ok(()));
-        assert_eq!(verdict(Ok(reply(&[]))), Err(AssignError::Unknown));
-        let refused = Err(AssignError::Refused(ErrorCode::UnknownTopicOrPartition));
+        assert_eq!(verdict(Ok(reply(&[]))), Err(DirectoryAssignmentError::Unknown));
+        let refused = Err(DirectoryAssignmentError::Refused(
+            ErrorCode::UnknownTopicOrPartition,
+        ));
         assert_eq!(verdict(Ok(reply(&[3]))), refused);
         let stale = ControllerError::Refused {
             code: ErrorCode::StaleBrokerEpoch,
             message: String::new(),
         };
-        assert_eq!(verdict(Err(stale)), Err(AssignError::Unknown));
+        assert_eq!(verdict(Err(stale)), Err(DirectoryAssignmentError::Unknown));
         assert_eq!(
             verdict(Err(ControllerError::NotSeenYet)),
-            Err(AssignError::Unknown)
+            Err(DirectoryAssignmentError::Unknown)
         );
     }
 }

@@ -8,7 +8,7 @@ use protocol::{BrokerId, ClusterId, DirectoryId, IncarnationId};
 use tonic::Status;
 use transport::{Dialer, NodeIdMismatch, check_caller};
 
-/// The identity of one run of one node.
+/// The identity of one node process: its node id, directory id, incarnation id and cluster id.
 #[derive(Debug)]
 pub struct NodeIdentity {
     node_id: BrokerId,
@@ -55,7 +55,7 @@ impl NodeIdentity {
         }
     }
 
-    /// Connects to other nodes by `dialer`.
+    /// Sets the dialer with which this node connects to other nodes.
     #[must_use]
     pub fn dialing(self, dialer: Dialer) -> Self {
         Self { dialer, ..self }
@@ -76,7 +76,7 @@ impl NodeIdentity {
         self.incarnation
     }
 
-    /// The cluster, once it is known.
+    /// The cluster id, once it is known.
     pub fn cluster_id(&self) -> Option<&ClusterId> {
         self.cluster_id.get()
     }

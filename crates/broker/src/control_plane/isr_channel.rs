@@ -23,7 +23,7 @@ use crate::control_plane::controller_client::{ControllerClient, ControllerError}
 
 /// The request timeout. The proposals are then retried unchanged.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Partitions in one request, which keeps it well below a message's size.
+/// The maximum number of partitions in one request, which keeps the request well below the message size limit.
 const PARTITIONS_MAX: usize = 4096;
 
 type IsrChangeResult = Result<AlteredPartition, IsrError>;
@@ -34,7 +34,7 @@ struct IsrProposal {
     response: oneshot::Sender<IsrChangeResult>,
 }
 
-/// The channel over `AlterPartitions` of the active controller.
+/// Sends leaders' ISR change proposals to the active controller through `AlterPartitions`.
 #[derive(Debug)]
 pub struct ControllerIsrChannel {
     // The queue is bounded by the number of partitions, because each has at most one proposal in flight.
@@ -42,7 +42,7 @@ pub struct ControllerIsrChannel {
 }
 
 impl ControllerIsrChannel {
-    /// Starts the task that sends; it ends with the channel.
+    /// Starts the task that sends ISR proposals to the controller. It ends when the channel is dropped.
     pub fn start(
         broker_id: BrokerId,
         broker_epoch: watch::Receiver<Option<BrokerEpoch>>,

@@ -10,7 +10,7 @@ use crate::control_plane::controller_client::ControllerLocator;
 use crate::control_plane::identity::NodeIdentity;
 use crate::control_plane::session::MetadataStore;
 
-/// The Node service of a broker.
+/// The broker's implementation of the `Node` gRPC service, which responds to probes from other nodes.
 #[derive(Clone, Debug)]
 pub struct NodeService {
     identity: Arc<NodeIdentity>,

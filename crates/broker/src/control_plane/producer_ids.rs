@@ -16,7 +16,7 @@ use tracing::warn;
 
 use crate::control_plane::controller_client::ControllerClient;
 
-/// How long one request for a block may take.
+/// The timeout for requesting a block of producer ids from the controller.
 const BLOCK_TIMEOUT: Duration = Duration::from_secs(10);
 /// The next block is asked for when fewer than this many ids are left.
 const PREFETCH_BELOW: i64 = 100;
@@ -32,7 +32,8 @@ pub struct ProducerIdAllocator {
 }
 
 impl ProducerIdAllocator {
-    /// Starts the task that owns the blocks; it ends with the last handle.
+    /// Starts the task that fetches and hands out blocks of producer ids. It ends when the last clone of the allocator
+    /// is dropped.
     pub fn start(
         broker_id: BrokerId,
         broker_epoch: watch::Receiver<Option<BrokerEpoch>>,

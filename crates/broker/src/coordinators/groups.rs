@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator::group::{GroupClient, GroupConfig, GroupReply, GroupRequest, GroupShard};
-use coordinator::group_runtime::{GroupCall, GroupContextSource};
+use coordinator::group_runtime::{GroupContextSource, GroupRequestWithCaller};
 use coordinator::runtime::{self, ShardRegistry, placement};
 use metadata::ClusterImage;
 use protocol::{BrokerId, CONSUMER_OFFSETS, ErrorCode, PartitionIndex};
@@ -18,20 +18,20 @@ use super::leadership::{LeadershipCheck, StaleResponseImpact};
 use crate::config::GroupSettings;
 use crate::control_plane::clock::ClusterClock;
 use crate::control_plane::controller_client::ControllerClient;
-use crate::control_plane::session::ImageStore;
+use crate::control_plane::session::MetadataImageStore;
 
 /// The dependencies of the group coordinator.
 #[derive(Debug)]
 pub struct GroupCoordinatorDependencies {
-    /// The broker's images.
-    pub images: ImageStore,
+    /// The broker's metadata images.
+    pub images: MetadataImageStore,
     /// The broker's replicas.
     pub replicas: Arc<ReplicaManager>,
     /// The client for the active controller.
     pub controller: ControllerClient,
     /// The configured settings.
     pub settings: GroupSettings,
-    /// The broker's clock: offsets expire by it.
+    /// The clock that determines when committed offsets expire.
     pub clock: ClusterClock,
     /// When the broker started.
     pub started: Instant,
@@ -40,7 +40,7 @@ pub struct GroupCoordinatorDependencies {
 /// Serves the groups that this broker coordinates and locates the others. Clones share the state.
 #[derive(Clone, Debug)]
 pub struct GroupCoordinator {
-    images: ImageStore,
+    images: MetadataImageStore,
     shards: ShardRegistry<GroupShard>,
     topic: InternalTopic,
     leadership: LeadershipCheck,
@@ -72,7 +72,7 @@ impl GroupCoordinator {
 
     pub(super) fn over(
         shards: ShardRegistry<GroupShard>,
-        images: ImageStore,
+        images: MetadataImageStore,
         controller: ControllerClient,
         settings: &GroupSettings,
         started: Instant,
@@ -96,7 +96,7 @@ impl GroupCoordinator {
         located_in(&*self.topic.ensure().await?, group)
     }
 
-    /// Whether the offsets topic exists in this broker's image. The first coordinator lookup creates it.
+    /// Whether the offsets topic exists in this broker's metadata image. The first coordinator lookup creates it.
     pub(crate) fn has_topic(&self) -> bool {
         self.topic.exists()
     }
@@ -112,13 +112,13 @@ impl GroupCoordinator {
         let api_version = caller.api_version;
         let rejection = request.clone();
         let responded = match request.group_id().map(str::to_owned) {
-            Some(group) => self.ask(&group, GroupCall { caller, request }).await,
+            Some(group) => self.ask(&group, GroupRequestWithCaller { caller, request }).await,
             None => Err(ErrorCode::InvalidRequest),
         };
         responded.unwrap_or_else(|error| rejection.refused(api_version, error))
     }
 
-    async fn ask(&self, group: &str, call: GroupCall) -> Result<GroupReply, ErrorCode> {
+    async fn ask(&self, group: &str, call: GroupRequestWithCaller) -> Result<GroupReply, ErrorCode> {
         let image = self.images.current();
         let reply = self.shards.ask(&image, group, call).await?;
         let kind = match &reply {
@@ -134,7 +134,7 @@ impl GroupCoordinator {
     /// Sends a request about all groups to every shard on this broker. A shard that is loading or has not started
     /// contributes an error reply.
     pub async fn call_all(&self, caller: &GroupClient, request: &GroupRequest) -> Vec<GroupReply> {
-        let call = GroupCall {
+        let call = GroupRequestWithCaller {
             caller: caller.clone(),
             request: request.clone(),
         };
@@ -169,7 +169,7 @@ impl GroupCoordinator {
     }
 }
 
-/// The live broker that coordinates a group, as the image has it.
+/// The live broker that coordinates a group, according to the metadata image.
 pub(crate) fn coordinator_of(image: &ClusterImage, group: &str) -> Option<BrokerId> {
     placement::coordinator_of(image, CONSUMER_OFFSETS, group)
 }

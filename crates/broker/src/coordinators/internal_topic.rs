@@ -9,7 +9,7 @@ use protocol::grpc::v1::{ConfigEntry, CreateTopicsReply, CreateTopicsRequest, Ne
 use tokio::time::Instant;
 
 use crate::control_plane::controller_client::ControllerClient;
-use crate::control_plane::session::ImageStore;
+use crate::control_plane::session::MetadataImageStore;
 
 /// How long after startup a broker waits for other brokers before it creates the topic with fewer replicas than
 /// configured. The brokers of a new cluster do not start simultaneously, and the replication factor is not raised
@@ -34,23 +34,23 @@ pub(super) struct InternalTopicSpec {
 /// An internal topic that is created on demand. Clones share the state.
 #[derive(Clone, Debug)]
 pub(super) struct InternalTopic {
-    images: ImageStore,
+    images: MetadataImageStore,
     controller: ControllerClient,
     plan: Arc<InternalTopicSpec>,
     started: Instant,
-    /// One creation at a time.
+    /// A lock that allows only one attempt to create the topic at a time.
     creating: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl InternalTopic {
-    /// Whether the topic exists in this broker's image.
+    /// Whether the topic exists in this broker's metadata image.
     pub(super) fn exists(&self) -> bool {
         self.images.current().topic(self.plan.name).is_some()
     }
 
     /// Creates the handle for a broker that started at `started`.
     pub(super) fn new(
-        images: ImageStore,
+        images: MetadataImageStore,
         controller: ControllerClient,
         plan: InternalTopicSpec,
         started: Instant,
@@ -64,8 +64,8 @@ impl InternalTopic {
         }
     }
 
-    /// Returns an image that contains the topic, creating the topic if necessary. Fails with `CoordinatorNotAvailable`
-    /// and a message if it cannot be created now.
+    /// Returns a metadata image that contains the topic, creating the topic if necessary. Fails with
+    /// `CoordinatorNotAvailable` and a message if it cannot be created now.
     pub(super) async fn ensure(&self) -> Result<Arc<ClusterImage>, (ErrorCode, String)> {
         let (image, name) = (self.images.current(), self.plan.name);
         if image.topic(name).is_some() {

@@ -10,7 +10,8 @@ use coordinator::transaction::TransactionPartitions;
 use metadata::ClusterImage;
 use protocol::TopicId;
 
-/// Whether `image` has all of `partitions`, and the topics that their leader knows as `topic_ids`.
+/// Whether the metadata `image` contains all of `partitions` and all of `topic_ids`, which are their topics' ids on the
+/// partition leader.
 pub(crate) fn knows_partitions(
     image: &ClusterImage,
     partitions: &TransactionPartitions,

@@ -9,7 +9,7 @@ use metadata::ClusterImage;
 use protocol::{BrokerId, ErrorCode, LeaderEpoch};
 
 use crate::control_plane::controller_client::ControllerClient;
-use crate::control_plane::session::ImageStore;
+use crate::control_plane::session::MetadataImageStore;
 
 /// The consequence for a client if a deposed coordinator sends it a stale response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,13 +24,13 @@ pub(super) enum StaleResponseImpact {
 #[derive(Clone, Debug)]
 pub(super) struct LeadershipCheck {
     pub(super) topic: &'static str,
-    pub(super) images: ImageStore,
+    pub(super) images: MetadataImageStore,
     pub(super) controller: ControllerClient,
 }
 
 impl LeadershipCheck {
-    /// Confirms that the coordinator of `key` is still the one in `asked_in`, the image by which the request was routed.
-    /// Every error is retriable.
+    /// Confirms that the coordinator of `key` has not changed since `asked_in`, the metadata image by which the request
+    /// was routed. Every error is retriable.
     pub(super) async fn confirm(
         &self,
         asked_in: &ClusterImage,

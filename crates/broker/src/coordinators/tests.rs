@@ -20,7 +20,7 @@ use super::leadership::{LeadershipCheck, StaleResponseImpact};
 use crate::config::GroupSettings;
 use crate::control_plane::controller_client::{ControllerClient, ControllerLocator};
 use crate::control_plane::identity::NodeIdentity;
-use crate::control_plane::session::{ImageStore, SessionTimings};
+use crate::control_plane::session::{MetadataImageStore, SessionTimings};
 use coordinator::group::{GroupClient, GroupReply, GroupRequest, VisibleTopics};
 
 const ME: BrokerId = BrokerId(1);
@@ -68,7 +68,7 @@ fn image(leaders: &[BrokerId]) -> Arc<ClusterImage> {
 /// The coordinator of a broker that has no shards, and finds no controller. `leaders` are those of the offsets
 /// topic's partitions; without any there is no such topic.
 pub(crate) fn without_controllers(leaders: &[BrokerId]) -> GroupCoordinator {
-    let images = ImageStore::new();
+    let images = MetadataImageStore::new();
     images.publish(image(leaders));
     let me = NodeIdentity::new(ME, DirectoryId::random(), IncarnationId::random(), None);
     let locator = ControllerLocator::new(Arc::new(me), Vec::new());
@@ -162,7 +162,7 @@ fn a_coordinator_accepts_only_partitions_of_the_topic_that_their_leader_knows() 
 
 #[tokio::test(start_paused = true)]
 async fn a_coordinator_that_may_have_been_deposed_gives_retriable_errors() {
-    let (images, asked_in) = (ImageStore::new(), image(&[ME]));
+    let (images, asked_in) = (MetadataImageStore::new(), image(&[ME]));
     images.publish(Arc::clone(&asked_in));
     let me = NodeIdentity::new(ME, DirectoryId::random(), IncarnationId::random(), None);
     let check = LeadershipCheck {

@@ -13,7 +13,7 @@ use crate::metric_names;
 /// The interval between measurements.
 const INTERVAL: Duration = Duration::from_secs(10);
 
-/// Measures until `stop`.
+/// Periodically updates the transaction coordinator's metrics, until `stop` is cancelled.
 pub(crate) async fn measure_transactions(
     transactions: TransactionCoordinator,
     clock: ClusterClock,

@@ -6,7 +6,8 @@ use metadata::ClusterImage;
 use protocol::ErrorCode;
 use protocol::features::{METADATA_VERSION, NUMBERED_ENTRIES};
 
-/// Limits the warning to one. It is needed because Java clients report the error as an authorization failure.
+/// Ensures that the warning about unavailable transactions is logged only once. The warning is needed because Java
+/// clients report the error as an authorization failure.
 static SAID: Once = Once::new();
 
 /// Rejects transactional requests while the cluster may have brokers without transaction support, which would show

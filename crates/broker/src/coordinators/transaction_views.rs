@@ -8,7 +8,7 @@ use protocol::ErrorCode;
 use super::TransactionCoordinator;
 
 impl TransactionCoordinator {
-    /// One transactional id, if it is coordinated here.
+    /// Describes one transactional id, if this broker is its coordinator.
     pub(crate) async fn describe(&self, transactional_id: &str) -> Result<TransactionView, ErrorCode> {
         let id = TransactionalId::from(transactional_id);
         if !id.is_valid() {

@@ -23,7 +23,7 @@ use super::leadership::{LeadershipCheck, StaleResponseImpact};
 use crate::config::TransactionSettings;
 use crate::control_plane::clock::ClusterClock;
 use crate::control_plane::controller_client::ControllerClient;
-use crate::control_plane::session::ImageStore;
+use crate::control_plane::session::MetadataImageStore;
 
 /// The timeout for committing a transaction state change. The client then gets a retriable error.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -31,27 +31,28 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The dependencies of the transaction coordinator.
 #[derive(Debug)]
 pub struct TransactionCoordinatorDependencies {
-    /// The broker's images.
-    pub images: ImageStore,
+    /// The broker's metadata images.
+    pub images: MetadataImageStore,
     /// The broker's replicas.
     pub replicas: Arc<ReplicaManager>,
     /// The client for the active controller.
     pub controller: ControllerClient,
     /// The configured settings.
     pub settings: TransactionSettings,
-    /// The broker's clock: transactional ids expire by it.
+    /// The clock that determines when transactional ids expire.
     pub clock: ClusterClock,
     /// When the broker started.
     pub started: Instant,
 }
 
-/// The marker commands of this broker's shards, in the order in which they were issued.
+/// The queue of commands to write transaction markers, in the order in which this broker's coordinator shards issued
+/// them.
 pub(crate) type MarkerCommandQueue = mpsc::UnboundedReceiver<MarkerCommand>;
 
 /// Serves the transactional ids that this broker coordinates and locates the others. Clones share the state.
 #[derive(Clone, Debug)]
 pub struct TransactionCoordinator {
-    images: ImageStore,
+    images: MetadataImageStore,
     shards: ShardRegistry<TransactionShard>,
     topic: InternalTopic,
     leadership: LeadershipCheck,
@@ -138,7 +139,7 @@ impl TransactionCoordinator {
     }
 }
 
-/// The live broker that coordinates a transactional id, as the image has it.
+/// The live broker that coordinates a transactional id, according to the metadata image.
 pub(crate) fn coordinator_of(image: &ClusterImage, transactional_id: &str) -> Option<BrokerId> {
     placement::coordinator_of(image, TRANSACTION_STATE, transactional_id)
 }

@@ -14,11 +14,12 @@ use storage::format::clean_shutdown::read_last_epoch;
 use tracing::warn;
 
 const FILE: &str = "registering";
-/// The maximum number of ids kept for starts that did not store an epoch. The last registration is among them, unless
-/// this many later starts reached no controller.
+/// The maximum number of incarnation ids kept for processes that did not store their broker epoch. The process that
+/// registered last is among them, unless this many later processes reached no controller.
 const LIMIT: usize = 100;
 
-/// Durably adds the id to each directory, and returns the ids stored there. Blocking.
+/// Durably adds this process's incarnation id to each log directory, and returns the ids that were already stored
+/// there. Blocking.
 pub(super) fn leave(directories: &[PathBuf], incarnation: IncarnationId) -> io::Result<Vec<DirectoryRuns>> {
     let leave = |directory: &PathBuf| {
         let mut runs = read(directory)?;
@@ -37,7 +38,8 @@ pub(super) fn leave(directories: &[PathBuf], incarnation: IncarnationId) -> io::
     directories.iter().map(leave).collect()
 }
 
-/// Removes the ids now that the epoch is stored. A directory that had no space for the epoch keeps them. Blocking.
+/// Removes the incarnation ids that were stored in the log directories during registration, once the broker epoch is
+/// stored there. A log directory that had no space for the epoch keeps them. Blocking.
 pub(super) fn settle(directories: &[PathBuf], epoch: BrokerEpoch) {
     for directory in directories {
         let settled = match read_last_epoch(directory) {
@@ -46,12 +48,13 @@ pub(super) fn settle(directories: &[PathBuf], epoch: BrokerEpoch) {
             Err(error) => Err(error),
         };
         if let Err(error) = settled {
-            warn!(dir = %directory.display(), %error, "failed to remove {FILE}; retrying at the next start");
+            warn!(dir = %directory.display(), %error, "failed to remove the marker file `{FILE}` from a log \
+             directory; retrying at the next start");
         }
     }
 }
 
-/// Reads the ids. Torn lines are skipped, because their process never registered.
+/// Reads the incarnation ids stored in a log directory. Torn lines are skipped, because their process never registered.
 fn read(directory: &Path) -> io::Result<Vec<IncarnationId>> {
     let bytes = storage::read_if_present(&directory.join(FILE))?.unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);

@@ -22,24 +22,25 @@ const CHECKPOINT_EVERY: Duration = Duration::from_secs(1);
 
 /// The stored state of all usable log directories.
 #[derive(Debug)]
-pub(super) struct StoredDirectoryStates {
+pub(super) struct LogDirRegistrationStates {
     logs: Arc<LogManager>,
     paths: Vec<PathBuf>,
-    directories: Vec<StoredDirectoryState>,
+    directories: Vec<LogDirRegistrationState>,
     metadata: Arc<MetadataStore>,
     voters: Arc<VoterCache>,
     epoch: Mutex<Option<BrokerEpoch>>,
 }
 
 #[derive(Debug)]
-struct StoredDirectoryState {
+struct LogDirRegistrationState {
     id: DirectoryId,
     epoch: Option<BrokerEpoch>,
-    /// The earlier incarnations. `None` if this process could not record its own id.
+    /// The incarnation ids that earlier processes recorded in the directory. `None` if this process could not record
+    /// its own id.
     runs: Option<DirectoryRuns>,
 }
 
-impl StoredDirectoryStates {
+impl LogDirRegistrationStates {
     /// Reads the stored state and records this process's incarnation id. `epochs` are in the order of
     /// [`LogManager::directories`]. Blocking.
     pub(super) fn read(
@@ -56,8 +57,10 @@ impl StoredDirectoryStates {
         let metadata = Arc::new(MetadataStore::open(&online));
         let (paths, ids): (Vec<PathBuf>, Vec<DirectoryId>) = online.into_iter().unzip();
         let voters = Arc::new(VoterCache::read(&paths));
-        let runs = directory_runs::leave(&paths, incarnation)
-            .inspect_err(|error| warn!(%error, "a log directory restored from a backup may go undetected"));
+        let runs = directory_runs::leave(&paths, incarnation).inspect_err(|error| {
+            warn!(%error, "cannot record this broker start in the log directories; a log \
+             directory restored from a backup may go undetected");
+        });
         let runs = runs.map_or_else(
             |_| vec![None; ids.len()],
             |runs| runs.into_iter().map(Some).collect(),
@@ -69,11 +72,14 @@ impl StoredDirectoryStates {
                 .find(|(known, _)| *known == id)
                 .and_then(|(_, epoch)| **epoch)
         };
-        let remembered = ids.into_iter().zip(runs).map(|(id, runs)| StoredDirectoryState {
-            id,
-            epoch: epoch_of(id),
-            runs,
-        });
+        let remembered = ids
+            .into_iter()
+            .zip(runs)
+            .map(|(id, runs)| LogDirRegistrationState {
+                id,
+                epoch: epoch_of(id),
+                runs,
+            });
         Self {
             directories: remembered.collect(),
             logs,
@@ -91,7 +97,8 @@ impl StoredDirectoryStates {
         told.unwrap_or_default()
     }
 
-    /// The incarnations that may have registered the broker since those epochs were stored.
+    /// For each of these directories, the incarnations that may have registered the broker since its broker epoch was
+    /// last stored there.
     pub(super) fn runs_of(&self, ids: &[DirectoryId]) -> Vec<DirectoryRuns> {
         let told = self.of(ids);
         let told = told.map(|found| {
@@ -103,7 +110,7 @@ impl StoredDirectoryStates {
         told.unwrap_or_default()
     }
 
-    fn of(&self, ids: &[DirectoryId]) -> Option<Vec<&StoredDirectoryState>> {
+    fn of(&self, ids: &[DirectoryId]) -> Option<Vec<&LogDirRegistrationState>> {
         let find = |id: &DirectoryId| {
             let mut known = self.directories.iter();
             known.find(|directory| directory.id == *id && directory.runs.is_some())
@@ -121,7 +128,8 @@ impl StoredDirectoryStates {
         &self.voters
     }
 
-    /// Stores the image and the broker epoch. Call it before the replicas of `broker` act on them.
+    /// Stores the metadata image and the broker epoch in the log directories. Call it before the replicas of `broker`
+    /// act on them.
     pub(super) async fn note(
         self: &Arc<Self>,
         broker: BrokerId,
@@ -144,7 +152,7 @@ impl StoredDirectoryStates {
         let memory = Arc::clone(self);
         let noted = tokio::task::spawn_blocking(move || memory.note_epoch(epoch));
         if let Err(error) = noted.await {
-            error!(%error, "failed to store the state received from the controllers");
+            error!(%error, "the task that writes the new broker epoch to the log directories failed");
         }
     }
 

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::StartError;
-use super::directory_state::StoredDirectoryStates;
+use super::directory_state::LogDirRegistrationStates;
 use crate::config::BrokerConfig;
 use crate::control_plane::clock::ClusterClock;
 
@@ -20,7 +20,7 @@ pub(super) struct OpenedLogDirs {
     pub(super) logs: Arc<LogManager>,
     pub(super) report: StartupReport,
     /// The controller-related state stored in them.
-    pub(super) memory: Arc<StoredDirectoryStates>,
+    pub(super) memory: Arc<LogDirRegistrationStates>,
 }
 
 impl OpenedLogDirs {
@@ -44,7 +44,7 @@ impl OpenedLogDirs {
             let (logs, report) = LogManager::open(manager, &boot_id())?;
             let epochs = &report.log_dir_epochs;
             let memory =
-                StoredDirectoryStates::read(&config.log_dirs, Arc::clone(&logs), epochs, incarnation);
+                LogDirRegistrationStates::read(&config.log_dirs, Arc::clone(&logs), epochs, incarnation);
             Ok(Self {
                 logs,
                 report,
@@ -97,7 +97,8 @@ pub(super) async fn note_registration(
     match tokio::task::spawn_blocking(move || logs.losses_are_known()).await {
         Ok(Ok(())) | Err(_) => {}
         Ok(Err(error)) => {
-            warn!(%error, "after an unclean shutdown, the next start will assume that unflushed data was lost");
+            warn!(%error, "cannot record that the controller was notified of lost data; the next start may report \
+             the data loss again");
         }
     }
 }

@@ -13,7 +13,8 @@ use tracing::{info, warn};
 use crate::context::BrokerContext;
 use crate::control_plane::session::SessionStatus;
 
-/// Returns when no partition needs this broker, or after `shutdown_min_isr_wait`. The broker serves meanwhile.
+/// Delays a shutdown until no partition needs this broker to meet `min.insync.replicas`, or for at most
+/// `shutdown_min_isr_wait`. The broker keeps serving meanwhile.
 pub(super) async fn wait(broker: &BrokerContext, mut status: watch::Receiver<SessionStatus>) {
     let bound = broker.config.shutdown_min_isr_wait;
     if bound.is_zero() {
@@ -43,8 +44,8 @@ pub(super) async fn wait(broker: &BrokerContext, mut status: watch::Receiver<Ses
     warn!(%partitions, "shutting down without further delay: these partitions will reject acks=all");
 }
 
-/// The partitions that would have too few in-sync replicas without `broker`, and could gain enough. Waiting does not
-/// help a partition that needs all of its replicas, such as one with a single replica.
+/// The partitions that would have too few in-sync replicas without `broker`, but would have enough once other replicas
+/// catch up. Waiting does not help a partition that needs all of its replicas, such as one with a single replica.
 fn needed_by(image: &ClusterImage, broker: BrokerId) -> Vec<TopicPartition> {
     let is_needed = |tp: &TopicPartition| {
         let (Some(topic), Some(partition)) = (image.topics.get(&tp.topic_id), image.partition(*tp)) else {

@@ -50,7 +50,7 @@ pub use start::StartError;
 /// Why a broker stopped on its own.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BrokerStopReason {
-    /// The cluster rejected the broker's session.
+    /// The cluster rejected this broker when it opened a session with the controller.
     #[error(transparent)]
     Refused(#[from] RegistrationRejected),
     /// Every log directory has failed.

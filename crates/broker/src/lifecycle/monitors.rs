@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use server::http::TransientSeries;
+use server::http::RemovableMetricSeries;
 use tokio_util::sync::CancellationToken;
 
 use crate::context::BrokerContext;
@@ -12,7 +12,7 @@ use crate::service::{ForwardingPolicy, LeaderOffsetLookup};
 /// Measures the lag of this broker's groups until `stop`.
 pub(super) async fn measure_lag(
     broker: Arc<BrokerContext>,
-    series: TransientSeries,
+    series: RemovableMetricSeries,
     stop: CancellationToken,
 ) {
     let sources = LagSources {

@@ -75,7 +75,7 @@ impl BoundPorts {
         })
     }
 
-    /// Serves the ports through `early` until it is dropped.
+    /// Serves the ports with the startup health server `early`, until that server is dropped.
     pub(super) fn serve_early(
         &self,
         early: &StartupHealthServer,
@@ -147,7 +147,8 @@ fn with_port(address: &HostPort, bound: u16) -> HostPort {
     HostPort::new(address.host.as_str(), port)
 }
 
-/// The access rules of the internal port, without the cluster's users and ACLs.
+/// The access policy of the internal port, built from the static configuration without the users and ACLs in the
+/// cluster metadata.
 pub(super) fn node_policy(config: &BrokerConfig) -> PeerPolicy {
     PeerPolicy::new(config.node_security.brokers.clone(), config.authorizer.clone())
 }

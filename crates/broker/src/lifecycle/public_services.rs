@@ -18,9 +18,11 @@ const PUBLIC: [&str; 3] = ["ottla.v1.Admin", "ottla.v1.Records", "grpc.health.v1
 /// The services that report health. The empty name stands for the whole server.
 const WATCHED: [&str; 3] = ["", "ottla.v1.Admin", "ottla.v1.Records"];
 
-/// `admin`, `records`, health, and reflection (v1 and v1alpha: older grpcurl knows only the latter).
+/// Builds the public gRPC routes: `admin`, `records`, health and reflection. Reflection is served as v1 and v1alpha,
+/// because older grpcurl knows only the latter.
 ///
-/// Their health follows `status` until `stop`.
+/// The health service reports `status`, the state of the broker's session with the controller, until `stop` is
+/// cancelled.
 pub(super) fn routes(
     admin: AdminService,
     records: RecordsService,

@@ -17,7 +17,7 @@ use server::http::Readiness;
 
 /// Tracks whether the broker's replicas have caught up since startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum StartupCatchUp {
+pub(super) enum StartupReplicaCatchUpState {
     /// The client ports do not serve yet.
     NotBegun,
     /// This many replicas are catching up. They are not named, because `/readyz` is unauthenticated.
@@ -27,7 +27,7 @@ pub(super) enum StartupCatchUp {
 }
 
 /// Whether the broker is ready, or the first thing that it waits for.
-pub(super) fn readiness(status: SessionStatus, sync: StartupCatchUp) -> Readiness {
+pub(super) fn readiness(status: SessionStatus, sync: StartupReplicaCatchUpState) -> Readiness {
     let detail = if status.rejects_quorum {
         "the controllers do not have the metadata that this broker has applied; see the broker's log"
             .to_owned()
@@ -39,27 +39,30 @@ pub(super) fn readiness(status: SessionStatus, sync: StartupCatchUp) -> Readines
         "fenced by the controller".to_owned()
     } else {
         match sync {
-            StartupCatchUp::NotBegun => "opening the client ports".to_owned(),
-            StartupCatchUp::Behind(count) => format!("replicas that are not in sync yet: {count}"),
-            StartupCatchUp::Done => "ready".to_owned(),
+            StartupReplicaCatchUpState::NotBegun => "opening the client ports".to_owned(),
+            StartupReplicaCatchUpState::Behind(count) => {
+                format!("replicas that are not in sync yet: {count}")
+            }
+            StartupReplicaCatchUpState::Done => "ready".to_owned(),
         }
     };
     Readiness {
-        ready: status.is_ready() && sync == StartupCatchUp::Done,
+        ready: status.is_ready() && sync == StartupReplicaCatchUpState::Done,
         detail,
     }
 }
 
-/// Keeps `sync` up to date from when the client ports are `open` until it is [`StartupCatchUp::Done`].
+/// Publishes the replicas' catch-up progress to `sync`. It starts when the client ports are `open`, and ends at
+/// [`StartupReplicaCatchUpState::Done`].
 pub(super) async fn follow_initial_sync(
     broker: Arc<BrokerContext>,
     mut open: watch::Receiver<bool>,
-    sync: watch::Sender<StartupCatchUp>,
+    sync: watch::Sender<StartupReplicaCatchUpState>,
 ) -> Result<(), watch::error::RecvError> {
     // From here on, the image has this process's registration, which removed the previous process from every ISR.
     open.wait_for(|open| *open).await?;
     let (mut images, mut failures) = (broker.images.subscribe(), broker.replicas.failures());
-    let mut pending = PendingReplicas::of(broker.config.node_id, &broker.images.current());
+    let mut pending = CatchingUpReplicas::of(broker.config.node_id, &broker.images.current());
     loop {
         let image = Arc::clone(&images.borrow_and_update());
         let faults = DiskFaults {
@@ -69,11 +72,14 @@ pub(super) async fn follow_initial_sync(
         let behind = pending.advance(&image, &faults).len();
         if behind == 0 {
             let after_ms = broker.started.elapsed().as_millis() as u64;
-            tracing::info!(after_ms, "every replica that can catch up is in sync");
-            sync.send_replace(StartupCatchUp::Done);
+            tracing::info!(
+                after_ms,
+                "startup catch-up is complete: every replica that can catch up is in sync"
+            );
+            sync.send_replace(StartupReplicaCatchUpState::Done);
             return Ok(());
         }
-        sync.send_replace(StartupCatchUp::Behind(behind));
+        sync.send_replace(StartupReplicaCatchUpState::Behind(behind));
         tokio::select! {
             changed = images.changed() => changed?,
             changed = failures.changed() => changed?,
@@ -90,12 +96,12 @@ struct DiskFaults {
 
 /// Replicas that the broker had at its start and that have not been in sync since.
 #[derive(Debug)]
-struct PendingReplicas {
+struct CatchingUpReplicas {
     broker: BrokerId,
     replicas: Vec<TopicPartition>,
 }
 
-impl PendingReplicas {
+impl CatchingUpReplicas {
     fn of(broker: BrokerId, image: &ClusterImage) -> Self {
         let replicas = image.partitions_by_broker.get(&broker);
         Self {
@@ -146,7 +152,7 @@ mod tests {
     use super::*;
 
     fn awaited(image: &ClusterImage, faults: &DiskFaults) -> Vec<TopicPartition> {
-        PendingReplicas::of(ME, image).advance(image, faults)
+        CatchingUpReplicas::of(ME, image).advance(image, faults)
     }
 
     fn behind() -> PartitionRegistration {
@@ -165,21 +171,21 @@ mod tests {
             assert!(!ready, "{detail}");
             detail
         };
-        assert!(waits_for(status, StartupCatchUp::Done).contains("not registered"));
+        assert!(waits_for(status, StartupReplicaCatchUpState::Done).contains("not registered"));
         status.registered = true;
-        assert!(waits_for(status, StartupCatchUp::Done).contains("catching up"));
+        assert!(waits_for(status, StartupReplicaCatchUpState::Done).contains("catching up"));
         status.caught_up = true;
-        assert!(waits_for(status, StartupCatchUp::Done).contains("fenced"));
+        assert!(waits_for(status, StartupReplicaCatchUpState::Done).contains("fenced"));
         status.unfenced = true;
-        assert!(waits_for(status, StartupCatchUp::NotBegun).contains("client ports"));
-        assert!(waits_for(status, StartupCatchUp::Behind(7)).ends_with("not in sync yet: 7"));
-        assert!(readiness(status, StartupCatchUp::Done).ready);
+        assert!(waits_for(status, StartupReplicaCatchUpState::NotBegun).contains("client ports"));
+        assert!(waits_for(status, StartupReplicaCatchUpState::Behind(7)).ends_with("not in sync yet: 7"));
+        assert!(readiness(status, StartupReplicaCatchUpState::Done).ready);
     }
 
     #[test]
     fn each_replica_has_to_be_in_sync_once_and_not_all_at_a_time() {
         let (start, faults) = (image([behind(), behind()]), DiskFaults::default());
-        let mut pending = PendingReplicas::of(ME, &start);
+        let mut pending = CatchingUpReplicas::of(ME, &start);
         assert_eq!(pending.advance(&start, &faults), [tp(0), tp(1)]);
         assert_eq!(pending.advance(&image([in_sync(), behind()]), &faults), [tp(1)]);
         assert_eq!(pending.advance(&image([behind(), in_sync()]), &faults), []);
@@ -188,7 +194,7 @@ mod tests {
     #[test]
     fn replicas_that_are_deleted_moved_away_or_assigned_later_are_not_awaited() {
         let elsewhere = || partition(&[2, 3], &[2, 3]);
-        let mut pending = PendingReplicas::of(ME, &image([elsewhere(), behind(), behind()]));
+        let mut pending = CatchingUpReplicas::of(ME, &image([elsewhere(), behind(), behind()]));
         let later = image([behind(), elsewhere()]);
         assert_eq!(pending.advance(&later, &DiskFaults::default()), []);
     }

@@ -17,7 +17,7 @@ use tonic::Status;
 use tracing::error;
 use transport::Dialer;
 
-use super::directory_state::StoredDirectoryStates;
+use super::directory_state::LogDirRegistrationStates;
 use super::recovered::FailedReplicas;
 use crate::control_plane::clock;
 use crate::control_plane::clock::ClusterClock;
@@ -28,17 +28,17 @@ use crate::control_plane::session::MetadataImageListener;
 /// used space.
 const REPORTED_STRAYS: usize = 100;
 
-/// Applies images to the replicas.
+/// Applies metadata images to this broker's replicas.
 pub(super) struct ReplicaReconciler {
     pub(super) identity: Arc<NodeIdentity>,
     pub(super) logs: Arc<LogManager>,
     pub(super) replicas: Arc<ReplicaManager>,
     pub(super) clock: ClusterClock,
     pub(super) failed_once: FailedReplicas,
-    /// Whether the log directories carry the cluster's id.
+    /// Whether the cluster id has been written to the log directories.
     pub(super) directories_named: AtomicBool,
     /// The controller-related state stored in the log directories.
-    pub(super) memory: Arc<StoredDirectoryStates>,
+    pub(super) memory: Arc<LogDirRegistrationStates>,
 }
 
 impl ReplicaReconciler {
@@ -147,7 +147,7 @@ impl MetadataImageListener for ReplicaReconciler {
     }
 }
 
-/// This node's side of the handshake with leaders and followers.
+/// This broker's identity and epoch, for the replication handshake with leaders and followers.
 pub(super) struct LocalBrokerIdentity {
     pub(super) identity: Arc<NodeIdentity>,
     pub(super) broker_epoch: watch::Receiver<Option<BrokerEpoch>>,

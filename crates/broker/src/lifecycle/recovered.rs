@@ -9,7 +9,7 @@ use replication::ReplicaManager;
 use storage::LogManager;
 use tokio::sync::mpsc;
 
-/// Brings replicas back online when storage has reopened their logs. The task ends with the replicas.
+/// Brings replicas back online when storage has reopened their logs. The task ends when the replica manager is dropped.
 pub(super) fn bring_back(logs: &LogManager, replicas: &Arc<ReplicaManager>) {
     let (opened, mut recovered) = mpsc::unbounded_channel();
     logs.on_replica_recovered(move |tp| {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use replication::streams::{FetcherManager, LeaderService, LocalBroker};
 use replication::{ReplicaFetcher, ReplicaManager, ReplicaManagerConfig};
 use storage::LogManager;
-use storage::hints::HighWatermarkHintStore;
+use storage::hints::PersistentHighWatermarkCache;
 use tracing::warn;
 
 use super::reconciler::LocalBrokerIdentity;
@@ -14,10 +14,10 @@ use super::{StartError, recovered};
 use crate::control_plane::directory_channel::ControllerDirectoryChannel;
 use crate::control_plane::isr_channel::ControllerIsrChannel;
 
-/// The name of the high-watermark hint store in the first log directory.
+/// The name of the store for high watermark checkpoints, in the first log directory.
 const HINTS: &str = "hints";
 
-/// A broker's replication components. Replicas start to lead or follow when an image assigns their roles.
+/// A broker's replication components. Replicas start to lead or follow when a metadata image assigns their roles.
 pub(super) struct ReplicationComponents {
     pub(super) manager: Arc<ReplicaManager>,
     pub(super) fetchers: Arc<FetcherManager>,
@@ -58,11 +58,11 @@ async fn open_manager(
 ) -> Result<Arc<ReplicaManager>, StartError> {
     let config = &base.config;
     let path = logs.first_dir().join(HINTS);
-    let hints = tokio::task::spawn_blocking(move || HighWatermarkHintStore::open(&path)).await?;
+    let hints = tokio::task::spawn_blocking(move || PersistentHighWatermarkCache::open(&path)).await?;
     let hints = hints
         .inspect_err(|error| {
             warn!(%error, "high watermark checkpoints are unavailable; consumers will wait slightly \
-             longer after a restart")
+             longer after a restart");
         })
         .ok();
     let isr_channel =

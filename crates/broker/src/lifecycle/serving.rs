@@ -14,13 +14,14 @@ use tonic::service::Routes;
 use super::client_port::KafkaPort;
 use super::consoles::{SharedConsoleState, host_names};
 use super::ports::{BoundPort, BoundPorts, node_policy, requires_certificate};
-use super::readiness::{StartupCatchUp, readiness};
+use super::readiness::{StartupReplicaCatchUpState, readiness};
 use super::start::CoreBrokerComponents;
 use super::{RunningListeners, StartError, public_services};
 use crate::api::admin::AdminService;
 use crate::api::auth;
 use crate::api::auth::{CredentialVerifier, StaleMetadataGuard};
 use crate::api::records::RecordsService;
+use crate::api::relay::RelayService;
 use crate::clients::caller::{Caller, INTERNAL_PORT};
 use crate::context::BrokerContext;
 use crate::control_plane::applied_metadata::AppliedMetadataService;
@@ -28,8 +29,7 @@ use crate::control_plane::identity::NodeIdentity;
 use crate::control_plane::node_service::NodeService;
 use crate::control_plane::session::SessionStatus;
 use crate::peers;
-use crate::relay::RelayService;
-use crate::service::ClientService;
+use crate::service::CallerScopedBrokerService;
 use server::http;
 use server::http::{MetricNamesPolicy, MetricsPage};
 use server::listener;
@@ -45,7 +45,7 @@ pub(super) struct ListenerContext {
     pub(super) status: watch::Receiver<SessionStatus>,
     /// False until the broker first becomes ready.
     pub(super) open: watch::Receiver<bool>,
-    pub(super) initial_sync: watch::Receiver<StartupCatchUp>,
+    pub(super) initial_sync: watch::Receiver<StartupReplicaCatchUpState>,
 }
 
 impl ListenerContext {
@@ -111,7 +111,8 @@ impl ListenerContext {
     fn metric_names_policy(&self, listener: &str) -> MetricNamesPolicy {
         let (context, listener) = (Arc::clone(&self.context), Arc::from(listener));
         MetricNamesPolicy(Arc::new(move |request| {
-            let service = ClientService::new(Arc::clone(&context), Caller::over_grpc(request, &listener));
+            let service =
+                CallerScopedBrokerService::new(Arc::clone(&context), Caller::over_grpc(request, &listener));
             let principal = request.extensions().get::<Principal>().cloned();
             let current = StaleMetadataGuard::new(&context, None)
                 .check(&principal.unwrap_or_else(Principal::anonymous));

@@ -17,7 +17,7 @@ use super::Broker;
 use super::disks::{OpenedLogDirs, known_cluster, note_registration};
 use super::monitors::{measure_lag, sample_disks};
 use super::ports::BoundPorts;
-use super::readiness::{StartupCatchUp, follow_initial_sync};
+use super::readiness::{StartupReplicaCatchUpState, follow_initial_sync};
 use super::reconciler::ReplicaReconciler;
 use super::recovered::FailedReplicas;
 use super::replicas::ReplicationComponents;
@@ -34,8 +34,8 @@ use crate::control_plane::identity::NodeIdentity;
 use crate::control_plane::producer_ids::ProducerIdAllocator;
 use crate::control_plane::session;
 use crate::control_plane::session::{
-    BrokerRegistrationInfo, ImageStore, MetadataStore, SessionDependencies, SessionHandle, SessionStatus,
-    SessionTimings,
+    BrokerRegistrationInfo, MetadataImageStore, MetadataStore, SessionDependencies, SessionHandle,
+    SessionStatus, SessionTimings,
 };
 use crate::coordinators::{
     GroupCoordinator, GroupCoordinatorDependencies, TransactionCoordinator,
@@ -53,7 +53,7 @@ use crate::peers::shutdown::NodeShutdown;
 use crate::relay::write_markers;
 use crate::service::hanging_monitor;
 use server::http;
-use server::http::{MetricsPage, TransientSeries};
+use server::http::{MetricsPage, RemovableMetricSeries};
 use server::listener::BindError;
 
 /// Why a broker could not start.
@@ -101,7 +101,7 @@ pub(super) struct CoreBrokerComponents {
     pub(super) config: Arc<BrokerConfig>,
     pub(super) identity: Arc<NodeIdentity>,
     pub(super) locator: ControllerLocator,
-    pub(super) images: ImageStore,
+    pub(super) images: MetadataImageStore,
     pub(super) metadata: Arc<MetadataStore>,
     pub(super) controller: ControllerClient,
     pub(super) broker_epoch: watch::Receiver<Option<BrokerEpoch>>,
@@ -112,9 +112,9 @@ pub(super) struct CoreBrokerComponents {
 }
 
 impl Broker {
-    /// Starts a broker. Returns once its ports are bound, its logs are open and its session has begun to connect.
-    /// `incarnation` identifies the process, and is shared with any controller in it. `metrics` renders the process's
-    /// recorder.
+    /// Starts a broker. Returns once its ports are bound, its logs are open and it has begun to connect to the
+    /// controller. `incarnation` identifies the process, and is shared with any controller in it. `metrics` renders the
+    /// process's metrics.
     pub async fn start(
         config: BrokerConfig,
         incarnation: IncarnationId,
@@ -189,7 +189,7 @@ impl CoreBrokerComponents {
         let voters = Arc::clone(disks.memory.voters());
         let locator =
             ControllerLocator::with_notes(Arc::clone(&identity), config.controllers.clone(), voters);
-        let images = ImageStore::new();
+        let images = MetadataImageStore::new();
         Self {
             controller: ControllerClient::new(locator.clone(), images.clone()),
             config,
@@ -330,7 +330,7 @@ impl CoreBrokerComponents {
 
     /// Starts the collection of sampled metrics, and returns the page that shows all metrics.
     fn measure(&self, context: &Arc<BrokerContext>, metrics: PrometheusHandle) -> MetricsPage {
-        let (lags, stray_series) = (TransientSeries::default(), TransientSeries::default());
+        let (lags, stray_series) = (RemovableMetricSeries::default(), RemovableMetricSeries::default());
         let (broker, stop) = (|| Arc::clone(context), || self.stop.child_token());
         tokio::spawn(http::run_maintenance(metrics.clone(), stop()));
         tokio::spawn(context.memory.clone().measure(stop()));
@@ -353,8 +353,8 @@ impl CoreBrokerComponents {
         &self,
         context: &Arc<BrokerContext>,
         open: watch::Receiver<bool>,
-    ) -> watch::Receiver<StartupCatchUp> {
-        let (sync, watched) = watch::channel(StartupCatchUp::NotBegun);
+    ) -> watch::Receiver<StartupReplicaCatchUpState> {
+        let (sync, watched) = watch::channel(StartupReplicaCatchUpState::NotBegun);
         let following = follow_initial_sync(Arc::clone(context), open, sync);
         tokio::spawn(self.stop.child_token().run_until_cancelled_owned(following));
         watched

@@ -54,7 +54,7 @@ impl StartupHealthServer {
         Arc::clone(&self.identity)
     }
 
-    /// The HTTP endpoints and `console`.
+    /// The services of a client port during startup: the HTTP endpoints and `console`.
     pub(super) fn client_services(&self, console: Router, listener: &ListenerConfig) -> ClientServices {
         let web = self.pages(Routes::default()).merge(console);
         ClientServices {
@@ -71,7 +71,8 @@ impl StartupHealthServer {
         }
     }
 
-    /// The HTTP endpoints and this node's identity.
+    /// The services of the internal port during startup: the HTTP endpoints and the `Node` service, which reports this
+    /// node's identity.
     pub(super) fn node_services(&self, policy: PeerPolicy) -> NodeServices {
         let nobody = ControllerLocator::new(Arc::clone(&self.identity), Vec::new());
         let node = NodeService::server(Arc::clone(&self.identity), nobody, None);

@@ -26,7 +26,7 @@ use assigned::EndOffsetsAtAssignment;
 use coordinator::group::{GROUP_STATES, GroupLag, GroupShard};
 use history::GroupLagMeasurement;
 pub(crate) use history::LagHistory;
-use server::http::{TransientSeries, label_value};
+use server::http::{RemovableMetricSeries, label_value};
 use unread::FirstUnreadOffsets;
 
 /// The interval between measurements.
@@ -49,8 +49,11 @@ pub(crate) struct LagSources<'a, F> {
 }
 
 /// Measures lag until `stop` is cancelled, and publishes each result to `shown`.
-pub(crate) async fn measure<F, R>(sources: LagSources<'_, F>, shown: TransientSeries, stop: CancellationToken)
-where
+pub(crate) async fn measure<F, R>(
+    sources: LagSources<'_, F>,
+    shown: RemovableMetricSeries,
+    stop: CancellationToken,
+) where
     F: Fn(Vec<OffsetQuery>) -> R,
     R: Future<Output = Vec<OffsetAnswer>>,
 {
@@ -100,7 +103,8 @@ fn positions(group: &GroupLag) -> impl Iterator<Item = CommittedPosition> + '_ {
     committed.chain(uncommitted.map(|(topic, index)| ((Arc::clone(topic), index.get()), None)))
 }
 
-/// The positions from which the groups' records count as unread.
+/// For each group and partition, the offset from which records count as unread: the committed offset, or else the end
+/// offset when the partition was assigned.
 fn unread_positions(found: &[GroupLag], assigned: &EndOffsetsAtAssignment) -> BTreeSet<CommittedPosition> {
     let of = |group| positions(group).filter_map(move |position| assigned.unread_from(group, &position));
     found.iter().flat_map(of).collect()
@@ -125,7 +129,7 @@ fn query((topic, partition): &NamedPartition, at: At) -> OffsetQuery {
     }
 }
 
-/// The offsets of the partitions whose leaders respond.
+/// Looks up an offset in each partition. Partitions whose leaders do not respond are omitted.
 async fn offsets_at<R: Future<Output = Vec<OffsetAnswer>>>(
     find_offsets: impl Fn(Vec<OffsetQuery>) -> R,
     places: &BTreeSet<NamedPartition>,
@@ -203,7 +207,7 @@ fn render(measured: &[GroupLagMeasurement]) -> String {
 /// The lag of one group on one partition.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct ConsumerLag {
-    /// Offsets up to the end, with or without a record.
+    /// The lag in offsets up to the partition's end, including offsets that have no readable record.
     records: i64,
     /// Offsets from the first unread record to the end. Zero if the group has caught up.
     unread: i64,
@@ -378,12 +382,12 @@ mod tests {
             ],
         };
         let found = [group("g", 250), group("a\"b\\c\nd", 300)];
-        let shown = r#"# HELP ottla_group_lag Records between a group's committed offset and its partition's end
+        let shown = r#"# HELP ottla_group_lag Records between a group's committed offset and the partition's end offset
 # TYPE ottla_group_lag gauge
 ottla_group_lag{group="g",topic="orders",partition="0"} 50
 ottla_group_lag{group="a\"b\\c\nd",topic="orders",partition="0"} 0
 
-# HELP ottla_group_lag_seconds How long ago the first record was written that a group has not committed
+# HELP ottla_group_lag_seconds Age of the oldest record that a group has not yet committed
 # TYPE ottla_group_lag_seconds gauge
 ottla_group_lag_seconds{group="g",topic="orders",partition="0"} 5
 ottla_group_lag_seconds{group="a\"b\\c\nd",topic="orders",partition="0"} 0

@@ -10,13 +10,13 @@ use storage::{LogManager, StrayLog};
 use tokio_util::sync::CancellationToken;
 
 use crate::metric_names;
-use server::http::{TransientSeries, label_value};
+use server::http::{RemovableMetricSeries, label_value};
 
 /// How often the series are refreshed.
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Refreshes `shown` with the current stray replicas until `stop` is cancelled.
-pub(crate) async fn show(logs: Arc<LogManager>, shown: TransientSeries, stop: CancellationToken) {
+pub(crate) async fn show(logs: Arc<LogManager>, shown: RemovableMetricSeries, stop: CancellationToken) {
     let mut clock = tokio::time::interval(INTERVAL);
     loop {
         tokio::select! {

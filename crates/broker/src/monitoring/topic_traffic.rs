@@ -13,7 +13,8 @@ use server::http::MetricsCollector;
 
 /// The maximum number of topics with their own series. The first topics to have traffic get them.
 const TOPICS_MAX: usize = 1000;
-/// The label of all the others together; no topic can have this name.
+/// The `topic` label for the combined traffic of all topics that have no series of their own. No real topic can have
+/// this name.
 const OTHER: &str = "(other)";
 
 /// Collects the traffic of this broker's replicas.
@@ -46,7 +47,8 @@ impl MetricsCollector for TopicTraffic {
     }
 }
 
-/// Sums of increases. A plain sum would fall when a replica moves away, which Prometheus takes for a restart.
+/// Traffic totals, accumulated from the increases of the replicas' counters. A plain sum of the counters would fall
+/// when a replica is reassigned away, which Prometheus would interpret as a restart.
 #[derive(Debug, Default)]
 struct TrafficTotals {
     last: HashMap<TopicPartition, TrafficCounts>,
@@ -99,7 +101,8 @@ impl TrafficTotals {
     }
 }
 
-/// A replica that was opened again counts from zero.
+/// The increase between two readings of a replica's counters. A reopened replica's counters restart from zero, so a
+/// lower reading counts in full.
 fn increase(before: TrafficCounts, now: TrafficCounts) -> TrafficCounts {
     let since = |before: u64, now: u64| now.checked_sub(before).unwrap_or(now);
     TrafficCounts {

@@ -9,8 +9,8 @@ use protocol::{
     batch::{BatchHeader, TimestampType},
 };
 use replication::{
-    Acks, AppendOrigin, AppendTicket, DiskFullError, Partition, PartitionAppendError, ProduceAppend,
-    ReplicaManager, TransactionPermit,
+    Acks, AppendOrigin, DiskFullError, Partition, PartitionAppendError, PendingAppendHandle,
+    ProduceAppendRequest, ReplicaManager, TransactionBeginPermission,
 };
 
 use crate::config::BrokerConfig;
@@ -81,7 +81,7 @@ impl From<RecordError> for AppendError {
 #[derive(Debug)]
 pub(crate) struct ValidatedBatch {
     replica: Arc<Partition>,
-    append: ProduceAppend,
+    append: ProduceAppendRequest,
     /// The size of the batch as the producer sent it.
     bytes: u64,
     record_count: i32,
@@ -89,7 +89,7 @@ pub(crate) struct ValidatedBatch {
 
 impl ValidatedBatch {
     /// Queues the batch. Appends are made in the order of these calls.
-    pub(crate) fn append(self, permit: TransactionPermit) -> AppendTicket {
+    pub(crate) fn append(self, permit: TransactionBeginPermission) -> PendingAppendHandle {
         metrics::counter!(metric_names::TOPIC_BYTES_IN).increment(self.bytes);
         let records = self.record_count.unsigned_abs().into();
         metrics::counter!(metric_names::RECORDS_IN).increment(records);
@@ -141,9 +141,9 @@ impl ProduceAppender {
         partition: PartitionIndex,
         batches: Option<Bytes>,
         producing: AppendOptions,
-    ) -> Result<AppendTicket, AppendError> {
+    ) -> Result<PendingAppendHandle, AppendError> {
         let validated = self.validate(image, topic, partition, batches, producing).await?;
-        Ok(validated.append(TransactionPermit::Inside))
+        Ok(validated.append(TransactionBeginPermission::Inside))
     }
 
     /// Validates `batches`, of which there must be one.
@@ -180,7 +180,7 @@ impl ProduceAppender {
         let valid = self.validator.validate(batches, rules).await?;
         Ok(ValidatedBatch {
             replica,
-            append: ProduceAppend {
+            append: ProduceAppendRequest {
                 batches: valid.batches,
                 acks: producing.acks,
                 leader_epoch: None,

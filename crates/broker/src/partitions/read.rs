@@ -31,13 +31,13 @@ pub(crate) struct PartitionFetchParams {
     pub(crate) current_leader_epoch: Option<LeaderEpoch>,
     pub(crate) last_fetched_epoch: Option<LeaderEpoch>,
     /// Which replicas may serve the read.
-    pub(crate) replicas: ReadableReplicas,
+    pub(crate) replicas: ConsumerReadReplicaPolicy,
     pub(crate) transfer: TransferMode,
 }
 
 /// The replicas from which a consumer may read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum ReadableReplicas {
+pub(crate) enum ConsumerReadReplicaPolicy {
     /// Only the leader.
     #[default]
     Leader,
@@ -70,7 +70,7 @@ pub(crate) async fn read(
     let max_bytes = limits.max_bytes.min(MAX_RESPONSE);
     let min_bytes = limits.min_bytes.min(memory.largest_response(max_bytes));
     let is_sent_away =
-        |wanted: &PartitionFetchParams| matches!(wanted.replicas, ReadableReplicas::Elsewhere(_));
+        |wanted: &PartitionFetchParams| matches!(wanted.replicas, ConsumerReadReplicaPolicy::Elsewhere(_));
     let may_wait = min_bytes > 0 && !wanted.is_empty() && !wanted.iter().any(is_sent_away);
     let wait_until = limits.wait_until.filter(|_| may_wait);
     // Subscribe before the first read, so that no progress is missed.
@@ -266,7 +266,7 @@ impl<'a> FetchAccumulator<'a> {
     ) -> PartitionFetchResult {
         let first = self.total == 0;
         let read = |max_bytes, min_one_batch, held| {
-            let amount = ReadSize {
+            let amount = PartitionReadLimit {
                 max_bytes,
                 min_one_batch,
             };
@@ -294,18 +294,18 @@ fn is_urgent(found: &Result<FetchedRecords<Records>, ErrorCode>) -> bool {
 
 /// The size limit for reading one partition.
 #[derive(Clone, Copy)]
-struct ReadSize {
+struct PartitionReadLimit {
     max_bytes: usize,
     /// Whether the first batch is returned even if it exceeds the size limit.
     min_one_batch: bool,
 }
 
-/// Reads `amount` from one partition, using the memory reserved in `held`.
+/// Reads at most `amount` from one partition, using the memory reserved in `held`.
 async fn read_part(
     wanted: &PartitionFetchParams,
     from: Offset,
     isolation: FetchIsolation,
-    amount: ReadSize,
+    amount: PartitionReadLimit,
     held: MemoryReservation,
 ) -> PartitionFetchResult {
     let failed = |error| PartitionFetchResult {
@@ -318,7 +318,7 @@ async fn read_part(
         Ok(replica) => replica,
         Err(error) => return failed(*error),
     };
-    let elsewhere = matches!(wanted.replicas, ReadableReplicas::Elsewhere(_));
+    let elsewhere = matches!(wanted.replicas, ConsumerReadReplicaPolicy::Elsewhere(_));
     let request = ClientReadRequest {
         from,
         max_bytes: if elsewhere { 0 } else { amount.max_bytes },
@@ -327,7 +327,7 @@ async fn read_part(
         current_leader_epoch: wanted.current_leader_epoch,
         // This applies to the client's current fetch offset.
         last_fetched_epoch: wanted.last_fetched_epoch.filter(|_| from == wanted.from),
-        from_follower_ok: wanted.replicas == ReadableReplicas::AnyReplica,
+        from_follower_ok: wanted.replicas == ConsumerReadReplicaPolicy::AnyReplica,
     };
     let (read, next) = match replica.fetch(request, wanted.transfer).await {
         Ok(read) => read,

@@ -24,8 +24,9 @@ use transport::Dialer;
 use super::PeerConnections;
 use crate::control_plane::identity::NodeIdentity;
 
-/// The metadata key with which first-release brokers mark forwarded requests. They serve the admin API only on client
-/// ports. A client could forge the key, so it is ignored once the cluster's feature level excludes that release.
+/// The gRPC metadata key with which brokers of Ottla's first release mark forwarded requests. Those brokers serve the
+/// admin API only on client ports. A client could forge the key, so it is ignored once the cluster's feature level
+/// excludes that release.
 const PASSED_ON: &str = "ottla-passed-on";
 
 /// The timeout for connecting to another broker.

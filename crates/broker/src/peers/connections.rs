@@ -13,7 +13,7 @@ use tonic::transport::Channel;
 use transport::Dialer;
 
 use crate::control_plane::identity::NodeIdentity;
-use crate::control_plane::session::ImageStore;
+use crate::control_plane::session::MetadataImageStore;
 use server::listener::Http2Windows;
 
 /// The maximum response size. A read returns at least one whole batch, and `max.message.bytes` may allow a batch as
@@ -27,13 +27,13 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Clone, Debug)]
 pub(crate) struct PeerConnections {
     pub(crate) identity: Arc<NodeIdentity>,
-    pub(crate) images: ImageStore,
+    pub(crate) images: MetadataImageStore,
     /// Each broker's channel, with the address that it was opened for.
     channels: Arc<Mutex<HashMap<BrokerId, (String, Channel)>>>,
 }
 
 impl PeerConnections {
-    pub(crate) fn new(identity: Arc<NodeIdentity>, images: ImageStore) -> Self {
+    pub(crate) fn new(identity: Arc<NodeIdentity>, images: MetadataImageStore) -> Self {
         Self {
             identity,
             images,
@@ -41,7 +41,7 @@ impl PeerConnections {
         }
     }
 
-    /// This node's hello message for broker `id`.
+    /// This node's handshake (hello) message for broker `id`.
     pub(crate) fn hello(&self, id: BrokerId) -> InternalHello {
         self.identity.hello(Some(id))
     }

@@ -17,7 +17,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct NodeShutdown {
     me: BrokerId,
     peers: PeerConnections,
-    /// Cancelled once this broker has been asked to end.
+    /// Cancelled once this broker has been asked to shut down.
     requested: CancellationToken,
 }
 

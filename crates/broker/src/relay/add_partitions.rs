@@ -26,9 +26,10 @@ const METADATA_WAIT: Duration = Duration::from_millis(500);
 pub(crate) struct AddOrVerifyPartitions {
     pub(crate) transactional_id: TransactionalId,
     pub(crate) producer: ProducerIdAndEpoch,
-    /// A group stands for its partition of `__consumer_offsets`.
+    /// The partitions to add or verify. A consumer group is represented by its partition of `__consumer_offsets`.
     pub(crate) partitions: TransactionPartitions,
-    /// The ids of their topics on the asking broker. Empty if that broker's release does not send them.
+    /// The ids of the partitions' topics, as known to the requesting broker. Empty if that broker runs a release that
+    /// does not send them.
     pub(crate) topic_ids: BTreeSet<TopicId>,
     /// The transaction protocol. Under V1 the producer has already added the partitions; under V2 this request adds
     /// them.
@@ -39,8 +40,8 @@ pub(crate) struct AddOrVerifyPartitions {
 /// transaction. Their batches get TRANSACTION_ABORTABLE. An error is meant for the producer and applies to all
 /// partitions.
 ///
-/// Call this only after taking the guards of all partitions, or a transaction that ends meanwhile goes unnoticed. The
-/// call is idempotent.
+/// Take the transaction verification guards of all partitions before this call. Otherwise a transaction that ends
+/// during the call goes unnoticed. The call is idempotent.
 pub(crate) async fn join(
     broker: &BrokerContext,
     requested: AddOrVerifyPartitions,
@@ -61,7 +62,7 @@ pub(crate) async fn join(
     }
 }
 
-/// Makes one attempt at the transaction's current coordinator.
+/// Sends the request once to the transaction's current coordinator, without retrying.
 async fn ask(
     broker: &BrokerContext,
     requested: &AddOrVerifyPartitions,
@@ -119,8 +120,8 @@ pub(crate) async fn add_or_verify_locally(
     }
 }
 
-/// Whether the error is transient. Under V2 a producer begins its next transaction while the last markers are still in
-/// flight, and a dead coordinator is soon replaced.
+/// Whether the coordinator's error is transient. Under transaction protocol V2 a producer begins its next transaction
+/// while the last markers are still in flight, and a dead coordinator is soon replaced.
 fn passes(error: ErrorCode, version: TransactionVersion) -> bool {
     match error {
         ErrorCode::ConcurrentTransactions => version == TransactionVersion::V2,

@@ -11,12 +11,12 @@ use crate::{
     context::BrokerContext,
     partitions::{
         append::{AppendError, AppendOptions},
-        read::{self, FetchLimits, PartitionFetchParams, ReadableReplicas},
+        read::{self, ConsumerReadReplicaPolicy, FetchLimits, PartitionFetchParams},
     },
 };
 
 /// Appends one batch and waits as `acks` requires. With acks=0, it waits until the batch is in the local log.
-pub(super) async fn append(
+pub(crate) async fn append(
     broker: &BrokerContext,
     tp: TopicPartition,
     batch: Bytes,
@@ -50,7 +50,7 @@ pub(super) async fn append(
     })
 }
 
-pub(super) async fn read(
+pub(crate) async fn read(
     broker: &BrokerContext,
     reads: &[PartitionRead],
     limits: FetchLimits,
@@ -58,7 +58,7 @@ pub(super) async fn read(
     let wanted: Vec<PartitionFetchParams> = reads
         .iter()
         .map(|read| PartitionFetchParams {
-            replicas: ReadableReplicas::Leader,
+            replicas: ConsumerReadReplicaPolicy::Leader,
             transfer: TransferMode::Copy,
             replica: broker.replicas.partition(read.tp),
             from: read.from,

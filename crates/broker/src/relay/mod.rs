@@ -7,11 +7,10 @@
 //! Only group requests are retried here. For appends and reads, the caller decides whether a retry is safe.
 
 mod add_partitions;
-mod local;
+pub(crate) mod local;
 mod markers;
-mod service;
-mod transactions;
-mod wire;
+pub(crate) mod transactions;
+pub(crate) mod wire;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +29,6 @@ use crate::{
 
 pub(crate) use add_partitions::{AddOrVerifyPartitions, add_or_verify_locally, join};
 pub(crate) use markers::{write_markers, write_markers_locally};
-pub(crate) use service::RelayService;
 pub(crate) use wire::{acks, code_of, isolation, kafka_error};
 
 /// Added to the other broker's timeout, so that its own timeout error arrives before the local deadline.

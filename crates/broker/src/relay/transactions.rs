@@ -19,7 +19,7 @@ use replication::EndTransaction;
 use tokio::time::{Instant, sleep_until};
 use tonic::{Code, Status};
 
-use super::service::topic_partition;
+use super::wire::topic_partition;
 use super::wire::{code_of, kafka_error};
 use super::{MARGIN, is_permanent};
 use crate::context::BrokerContext;
@@ -118,7 +118,7 @@ fn marker_result(result: RelayMarkerResult) -> (usize, Result<(), ErrorCode>) {
 }
 
 /// Handles another broker's request to this transaction coordinator.
-pub(super) async fn join(
+pub(crate) async fn join(
     broker: &BrokerContext,
     request: &RelayJoinTransactionRequest,
 ) -> Result<RelayJoinTransactionReply, Status> {
@@ -147,7 +147,7 @@ pub(super) async fn join(
 }
 
 /// Writes markers as the partitions' leader, and streams each result as soon as it is known.
-pub(super) fn write_markers(
+pub(crate) fn write_markers(
     broker: &Arc<BrokerContext>,
     markers: &[RelayMarker],
     deadline: Instant,

@@ -34,7 +34,19 @@ pub(crate) fn acks(acks: WireAcks) -> Acks {
     }
 }
 
-pub(super) fn acks_to_wire(acks: Acks) -> WireAcks {
+pub(crate) fn topic_partition(
+    topic_id: &[u8],
+    partition: i32,
+) -> Result<protocol::TopicPartition, tonic::Status> {
+    let id = protocol::TopicId::from_slice(topic_id)
+        .ok_or_else(|| tonic::Status::invalid_argument("invalid topic id"))?;
+    Ok(protocol::TopicPartition::new(
+        id,
+        protocol::PartitionIndex(partition),
+    ))
+}
+
+pub(crate) fn acks_to_wire(acks: Acks) -> WireAcks {
     match acks {
         Acks::All => WireAcks::All,
         Acks::Leader => WireAcks::Leader,
@@ -49,18 +61,18 @@ pub(crate) fn isolation(level: IsolationLevel) -> FetchIsolation {
     }
 }
 
-pub(super) fn isolation_to_wire(isolation: FetchIsolation) -> IsolationLevel {
+pub(crate) fn isolation_to_wire(isolation: FetchIsolation) -> IsolationLevel {
     match isolation {
         FetchIsolation::ReadUncommitted => IsolationLevel::ReadUncommitted,
         FetchIsolation::ReadCommitted => IsolationLevel::ReadCommitted,
     }
 }
 
-pub(super) fn fault_to_wire((index, message): (i32, String)) -> RelayRecordFault {
+pub(crate) fn fault_to_wire((index, message): (i32, String)) -> RelayRecordFault {
     RelayRecordFault { index, message }
 }
 
-pub(super) fn appended(reply: RelayAppendReply) -> Result<AppendedBatch, AppendError> {
+pub(crate) fn appended(reply: RelayAppendReply) -> Result<AppendedBatch, AppendError> {
     match reply.error {
         None => Ok(AppendedBatch {
             base_offset: Offset(reply.base_offset),
@@ -78,7 +90,7 @@ pub(super) fn appended(reply: RelayAppendReply) -> Result<AppendedBatch, AppendE
     }
 }
 
-pub(super) fn read_to_wire(read: &PartitionRead) -> RelayPartitionRead {
+pub(crate) fn read_to_wire(read: &PartitionRead) -> RelayPartitionRead {
     RelayPartitionRead {
         topic_id: Bytes::copy_from_slice(read.tp.topic_id.0.as_bytes()),
         partition: read.tp.partition.get(),
@@ -87,7 +99,7 @@ pub(super) fn read_to_wire(read: &PartitionRead) -> RelayPartitionRead {
     }
 }
 
-pub(super) fn records_to_wire(found: Result<FetchedRecords, ErrorCode>) -> RelayPartitionRecords {
+pub(crate) fn records_to_wire(found: Result<FetchedRecords, ErrorCode>) -> RelayPartitionRecords {
     match found {
         Ok(found) => RelayPartitionRecords {
             error: 0,
@@ -120,7 +132,7 @@ fn aborted(aborted: RelayAbortedTransaction) -> AbortedTransaction {
     }
 }
 
-pub(super) fn records(found: RelayPartitionRecords) -> Result<FetchedRecords, ErrorCode> {
+pub(crate) fn records(found: RelayPartitionRecords) -> Result<FetchedRecords, ErrorCode> {
     if found.error != 0 {
         let error = KafkaError {
             code: found.error,

@@ -24,7 +24,7 @@ const MAX_NAMES: usize = 100;
 
 /// The broker's operations on behalf of one caller. Clones act for the same caller.
 #[derive(Clone, Debug)]
-pub(crate) struct ClientService {
+pub(crate) struct CallerScopedBrokerService {
     broker: Arc<BrokerContext>,
     validate: CallerAuthorizer,
 }
@@ -56,7 +56,7 @@ pub(crate) struct AuthorizedTopic<'a> {
 }
 
 impl<'a> AuthorizedTopic<'a> {
-    /// The topic, borrowed for the lifetime of the view.
+    /// The topic, borrowed for the lifetime of the metadata view.
     pub(crate) fn topic(self) -> &'a Arc<Topic> {
         self.topic
     }
@@ -70,7 +70,7 @@ impl Deref for AuthorizedTopic<'_> {
     }
 }
 
-impl ClientService {
+impl CallerScopedBrokerService {
     pub(crate) fn new(broker: Arc<BrokerContext>, caller: Caller) -> Self {
         let authorizer = broker.config.authorizer.clone();
         let validate = CallerAuthorizer {
@@ -96,12 +96,12 @@ impl ClientService {
         &self.validate.caller
     }
 
-    /// The caller's view of the current metadata image, which may still be empty.
+    /// The current metadata image, filtered by the caller's permissions. It is empty until the first metadata arrives.
     pub(crate) fn view(&self) -> AuthorizedMetadataView {
         self.view_of(self.broker.images.current())
     }
 
-    /// The caller's view of the given image.
+    /// The caller's view of the given metadata image, filtered by its permissions.
     pub(crate) fn view_of(&self, image: Arc<ClusterImage>) -> AuthorizedMetadataView {
         let validate = self.validate.clone();
         AuthorizedMetadataView { image, validate }
@@ -279,7 +279,7 @@ impl AuthorizedMetadataView {
         self.validate.authorize(&self.image, operation, resource)
     }
 
-    /// [`Self::topic`] by name.
+    /// Like [`Self::topic`], but takes a topic name.
     pub(crate) fn topic_named(
         &self,
         name: &str,
@@ -332,7 +332,7 @@ impl AuthorizedMetadataView {
         ClusterNodesView(&self.image)
     }
 
-    /// The unfiltered image, including all topics and their configurations.
+    /// The complete metadata image, not filtered by ACLs, including all topics and their configurations.
     pub(crate) fn whole(&self, _: AuthorizationGrant) -> &Arc<ClusterImage> {
         &self.image
     }
@@ -381,7 +381,7 @@ impl<'a> ClusterNodesView<'a> {
 
 #[cfg(test)]
 impl AuthorizedMetadataView {
-    /// A view of a test image without an authorizer.
+    /// Creates a view of a metadata image without an authorizer, for tests.
     pub(crate) fn open(image: ClusterImage) -> Self {
         let connection = crate::clients::caller::ClientConnection {
             listener: Arc::from("PLAINTEXT"),

@@ -1,6 +1,7 @@
 //! Whether a request may be forwarded to another broker.
 
-/// Controls forwarding of a request that needs one particular broker, or a part from every broker.
+/// Whether a request may be forwarded, if it must be handled by one particular broker or needs results from every
+/// broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ForwardingPolicy {
     /// This broker finds the responsible brokers and forwards the request to them.

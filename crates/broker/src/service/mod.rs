@@ -1,6 +1,6 @@
 //! Client operations, shared by the Kafka protocol, the gRPC APIs and the console.
 //!
-//! A handler decodes a request, calls a [`ClientService`] and encodes the response. It has no other access to the broker.
+//! A handler decodes a request, calls a [`CallerScopedBrokerService`] and encodes the response. It has no other access to the broker.
 //! Each service belongs to one [`Caller`], and authorizes every operation regardless of the API (see `access`).
 
 mod access;
@@ -14,7 +14,7 @@ mod transaction_admin;
 mod transactions;
 
 pub(crate) use access::{
-    AuthorizationGrant, AuthorizedMetadataView, AuthorizedTopic, ClientService, ClusterNodesView,
+    AuthorizationGrant, AuthorizedMetadataView, AuthorizedTopic, CallerScopedBrokerService, ClusterNodesView,
 };
 pub(crate) use authorization::credentials::ScramCredentialInfo;
 pub(crate) use authorization::missing_permission::MissingPermission;
@@ -33,6 +33,6 @@ pub(crate) use records::produce::{
 };
 pub(crate) use topics::configs::DescribeConfigsError;
 pub(crate) use topics::topic_ref::TopicRef;
-pub(crate) use transaction_admin::{MetadataConfirmationMode, TransactionAdmin};
+pub(crate) use transaction_admin::{CoordinatorFreshnessCheck, TransactionAdmin};
 pub(crate) use transactions::hanging_monitor;
 pub(crate) use transactions::markers::ClientTransactionMarker;

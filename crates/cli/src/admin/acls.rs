@@ -238,7 +238,7 @@ impl AclsArgs {
                 let named = resource.named();
                 ensure!(
                     named.is_some(),
-                    "name one of --topic, --group, --transactional-id and --cluster"
+                    "specify one of --topic, --group, --transactional-id and --cluster"
                 );
                 let (resource_type, resource_name) = named.unwrap_or((ResourceType::Cluster, String::new()));
                 let request = ExplainAccessRequest {

@@ -122,22 +122,23 @@ fn of_broker(what: &str, broker: i32, why: String) -> [Value; 7] {
     ]
 }
 
-/// The moves that cannot start or finish. Empty if the controller cannot be asked: callers only add this to their
-/// own output.
+/// Fetches the replica reassignments that cannot start or finish. Empty if the controller is unavailable, because
+/// callers only use this to supplement their own output.
 pub(super) async fn stuck_replicas(client: &mut AuthenticatedAdminClient) -> Vec<StuckReplica> {
     let response = call(client.admin_describe_balance(AdminDescribeBalanceRequest {})).await;
     let balance = response.ok().and_then(|response| response.balance);
     balance.unwrap_or_default().stuck
 }
 
-/// The reason and the next step. An older controller sends no next step.
+/// Formats why a replica is stuck and what the operator should do next. An older controller sends no next step.
 pub(super) fn explanation(stuck: &StuckReplica) -> String {
     format!("{}. {}", stuck.why, stuck.next_step)
         .trim_end()
         .to_owned()
 }
 
-/// Groups stuck replicas by their reason: one of each group, and the names of the group's partitions.
+/// Groups stuck replicas by their reason. Returns one representative replica of each group, with the names of the
+/// group's partitions.
 pub(super) fn by_reason<'a>(
     stuck: impl IntoIterator<Item = &'a StuckReplica>,
 ) -> Vec<(&'a StuckReplica, String)> {

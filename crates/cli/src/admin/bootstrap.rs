@@ -63,7 +63,7 @@ impl BootstrapOptions {
     }
 }
 
-/// A client of the broker at `address`, or the exact reason why there is none.
+/// Connects a client to the broker at `address`, or returns the exact reason why the connection failed.
 pub(super) async fn connect(
     config: &ClientConfig,
     address: &str,
@@ -78,8 +78,9 @@ pub(super) async fn connect(
     Ok(client.max_decoding_message_size(LARGEST_RESPONSE))
 }
 
-/// Whether this broker has lost the controllers or does not respond. It is checked before the command runs, because a command
-/// that has made some of its calls cannot be repeated elsewhere.
+/// Whether to try another bootstrap server, because this broker has lost contact with the controllers or does not
+/// respond. It is checked before the command runs, because a command that has made some of its calls cannot be repeated
+/// elsewhere.
 pub(super) async fn should_try_another(client: &mut AuthenticatedAdminClient) -> bool {
     match call(client.describe_listener(DescribeListenerRequest {})).await {
         Ok(listener) => listener.stale_metadata,
@@ -132,7 +133,7 @@ pub(super) async fn call<T>(
 /// Runs a command to completion without waiting for abandoned DNS lookups.
 pub(crate) fn block_on<T>(command: impl Future<Output = T>) -> anyhow::Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.context("cannot start the runtime")?;
+    let runtime = runtime.context("cannot start the tokio runtime")?;
     let result = runtime.block_on(command);
     runtime.shutdown_background();
     Ok(result)

@@ -42,7 +42,7 @@ impl ConfigResourceArgs {
             (None, Some(id), false, None) => (AdminConfigScope::Broker, id.to_string()),
             (None, None, true, None) => (AdminConfigScope::Cluster, String::new()),
             (None, None, false, Some(group)) => (AdminConfigScope::Group, group),
-            _ => bail!("name one of --topic, --broker, --cluster and --group"),
+            _ => bail!("specify one of --topic, --broker, --cluster and --group"),
         };
         Ok((scope as i32, name))
     }

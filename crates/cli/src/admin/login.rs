@@ -22,7 +22,8 @@ use tonic::{Code, Status};
 pub(super) const ALLOW_CLEARTEXT: &str = "ottla.sasl.allow.cleartext.password";
 /// The request path for the first SCRAM message. No such gRPC method exists, so a listener without SASL ignores it.
 const CHALLENGE_PATH: &str = "/ottla.v1.Login/Challenge";
-/// Marks the status of a call that was not made because the broker lacks the mechanism.
+/// The text that identifies the gRPC status of a call that was not sent because the broker does not offer the client's
+/// SASL mechanism.
 const UNSUPPORTED: &str = "ottla-unsupported-mechanism";
 
 /// The credentials of a command.
@@ -43,13 +44,14 @@ pub(super) struct ScramLogin {
     pub(super) fallback: BasicAuthFallback,
 }
 
-/// When the password itself may be sent to a broker that does not offer the mechanism.
+/// When the client may send the password itself (basic authentication) to a broker that does not offer the client's
+/// SASL mechanism.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum BasicAuthFallback {
     Never,
-    /// The user has set [`ALLOW_CLEARTEXT`].
+    /// The user has set [`ALLOW_CLEARTEXT`], so the password may be sent to older brokers without TLS.
     ToOldBrokers,
-    /// The connection has TLS.
+    /// The connection uses TLS, so the password may always be sent.
     Always,
 }
 
@@ -71,7 +73,7 @@ pub(super) fn basic(user: &str, password: &Secret) -> anyhow::Result<HeaderValue
     authorization(&format!("Basic {encoded}"))
 }
 
-/// Whether a call failed because the broker does not offer the client's mechanism.
+/// Whether a call failed because the broker does not offer the client's SASL mechanism.
 pub(super) fn is_unsupported(status: &Status) -> bool {
     status.metadata().contains_key(UNSUPPORTED)
 }
@@ -81,7 +83,8 @@ pub(super) fn is_unsupported(status: &Status) -> bool {
 pub(crate) struct AuthenticatedChannel {
     channel: Channel,
     login: LoginCredentials,
-    /// Avoids further attempts at SCRAM, which the broker would count as failed logins.
+    /// Whether the channel has fallen back to HTTP Basic authentication. It then makes no more SCRAM attempts, which
+    /// the broker would count as failed logins.
     has_fallen_back: Arc<AtomicBool>,
 }
 
@@ -182,7 +185,7 @@ impl AuthenticatedChannel {
         Ok(response)
     }
 
-    /// Continues after the broker has responded to the first message with something else than a challenge.
+    /// Continues the call when the broker's response to the first SCRAM message is not a challenge.
     async fn send_without_challenge(
         &self,
         request: Request<Body>,

@@ -134,7 +134,7 @@ impl ConnectionArgs {
         tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
-            .context("cannot start the runtime")?
+            .context("cannot start the tokio runtime")?
             .block_on(async { call(self.connect().await?).await })
     }
 }
@@ -178,7 +178,7 @@ pub(crate) fn check(error: Option<&KafkaError>) -> anyhow::Result<()> {
     failure(error).map_or(Ok(()), |sentence| bail!("{sentence}"))
 }
 
-/// Fails unless the user confirms the data loss that was just described.
+/// Asks the user to confirm the data loss that the command has just printed, and fails without that confirmation.
 pub fn confirm(yes: bool) -> anyhow::Result<()> {
     if yes {
         return Ok(());
@@ -207,7 +207,7 @@ pub(super) fn pairs(settings: &[String]) -> anyhow::Result<Vec<(String, String)>
         .collect()
 }
 
-/// `topic:0,1 other:3`.
+/// Formats assigned partitions as in `topic:0,1 other:3`.
 fn assigned(topics: &[AssignedTopic]) -> String {
     let topic = |topic: &AssignedTopic| {
         let partitions: Vec<String> = topic.partitions.iter().map(ToString::to_string).collect();

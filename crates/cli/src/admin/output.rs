@@ -16,7 +16,7 @@ pub(crate) enum OutputFormat {
     Json,
 }
 
-/// Rows under headings; a heading in lower case with `_` for blanks is the JSON key.
+/// A table of rows under headings. In JSON output, each key is the heading in lower case with spaces replaced by `_`.
 #[derive(Debug)]
 pub(crate) struct OutputTable {
     headings: Vec<&'static str>,

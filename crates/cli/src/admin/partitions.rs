@@ -68,10 +68,10 @@ enum PartitionsCommand {
         #[arg(long, conflicts_with = "topic")]
         all: bool,
     },
-    /// Let the balancer move replicas that were pinned by `reassign` or `cancel`.
+    /// Let the balancer move replicas again that `reassign` or `cancel` pinned to their brokers.
     #[command(after_help = "Example:\n  ottla partitions unpin orders")]
     Unpin {
-        /// The topic. Without --partition, all of its partitions are unpinned.
+        /// The topic. Without --partition, the balancer may move the replicas of all its partitions again.
         topic: String,
         /// The partition.
         #[arg(long)]
@@ -277,7 +277,7 @@ struct ReassignmentStatus {
 }
 
 impl ReassignmentStatus {
-    /// `earlier` is the amount copied at the previous sample.
+    /// Computes the progress of a reassignment. `earlier` is the amount that had been copied at the previous sample.
     fn of(moved: &Reassignment, earlier: Option<u64>) -> Self {
         let new_copies = moved
             .adding

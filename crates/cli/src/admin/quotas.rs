@@ -48,7 +48,7 @@ enum QuotasCommand {
     },
 }
 
-/// A user, a client, both together, or an address.
+/// The entity that a quota applies to: a user, a client id, both together, or an IP address.
 #[derive(Debug, clap::Args)]
 struct QuotaEntityArgs {
     /// A user name without the principal type, such as alice.
@@ -76,7 +76,8 @@ impl QuotaEntityArgs {
         for name in [&self.user, &self.client, &self.ip].into_iter().flatten() {
             ensure!(
                 !name.is_empty(),
-                "a name is empty: for a default quota, use --user-defaults, --client-defaults or --ip-defaults"
+                "a user, client or IP name is empty: for a default quota, use --user-defaults, --client-defaults \
+                 or --ip-defaults"
             );
         }
         let part = |name: Option<String>, is_default: bool| name.or_else(|| is_default.then(String::new));
@@ -87,7 +88,7 @@ impl QuotaEntityArgs {
         })
     }
 
-    /// Fails if no entity is given, because a change requires one.
+    /// The quota entity that the flags select. Fails if none is given, because a change requires one.
     fn named(self) -> anyhow::Result<QuotaEntity> {
         let entity = self.wire()?;
         ensure!(

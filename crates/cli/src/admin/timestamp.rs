@@ -10,11 +10,12 @@ const SECOND: i64 = 1000;
 const MINUTE: i64 = 60 * SECOND;
 const HOUR: i64 = 60 * MINUTE;
 const DAY: i64 = 24 * HOUR;
-/// The longest fraction of a second, in digits; only thousandths count.
+/// The maximum number of digits in a fraction of a second. Digits beyond milliseconds are ignored.
 const FRACTION: usize = 9;
 
-/// Milliseconds since 1970, written so or as a time: `2026-11-21T08:30:00Z`, with a fraction of a second or
-/// without, with `Z`, an offset such as `+01:00`, or neither: that is UTC, as in `kafka-consumer-groups`.
+/// Parses a number of milliseconds since 1970, or a time such as `2026-11-21T08:30:00Z`, to milliseconds. A fraction of
+/// a second is optional. The zone is `Z` or an offset such as `+01:00`; without one the time is UTC, as in
+/// `kafka-consumer-groups`.
 pub(super) fn time(text: &str) -> anyhow::Result<i64> {
     let millis = text.parse().ok().or_else(|| date_and_time(text));
     let millis = millis.with_context(|| {
@@ -27,7 +28,7 @@ pub(super) fn time(text: &str) -> anyhow::Result<i64> {
     Ok(millis)
 }
 
-/// The accepted shapes. `chrono` alone would also accept spaces, signs, short fields and leap seconds.
+/// The accepted timestamp formats. `chrono` alone would also accept spaces, signs, short fields and leap seconds.
 static TIME_SYNTAX: LazyLock<Regex> = LazyLock::new(|| {
     let local = r"[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-5][0-9](?:\.[0-9]{1,9})?";
     Regex::new(&format!("^({local})(?:Z|([+-][0-9]{{2}})(?::?([0-5][0-9]))?)?$")).expect("a valid pattern")
@@ -52,14 +53,15 @@ pub(super) fn format(millis: i64) -> String {
     )
 }
 
-/// Milliseconds, written as `90s`, `30m`, `2h30m`, `7d`, `250ms`, or by ISO 8601 as `PT2H30M`, `P7D`.
+/// Parses a duration to milliseconds. It is written as `90s`, `30m`, `2h30m`, `7d` or `250ms`, or in ISO 8601 as
+/// `PT2H30M` or `P7D`.
 pub(super) fn duration(text: &str) -> anyhow::Result<i64> {
     let iso = text.strip_prefix(['P', 'p']);
     let millis = iso.map_or_else(|| with_units(text), |parts| iso_8601(&parts.to_ascii_uppercase()));
     millis.with_context(|| format!("{text:?} is not a duration such as 90s, 30m, 2h30m, 7d, PT2H30M or P7D"))
 }
 
-/// `2h30m`: numbers, each with its unit, in any order.
+/// Parses a duration such as `2h30m`: numbers, each followed by its unit, in any order.
 fn with_units(text: &str) -> Option<i64> {
     let mut rest = text;
     let mut total = 0_i64;
@@ -113,7 +115,7 @@ fn of_units(text: &str, units: &[(char, i64)]) -> Option<i64> {
     rest.is_empty().then_some(total)
 }
 
-/// A number without a sign.
+/// Parses an unsigned whole number.
 fn whole(text: &str) -> Option<i64> {
     let digits = text.bytes().all(|digit| digit.is_ascii_digit());
     if digits { text.parse().ok() } else { None }

@@ -202,7 +202,7 @@ impl AbortTransactionArgs {
             (None, topic) => {
                 let place = (topic, self.partition, self.start_offset);
                 let (Some(topic), Some(partition), Some(first_offset)) = place else {
-                    anyhow::bail!("--topic, --partition and --start-offset go together");
+                    anyhow::bail!("--topic, --partition and --start-offset must be given together");
                 };
                 ensure!(first_offset >= 0, "{first_offset} is not a valid offset");
                 Transaction::Hanging(TransactionInPartition {

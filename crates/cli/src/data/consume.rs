@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::KafkaClientArgs;
 use super::client_errors::ErrorRateLimiter;
 use super::lines::LineFormat;
-use super::printing::{CommitPolicy, PrintingContext, comes_too_early, is_broken_pipe};
+use super::printing::{CommitPolicy, PrintingConsumerContext, comes_too_early, is_broken_pipe};
 use crate::printable::eprint_line;
 use crate::signals;
 
@@ -97,7 +97,7 @@ impl ConsumeArgs {
             .worker_threads(1)
             .enable_all()
             .build()
-            .context("cannot start the runtime")?;
+            .context("cannot start the tokio runtime")?;
         let stop = {
             let _inside = signals.enter();
             signals::watch()?
@@ -122,8 +122,11 @@ impl ConsumeArgs {
             .set("group.id", "ottla-consume")
             .set("enable.auto.commit", "false")
             .set("enable.partition.eof", "true");
-        let consumer: BaseConsumer<PrintingContext> = config
-            .create_with_context(PrintingContext::new(self.format.clone(), CommitPolicy::None))
+        let consumer: BaseConsumer<PrintingConsumerContext> = config
+            .create_with_context(PrintingConsumerContext::new(
+                self.format.clone(),
+                CommitPolicy::None,
+            ))
             .context("cannot create a consumer")?;
         // The library asks for its first token by an event, and connects once it has one. Nothing is assigned yet.
         drop(consumer.poll(Duration::ZERO));
@@ -152,8 +155,8 @@ impl ConsumeArgs {
             let reset = if self.from_beginning { "earliest" } else { "latest" };
             config.set("auto.offset.reset", reset);
         }
-        let consumer: BaseConsumer<PrintingContext> = config
-            .create_with_context(PrintingContext::new(self.format.clone(), commits))
+        let consumer: BaseConsumer<PrintingConsumerContext> = config
+            .create_with_context(PrintingConsumerContext::new(self.format.clone(), commits))
             .context("cannot create a consumer")?;
         let topics: Vec<&str> = self.topics.iter().map(String::as_str).collect();
         consumer.subscribe(&topics).context("cannot subscribe")?;
@@ -183,7 +186,11 @@ impl ConsumeArgs {
         }
     }
 
-    fn partitions(&self, consumer: &BaseConsumer<PrintingContext>, topic: &str) -> anyhow::Result<Vec<i32>> {
+    fn partitions(
+        &self,
+        consumer: &BaseConsumer<PrintingConsumerContext>,
+        topic: &str,
+    ) -> anyhow::Result<Vec<i32>> {
         let metadata = consumer
             .fetch_metadata(Some(topic), Duration::from_secs(30))
             .with_context(|| {
@@ -222,7 +229,7 @@ impl ConsumeArgs {
     /// Prints records until the limit is reached or `stop` is cancelled, then commits their offsets. Returns their number.
     fn print(
         &self,
-        consumer: &BaseConsumer<PrintingContext>,
+        consumer: &BaseConsumer<PrintingConsumerContext>,
         stop: &CancellationToken,
     ) -> anyhow::Result<u64> {
         let printing = consumer.context();
@@ -289,7 +296,7 @@ impl ConsumeArgs {
 
 /// Closes the consumer, which leaves its group. librdkafka's close has no timeout and can hang during a cooperative rebalance,
 /// so it runs on a thread that is abandoned if it takes too long.
-fn leave_group(consumer: BaseConsumer<PrintingContext>) {
+fn leave_group(consumer: BaseConsumer<PrintingConsumerContext>) {
     const CLOSE_TIMEOUT: Duration = Duration::from_secs(15);
 
     let (closed, is_closed) = std::sync::mpsc::channel();
@@ -306,7 +313,7 @@ fn leave_group(consumer: BaseConsumer<PrintingContext>) {
 
 /// Commits the printed offsets before the member leaves. During a rebalance it waits for librdkafka to finish
 /// rejoining.
-fn commit_at_last(consumer: &BaseConsumer<PrintingContext>) -> anyhow::Result<()> {
+fn commit_at_last(consumer: &BaseConsumer<PrintingConsumerContext>) -> anyhow::Result<()> {
     let deadline = Instant::now() + LAST_COMMIT;
     loop {
         match consumer.context().commit(consumer) {

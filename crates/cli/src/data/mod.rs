@@ -23,7 +23,7 @@ pub use consume::ConsumeArgs;
 pub(crate) use lines::LineFormat;
 pub use produce::ProduceArgs;
 
-/// The cluster, and client settings that override ours.
+/// The options for connecting to the cluster, and Kafka client properties that override the command's defaults.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct KafkaClientArgs {
     /// Client ports of one or more brokers, as host:port,host:port.

@@ -30,7 +30,7 @@ use crate::printable::{eprint_line, printable_record};
 /// Whether and when offsets are committed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum CommitPolicy {
-    /// Never.
+    /// Never commit offsets.
     None,
     /// Commit before partitions are revoked, and at exit.
     AtTheEnd,
@@ -40,7 +40,7 @@ pub(super) enum CommitPolicy {
 
 /// The consumer context that prints records and handles librdkafka's rebalance callbacks.
 #[derive(Debug)]
-pub(super) struct PrintingContext {
+pub(super) struct PrintingConsumerContext {
     format: LineFormat,
     commits: CommitPolicy,
     /// Whether this member has received an assignment.
@@ -65,7 +65,7 @@ struct ReadPositions {
     at_end: BTreeSet<i32>,
 }
 
-impl PrintingContext {
+impl PrintingConsumerContext {
     pub(super) fn new(format: LineFormat, commits: CommitPolicy) -> Self {
         let stdout = io::stdout();
         Self {
@@ -139,7 +139,9 @@ impl PrintingContext {
 
     /// Whether everything that is assigned has been read to its end.
     pub(super) fn is_done(&self, consumer: &BaseConsumer<Self>) -> anyhow::Result<bool> {
-        let assignment = consumer.assignment().context("the assignment is not known")?;
+        let assignment = consumer
+            .assignment()
+            .context("cannot get the consumer's partition assignment")?;
         let partitions = assignment.elements();
         let printed = self.printed();
         Ok(partitions
@@ -237,7 +239,7 @@ pub(super) fn is_broken_pipe(error: &anyhow::Error) -> bool {
         .any(|cause| cause.downcast_ref::<io::Error>().is_some_and(of_pipe))
 }
 
-impl ClientContext for PrintingContext {
+impl ClientContext for PrintingConsumerContext {
     const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
 
     fn generate_oauth_token(&self, file: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> {
@@ -245,7 +247,7 @@ impl ClientContext for PrintingContext {
     }
 }
 
-impl ConsumerContext for PrintingContext {
+impl ConsumerContext for PrintingConsumerContext {
     /// Commits before partitions are revoked, so that their next owner resumes where this member stopped.
     fn pre_rebalance(&self, consumer: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
         if let Rebalance::Revoke(revoked) = rebalance {

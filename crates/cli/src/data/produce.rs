@@ -169,7 +169,7 @@ impl ProduceArgs {
     }
 }
 
-/// Drawn on a terminal only.
+/// Creates the progress indicator for acknowledged records. It is hidden unless standard error is a terminal.
 fn progress() -> ProgressBar {
     if !std::io::stderr().is_terminal() {
         return ProgressBar::hidden();

@@ -10,10 +10,11 @@ use transport::{CertificateProblem, TlsError, key_store_as_pem, trust_store_as_p
 use super::token;
 use crate::client_file::tls_settings;
 
-type Settings = Vec<(&'static str, String)>;
+type LibrdkafkaSettings = Vec<(&'static str, String)>;
 
-/// librdkafka's equivalents of the security keys. Other keys are ignored, so a file for Kafka's tools works unchanged.
-pub(super) fn translate(properties: &HashMap<String, String>) -> anyhow::Result<Settings> {
+/// Translates Kafka's client security properties to their librdkafka equivalents. Other keys are ignored, so a file for
+/// Kafka's tools works unchanged.
+pub(super) fn translate(properties: &HashMap<String, String>) -> anyhow::Result<LibrdkafkaSettings> {
     let of = |key: &str| properties.get(key).filter(|value| !value.is_empty()).cloned();
     let mut translated: Vec<_> = ["security.protocol", "sasl.mechanism"]
         .into_iter()
@@ -41,13 +42,14 @@ pub(super) fn translate(properties: &HashMap<String, String>) -> anyhow::Result<
     Ok(translated)
 }
 
-/// librdkafka reads no JKS and no legacy PKCS12, so it gets the stores as PEM, in memory.
-fn tls(settings: &ClientTlsSettings) -> Result<Settings, TlsError> {
+/// Translates the TLS settings for librdkafka. It cannot read JKS or legacy PKCS12, so the key and trust stores are
+/// passed in memory as PEM.
+fn tls(settings: &ClientTlsSettings) -> Result<LibrdkafkaSettings, TlsError> {
     let mut translated = Vec::new();
     match &settings.trust {
         TrustStore::System => {}
         TrustStore::File(path) if path.is_dir() => {
-            translated.push(("ssl.ca.location", path.display().to_string()))
+            translated.push(("ssl.ca.location", path.display().to_string()));
         }
         store => translated.push(("ssl.ca.pem", trust_store_as_pem(store, &settings.passwords)?)),
     }

@@ -14,7 +14,8 @@ use crate::printable::eprint_line;
 const STALL_THRESHOLD: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Watches the counts until it has printed a warning or the process exits.
+/// Watches the delivery counts, and prints one warning if acknowledgements stall. Runs until then, or until the process
+/// exits.
 pub(super) fn watch(
     counts: Arc<DeliveryCounts>,
     target: ConnectionArgs,

@@ -11,11 +11,11 @@ use rdkafka::client::OAuthToken;
 /// librdkafka hands this property to [`read`]: it holds the file's path.
 pub(super) const FILE_PROPERTY: &str = "sasl.oauthbearer.config";
 
-/// The token lifetime reported to librdkafka, which refreshes before it ends. The broker reports the real session
-/// expiry.
+/// The token lifetime reported to librdkafka, which refreshes the token before then. The broker reports the real expiry
+/// of the SASL session.
 const TOKEN_LIFETIME: Duration = Duration::from_secs(30);
 
-/// The token that is in the file now.
+/// Reads the current OAuth token from the token file.
 pub(super) fn read(file: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> {
     let file = file.ok_or("sasl.oauthbearer.token.endpoint.url must name a file with a token: file:/…")?;
     let token = fs::read_to_string(file).map_err(|error| format!("cannot read {file}: {error}"))?;

@@ -8,22 +8,23 @@ use protocol::grpc::v1::ListBrokersRequest;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use transport::Dialer;
 
-use super::{connection::Connection, print_fields};
+use super::{connection::ToolConnectionArgs, print_fields};
 use crate::printable::print_line;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// ApiVersions v0 with its length: key 18, version 0, correlation id 1, no client id. A broker serves it before a login.
+/// An encoded ApiVersions v0 request with its length prefix: key 18, version 0, correlation id 1, no client id. A
+/// broker serves it without authentication.
 const REQUEST: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff];
 
 /// Print the API versions that each broker supports.
 #[derive(Debug, clap::Parser)]
 #[command(name = "kafka-broker-api-versions")]
-pub(super) struct ApiVersions {
+pub(super) struct BrokerApiVersionsArgs {
     #[command(flatten)]
-    connection: Connection,
+    connection: ToolConnectionArgs,
 }
 
-impl ApiVersions {
+impl BrokerApiVersionsArgs {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         self.connection.run(async |mut session| {
             // Racks need Describe on the cluster, which a health check's user may lack.

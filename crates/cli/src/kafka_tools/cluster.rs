@@ -2,13 +2,13 @@
 
 use std::{path::PathBuf, process::ExitCode};
 
-use super::connection::Connection;
+use super::connection::ToolConnectionArgs;
 use crate::printable::print_line;
 
 /// Describe the cluster.
 #[derive(Debug, clap::Parser)]
 #[command(name = "kafka-cluster")]
-pub(super) enum KafkaCluster {
+pub(super) enum KafkaClusterCommand {
     /// Print the cluster id.
     ClusterId {
         /// The brokers to connect to, as host:port,host:port.
@@ -20,13 +20,13 @@ pub(super) enum KafkaCluster {
     },
 }
 
-impl KafkaCluster {
+impl KafkaClusterCommand {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let Self::ClusterId {
             bootstrap_server,
             command_config,
         } = self;
-        Connection {
+        ToolConnectionArgs {
             bootstrap_server,
             command_config,
         }

@@ -30,7 +30,10 @@ pub(super) fn parse_config_list(text: &str) -> anyhow::Result<Vec<(String, Strin
         entries.push((key.trim().to_owned(), value.trim().to_owned()));
         rest = tail.trim_start();
     }
-    ensure!(!entries.is_empty(), "the list is empty; expected key=value");
+    ensure!(
+        !entries.is_empty(),
+        "the list of configurations is empty; expected key=value"
+    );
     Ok(entries)
 }
 

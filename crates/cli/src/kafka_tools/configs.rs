@@ -11,8 +11,8 @@ use protocol::grpc::v1::{
 use security::{Secret, scram::ITERATIONS};
 
 use super::config_list::parse_config_list;
-use super::connection::{Connection, Session};
-use super::entities::{EntityFlags, QuotaSelection, Selection};
+use super::connection::{ToolAdminSession, ToolConnectionArgs};
+use super::entities::{EntityFlags, EntitySelection, QuotaSelection};
 use crate::admin::{AuthenticatedAdminClient, check, response_of};
 use crate::client_file::read_client_properties;
 use crate::{passwords, printable::print_line};
@@ -20,7 +20,7 @@ use crate::{passwords, printable::print_line};
 /// Describe and alter configurations, quotas and SCRAM credentials.
 #[derive(Debug, clap::Parser)]
 #[command(name = "kafka-configs", group = clap::ArgGroup::new("action").required(true))]
-pub(super) struct KafkaConfigs {
+pub(super) struct KafkaConfigsArgs {
     /// Show the dynamic configuration.
     #[arg(long, group = "action")]
     describe: bool,
@@ -42,16 +42,16 @@ pub(super) struct KafkaConfigs {
     #[command(flatten)]
     entity: EntityFlags,
     #[command(flatten)]
-    connection: Connection,
+    connection: ToolConnectionArgs,
 }
 
 /// The keys that `--alter` sets and deletes.
-struct Changes {
+struct ConfigKeyChanges {
     set: Vec<(String, String)>,
     delete: Vec<String>,
 }
 
-impl KafkaConfigs {
+impl KafkaConfigsArgs {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let selection = self.entity.selection()?;
         let mut set = Vec::new();
@@ -70,17 +70,19 @@ impl KafkaConfigs {
             self.describe || !set.is_empty() || !delete.is_empty(),
             "--alter needs --add-config, --add-config-file or --delete-config"
         );
-        let changes = Changes { set, delete };
+        let changes = ConfigKeyChanges { set, delete };
         self.connection.run(async |mut session| match selection {
-            Selection::Resource(scope, name) if self.alter => {
+            EntitySelection::Resource(scope, name) if self.alter => {
                 let name = name.context("--alter needs --entity-name or --entity-default")?;
                 alter_resource(&mut session.admin, scope, name, changes).await
             }
-            Selection::Resource(scope, name) => describe_resources(&mut session, scope, name, self.all).await,
-            Selection::Quotas(selection) if self.alter => {
+            EntitySelection::Resource(scope, name) => {
+                describe_resources(&mut session, scope, name, self.all).await
+            }
+            EntitySelection::Quotas(selection) if self.alter => {
                 alter_entity(&mut session.admin, selection, changes).await
             }
-            Selection::Quotas(selection) => describe_entities(&mut session.admin, selection).await,
+            EntitySelection::Quotas(selection) => describe_entities(&mut session.admin, selection).await,
         })?;
         Ok(ExitCode::SUCCESS)
     }
@@ -102,7 +104,7 @@ async fn alter_resource(
     admin: &mut AuthenticatedAdminClient,
     scope: AdminConfigScope,
     name: String,
-    changes: Changes,
+    changes: ConfigKeyChanges,
 ) -> anyhow::Result<()> {
     let request = AdminAlterConfigsRequest {
         scope: scope.into(),
@@ -125,7 +127,7 @@ async fn alter_resource(
 }
 
 async fn describe_resources(
-    session: &mut Session,
+    session: &mut ToolAdminSession,
     scope: AdminConfigScope,
     name: Option<String>,
     all: bool,
@@ -187,7 +189,7 @@ async fn describe_resources(
 async fn alter_entity(
     admin: &mut AuthenticatedAdminClient,
     selection: QuotaSelection,
-    changes: Changes,
+    changes: ConfigKeyChanges,
 ) -> anyhow::Result<()> {
     let entity = &selection.named;
     ensure!(
@@ -245,7 +247,7 @@ async fn alter_entity(
 async fn alter_credentials(
     admin: &mut AuthenticatedAdminClient,
     user: &str,
-    changes: Changes,
+    changes: ConfigKeyChanges,
 ) -> anyhow::Result<()> {
     let keys = changes
         .set

@@ -23,7 +23,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The connection flags of Kafka's admin tools.
 #[derive(Debug, clap::Args)]
-pub(super) struct Connection {
+pub(super) struct ToolConnectionArgs {
     /// The brokers to connect to, as host:port,host:port.
     #[arg(long, short = 'b', value_name = "SERVERS")]
     pub(super) bootstrap_server: Option<String>,
@@ -33,21 +33,28 @@ pub(super) struct Connection {
 }
 
 /// A connection to a broker that serves clients.
-pub(super) struct Session {
+pub(super) struct ToolAdminSession {
     pub(super) admin: AuthenticatedAdminClient,
     pub(super) dialer: Dialer,
     pub(super) listener: DescribeListenerResponse,
 }
 
-impl Connection {
+impl ToolConnectionArgs {
     /// Waits for a broker for up to `default.api.timeout.ms`, and then runs `call`.
-    pub(super) fn run<T>(&self, call: impl AsyncFnOnce(Session) -> anyhow::Result<T>) -> anyhow::Result<T> {
+    pub(super) fn run<T>(
+        &self,
+        call: impl AsyncFnOnce(ToolAdminSession) -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
         let timeout = api_timeout(self.command_config.as_deref())?;
         block_on(async { call(self.wait_for_brokers(1, timeout).await?).await })?
     }
 
     /// Retries until the cluster has `count` live brokers. A bad properties file or a rejected login fails at once.
-    pub(super) async fn wait_for_brokers(&self, count: usize, timeout: Duration) -> anyhow::Result<Session> {
+    pub(super) async fn wait_for_brokers(
+        &self,
+        count: usize,
+        timeout: Duration,
+    ) -> anyhow::Result<ToolAdminSession> {
         let config = self.command_config.as_deref().map(ClientConfig::read);
         let dialer = config.transpose()?.unwrap_or_default().dialer;
         let target = ConnectionArgs {
@@ -74,7 +81,7 @@ impl Connection {
                 Ok((admin, response)) => match response_of(response) {
                     Ok(listener) => match missing_brokers(&listener, count) {
                         None => {
-                            return Ok(Session {
+                            return Ok(ToolAdminSession {
                                 admin,
                                 dialer,
                                 listener,

@@ -10,10 +10,10 @@ use std::{
 use anyhow::{Context, bail};
 use rustix::fs::{MemfdFlags, memfd_create};
 
-use super::connection::{Connection, without_schemes};
+use super::connection::{ToolConnectionArgs, without_schemes};
 use crate::{admin::pairs, client_file::read_client_properties, data::KafkaClientArgs};
 
-/// Keys that librdkafka has under the same name and with the same values.
+/// The Kafka client properties that librdkafka supports under the same name and with the same values.
 const SHARED_KEYS: [&str; 22] = [
     "acks",
     "auto.commit.interval.ms",
@@ -40,16 +40,17 @@ const SHARED_KEYS: [&str; 22] = [
 ];
 
 /// The connection and the librdkafka settings of a console tool.
-pub(super) struct ConsoleClient {
-    connection: Connection,
+pub(super) struct ConsoleToolClientSettings {
+    connection: ToolConnectionArgs,
     pub(super) settings: BTreeMap<String, String>,
-    /// Keeps the file of `connection` open.
+    /// Keeps open the in-memory properties file that `connection` refers to.
     _merged: Option<File>,
 }
 
-impl ConsoleClient {
-    /// `overrides` are `key=value` arguments, which take precedence over `file`. A key without an equivalent is an error there.
-    /// In the file it is ignored, because one file often serves several programs.
+impl ConsoleToolClientSettings {
+    /// Builds the client settings. `overrides` are `key=value` arguments, which take precedence over `file`. A key
+    /// without a librdkafka equivalent is an error in `overrides`, but is ignored in the file, because one file often
+    /// serves several programs.
     pub(super) fn new(
         servers: Option<&str>,
         file: Option<PathBuf>,
@@ -83,7 +84,7 @@ impl ConsoleClient {
             .into_iter()
             .filter_map(|(key, value)| Some((librdkafka_key(&key)?.to_owned(), value)));
         Ok(Self {
-            connection: Connection {
+            connection: ToolConnectionArgs {
                 bootstrap_server: servers.map(without_schemes),
                 command_config: merged_path.or(file),
             },
@@ -102,7 +103,7 @@ impl ConsoleClient {
             .or_insert_with(|| value.to_owned());
     }
 
-    /// Waits for the cluster. The result is valid as long as `self` is.
+    /// Waits until the cluster is available. The returned connection options are valid as long as `self` is alive.
     pub(super) fn connect(&self) -> anyhow::Result<KafkaClientArgs> {
         self.connection.run(async |_| Ok(()))?;
         Ok(KafkaClientArgs {
@@ -125,7 +126,8 @@ fn librdkafka_key(key: &str) -> Option<&str> {
     }
 }
 
-/// The clients read their security settings from a file. This one is never on a disk, because it may hold passwords.
+/// Creates an in-memory properties file, because the clients read their security settings from a file. It is never
+/// written to disk, because it may hold passwords.
 fn in_memory_file(properties: &HashMap<String, String>) -> anyhow::Result<File> {
     let file = File::from(memfd_create("client.properties", MemfdFlags::CLOEXEC)?);
     java_properties::write(&file, properties)?;

@@ -4,7 +4,7 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use anyhow::{Context, ensure};
 
-use super::{console_client::ConsoleClient, topics::include_pattern};
+use super::{console_client::ConsoleToolClientSettings, topics::include_pattern};
 use crate::admin::pairs;
 use crate::data::{ConsoleFormat, ConsumeArgs, LineFormat};
 use crate::printable::eprint_line;
@@ -81,7 +81,7 @@ impl ConsoleConsumer {
                     )
                 }
             };
-        let mut client = ConsoleClient::new(
+        let mut client = ConsoleToolClientSettings::new(
             self.bootstrap_server.as_deref(),
             self.command_config,
             &self.command_property,

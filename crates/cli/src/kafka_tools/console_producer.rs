@@ -4,7 +4,7 @@ use std::{path::PathBuf, process::ExitCode};
 
 use anyhow::bail;
 
-use super::console_client::ConsoleClient;
+use super::console_client::ConsoleToolClientSettings;
 use crate::admin::pairs;
 use crate::data::{LineFormat, ProduceArgs};
 
@@ -47,7 +47,7 @@ pub(super) struct ConsoleProducer {
 impl ConsoleProducer {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let format = line_format(&self.reader_property)?;
-        let mut client = ConsoleClient::new(
+        let mut client = ConsoleToolClientSettings::new(
             self.bootstrap_server.as_deref(),
             self.command_config,
             &self.command_property,

@@ -8,7 +8,8 @@ use protocol::grpc::v1::{AdminConfigScope, QuotaEntity};
 /// Kafka's name for the default entity of a type.
 const DEFAULT: &str = "<default>";
 
-/// Replaces `--entity-default` with a name, because names and types are paired by their order.
+/// Replaces `--entity-default` with an `--entity-name` for the default entity, because names and types are paired by
+/// their order.
 pub(super) fn name_defaults(arguments: Vec<OsString>) -> Vec<OsString> {
     let named = |argument: OsString| {
         if argument == "--entity-default" {
@@ -72,7 +73,7 @@ pub(super) struct EntityFlags {
 
 /// The entities that the command's flags select.
 #[derive(Debug, PartialEq)]
-pub(super) enum Selection {
+pub(super) enum EntitySelection {
     /// A resource with configuration keys. Without a name, all resources of the scope.
     Resource(AdminConfigScope, Option<String>),
     /// Entities with quotas. A user may also have SCRAM credentials.
@@ -99,7 +100,7 @@ impl QuotaSelection {
 }
 
 impl EntityFlags {
-    pub(super) fn selection(self) -> anyhow::Result<Selection> {
+    pub(super) fn selection(self) -> anyhow::Result<EntitySelection> {
         use EntityType::{Brokers, Clients, Groups, Ips, Topics, Users};
 
         ensure!(
@@ -127,7 +128,7 @@ impl EntityFlags {
             parts.iter().all(|(_, name)| name.as_deref() != Some("")),
             "an entity name is empty; use --entity-default for the default entity"
         );
-        let resource = |scope, name: &Option<String>| Ok(Selection::Resource(scope, name.clone()));
+        let resource = |scope, name: &Option<String>| Ok(EntitySelection::Resource(scope, name.clone()));
         match parts.as_slice() {
             [] => bail!("no entity is selected; pass --entity-type and --entity-name"),
             [(Brokers, Some(name))] if name == DEFAULT => {
@@ -150,7 +151,7 @@ impl EntityFlags {
                     *component = name.map(|name| if name == DEFAULT { String::new() } else { name });
                     selection.types[index] = true;
                 }
-                Ok(Selection::Quotas(selection))
+                Ok(EntitySelection::Quotas(selection))
             }
             _ => bail!("only the entity types users and clients can be combined"),
         }
@@ -169,7 +170,7 @@ mod tests {
         flags: EntityFlags,
     }
 
-    fn select(line: &str) -> anyhow::Result<Selection> {
+    fn select(line: &str) -> anyhow::Result<EntitySelection> {
         let words = format!("tool {line}").split(' ').map(OsString::from).collect();
         Arguments::try_parse_from(name_defaults(words))?.flags.selection()
     }
@@ -179,7 +180,7 @@ mod tests {
         let expected = select("--user-defaults --client app").unwrap();
         let line = "--entity-type users --entity-type clients --entity-default --entity-name app";
         assert_eq!(select(line).unwrap(), expected);
-        let Selection::Quotas(quotas) = expected else {
+        let EntitySelection::Quotas(quotas) = expected else {
             panic!("{expected:?}")
         };
         assert_eq!(

@@ -27,7 +27,7 @@ use crate::printable::{eprint_line, eprint_report, printable};
 
 /// The program that the command line selects: `ottla` itself or one of Kafka's tools.
 #[derive(Debug)]
-pub enum Invocation {
+pub enum ToolDispatchOutcome {
     /// Parse these arguments as `ottla`.
     Ottla(Vec<OsString>),
     /// A Kafka tool has run, and ended with this exit code.
@@ -35,20 +35,20 @@ pub enum Invocation {
 }
 
 /// Runs the Kafka tool that the first of `arguments` names, if it names one.
-pub fn dispatch(arguments: Vec<OsString>) -> Invocation {
+pub fn dispatch(arguments: Vec<OsString>) -> ToolDispatchOutcome {
     let program = arguments.first().and_then(|path| Path::new(path).file_name());
     let program = program.unwrap_or_default().to_string_lossy().into_owned();
     let name = program.strip_suffix(".sh").unwrap_or(&program);
     let result = match name {
-        "kafka-topics" => run(name, arguments, topics::KafkaTopics::run),
+        "kafka-topics" => run(name, arguments, topics::KafkaTopicsArgs::run),
         "kafka-configs" => run(
             name,
             entities::name_defaults(arguments),
-            configs::KafkaConfigs::run,
+            configs::KafkaConfigsArgs::run,
         ),
-        "kafka-broker-api-versions" => run(name, arguments, api_versions::ApiVersions::run),
-        "kafka-cluster" => run(name, arguments, cluster::KafkaCluster::run),
-        "cub" => run(name, arguments, cub::Cub::run),
+        "kafka-broker-api-versions" => run(name, arguments, api_versions::BrokerApiVersionsArgs::run),
+        "kafka-cluster" => run(name, arguments, cluster::KafkaClusterCommand::run),
+        "cub" => run(name, arguments, cub::ConfluentCubCommand::run),
         #[cfg(feature = "librdkafka")]
         "kafka-console-producer" => run(name, arguments, console_producer::ConsoleProducer::run),
         #[cfg(feature = "librdkafka")]
@@ -58,12 +58,12 @@ pub fn dispatch(arguments: Vec<OsString>) -> Invocation {
             Err(anyhow::anyhow!("this build lacks the Cargo feature librdkafka"))
         }
         "kafka-storage" => match storage_arguments(&arguments) {
-            Ok(arguments) => return Invocation::Ottla(arguments),
+            Ok(arguments) => return ToolDispatchOutcome::Ottla(arguments),
             Err(error) => Err(error),
         },
-        _ => return Invocation::Ottla(arguments),
+        _ => return ToolDispatchOutcome::Ottla(arguments),
     };
-    Invocation::Finished(result.unwrap_or_else(|error| {
+    ToolDispatchOutcome::Finished(result.unwrap_or_else(|error| {
         eprint_report(&format!("{name}: {}", crate::error_message(&error)));
         ExitCode::FAILURE
     }))
@@ -103,7 +103,7 @@ fn run<T: Parser>(
     }
 }
 
-/// The `ottla` command line that does the work of a `kafka-storage` one.
+/// Translates `kafka-storage` arguments to the equivalent `ottla` command line.
 fn storage_arguments(arguments: &[OsString]) -> anyhow::Result<Vec<OsString>> {
     let action = arguments.get(1).map(|action| action.to_string_lossy());
     let command = match action.as_deref().unwrap_or_default() {

@@ -10,14 +10,14 @@ use protocol::grpc::v1::{
 };
 use regex::Regex;
 
-use super::{connection::Connection, print_fields};
+use super::{connection::ToolConnectionArgs, print_fields};
 use crate::admin::{AuthenticatedAdminClient, check, pairs, response_of};
 use crate::printable::print_line;
 
 /// Create, list, describe, alter and delete topics.
 #[derive(Debug, clap::Parser)]
 #[command(name = "kafka-topics", group = clap::ArgGroup::new("action").required(true))]
-pub(super) struct KafkaTopics {
+pub(super) struct KafkaTopicsArgs {
     /// Create a topic.
     #[arg(long, group = "action", requires = "topic")]
     create: bool,
@@ -67,13 +67,13 @@ pub(super) struct KafkaTopics {
     #[arg(long, conflicts_with_all = NOT_DESCRIBE, conflicts_with_all = ["under_replicated_partitions", "unavailable_partitions"])]
     topics_with_overrides: bool,
     #[command(flatten)]
-    connection: Connection,
+    connection: ToolConnectionArgs,
 }
 
 const NOT_CREATE: [&str; 4] = ["list", "describe", "alter", "delete"];
 const NOT_DESCRIBE: [&str; 4] = ["create", "list", "alter", "delete"];
 
-impl KafkaTopics {
+impl KafkaTopicsArgs {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         self.connection.run(async |mut session| {
             let Err(error) = self.execute(&mut session.admin).await else {

@@ -68,8 +68,8 @@ impl ControllerService {
             .collect()
     }
 
-    /// The `voters` that are down or stopping, if the others are not a majority. Only heartbeats since this call count,
-    /// because a voter that died a moment ago still has a recent one.
+    /// Returns the `voters` that are down or stopping, if the remaining voters are not a majority. Only heartbeats
+    /// acknowledged after this call began count, because a voter that died a moment ago still has a recent one.
     pub(super) async fn missing_majority(
         &self,
         stopping: &StoppingVoters,

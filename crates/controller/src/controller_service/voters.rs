@@ -106,7 +106,7 @@ impl ControllerService {
     }
 
     /// Checks that this controller is active and that the cluster's `kraft.version` allows voter changes. Returns the
-    /// current image.
+    /// current metadata image.
     fn may_change(&self) -> Result<ClusterImage, ControllerReplyHeader> {
         if !self.active.borrow().is_self {
             return Err(self.not_active(&CallError::NotController));

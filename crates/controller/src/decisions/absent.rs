@@ -14,16 +14,18 @@
 use protocol::{BrokerEpoch, DirectoryId};
 use uuid::Uuid;
 
-/// The position at which random UUIDs store their version, 4.
+/// The bit position of the tag that marks a directory id as a placeholder. The tag overlaps the field in which random
+/// UUIDs store their version, 4.
 const TAG_AT: u32 = 64;
 const TAG: u128 = 0xF0F0;
 const MAY_BE_REPAIRED: u128 = 1;
 const EPOCH_AT: u32 = 80;
-/// The epoch value that accepts the directory regardless of its epoch.
+/// The epoch value in a placeholder id that means "unknown". The returning directory is then accepted whatever its
+/// broker epoch.
 const NOT_KNOWN: u64 = (1 << 48) - 1;
 
-/// The placeholder for `directory` as it was left in `epoch`, if that is known. An existing placeholder keeps its
-/// directory and epoch.
+/// The placeholder id for a missing log `directory` that was last used in broker epoch `epoch`, if that is known. An id
+/// that is already a placeholder keeps its directory and epoch.
 pub(super) fn absent(directory: DirectoryId, epoch: Option<BrokerEpoch>) -> DirectoryId {
     if is_absent(directory) {
         return DirectoryId(Uuid::from_u128(

@@ -13,7 +13,7 @@ use security::{
 };
 
 use super::{
-    AccessError, ControllerResult, DecisionContext, kafka_error,
+    AccessControlChangeError, ControllerResult, DecisionContext, kafka_error,
     lockout::{AdminLockoutGuard, is_on_cluster},
     success,
 };
@@ -25,10 +25,10 @@ pub const MAX_ACCESS_CHANGES: usize = 10_000;
 const MAX_COMPARISONS: usize = 20_000_000;
 
 /// Rejects a request if the cluster's `metadata.version` does not support it, or if it has too many changes.
-pub(super) fn check_request(image: &ClusterImage, changes: usize) -> Result<(), AccessError> {
+pub(super) fn check_request(image: &ClusterImage, changes: usize) -> Result<(), AccessControlChangeError> {
     match image.metadata_version() {
-        level if level < ACCESS_CONTROL => Err(AccessError::Level(level)),
-        _ if changes > MAX_ACCESS_CHANGES => Err(AccessError::TooMany(MAX_ACCESS_CHANGES)),
+        level if level < ACCESS_CONTROL => Err(AccessControlChangeError::Level(level)),
+        _ if changes > MAX_ACCESS_CHANGES => Err(AccessControlChangeError::TooMany(MAX_ACCESS_CHANGES)),
         _ => Ok(()),
     }
 }
@@ -63,10 +63,10 @@ pub fn create_acls(
     }
 }
 
-fn valid(requested_change: &Acl) -> Result<AclBinding, AccessError> {
-    let acl = access::acl_from_wire(requested_change).map_err(AccessError::Invalid)?;
+fn valid(requested_change: &Acl) -> Result<AclBinding, AccessControlChangeError> {
+    let acl = access::acl_from_wire(requested_change).map_err(AccessControlChangeError::Invalid)?;
     acl.check()
-        .map_err(|error| AccessError::Invalid(error.to_string()))?;
+        .map_err(|error| AccessControlChangeError::Invalid(error.to_string()))?;
     Ok(acl)
 }
 
@@ -88,7 +88,7 @@ pub fn delete_acls(
                 .into_iter()
                 .zip(&mut found)
                 .map(|(filter, acls)| match (filter, &lockout) {
-                    (Err(why), _) => kafka_error(&AccessError::Invalid(why)),
+                    (Err(why), _) => kafka_error(&AccessControlChangeError::Invalid(why)),
                     (Ok(_), Some(error)) if acls.iter().any(is_on_cluster) => {
                         acls.clear();
                         kafka_error(error)
@@ -118,10 +118,13 @@ pub fn delete_acls(
 }
 
 /// Finds the ACLs that match each filter. A fully specified filter, which most tools send, needs only a lookup.
-fn find(acls: &AclSet, filters: &[Result<AclFilter, String>]) -> Result<Vec<Vec<AclBinding>>, AccessError> {
+fn find(
+    acls: &AclSet,
+    filters: &[Result<AclFilter, String>],
+) -> Result<Vec<Vec<AclBinding>>, AccessControlChangeError> {
     let searches = filters.iter().flatten().filter(|filter| exact(filter).is_none());
     if searches.count().saturating_mul(acls.len()) > MAX_COMPARISONS {
-        return Err(AccessError::TooManyFilters(acls.len()));
+        return Err(AccessControlChangeError::TooManyFilters(acls.len()));
     }
     let mut total = 0;
     let mut found = Vec::with_capacity(filters.len());
@@ -139,7 +142,7 @@ fn find(acls: &AclSet, filters: &[Result<AclFilter, String>]) -> Result<Vec<Vec<
         };
         total += meant.len();
         if total > MAX_ACCESS_CHANGES {
-            return Err(AccessError::TooMany(MAX_ACCESS_CHANGES));
+            return Err(AccessControlChangeError::TooMany(MAX_ACCESS_CHANGES));
         }
         found.push(meant);
     }

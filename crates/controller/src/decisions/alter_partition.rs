@@ -11,8 +11,8 @@ use super::{
     partition_change::PartitionChange, success,
 };
 
-/// Decides each partition of the request separately. An unchanged ISR succeeds without a record. The whole request is
-/// rejected only if the sender is not the registered incarnation.
+/// Decides each partition's ISR change separately. An unchanged ISR succeeds without a metadata record. The whole
+/// request is rejected only if the sender is not the broker's registered incarnation.
 pub fn alter_partitions(
     view: DecisionContext<'_>,
     request: &AlterPartitionsRequest,

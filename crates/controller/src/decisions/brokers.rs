@@ -24,14 +24,15 @@ use super::{
     partition_change::{PartitionChange, partitions_of},
 };
 
-/// A broker's registration, new or confirmed.
+/// The result of registering a broker: a new registration, or the existing one of the same process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RegistrationResult {
     /// The broker's id.
     pub broker: BrokerId,
-    /// The epoch that the incarnation carries from now on.
+    /// The broker epoch that the registered process uses from now on.
     pub epoch: BrokerEpoch,
-    /// Whether the process was not known before; a known one only opened a new session.
+    /// Whether this broker process registered for the first time. It is false if an already registered process only
+    /// opened a new session.
     pub new_incarnation: bool,
 }
 
@@ -54,8 +55,9 @@ pub struct RegistrationResult {
 /// A broker whose binary does not support a finalized feature level is rejected, because it would misread the metadata
 /// log.
 ///
-/// An incarnation that is already registered keeps its epoch and its leaderships. `connected_elsewhere` means that
-/// another incarnation with this broker id has a live session, in which case the new process is rejected.
+/// A broker process (incarnation) that is already registered keeps its broker epoch and its leaderships.
+/// `connected_elsewhere` means that another process with this broker id has a live session, in which case the new
+/// process is rejected.
 pub fn register(
     view: DecisionContext<'_>,
     request: &Register,
@@ -157,7 +159,8 @@ fn static_flush(request: &Register) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// Whether another registered broker, fenced or not, has every acknowledged record of the partition.
+/// Whether another registered broker, fenced or not, is in the partition's ISR or ELR and so has every acknowledged
+/// record.
 fn has_other_member(view: DecisionContext<'_>, partition: &PartitionRegistration, broker: BrokerId) -> bool {
     partition
         .isr
@@ -255,8 +258,8 @@ pub fn may_shut_down(image: &ClusterImage, broker: BrokerId) -> bool {
         })
 }
 
-/// Unregisters a broker. Its replicas stay assigned to it. If it returns, those in an ISR or ELR count only if their
-/// directories are still as they are now.
+/// Unregisters a broker. Its replicas stay assigned to it. If the broker registers again, its replicas keep their ISR
+/// or ELR membership only if their log directories are unchanged.
 pub fn unregister(view: DecisionContext<'_>, broker: BrokerId) -> Result<ControllerResult<()>, BrokerError> {
     let registration = view
         .image

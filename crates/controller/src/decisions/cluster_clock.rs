@@ -10,8 +10,8 @@ use super::MonotonicTime;
 /// The earliest plausible time, which predates this software. A clock that reports less was reset and is ignored.
 const EARLIEST_MS: i64 = 1_735_689_600_000;
 
-/// The most that clocks on one machine appear to differ, because of heartbeat delay. Brokers with the same host whose
-/// clocks differ by more count as separate machines.
+/// The maximum apparent difference, caused by heartbeat delay, between the clocks of brokers on one machine. Brokers
+/// with the same host whose clocks differ by more count as separate machines.
 const SAME_CLOCK_MS: i64 = 2_000;
 
 /// How long the agreed time is extrapolated before the clocks are compared again.
@@ -19,7 +19,7 @@ const FRESH_MS: u64 = 200;
 
 /// The brokers' clocks, as reported in this controller epoch.
 ///
-/// The cluster time is the latest time that more than half of the clocks have reached. As a result:
+/// The cluster time is the latest time that more than half of the brokers' clocks have reached. As a result:
 ///
 /// - One clock that is ahead has no effect unless another agrees. With two machines the earlier clock wins, so data is
 ///   retained too long rather than deleted too early.
@@ -34,7 +34,7 @@ const FRESH_MS: u64 = 200;
 pub struct ClusterClock {
     /// How far each broker's clock is ahead of [`MonotonicTime`]. The last value is kept when a broker goes down.
     ahead_ms: BTreeMap<BrokerId, i64>,
-    /// When the time was last agreed, and how far it was ahead of [`MonotonicTime`].
+    /// When the cluster time was last computed from the brokers' clocks, and how far it was ahead of [`MonotonicTime`].
     agreed: Option<(MonotonicTime, Option<i64>)>,
 }
 
@@ -87,7 +87,8 @@ fn same(one_ms: i64, other_ms: i64) -> bool {
     one_ms.abs_diff(other_ms) <= SAME_CLOCK_MS.unsigned_abs()
 }
 
-/// The latest time that more than half of the clocks have reached, each with its host.
+/// Computes the cluster time: the latest time that more than half of `clocks` have reached. Each clock is paired with
+/// its broker's host, so that brokers on one machine count once.
 fn max_say<'a>(clocks: impl Iterator<Item = (&'a str, Option<i64>)>, controller_ms: i64) -> Option<i64> {
     let mut by_host: BTreeMap<&str, Vec<Option<i64>>> = BTreeMap::new();
     for (host, clock) in clocks {
@@ -108,7 +109,8 @@ fn max_say<'a>(clocks: impl Iterator<Item = (&'a str, Option<i64>)>, controller_
     voices.get(voices.len() / 2).copied().flatten()
 }
 
-/// The votes of one host: one for all reported clocks if they agree, plus one for each broker that has not reported.
+/// The clock readings that one host contributes to the cluster time. Reported clocks count as one reading if they
+/// agree, and each broker that has not reported adds a `None`.
 fn voices_of_host(mut clocks: Vec<Option<i64>>) -> Vec<Option<i64>> {
     clocks.sort_unstable();
     let silent = clocks.iter().filter(|clock| clock.is_none()).count();

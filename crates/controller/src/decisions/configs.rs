@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use metadata::{
     ClusterImage, ConfigResource,
     configs::{
-        CleanerSettings, ConfigError, ConfigScope, ConfigType, GroupOverrides, NodeDefaults, TopicSettings,
-        config_kind, effective_value, is_own_mark, list_items, validate,
+        CleanerSettings, ConfigError, ConfigScope, ConfigType, GroupTimingOverrides, NodeDefaults,
+        TopicSettings, config_kind, effective_value, is_own_mark, list_items, validate,
     },
     records,
 };
@@ -25,8 +25,8 @@ use super::{
 /// Keys that determine who may be elected, so controllers and leaders must agree on their values.
 const ELECTION_KEYS: [&str; 2] = [MIN_ISR, "unclean.leader.election.enable"];
 const MIN_ISR: &str = "min.insync.replicas";
-/// A marker that holds the cluster-wide default of [`MIN_ISR`] as last read from a controller's configuration file.
-/// Clients can neither set nor see it.
+/// The internal configuration key that stores the cluster-wide default of [`MIN_ISR`] as last read from a controller's
+/// configuration file. Clients can neither set nor see this key.
 const FROM_FILE: &str = "ottla.min.insync.replicas.from.file";
 
 /// Changes configurations, each resource separately. The change is incremental unless `replace_all` is set, which
@@ -110,7 +110,7 @@ pub fn publish_agreed_defaults(view: DecisionContext<'_>) -> ControllerResult<()
     }
 }
 
-/// The image after the change, and the records that produce it.
+/// The metadata image after a configuration change, and the records that produce it.
 type AppliedConfigChange = (ClusterImage, Vec<MetadataRecord>);
 
 fn alter(
@@ -159,7 +159,7 @@ fn alter(
     }
     match &resource {
         ConfigResource::Group(group) => {
-            GroupOverrides::set_for(&changed.0, group).check(&changed.0, view.defaults)?;
+            GroupTimingOverrides::set_for(&changed.0, group).check(&changed.0, view.defaults)?;
         }
         ConfigResource::Topic(name) => TopicSettings::check(&changed.0, name, view.defaults)?,
         ConfigResource::Broker(_) | ConfigResource::ClusterDefault => {}
@@ -231,9 +231,10 @@ fn changed_value(
     Ok(Some(value))
 }
 
-/// Rejects a size limit that no record batch meets, if it would apply to the coordinators' writes too.
+/// Rejects a maximum message size that is too small for any record batch, if it would also apply to the coordinators'
+/// internal topics.
 fn check_batch_limit(resource: &ConfigResource, key: &str, value: &str) -> Result<(), ConfigError> {
-    /// A batch header and one record without key or value.
+    /// The size of the smallest record batch, in bytes: a batch header and one record without key or value.
     const SMALLEST_BATCH: i64 = 68;
     let limit = match resource {
         ConfigResource::Broker(_) | ConfigResource::ClusterDefault => "message.max.bytes",
@@ -257,7 +258,8 @@ fn check_batch_limit(resource: &ConfigResource, key: &str, value: &str) -> Resul
     Ok(())
 }
 
-/// Adds the partition changes that follow from the changed keys.
+/// Adds the partition changes, such as ELR updates and leader elections, that follow from the changed configuration
+/// keys.
 fn with_consequences(
     view: DecisionContext<'_>,
     resource: &ConfigResource,

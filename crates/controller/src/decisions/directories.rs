@@ -26,13 +26,14 @@ use super::{
 pub(super) struct DirectoryReplicaCounts(Vec<(DirectoryId, usize)>);
 
 impl DirectoryReplicaCounts {
-    /// Counts the replicas of each directory with `filled`. `directories` is in the order of `log.dirs`.
+    /// Creates the counts for `directories`, which are in the order of `log.dirs`. `filled` returns the number of
+    /// replicas in a directory.
     pub(super) fn new(directories: &[DirectoryId], filled: impl Fn(DirectoryId) -> usize) -> Self {
         let count = |&id| (id, filled(id));
         Self(directories.iter().map(count).collect())
     }
 
-    /// Counts the view's replicas in the directories of a registering broker.
+    /// Counts the replicas that the metadata image assigns to each log directory of a registering broker.
     pub(super) fn of(view: DecisionContext<'_>, registration: &BrokerRegistration) -> Self {
         let mut filled = BTreeMap::new();
         for tp in partitions_of(view, registration.id) {
@@ -160,7 +161,7 @@ fn assign(
         .record(|id| view.is_eligible(id)))
 }
 
-/// The partition's directories, with `directory` for the broker's replica.
+/// Returns the partition's list of log directories, with the entry for the broker's replica replaced by `directory`.
 pub(super) fn moved_to(
     partition: &PartitionRegistration,
     broker: BrokerId,

@@ -15,33 +15,34 @@ use super::{FullDirectories, MonotonicTime};
 pub struct DiskUsage {
     /// Log directories that reject produce requests for lack of space.
     pub full: FullDirectories,
-    brokers: BTreeMap<BrokerId, BrokerUsage>,
+    brokers: BTreeMap<BrokerId, BrokerDiskUsage>,
     /// Brokers that were alive when this controller became active and have not sent it a heartbeat yet.
     awaited: BTreeSet<BrokerId>,
 }
 
 #[derive(Clone, Debug, Default)]
-struct BrokerUsage {
+struct BrokerDiskUsage {
     /// The size of all replicas together, and when it was reported.
     total: Option<(u64, MonotonicTime)>,
     /// Replica sizes. Very small replicas are omitted.
     replicas: HashMap<TopicPartition, u64>,
     directories: BTreeMap<DirectoryId, DiskSpace>,
-    /// The sizes of stray replicas that the broker reuses if their partition is assigned to it.
+    /// The sizes of stray replicas: logs that are on the broker's disk but not assigned to it. The broker reuses such a
+    /// log if its partition is assigned to the broker.
     strays: HashMap<(TopicPartition, DirectoryId), u64>,
     /// Stray replicas reported since the last report of replica sizes. A stray that is reused is in neither `strays`
     /// nor `replicas` until the next sizes arrive.
     recent_strays: HashMap<TopicPartition, u64>,
 }
 
-/// The disk of one log directory, in bytes.
+/// The size and free space of the disk that holds one log directory, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct DiskSpace {
     pub(super) total: u64,
     /// Free space above the reserve.
     pub(super) usable: u64,
-    /// `usable` when replica sizes were last reported. Sizes arrive less often than free space, so comparing them
-    /// with `usable` would count the bytes copied since then twice.
+    /// The value of `usable` when replica sizes were last reported. Sizes are reported less often than free space, so
+    /// comparing them with the current `usable` would count the bytes copied since then twice.
     pub(super) usable_with_sizes: u64,
     device: Option<u64>,
 }
@@ -85,7 +86,8 @@ impl DiskUsage {
         usage.update_strays(heartbeat);
     }
 
-    /// Whether every live broker has reported. One that never does is fenced after the session timeout.
+    /// Whether every live broker has reported its disk usage. A broker that never does is fenced after the session
+    /// timeout.
     pub(super) fn is_complete(&self, image: &ClusterImage) -> bool {
         let mut awaited = self.awaited.iter().filter_map(|id| image.brokers.get(id));
         awaited.all(|broker| broker.fenced)
@@ -95,7 +97,8 @@ impl DiskUsage {
         self.brokers.get(&broker)?.directories.get(&directory).copied()
     }
 
-    /// Identifies the directory's file system by the first of the broker's directories on it.
+    /// Returns an identifier for the file system that holds `directory`: the id of the broker's first log directory on
+    /// that file system.
     pub(super) fn file_system(&self, broker: BrokerId, directory: DirectoryId) -> DirectoryId {
         let first = || {
             let directories = &self.brokers.get(&broker)?.directories;
@@ -108,14 +111,14 @@ impl DiskUsage {
         first().unwrap_or(directory)
     }
 
-    /// The bytes that a new replica in the directory would start with.
+    /// The size of the partition's stray (unassigned) log in the directory, which a new replica there would reuse.
     pub(super) fn stray_size(&self, broker: BrokerId, directory: DirectoryId, tp: TopicPartition) -> u64 {
         let usage = self.brokers.get(&broker);
         let size = usage.and_then(|usage| usage.strays.get(&(tp, directory)));
         size.copied().unwrap_or(0)
     }
 
-    /// The bytes that an assigned replica does not have to fetch any more.
+    /// The number of bytes that an assigned replica has already copied from its leader.
     pub(super) fn copied_size(&self, broker: BrokerId, tp: TopicPartition) -> u64 {
         let usage = self.brokers.get(&broker);
         let stray = usage.and_then(|usage| usage.recent_strays.get(&tp));
@@ -163,14 +166,14 @@ impl DiskUsage {
         size.copied().unwrap_or(0)
     }
 
-    /// The size of a complete copy: that of the largest in-sync replica.
+    /// The size of a complete replica of the partition, taken from its largest in-sync replica.
     pub(super) fn partition_size(&self, tp: TopicPartition, partition: &PartitionRegistration) -> u64 {
         let sizes = partition.isr.iter().map(|&id| self.replica_size(id, tp));
         sizes.max().unwrap_or(0)
     }
 }
 
-impl BrokerUsage {
+impl BrokerDiskUsage {
     fn update_strays(&mut self, heartbeat: &Heartbeat) {
         self.strays.clear();
         if heartbeat.replica_bytes.is_some() {

@@ -150,8 +150,8 @@ fn recover(
         .ok_or(ElectionError::NoneAvailable)
 }
 
-/// Up to `count` brokers for a partition that starts again empty: `leader`, then the brokers after it in id order that can
-/// take a replica. Followers are therefore spread as evenly as the leaders are.
+/// Chooses up to `count` brokers for a partition that is recovered with an empty log: `leader`, then the brokers after
+/// it in id order that can take a replica. Followers are therefore spread as evenly as the leaders are.
 fn substitutes(view: DecisionContext<'_>, leader: BrokerId, count: usize) -> Vec<BrokerId> {
     let ids = || view.image.brokers.keys().copied();
     let others = ids()

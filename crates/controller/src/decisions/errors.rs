@@ -9,7 +9,7 @@ use protocol::{
 
 use super::TooManyReplicas;
 
-/// The sender is not the currently registered incarnation of a broker.
+/// The error for a request whose sender is not the currently registered process (incarnation) of a broker.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BrokerError {
     /// No broker of this id is registered.
@@ -42,12 +42,12 @@ pub enum RegisterError {
     /// A field of the request is invalid.
     #[error("registration is malformed: {0}")]
     Malformed(String),
-    /// The broker would misread the metadata log.
+    /// The broker does not support a finalized feature level, so it would misread the metadata log.
     #[error("broker {broker} cannot join the cluster: {why}")]
     FeatureLevel {
         /// The id.
         broker: BrokerId,
-        /// The feature level that it does not support, and what to do.
+        /// A message that names the feature level that the broker does not support, and the remedy.
         why: String,
     },
 }
@@ -67,7 +67,8 @@ pub enum ElectionError {
     /// No replica is alive.
     #[error("no live replica is eligible to become the leader")]
     NoneAvailable,
-    /// A broker without a replica may lead only if every replica's broker is unregistered.
+    /// The requested leader has no replica of the partition, which is allowed only if every replica's broker is
+    /// unregistered. This broker has a replica and is still registered.
     #[error(
         "broker {0} has a replica and is still registered: start it, or, if it is gone for good, run `ottla brokers \
          unregister {0}` and recover the partition again"
@@ -75,8 +76,8 @@ pub enum ElectionError {
     ReplicaRegistered(BrokerId),
     /// The cluster's `metadata.version` is too low for a recovery with an empty log.
     #[error(
-        "a recovery with an empty log needs metadata.version {LOG_RESET}, and the cluster is at {0}: once every node runs \
-         this version, run `ottla features upgrade`"
+        "`ottla partitions recover` with an empty log needs metadata.version {LOG_RESET}, and the cluster is at \
+         {0}: once every node runs this version, run `ottla features upgrade`"
     )]
     LogResetLevel(i16),
     /// The partition cannot get a replica on another broker.
@@ -128,12 +129,12 @@ pub enum AlterPartitionError {
     /// The change was applied and completed a reassignment, and another replica is now the leader.
     #[error("the ISR change completed a reassignment, and a new leader was elected")]
     NewLeaderElected,
-    /// A member is unregistered, fenced or shutting down, or has registered again since it caught up.
+    /// A proposed ISR member is unregistered, fenced or shutting down, or has registered again since it caught up.
     #[error("broker {broker} is not eligible for the ISR: {why}")]
     Ineligible {
         /// The member.
         broker: BrokerId,
-        /// The condition that applies.
+        /// The reason why the broker is not eligible for the ISR.
         why: &'static str,
     },
 }
@@ -161,7 +162,8 @@ pub enum ReassignmentError {
     Assignment(String),
     /// The target changes the replication factor, and the request does not allow that.
     #[error(
-        "the partition has {now} replicas and would have {wanted}, and the request does not allow that to change"
+        "the partition has {now} replicas and would have {wanted}, but the request does not allow changing the \
+         replication factor"
     )]
     ReplicationFactor {
         /// The current replication factor, or that of the reassignment in progress.
@@ -213,7 +215,7 @@ pub enum DrainError {
         broker: BrokerId,
         /// The number of other live brokers that are not drained.
         left: usize,
-        /// The topics whose replication factor is higher than that.
+        /// The topics whose replication factor exceeds the number of remaining brokers.
         topics: String,
     },
 }
@@ -231,8 +233,8 @@ impl ToKafkaErrorCode for DrainError {
 /// Why a broker's assignment of a replica to a log directory is rejected (KIP-858).
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AssignDirectoryError {
-    /// An id is not 16 bytes, or the directory's is all zeroes.
-    #[error("the assignment is malformed")]
+    /// A topic id or directory id is not 16 bytes long, or the directory id is all zeroes.
+    #[error("the log directory assignment is malformed")]
     Malformed,
     /// No such topic or partition.
     #[error("no such topic or partition")]
@@ -257,7 +259,7 @@ pub enum TopicError {
     /// The name breaks Kafka's rules.
     #[error(transparent)]
     InvalidName(#[from] InvalidTopicName),
-    /// The name differs from an existing one only in `.` against `_`.
+    /// The name differs from an existing topic's name only in `.` versus `_`.
     // The other topic is not named, because the caller may not be allowed to describe it.
     #[error(
         "topic {name:?} collides with a topic whose name differs only in '.' and '_'; choose another name"
@@ -281,7 +283,7 @@ pub enum TopicError {
     /// `delete.topic.enable=false`.
     #[error("topics cannot be deleted: delete.topic.enable is false")]
     DeletionDisabled,
-    /// A coordinator keeps its state in the topic.
+    /// The topic is internal: a coordinator stores its state in it.
     #[error(
         "{topic} is in use by the coordinators: deleting it {consequence}. To delete it anyway, stop those clients and \
          run `ottla configs alter --cluster --set ottla.internal.topic.deletion.enable=true` first"
@@ -310,16 +312,17 @@ pub enum TopicError {
     /// The request creates more partitions than the limit per request.
     #[error("the request creates more than {0} partitions; create fewer at a time")]
     TooMany(usize),
-    /// A broker could not open the partitions' logs.
+    /// A broker would get more replicas than its open file limit allows.
     #[error(transparent)]
     TooManyReplicas(#[from] TooManyReplicas),
     /// A configuration key or value is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// A key without a value.
+    /// A configuration key has a null value.
     #[error("configuration {0} has no value")]
     NullValue(String),
-    /// The decision's records do not apply to the image that it was made on. This is a bug.
+    /// The controller's records for the request cannot be applied to the metadata image from which they were computed.
+    /// This is a bug.
     #[error("internal error: the controller's records conflict with the metadata: {0}")]
     Unfit(#[from] ApplyError),
 }
@@ -336,7 +339,7 @@ pub enum AlterConfigsError {
     /// The request names a resource or a key twice.
     #[error("the request names {0} twice")]
     NamedTwice(String),
-    /// A key without a value.
+    /// A configuration key has a null value.
     #[error("configuration {0} has no value")]
     NullValue(String),
     /// An operation of an unknown kind.
@@ -353,14 +356,15 @@ pub enum AlterConfigsError {
     /// A key or value is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// The decision's records do not apply to the image that it was made on. This is a bug.
+    /// The controller's records for the request cannot be applied to the metadata image from which they were computed.
+    /// This is a bug.
     #[error("internal error: the controller's records conflict with the metadata: {0}")]
     Unfit(#[from] ApplyError),
 }
 
 /// Why a change to an ACL, a credential or a quota is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum AccessError {
+pub enum AccessControlChangeError {
     /// The cluster's `metadata.version` is too low. Older nodes could not read the records.
     #[error(
         "ACLs, credentials and quotas need metadata.version {ACCESS_CONTROL}, and the cluster is at {0}: once every \
@@ -373,7 +377,7 @@ pub enum AccessError {
     /// The user name is empty, or the credential's iteration count, salt or keys are invalid.
     #[error("{0}")]
     Unacceptable(String),
-    /// There is nothing to remove.
+    /// The SCRAM credential to remove does not exist.
     #[error("user {user:?} has no credential for {mechanism}")]
     NoCredential {
         /// The user.
@@ -395,21 +399,22 @@ pub enum AccessError {
         "the request has too many filters to match against {0} ACLs; send fewer at a time, or filters that specify every field"
     )]
     TooManyFilters(usize),
-    /// The ACLs on the cluster would allow ALTER to nobody who can log in.
+    /// After the change, no principal that can log in would have the ALTER permission on the cluster.
     #[error(
         "this would lock out the last administrator: nobody who can log in would have ALTER on the cluster. First allow \
          it to a user who can log in, or add one to super.users"
     )]
     LastAdministratorAcl,
-    /// No super user, or no administrator at all, could log in any more.
+    /// After the change, no super user, or no administrator at all, would be able to log in.
     #[error(
-        "this would lock out the last administrator: user {0:?} would have no credential that the listeners accept. \
-         First give a password to another administrator, who must be in super.users if {0:?} is"
+        "this would lock out the last administrator: user {0:?} would have no credential that the listeners \
+         accept. First give a password to another administrator. If {0:?} is in super.users, that administrator \
+         must be listed there too"
     )]
     LastAdministratorLogin(String),
 }
 
-impl ToKafkaErrorCode for AccessError {
+impl ToKafkaErrorCode for AccessControlChangeError {
     fn code(&self) -> ErrorCode {
         match self {
             Self::Level(_) => ErrorCode::UnsupportedVersion,

@@ -19,7 +19,8 @@ use super::{ControllerResult, DecisionContext, success};
 pub struct SupportedFeatureLevels {
     /// The process that responded.
     pub incarnation: IncarnationId,
-    /// Its supported features. Empty for commit b4c8e7f, which reports none.
+    /// The features that the node supports. The list is empty for a node that runs the release at commit b4c8e7f, which
+    /// reports none.
     pub features: Vec<SupportedFeature>,
 }
 
@@ -281,7 +282,7 @@ mod tests {
             (records, why.as_str()),
             (
                 0,
-                "node 102 knows metadata.version 1 to 1, not 2: upgrade it first"
+                "node 102 supports metadata.version 1 to 1, not 2: upgrade it first"
             )
         );
         let (records, why) = decide(&image, &request, &[Some(new_binary()), None]);

@@ -14,42 +14,45 @@ use protocol::{BrokerEpoch, DirectoryId, grpc::v1::Register};
 
 use super::absent::{absent, is_absent, last_epoch, stands_for, unusable};
 
-/// The version suffix, in build metadata form, of a broker that records its epoch in every log directory.
+/// The suffix (semver build metadata) on the version string of a broker that records its broker epoch in every log
+/// directory.
 const NOTES_EPOCHS: &str = "+dir-epochs";
 
 /// The log directory in which a replica's log may be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReplicaLocation {
-    /// In this directory, which is present and up to date.
+    /// The log is in this directory, which is present and up to date.
     Known(DirectoryId),
     /// No directory is assigned yet.
     Unassigned,
-    /// Possibly on a disk that the broker cannot use at the moment (KIP-858). The id is a placeholder.
+    /// The log may be on a disk that the broker cannot use at the moment (KIP-858). The directory id is a placeholder.
     Unusable(DirectoryId),
-    /// In a directory that is missing, or present only as a stale copy.
+    /// The log's directory is missing, or is present only as a stale copy such as a restored backup.
     Absent {
-        /// The placeholder to keep until the directory returns.
+        /// The placeholder directory id that the metadata stores for the replica until the real directory returns.
         kept_as: DirectoryId,
-        /// The stale copy, if any. The replica can be rebuilt on top of its contents.
+        /// The stale copy of the directory, if the broker has one. The replica can be rebuilt on top of its contents.
         instead: Option<DirectoryId>,
     },
 }
 
-/// A log directory that the broker has.
+/// A log directory that a broker reports in its registration.
 struct ReportedDirectory {
     id: DirectoryId,
-    /// The broker epoch in which it was last used.
+    /// The broker epoch in which the directory was last used.
     epoch: Option<BrokerEpoch>,
-    /// A later process may have registered without noting its epoch.
+    /// Whether the directory's recorded broker epoch may be out of date, because a later process may have registered
+    /// without recording its own epoch.
     is_in_doubt: bool,
-    /// Whether it is a stale copy, older than what the last registered process left.
+    /// Whether the directory is a stale copy, such as a backup, that is older than the state that the last registered
+    /// process left.
     is_copy: bool,
 }
 
 /// The log directories of a broker that registers.
 pub(super) struct ReportedDirectories {
     found: Vec<ReportedDirectory>,
-    /// The epoch of the last registration, if its process records epochs.
+    /// The broker epoch of the previous registration, if that process recorded its epoch in its log directories.
     last: Option<BrokerEpoch>,
     some_are_unusable: bool,
 }
@@ -121,7 +124,8 @@ impl ReportedDirectory {
     }
 }
 
-/// The placeholder for a registered broker's directory in its current state.
+/// Returns the placeholder directory id that stands for `directory` as of the broker's current epoch. If the directory
+/// is reported again later, the placeholder shows whether it is up to date or a stale copy.
 pub(super) fn as_left(broker: &BrokerRegistration, directory: DirectoryId) -> DirectoryId {
     if directory.is_zero() {
         return directory;

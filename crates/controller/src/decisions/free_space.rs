@@ -7,13 +7,15 @@ use protocol::{BrokerId, DirectoryId, TopicPartition};
 
 use super::DecisionContext;
 
-/// A copy must leave this fraction of the disk free above the reserve, up to [`MAX_HEADROOM`]: the partitions on the
-/// disk grow while it runs.
+/// The divisor that gives the headroom for a new replica: copying it must leave the disk's size divided by this value
+/// free above the reserve, up to [`MAX_HEADROOM`]. The other partitions on the disk grow during the copy.
 const HEADROOM_DIVISOR: u64 = 20;
 const MAX_HEADROOM: u64 = 1 << 30;
-/// A disk with less than this percentage free gets a replica only if no otherwise equal disk has more space.
+/// The percentage of free space that counts as ample. A disk with less gets a new replica only if no equally suitable
+/// disk has more space.
 const AMPLE_PERCENT: u64 = 20;
-/// Brokers report a replica's size again when it has changed by this fraction, so it may be that much larger.
+/// The divisor that bounds the error of a reported replica size. Brokers report a size again only after it has changed
+/// by the size divided by this value, so the replica may be that much larger.
 const SIZE_ERROR_DIVISOR: u64 = 20;
 
 /// How well a new replica fits on a disk; the best sorts first.
@@ -25,7 +27,7 @@ pub(super) enum DiskSpaceFit {
     TooLarge,
 }
 
-/// Free space minus the bytes that are yet to be copied.
+/// The brokers' free disk space, minus the bytes that out-of-sync replicas still have to copy.
 #[derive(Debug)]
 pub(super) struct FreeSpace<'a> {
     view: DecisionContext<'a>,
@@ -34,14 +36,14 @@ pub(super) struct FreeSpace<'a> {
 }
 
 /// A replica that is not in sync, on a live broker.
-struct PendingCopy {
+struct PendingReplicaCopy {
     broker: BrokerId,
     directory: DirectoryId,
     remaining: u64,
 }
 
 impl<'a> FreeSpace<'a> {
-    /// Accounts for every reassignment in progress.
+    /// Computes the free space, subtracting the bytes that every reassignment in progress still has to copy.
     pub(super) fn new(view: DecisionContext<'a>) -> Self {
         let mut space = Self {
             view,
@@ -73,7 +75,9 @@ impl<'a> FreeSpace<'a> {
         }
         match self.left(broker, directory, size) {
             None => DiskSpaceFit::Ample,
-            Some((left, total)) if left <= MAX_HEADROOM.min(total / HEADROOM_DIVISOR) => DiskSpaceFit::TooLarge,
+            Some((left, total)) if left <= MAX_HEADROOM.min(total / HEADROOM_DIVISOR) => {
+                DiskSpaceFit::TooLarge
+            }
             Some((left, total)) if percent(left, total) < AMPLE_PERCENT => DiskSpaceFit::Tight,
             Some(_) => DiskSpaceFit::Ample,
         }
@@ -104,8 +108,9 @@ impl<'a> FreeSpace<'a> {
         fits.min().unwrap_or(DiskSpaceFit::Ample)
     }
 
-    /// Whether a move that is not urgent may go to `to`. It must not leave that disk both tight and fuller than the
-    /// one it comes from, or evening out replica counts would fill small disks.
+    /// Whether a non-urgent reassignment may move the replica from broker `from` to broker `to`. It must not leave the
+    /// destination disk both low on space and fuller than the source disk. Otherwise balancing replica counts would
+    /// fill small disks.
     pub(super) fn allows_optional_move(&self, tp: TopicPartition, from: BrokerId, to: BrokerId) -> bool {
         let Some(partition) = self.view.image.partition(tp) else {
             return false;
@@ -146,8 +151,9 @@ impl<'a> FreeSpace<'a> {
     }
 }
 
-/// New replicas of reassignments whose directory is full, or will be before the copy is complete. If several compete
-/// for a file system, operators' copies get the space first, and then the copies that are closest to completion.
+/// Returns the replicas being added by reassignments whose log directory is full, or will be full before the copy
+/// completes. If several compete for one file system, reassignments by operators get the space first, and then the
+/// copies that are closest to completion.
 pub(super) fn copies_without_space(view: DecisionContext<'_>) -> BTreeSet<(TopicPartition, BrokerId)> {
     let mut by_file_system: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for &tp in &view.image.reassigned {
@@ -177,13 +183,13 @@ pub(super) fn copies_without_space(view: DecisionContext<'_>) -> BTreeSet<(Topic
     without_space
 }
 
-fn pending_copies(view: DecisionContext<'_>, tp: TopicPartition) -> impl Iterator<Item = PendingCopy> {
+fn pending_copies(view: DecisionContext<'_>, tp: TopicPartition) -> impl Iterator<Item = PendingReplicaCopy> {
     view.image.partition(tp).into_iter().flat_map(move |partition| {
         let size = view.disks.partition_size(tp, partition);
         let replicas = partition.replicas.iter().zip(&partition.directories);
         replicas
             .filter(move |(id, _)| !partition.isr.contains(id) && view.is_eligible(**id))
-            .map(move |(&broker, &directory)| PendingCopy {
+            .map(move |(&broker, &directory)| PendingReplicaCopy {
                 broker,
                 directory,
                 remaining: size.saturating_sub(view.disks.copied_size(broker, tp)),

@@ -19,19 +19,20 @@ use security::{
     scram::ScramMechanism,
 };
 
-use super::AccessError;
+use super::AccessControlChangeError;
 
 /// Which principals without a stored credential are assumed to be able to log in.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum ExternalPrincipals {
-    /// Any, if a listener accepts certificates or tokens.
+enum ExternalLoginAssumption {
+    /// Every principal is assumed to be able to log in, if a listener accepts certificates or tokens.
     Any,
-    /// Only those named like a certificate's subject. Otherwise a user whose password was removed earlier would count
-    /// as one that has a token.
+    /// Only principals whose names look like a certificate subject are assumed to be able to log in. Otherwise a user
+    /// whose password was removed earlier would be assumed to have a token.
     Subjects,
 }
 
-/// A broker's [`AccessPolicy`], parsed.
+/// Checks that ACL and credential changes leave an administrator who can log in. It holds a broker's parsed
+/// [`AccessPolicy`].
 pub(super) struct AdminLockoutGuard<'a> {
     policy: &'a AccessPolicy,
     authorizer: Authorizer,
@@ -76,7 +77,7 @@ impl<'a> AdminLockoutGuard<'a> {
         image: &ClusterImage,
         added: impl IntoIterator<Item = &'b AclBinding>,
         removed: impl IntoIterator<Item = &'b AclBinding>,
-    ) -> Result<(), AccessError> {
+    ) -> Result<(), AccessControlChangeError> {
         let mut after = image.clone();
         let mut is_changed = false;
         for acl in added.into_iter().filter(|acl| is_on_cluster(acl)) {
@@ -85,16 +86,20 @@ impl<'a> AdminLockoutGuard<'a> {
         for acl in removed.into_iter().filter(|acl| is_on_cluster(acl)) {
             is_changed |= after.acls.remove(acl);
         }
-        let has_administrator = |image| !self.administrators(image, ExternalPrincipals::Any).is_empty();
+        let has_administrator = |image| {
+            !self
+                .administrators(image, ExternalLoginAssumption::Any)
+                .is_empty()
+        };
         if is_changed && !has_administrator(&after) && has_administrator(image) {
-            return Err(AccessError::LastAdministratorAcl);
+            return Err(AccessControlChangeError::LastAdministratorAcl);
         }
         Ok(())
     }
 
-    /// The users that must keep their credentials, because `records` would leave no super user or no administrator who
-    /// can log in. The last super user is protected even if other administrators remain, since only a super user may
-    /// set its password again.
+    /// Returns the users whose credentials must not be removed, because applying `records` would leave no super user or
+    /// no administrator who can log in. The last super user is protected even if other administrators remain, since
+    /// only a super user may set a super user's password.
     pub(super) fn indispensable_users(
         &self,
         image: &ClusterImage,
@@ -104,13 +109,13 @@ impl<'a> AdminLockoutGuard<'a> {
             return BTreeSet::new();
         };
         let super_users = &self.authorizer.super_users;
-        let can_log_in = |principal| self.can_log_in(&after, principal, ExternalPrincipals::Subjects);
+        let can_log_in = |principal| self.can_log_in(&after, principal, ExternalLoginAssumption::Subjects);
         if super_users.iter().any(can_log_in) {
             return BTreeSet::new();
         }
-        let mut lost = self.administrators(image, ExternalPrincipals::Subjects);
+        let mut lost = self.administrators(image, ExternalLoginAssumption::Subjects);
         if !self
-            .administrators(&after, ExternalPrincipals::Subjects)
+            .administrators(&after, ExternalLoginAssumption::Subjects)
             .is_empty()
         {
             lost.retain(|principal| super_users.contains(principal));
@@ -118,7 +123,7 @@ impl<'a> AdminLockoutGuard<'a> {
         lost.iter().map(|principal| principal.name().to_owned()).collect()
     }
 
-    fn administrators(&self, image: &ClusterImage, external: ExternalPrincipals) -> BTreeSet<Principal> {
+    fn administrators(&self, image: &ClusterImage, external: ExternalLoginAssumption) -> BTreeSet<Principal> {
         // Collect every possible administrator, with the addresses from which it could be allowed. `User:*` stands for
         // the principals that are not known here.
         let mut candidates = BTreeSet::new();
@@ -154,14 +159,19 @@ impl<'a> AdminLockoutGuard<'a> {
         by_name.map(|(principal, _)| principal).chain(others).collect()
     }
 
-    fn can_log_in(&self, image: &ClusterImage, principal: &Principal, external: ExternalPrincipals) -> bool {
+    fn can_log_in(
+        &self,
+        image: &ClusterImage,
+        principal: &Principal,
+        external: ExternalLoginAssumption,
+    ) -> bool {
         let has_credential = |&mechanism: &ScramMechanism| {
             let key = (principal.name().to_owned(), mechanism);
             image.scram_credentials.contains_key(&key)
         };
         let is_external = match external {
-            ExternalPrincipals::Any => self.policy.accepts_certificates || self.policy.accepts_tokens,
-            ExternalPrincipals::Subjects => {
+            ExternalLoginAssumption::Any => self.policy.accepts_certificates || self.policy.accepts_tokens,
+            ExternalLoginAssumption::Subjects => {
                 self.policy.accepts_certificates && principal.name().contains('=')
             }
         };

@@ -47,8 +47,8 @@ mod topics;
 pub use acls::{MAX_ACCESS_CHANGES, create_acls, delete_acls};
 pub use alter_partition::alter_partitions;
 pub use balancer::{
-    Balancer, BalancerStatus, DownBroker, MoveObstacle, ReplicaMove, ReplicaMoveReason, StuckMove,
-    stalled_reassignments,
+    Balancer, BalancerStatus, DownBroker, ReassignmentObstacle, ReplicaMove, ReplicaMoveReason,
+    StuckReassignment, stalled_reassignments,
 };
 pub use brokers::{
     RegistrationResult, begin_controlled_shutdown, fail_replicas, fence, may_shut_down, register, unfence,
@@ -61,8 +61,8 @@ pub use disk_usage::DiskUsage;
 pub use drain::{drain, resume};
 pub use elections::{elect_leaders, rebalance_leaders, recover_partitions};
 pub use errors::{
-    AccessError, AlterConfigsError, AlterPartitionError, AssignDirectoryError, BrokerError, DrainError,
-    ElectionError, ReassignmentError, RegisterError, TopicError, kafka_error, success,
+    AccessControlChangeError, AlterConfigsError, AlterPartitionError, AssignDirectoryError, BrokerError,
+    DrainError, ElectionError, ReassignmentError, RegisterError, TopicError, kafka_error, success,
 };
 pub use features::{
     FeatureSupportByNode, SupportedFeatureLevels, check_levels, finalized_level, update_features,
@@ -86,10 +86,10 @@ use std::sync::Arc;
 use metadata::{BrokerRegistration, ClusterImage, configs::NodeDefaults};
 use protocol::{BrokerEpoch, BrokerId, grpc::v1::MetadataRecord};
 
-/// The inputs of a decision.
+/// The metadata and other state from which the controller decides how to handle a request.
 #[derive(Clone, Copy, Debug)]
 pub struct DecisionContext<'a> {
-    /// The speculative image.
+    /// The speculative metadata image: the committed metadata plus the controller's uncommitted records.
     pub image: &'a ClusterImage,
     /// The deciding node's own configuration, which gives topics their defaults.
     pub defaults: &'a NodeDefaults,
@@ -105,7 +105,7 @@ pub struct DecisionContext<'a> {
 pub struct ControllerResult<R> {
     /// The records to commit atomically; empty if nothing changes.
     pub records: Vec<MetadataRecord>,
-    /// Valid once the records are committed.
+    /// The response to the request. It is valid only once the records are committed.
     pub reply: R,
 }
 
@@ -128,7 +128,7 @@ impl<'a> DecisionContext<'a> {
             .is_some_and(|broker| broker.is_eligible())
     }
 
-    /// The registration of exactly this incarnation (KIP-903).
+    /// Returns the broker's registration, if the broker epoch is the current one (KIP-903).
     pub(crate) fn incarnation(
         self,
         id: BrokerId,

@@ -20,11 +20,12 @@ use super::{
 /// Which replicas an election may choose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ElectionMode {
-    /// From the ISR, then the ELR, and then any replica if the topic allows unclean elections.
+    /// Elect from the ISR, then from the ELR, and then any replica if the topic allows unclean elections.
     AsConfigured,
-    /// From the ISR, then the ELR, and then any replica, at an operator's request.
+    /// Elect from the ISR, then from the ELR, and then any replica, because an operator requested an unclean election.
     Unclean,
-    /// From the ISR or ELR, or else only this replica, which an operator chose after comparing the logs.
+    /// Elect from the ISR or ELR if possible. Otherwise elect only this replica, which an operator chose after
+    /// comparing the replicas' logs.
     Chosen(BrokerId),
     /// The preferred leader if it is in the ISR; otherwise the current leader stays.
     Preferred,
@@ -43,12 +44,12 @@ pub(super) struct PartitionChange<'a> {
     /// The broker that is being removed from the ISR. The caller decides the directory of its replica.
     leaving: Option<BrokerId>,
     election: ElectionMode,
-    /// Who chose the target replicas, if this change records it.
+    /// Who chose the target replicas (an operator or the balancer), if this change records that.
     origin: Option<AssignmentOrigin>,
 }
 
 impl<'a> PartitionChange<'a> {
-    /// Starts a change to a partition. Returns `None` if the partition is not in the view's image.
+    /// Starts a change to a partition. Returns `None` if the partition is not in the metadata image.
     pub(super) fn of(view: DecisionContext<'a>, tp: TopicPartition) -> Option<Self> {
         let topic = view.image.topics.get(&tp.topic_id)?;
         let old = topic.partitions.get(&tp.partition)?;
@@ -162,8 +163,8 @@ impl<'a> PartitionChange<'a> {
         self.new.replicas = replicas;
     }
 
-    /// Builds the record, or returns `None` if nothing changes. `eligible` says which brokers may lead, either in the
-    /// view or after the other records of the same outcome are applied.
+    /// Builds the partition change record, or returns `None` if nothing changes. `eligible` says which brokers may
+    /// lead, either in the current metadata image or after the request's other records are applied.
     pub(super) fn record(self, eligible: impl Fn(BrokerId) -> bool) -> Option<MetadataRecord> {
         self.decide(eligible).map(|(_, record)| record)
     }
@@ -252,8 +253,9 @@ impl<'a> PartitionChange<'a> {
             .is_some_and(|broker| directory.is_none_or(|directory| broker.has_online(directory)))
     }
 
-    /// Stops waiting for the partition's absent directories, at an operator's request. A live broker becomes the leader
-    /// with whatever copy it has elsewhere, or with an empty log. It chooses the directory and reports it.
+    /// Elects a leader without waiting any longer for the replicas' missing log directories, at an operator's request.
+    /// A live broker becomes the leader with whatever copy it has in another directory, or with an empty log. That
+    /// broker chooses the log directory and reports it.
     fn give_up_directory(&mut self, eligible: impl Fn(BrokerId) -> bool) -> Option<BrokerId> {
         let may_be_meant = |id: BrokerId| match self.election {
             ElectionMode::Chosen(chosen) => id == chosen,
@@ -265,13 +267,13 @@ impl<'a> PartitionChange<'a> {
         Some(leader)
     }
 
-    /// Whether any replica is waiting for an absent directory.
+    /// Whether any replica is waiting for its missing log directory to return.
     fn is_waited_for_any(&self) -> bool {
         self.new.directories.iter().copied().any(is_to_be_replaced)
     }
 
-    /// Rebuilds the replicas on live brokers that were waiting for an absent directory, now that there is a leader to
-    /// copy from.
+    /// Starts rebuilding the replicas on live brokers that were waiting for a missing log directory, now that there is
+    /// a leader to copy from.
     fn rebuild_replicas(&mut self, leader: BrokerId, eligible: impl Fn(BrokerId) -> bool) {
         let mut directories = self.new.directories.clone();
         for (&id, directory) in self.new.replicas.iter().zip(&mut directories) {

@@ -66,7 +66,8 @@ struct PlacementLoad {
 }
 
 impl<'a> ReplicaPlacer<'a> {
-    /// Starts from the brokers' current load in the view. The same view and seed give the same placement.
+    /// Creates a placer from the brokers' current load in the metadata image. The same image and seed give the same
+    /// placement.
     pub fn new(view: DecisionContext<'a>, seed: u64) -> Self {
         let space = FreeSpace::new(view);
         let image = view.image;

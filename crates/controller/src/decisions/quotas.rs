@@ -6,7 +6,9 @@ use metadata::access;
 use protocol::grpc::v1::{AlterClientQuotasRequest, AlterQuotaValue, KafkaError, MetadataRecord};
 use security::quota::{QuotaEntity, QuotaKey};
 
-use super::{AccessError, ControllerResult, DecisionContext, acls::check_request, kafka_error, success};
+use super::{
+    AccessControlChangeError, ControllerResult, DecisionContext, acls::check_request, kafka_error, success,
+};
 
 /// Changes quotas. Each entity is decided separately, and either all of its values change or none.
 pub fn alter_client_quotas(
@@ -26,7 +28,7 @@ pub fn alter_client_quotas(
         let altered = checked.clone().and_then(|()| {
             if !seen.insert(entity.clone()) {
                 let why = "the request names an entity twice".to_owned();
-                return Err(AccessError::Invalid(why));
+                return Err(AccessControlChangeError::Invalid(why));
             }
             alter(view, &entity, &entry.values)
         });
@@ -49,8 +51,8 @@ fn alter(
     view: DecisionContext<'_>,
     entity: &QuotaEntity,
     values: &[AlterQuotaValue],
-) -> Result<Vec<MetadataRecord>, AccessError> {
-    let invalid = |why: String| AccessError::Invalid(why);
+) -> Result<Vec<MetadataRecord>, AccessControlChangeError> {
+    let invalid = |why: String| AccessControlChangeError::Invalid(why);
     entity.check().map_err(|error| invalid(error.to_string()))?;
     let known = view.image.client_quotas.get(entity);
     let mut named = BTreeSet::new();

@@ -20,8 +20,9 @@ use super::{
     partition_change::PartitionChange, success,
 };
 
-/// Decides each partition of the request separately. The target's brokers are pinned, so that the balancer does not
-/// move their replicas. Repeating a request succeeds without a record.
+/// Validates and decides the reassignment of each partition in the request separately. The target replicas are pinned
+/// to their brokers, so that the balancer does not move them. A repeated request succeeds without a new metadata
+/// record.
 pub fn alter_reassignments(
     view: DecisionContext<'_>,
     request: &AlterPartitionReassignmentsRequest,
@@ -114,8 +115,8 @@ fn alter(
     reassign(view, tp, &target, by_operator(view, tp, pinned, named), placer)
 }
 
-/// The origin of an operator's request that names the brokers in `named`. Adding a replica to a drained broker
-/// overrides the drain; keeping one that is still there does not.
+/// Builds the [`AssignmentOrigin`] for an operator's reassignment that lists the brokers in `named`. Adding a replica
+/// to a drained broker overrides the drain; keeping a replica that is already there does not.
 fn by_operator(
     view: DecisionContext<'_>,
     tp: TopicPartition,
@@ -140,7 +141,8 @@ fn by_operator(
     }
 }
 
-/// Lets the balancer move the partition's replicas, also if it is not known who placed them.
+/// Unpins the partition's replicas so that the balancer may move them, even if the metadata does not record who placed
+/// them.
 fn unpin(view: DecisionContext<'_>, tp: TopicPartition) -> Result<Option<MetadataRecord>, ReassignmentError> {
     let change = PartitionChange::of(view, tp).ok_or(ReassignmentError::UnknownPartition)?;
     let origin = view.image.assignment_origins.get(&tp);

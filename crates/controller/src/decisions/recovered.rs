@@ -4,10 +4,10 @@ use protocol::{BrokerEpoch, BrokerId, TopicPartition};
 
 use super::{BrokerError, ControllerResult, DecisionContext, partition_change::PartitionChange};
 
-/// Elects the broker for leaderless partitions whose failed replica on it is usable again. Any other candidate would
-/// already be the leader. The election checks eligibility as it does when a broker is unfenced, and a replica that may
-/// lack acknowledged records is not in the ELR. If the partition has a leader, the replica follows it and rejoins the
-/// ISR normally.
+/// Elects the broker as the leader of leaderless partitions whose failed replica on this broker is usable again. No
+/// other replica needs to be considered, because an eligible one would already be the leader. Eligibility is checked as
+/// when a broker is unfenced, and a replica that may lack acknowledged records is not in the ELR. If the partition has
+/// a leader, the replica follows it and rejoins the ISR normally.
 pub fn recover_replicas(
     view: DecisionContext<'_>,
     broker: BrokerId,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use metadata::ClusterImage;
 use protocol::BrokerId;
 
-/// The limits that brokers have reported to this controller.
+/// The maximum number of replicas that each broker can hold under its open file limit, as reported to this controller.
 #[derive(Clone, Debug, Default)]
 pub struct ReplicaLimits(BTreeMap<BrokerId, usize>);
 

@@ -9,7 +9,7 @@ use protocol::grpc::v1::{
 use security::scram::{ITERATIONS, ScramMechanism};
 
 use super::{
-    AccessError, ControllerResult, DecisionContext, acls::check_request, kafka_error,
+    AccessControlChangeError, ControllerResult, DecisionContext, acls::check_request, kafka_error,
     lockout::AdminLockoutGuard, success,
 };
 
@@ -48,7 +48,7 @@ pub fn alter_scram_credentials(
         .map(|(user, altered)| {
             let error = match altered {
                 Ok(_) if indispensable.contains(user) => {
-                    kafka_error(&AccessError::LastAdministratorLogin(user.to_owned()))
+                    kafka_error(&AccessControlChangeError::LastAdministratorLogin(user.to_owned()))
                 }
                 Ok(made) => {
                     records.extend(made);
@@ -69,22 +69,26 @@ fn alter(
     view: DecisionContext<'_>,
     user: &str,
     changes: &[&ScramCredentialRecord],
-) -> Result<Vec<MetadataRecord>, AccessError> {
+) -> Result<Vec<MetadataRecord>, AccessControlChangeError> {
     if user.is_empty() {
-        return Err(AccessError::Unacceptable("the user name is empty".to_owned()));
+        return Err(AccessControlChangeError::Unacceptable(
+            "the user name is empty".to_owned(),
+        ));
     }
     let mut named = BTreeSet::new();
     let records = changes.iter().map(|change| {
-        let mechanism = access::mechanism(change.mechanism).map_err(AccessError::Mechanism)?;
+        let mechanism = access::mechanism(change.mechanism).map_err(AccessControlChangeError::Mechanism)?;
         if !named.insert(mechanism) {
             let name = mechanism.name();
-            return Err(AccessError::NamedTwice(format!("{name} of user {user:?}")));
+            return Err(AccessControlChangeError::NamedTwice(format!(
+                "{name} of user {user:?}"
+            )));
         }
         match &change.credential {
             Some(credential) => check(credential, mechanism)?,
             None if has_credential(view, user, mechanism) => {}
             None => {
-                return Err(AccessError::NoCredential {
+                return Err(AccessControlChangeError::NoCredential {
                     user: user.to_owned(),
                     mechanism: mechanism.name(),
                 });
@@ -101,9 +105,9 @@ fn has_credential(view: DecisionContext<'_>, user: &str, mechanism: ScramMechani
     view.image.scram_credentials.contains_key(&key)
 }
 
-/// Rejects a credential that is malformed or too cheap to brute-force.
-fn check(credential: &ScramCredential, mechanism: ScramMechanism) -> Result<(), AccessError> {
-    let unacceptable = |why: String| Err(AccessError::Unacceptable(why));
+/// Rejects a SCRAM credential that is malformed or too weak to resist a brute-force attack.
+fn check(credential: &ScramCredential, mechanism: ScramMechanism) -> Result<(), AccessControlChangeError> {
+    let unacceptable = |why: String| Err(AccessControlChangeError::Unacceptable(why));
     if !ITERATIONS.contains(&credential.iterations) {
         return unacceptable(format!(
             "{} iterations are outside {} to {}",

@@ -25,7 +25,7 @@ use protocol::{BrokerEpoch, BrokerId, IncarnationId, Offset};
 pub struct MonotonicTime(pub u64);
 
 impl MonotonicTime {
-    /// This moment moved by so many milliseconds.
+    /// Returns this time plus the given number of milliseconds.
     #[must_use]
     pub const fn plus(self, millis: u64) -> Self {
         Self(self.0.saturating_add(millis))
@@ -36,14 +36,14 @@ impl MonotonicTime {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionId(pub u64);
 
-/// An action for the controller to take.
+/// An action that the broker session tracker asks the controller to take: probe, fence or unfence a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SessionAction {
     /// Probe the broker's internal port for its identity, and pass the result to [`SessionTracker::probe_result`].
     Probe {
         /// The broker to probe.
         broker: BrokerId,
-        /// `host:port` of its internal port.
+        /// The `host:port` of the broker's internal port.
         address: String,
         /// The expected incarnation.
         incarnation: IncarnationId,
@@ -63,7 +63,7 @@ pub enum ProbeResult {
     Refused,
     /// A different process responded.
     OtherIncarnation,
-    /// The expected process responded, so it will open a session.
+    /// The expected broker process responded to the probe, so it is running and will open a session.
     Alive,
     /// There was no response.
     Silent,
@@ -86,7 +86,7 @@ pub(super) const GRACE_MS: u64 = 500;
 /// takes half a second, so about 200 unresponsive brokers can be probed within a session timeout.
 pub(super) const PROBES_AT_ONCE: usize = 32;
 
-/// The sessions of one controller epoch.
+/// Tracks the brokers' sessions and heartbeat deadlines during one controller epoch.
 #[derive(Clone, Debug)]
 pub struct SessionTracker {
     session_timeout_ms: u64,
@@ -98,11 +98,11 @@ pub struct SessionTracker {
 struct TrackedBroker {
     /// When the broker is fenced unless a heartbeat arrives.
     deadline: MonotonicTime,
-    /// Its session id. In a new controller's tracker, this is a placeholder until the broker connects.
+    /// The id of the broker's session. On a newly active controller, it is a placeholder until the broker connects.
     session: SessionId,
     epoch: BrokerEpoch,
     incarnation: IncarnationId,
-    /// `host:port` of its internal port.
+    /// The `host:port` of the broker's internal port.
     address: String,
     state: SessionConnectionState,
 }
@@ -113,7 +113,8 @@ enum SessionConnectionState {
         catch_up_to: Offset,
         applied: Option<Offset>,
     },
-    /// Its stream ended without a clean shutdown, or it has not opened a session with this controller yet.
+    /// The broker's session stream ended without a clean shutdown, or the broker has not opened a session with this
+    /// controller yet.
     Away { probe: ProbeState },
 }
 
@@ -124,9 +125,9 @@ enum ProbeState {
 }
 
 impl SessionTracker {
-    /// Starts a controller epoch at `now`, from the image at its claim. Every unfenced broker has a full session
-    /// timeout to open a session. A broker that has not done so after a short grace period is probed, so that a dead
-    /// process is fenced early.
+    /// Creates the tracker for a controller that became active at `now`, from the metadata image at that time. Every
+    /// unfenced broker has a full session timeout to open a session. A broker that has not done so after a short grace
+    /// period is probed, so that a dead process is fenced early.
     pub fn new(session_timeout_ms: u64, image: &ClusterImage, now: MonotonicTime) -> Self {
         let mut tracker = Self {
             session_timeout_ms,
@@ -150,8 +151,8 @@ impl SessionTracker {
         tracker
     }
 
-    /// A registered broker opened a session. It may be unfenced once it has applied `catch_up_to`.
-    /// An earlier session of the broker is over.
+    /// Records that a registered broker opened a session, which replaces its earlier session. The broker may be
+    /// unfenced once it has applied the metadata log up to `catch_up_to`.
     pub fn connected(
         &mut self,
         broker: BrokerId,
@@ -283,7 +284,7 @@ impl SessionTracker {
         self.brokers.remove(&broker);
     }
 
-    /// The incarnation that has a live session, if any.
+    /// The incarnation id of the broker's process that has a live session with this controller, if any.
     pub fn connected_incarnation(&self, broker: BrokerId) -> Option<IncarnationId> {
         let entry = self.brokers.get(&broker)?;
         matches!(entry.state, SessionConnectionState::Connected { .. }).then_some(entry.incarnation)

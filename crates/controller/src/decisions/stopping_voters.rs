@@ -5,13 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use metadata::ClusterImage;
 use protocol::{BrokerEpoch, BrokerId};
 
-/// Nodes with both roles that were allowed to shut down. They respond to Raft until their broker has stopped, but the
-/// next request must not count on their votes.
+/// The combined broker and controller nodes that have been allowed to shut down. They keep responding to Raft until
+/// their broker has stopped, but the next shutdown request must not count them towards the quorum's majority.
 #[derive(Clone, Debug, Default)]
 pub struct StoppingVoters(BTreeMap<BrokerId, (Option<BrokerEpoch>, u64)>);
 
 impl StoppingVoters {
-    /// After this long, a node that still responds has not acted on its permission to shut down.
+    /// How long a node counts as stopping, in milliseconds. A node that still responds after this time has not acted on
+    /// its permission to shut down.
     const EXPIRY_MS: u64 = 300_000;
 
     /// Notes that the node's current process is about to stop.
@@ -20,7 +21,8 @@ impl StoppingVoters {
         self.0.insert(node, (epoch, now_ms));
     }
 
-    /// The `voters` that are down or stopping, if the others are not a majority; otherwise none.
+    /// Returns the `voters` that are down or stopping, if the remaining voters are not a majority. Otherwise returns an
+    /// empty list.
     pub fn missing_majority(
         &self,
         image: &ClusterImage,

@@ -442,8 +442,9 @@ impl<'a> TopicRequestState<'a> {
     /// configuration.
     ///
     /// Only live replicas start in the ISR. If they are fewer than `min.insync.replicas`, the others start in the ELR.
-    /// Nothing can be acknowledged until the ISR is large enough, so they lack no records, and the partition survives
-    /// the loss of its only live disk. Replicas that the request assigned explicitly are pinned.
+    /// Nothing can be acknowledged until the ISR is large enough, so the ELR members lack no records, and the partition
+    /// survives the loss of its only live disk. Replicas that the request assigned explicitly are pinned, so that the
+    /// balancer does not move them.
     fn partition_records(
         &mut self,
         image: &ClusterImage,

@@ -11,12 +11,12 @@ pub(crate) const ENTRY_BYTES: usize = 768 << 10;
 /// The bytes of a record's field tag and length.
 const RECORD_OVERHEAD: usize = 6;
 
-/// The records of one decision, and their waiter.
+/// The metadata records that one controller decision produced, and the waiter to notify when they are committed.
 #[derive(Debug)]
 pub(crate) struct DecisionRecords<T> {
     /// The records, which must become visible together.
     pub(crate) records: Vec<MetadataRecord>,
-    /// Waits for the entry that completes the decision.
+    /// The waiter to notify once the log entry with the last of these records is committed.
     pub(crate) waiting: T,
 }
 
@@ -25,12 +25,12 @@ pub(crate) struct DecisionRecords<T> {
 pub(crate) struct BatchedProposal<T> {
     /// The entry's records.
     pub(crate) records: Vec<MetadataRecord>,
-    /// The waiters of this entry.
+    /// The waiters to notify of this entry's outcome.
     pub(crate) waiting: Vec<T>,
 }
 
-/// Packs the groups, in order, into entries of at most `limit` bytes (a single larger record has an
-/// entry of its own).
+/// Packs each decision's records, in order, into log entries of at most `limit` bytes. A single larger record gets an
+/// entry of its own.
 pub(crate) fn pack<T>(groups: Vec<DecisionRecords<T>>, limit: usize) -> Vec<BatchedProposal<T>> {
     let mut entries = Vec::new();
     let mut open = BatchedProposal {

@@ -17,7 +17,7 @@ impl EventLoopClock {
     /// The most that the clock advances between two readings. The loop wakes more often than this.
     const STEP: Duration = Duration::from_millis(500);
 
-    /// Begins at zero.
+    /// Creates a clock that starts at zero.
     pub(super) fn new(now: Instant) -> Self {
         Self {
             read_at: now,

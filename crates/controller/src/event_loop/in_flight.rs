@@ -76,8 +76,9 @@ impl<W> InFlightProposals<W> {
         }
     }
 
-    /// Waits for the next outcome. Commits are reported in order. A failure is reported immediately, even if earlier
-    /// proposals are still in flight. Never resolves while nothing is in flight. Cancel safe.
+    /// Waits for the next proposed metadata entry to commit or fail. Commits are reported in order. A failure is
+    /// reported immediately, even if earlier proposals are still in flight. Never resolves while nothing is in flight.
+    /// Cancel safe.
     pub(super) async fn settled(&mut self) -> ProposalOutcome<W> {
         loop {
             if let Some(oldest) = self.entries.first_entry()

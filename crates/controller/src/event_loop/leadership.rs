@@ -23,7 +23,7 @@ use metadata::records;
 use protocol::{ClaimId, LeaderEpoch, LineageId};
 use tokio::time::Instant;
 
-use super::active::{ActiveControllerState, LeadershipClaim};
+use super::active::{ActiveControllerState, CommittedLeadershipRecord};
 use super::view::{ActiveController, ActiveControllerView, known_active};
 use super::{CLAIM_PAUSE, EventLoop, EventLoopSettings};
 use crate::metric;
@@ -31,25 +31,29 @@ use crate::raft::{LogPosition, Proposal, ProposalError, RaftRole};
 
 /// The event loop's leadership state.
 pub(super) enum LeadershipState {
-    /// Another controller leads, or this one has yet to claim the log.
+    /// Another controller is the Raft leader, or this controller has not yet proposed its leadership claim, the log
+    /// entry that makes it active.
     Standby,
-    /// The claim entry is proposed but not yet committed.
+    /// This controller has proposed its leadership claim, the log entry that makes it active, but the entry is not
+    /// committed yet.
     Claiming {
         epoch: LeaderEpoch,
         claim: ClaimId,
         proposal: Proposal,
-        /// The sessions of an earlier claim in this term.
+        /// The state, including the broker sessions, that is kept from when this controller was active earlier in this
+        /// Raft term.
         kept: Option<Box<ActiveControllerState>>,
     },
     /// This controller is active and makes decisions.
     Active(Box<ActiveControllerState>),
-    /// A proposal under this claim was rejected, so no later one can take effect and the log must be claimed again. The
-    /// sessions stay open.
+    /// Raft rejected one of this controller's proposals, so no later proposal can take effect until the controller
+    /// commits a new leadership claim, the log entry that makes it active. The broker sessions stay open.
     Void(Box<ActiveControllerState>),
 }
 
 impl LeadershipState {
-    /// The state that holds the sessions, whether or not this controller may make decisions.
+    /// Returns the active controller's state, which holds the broker sessions, even while this controller is
+    /// temporarily unable to change metadata. `None` if there is no such state.
     pub(super) fn sessions(&mut self) -> Option<&mut ActiveControllerState> {
         match self {
             Self::Standby | Self::Claiming { kept: None, .. } => None,
@@ -84,7 +88,7 @@ fn timeout(settings: &EventLoopSettings) -> Duration {
 }
 
 impl EventLoop {
-    /// Takes or gives up leadership according to the Raft role.
+    /// Starts to become active, or steps down, according to this controller's Raft role.
     pub(super) async fn follow_role(&mut self) {
         let role = self.node.role();
         let now = Instant::now();
@@ -103,7 +107,8 @@ impl EventLoop {
         self.publish_view(&role);
     }
 
-    /// Claims the log if this controller has no valid or pending claim.
+    /// Proposes a leadership claim, the log entry that makes this controller active, unless it already has a valid or
+    /// pending one.
     async fn claim(&mut self, epoch: LeaderEpoch) {
         let kept = match std::mem::replace(&mut self.leadership, LeadershipState::Standby) {
             LeadershipState::Standby => None,
@@ -146,11 +151,13 @@ impl EventLoop {
         self.rebalance_at = None;
     }
 
-    /// Invalidates the claim after one of its proposals was rejected.
+    /// Invalidates this controller's leadership claim (the log entry that made it active) after Raft rejected one of
+    /// its proposals. The controller must commit a new claim entry before it handles further requests.
     pub(super) fn claim_is_void(&mut self) {
         self.leadership = match std::mem::replace(&mut self.leadership, LeadershipState::Standby) {
             LeadershipState::Active(mut active) => {
-                tracing::warn!(epoch = %active.epoch, "a proposal was not appended to the metadata log; dropping the decisions that depend on it");
+                tracing::warn!(epoch = %active.epoch, "a proposal was not appended to the metadata log; discarding \
+                 the pending metadata changes that depend on it");
                 active.drop_speculation(&self.images.borrow());
                 self.claim_at = Instant::now() + CLAIM_PAUSE;
                 LeadershipState::Void(active)
@@ -159,7 +166,8 @@ impl EventLoop {
         };
     }
 
-    /// Handles the outcome of the claim. If it took effect, this controller becomes active.
+    /// Handles the outcome of proposing the leadership claim, the log entry that makes this controller active if it
+    /// takes effect.
     pub(super) fn claimed(&mut self, result: Result<LogPosition, ProposalError>) {
         let (epoch, claim, kept) = match std::mem::replace(&mut self.leadership, LeadershipState::Standby) {
             LeadershipState::Claiming {
@@ -179,7 +187,7 @@ impl EventLoop {
                     active.resume(claim, &image, now);
                     active
                 } else {
-                    let claim = LeadershipClaim {
+                    let claim = CommittedLeadershipRecord {
                         epoch,
                         id: claim,
                         lineage: LineageId::random(),
@@ -247,7 +255,8 @@ impl EventLoop {
     }
 }
 
-/// Resolves with the outcome of the pending claim. It never resolves if there is none.
+/// Resolves with the outcome of the proposed leadership claim, the log entry that makes this controller active. It
+/// never resolves if no such entry is pending.
 pub(super) async fn claimed(leadership: &mut LeadershipState) -> Result<LogPosition, ProposalError> {
     match leadership {
         LeadershipState::Claiming { proposal, .. } => proposal.await,

@@ -44,15 +44,15 @@ use self::clock::EventLoopClock;
 use self::in_flight::{InFlightProposals, ProposalOutcome};
 use self::leadership::{LeadershipState, claimed};
 use self::operation::CommitOutcome;
-pub(crate) use self::operation::{AwaitedOperation, CallError, CallResult, ControllerOperation};
+pub(crate) use self::operation::{CallError, CallResult, ControllerOperation, OperationWithReplyChannel};
 pub(crate) use self::session_messages::{
-    AppliedOffsetsByBroker, OpenSessionError, OpenSessionRequest, OpenedSession, SessionEndReason,
-    SessionEvent, SessionSignal,
+    AppliedOffsetsByBroker, BrokerSessionStatusUpdate, OpenSessionError, OpenSessionRequest, OpenedSession,
+    SessionEndReason, SessionEvent,
 };
 pub use self::view::{ActiveController, ActiveControllerView};
 use self::waiting::CommitWaiter;
 use crate::decisions::{BalancerStatus, MonotonicTime, ProbeResult, SessionId};
-use crate::first_credentials::FirstCredentials;
+use crate::first_credentials::InitialScramCredentials;
 use crate::identity::NodeIdentity;
 use crate::metric;
 use crate::prober;
@@ -66,7 +66,8 @@ const EVENTS_PER_ROUND: usize = 512;
 const HELD: usize = 4096;
 /// How often the loop wakes up when it is idle.
 const IDLE: Duration = Duration::from_millis(200);
-/// The backoff after a failed claim, which gives Raft time to report the role change that caused it.
+/// The backoff after a leadership claim (the log entry that makes a controller active) failed to commit. It gives Raft
+/// time to report the role change that caused the failure.
 const CLAIM_PAUSE: Duration = Duration::from_millis(10);
 /// How often the gauges are updated.
 const GAUGES: Duration = Duration::from_secs(1);
@@ -77,9 +78,9 @@ const BALANCE: Duration = Duration::from_secs(1);
 pub(crate) enum ControllerEvent {
     /// A request.
     Operation(Box<dyn ControllerOperation>),
-    /// A broker asks for a session.
+    /// A broker requests to register and open a session with this controller.
     Open(OpenSessionRequest),
-    /// Something happened in a session.
+    /// An event from the stream of a broker's open session.
     Session(BrokerId, SessionId, SessionEvent),
     /// The result of probing a broker whose session broke or was never opened.
     Probed(BrokerId, SessionId, ProbeResult),
@@ -98,7 +99,7 @@ pub(crate) struct EventLoopSettings {
     /// The controller steps down if no majority has responded for this long after Raft's lease expired.
     pub(crate) quorum_timeout: Duration,
     /// The users to create if this controller bootstraps the cluster.
-    pub(crate) first_credentials: FirstCredentials,
+    pub(crate) first_credentials: InitialScramCredentials,
 }
 
 /// The state that the loop publishes.
@@ -123,7 +124,7 @@ pub(crate) struct EventLoop {
     /// See [`crate::raft::RaftRole::lease_until`].
     lease_until: Option<Instant>,
     in_flight: InFlightProposals<CommitWaiter>,
-    /// Requests that arrived while the controller was briefly unable to decide.
+    /// Requests that are queued because they arrived while the controller was briefly unable to handle them.
     held: VecDeque<ControllerEvent>,
     view: watch::Sender<ActiveControllerView>,
     applied: watch::Sender<AppliedOffsetsByBroker>,
@@ -257,12 +258,13 @@ impl EventLoop {
         self.lease_until.is_some_and(|until| Instant::now() < until)
     }
 
-    /// Whether a request can be decided now. If not, it is held for as long as this controller keeps its sessions.
+    /// Whether the controller can handle a request now. If not, the request is queued for as long as this controller
+    /// keeps its broker sessions.
     fn can_decide(&mut self) -> bool {
         self.quorum_responses() && self.leadership.deciding().is_some()
     }
 
-    /// Handles the held requests, once decisions are possible again.
+    /// Handles the requests that were queued while the controller was briefly unable to handle them.
     fn take_held(&mut self) {
         if self.can_decide() {
             for event in std::mem::take(&mut self.held) {
@@ -324,7 +326,7 @@ impl EventLoop {
         }
     }
 
-    /// Handles the outcome of a proposal.
+    /// Handles the commit or failure of a metadata entry that was proposed to Raft.
     fn settle(&mut self, settlement: ProposalOutcome<CommitWaiter>) {
         match settlement {
             ProposalOutcome::Committed(offset, waiting) => {
@@ -369,7 +371,8 @@ impl EventLoop {
         }
     }
 
-    /// Updates the speculative image and the session states from the committed image.
+    /// Updates the speculative metadata image (which includes uncommitted records) and the broker sessions from the
+    /// latest committed image.
     fn rebase(&mut self) {
         let image = self.images.borrow_and_update().clone();
         let nothing_in_flight = self.in_flight.is_empty();
@@ -382,7 +385,8 @@ impl EventLoop {
         }
     }
 
-    /// Runs the timers: session deadlines, leader rebalancing, the balancer and the gauges.
+    /// Runs the periodic work: broker session deadlines, leader rebalancing, the replica balancer and the metrics
+    /// gauges.
     fn look_around(&mut self) {
         let now = self.now();
         let can_decide = self.can_decide();

@@ -18,7 +18,7 @@ pub(crate) enum CommitOutcome {
     NotController,
     /// Leadership was lost while the decision was in flight, so it may or may not be committed.
     Unknown,
-    /// The decision contradicts the image, which is a defect; nothing was proposed.
+    /// The decision's records conflict with the metadata image, which is a bug. Nothing was proposed.
     Contradiction(String),
 }
 
@@ -29,7 +29,10 @@ pub(crate) enum CallError {
     #[error("this controller is not the active one")]
     NotController,
     /// The decision may or may not be committed.
-    #[error("leadership was lost before the decision was known to be committed; its outcome is unknown")]
+    #[error(
+        "the controller lost leadership before the metadata change was known to be committed; its outcome is \
+     unknown"
+    )]
     OutcomeUnknown,
     /// The decision contradicts the metadata, which is a bug.
     #[error("the controller's records conflict with the metadata: {0}")]
@@ -50,25 +53,26 @@ pub(crate) struct OperationDecision {
     pub(crate) response: ResponseCallback,
 }
 
-/// A request that needs a decision.
+/// A request that the active controller handles by producing metadata records and a response.
 pub(crate) trait ControllerOperation: Send {
-    /// Decides on the speculative image.
+    /// Computes the request's records and response from the speculative metadata image, which includes uncommitted
+    /// changes.
     fn decide(self: Box<Self>, view: DecisionContext<'_>) -> OperationDecision;
 
     /// Rejects the request because this controller is not the active one.
     fn reject(self: Box<Self>);
 }
 
-/// The result of a [`AwaitedOperation`], with the offset from which it is visible in images.
+/// The result of an [`OperationWithReplyChannel`], with the metadata offset from which its changes are visible.
 pub(crate) type CallResult<R> = Result<(R, Offset), CallError>;
 
 /// An operation whose result goes to one waiting task.
-pub(crate) struct AwaitedOperation<D, R> {
+pub(crate) struct OperationWithReplyChannel<D, R> {
     decide: D,
     reply: oneshot::Sender<CallResult<R>>,
 }
 
-impl<D, R> AwaitedOperation<D, R> {
+impl<D, R> OperationWithReplyChannel<D, R> {
     /// Returns the operation and the receiver for its result.
     pub(crate) fn new(decide: D) -> (Box<Self>, oneshot::Receiver<CallResult<R>>) {
         let (reply, result) = oneshot::channel();
@@ -76,7 +80,7 @@ impl<D, R> AwaitedOperation<D, R> {
     }
 }
 
-impl<D, R> ControllerOperation for AwaitedOperation<D, R>
+impl<D, R> ControllerOperation for OperationWithReplyChannel<D, R>
 where
     D: FnOnce(DecisionContext<'_>) -> ControllerResult<R> + Send,
     R: Send + 'static,
@@ -106,7 +110,7 @@ where
     }
 }
 
-impl<D, R> fmt::Debug for AwaitedOperation<D, R> {
+impl<D, R> fmt::Debug for OperationWithReplyChannel<D, R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Call")
     }

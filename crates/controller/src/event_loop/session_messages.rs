@@ -17,20 +17,20 @@ pub(crate) struct OpenSessionRequest {
     pub(crate) reply: oneshot::Sender<Result<OpenedSession, OpenSessionError>>,
 }
 
-/// A session that has begun.
+/// A broker session that the controller has opened, as returned to the session's stream.
 #[derive(Debug)]
 pub(crate) struct OpenedSession {
     pub(crate) broker: BrokerId,
     pub(crate) session: SessionId,
     pub(crate) broker_epoch: BrokerEpoch,
-    /// The offset from which images contain the registration.
+    /// The metadata offset from which metadata images contain the broker's registration.
     pub(crate) catch_up_to: Offset,
     pub(crate) controller_epoch: LeaderEpoch,
-    /// The state for the stream to send to the broker.
-    pub(crate) signal: watch::Receiver<SessionSignal>,
+    /// Receives the latest broker state that the session's stream must send to the broker.
+    pub(crate) signal: watch::Receiver<BrokerSessionStatusUpdate>,
 }
 
-/// Why a session did not begin.
+/// Why the controller did not open a broker's session.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum OpenSessionError {
     /// This controller is not active. Another one may be.
@@ -41,12 +41,13 @@ pub(crate) enum OpenSessionError {
 
 /// The state that a session's stream sends to the broker. Only the latest value matters.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct SessionSignal {
+pub(crate) struct BrokerSessionStatusUpdate {
     /// The number of heartbeats processed so far. Each gets a response, even if nothing else changed.
     pub(crate) responded: u64,
     /// The broker's state.
     pub(crate) state: BrokerState,
-    /// The reason to close the stream, which is sent first. It is set at most once.
+    /// The reason for ending the session, which the stream sends to the broker before it closes. It is set at most
+    /// once.
     pub(crate) end: Option<SessionEndReason>,
 }
 

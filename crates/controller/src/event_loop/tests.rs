@@ -32,7 +32,7 @@ async fn active(dir: &std::path::Path) -> EventLoop {
         session_timeout: Duration::from_secs(60),
         rebalance_interval: None,
         quorum_timeout: Duration::from_secs(60),
-        first_credentials: FirstCredentials::default(),
+        first_credentials: InitialScramCredentials::default(),
     };
     let (mut event_loop, _events, _watches) = EventLoop::new(node.expect("starts"), settings);
     while event_loop.leadership.deciding().is_none() {
@@ -54,7 +54,7 @@ async fn active(dir: &std::path::Path) -> EventLoop {
 async fn a_rejected_proposal_with_none_beside_it_voids_the_claim() {
     let dir = tempfile::tempdir().expect("a folder");
     let mut event_loop = active(dir.path()).await;
-    let (operation, result) = AwaitedOperation::new(|_: DecisionContext<'_>| ControllerResult {
+    let (operation, result) = OperationWithReplyChannel::new(|_: DecisionContext<'_>| ControllerResult {
         records: vec![records::config_record(
             &ConfigResource::ClusterDefault,
             "retention.ms",

@@ -12,7 +12,7 @@ use crate::raft::RaftRole;
 pub struct ActiveControllerView {
     /// The active controller, or `None` if it is unknown.
     pub active: Option<ActiveController>,
-    /// Whether it is this one.
+    /// Whether this controller is the active one.
     pub is_self: bool,
     /// The controller epoch (Raft term) that this controller knows of.
     pub epoch: LeaderEpoch,
@@ -32,9 +32,9 @@ impl ActiveControllerView {
 /// A controller that is, or was last known to be, active.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ActiveController {
-    /// Its `node.id`.
+    /// The active controller's `node.id`.
     pub node_id: BrokerId,
-    /// `host:port` of its internal port.
+    /// The `host:port` of the active controller's internal port.
     pub address: String,
     /// The term in which it is active.
     pub epoch: LeaderEpoch,
@@ -50,8 +50,8 @@ impl ActiveController {
     }
 }
 
-/// The Raft leader to redirect requests to, unless it is this controller. The leader may still be claiming the log, but
-/// it is the right destination.
+/// The Raft leader to redirect requests to, unless it is this controller. The leader may not have become active yet,
+/// but it is still the right destination.
 pub(super) fn known_active(role: &RaftRole) -> Option<ActiveController> {
     if role.leading {
         return None;

@@ -4,14 +4,14 @@ use protocol::{BrokerEpoch, IncarnationId, Offset};
 use tokio::sync::{oneshot, watch};
 
 use super::operation::{CommitOutcome, ResponseCallback};
-use super::session_messages::{OpenSessionError, OpenedSession, SessionEndReason, SessionSignal};
+use super::session_messages::{BrokerSessionStatusUpdate, OpenSessionError, OpenedSession, SessionEndReason};
 use crate::decisions::{RegistrationResult, SessionId};
 
 /// The party to notify when the outcome of a group of records is known.
 pub(super) enum CommitWaiter {
     /// There is no waiter.
     Nobody,
-    /// A request.
+    /// A request, whose response this callback sends.
     ResponseCallback(ResponseCallback),
     /// A broker whose session begins with its registration.
     Session(Box<PendingSession>),
@@ -29,7 +29,7 @@ impl CommitWaiter {
     }
 }
 
-/// A registration that is being committed.
+/// A broker session that is waiting for the broker's registration to be committed.
 pub(super) struct PendingSession {
     pub(super) registered: RegistrationResult,
     pub(super) incarnation: IncarnationId,
@@ -45,17 +45,17 @@ impl PendingSession {
     }
 }
 
-/// The event loop's end of a session.
-pub(super) struct SessionLink {
+/// The event loop's handle for sending updates to the stream of one broker session.
+pub(super) struct BrokerSessionHandle {
     pub(super) session: SessionId,
     pub(super) broker_epoch: BrokerEpoch,
     pub(super) catch_up_to: Offset,
-    pub(super) signal: watch::Sender<SessionSignal>,
+    pub(super) signal: watch::Sender<BrokerSessionStatusUpdate>,
     pub(super) wants_shutdown: bool,
 }
 
-impl SessionLink {
-    /// Makes the stream send the reason and close.
+impl BrokerSessionHandle {
+    /// Ends the session: its stream sends the reason to the broker and then closes.
     pub(super) fn end(&self, end: SessionEndReason) {
         self.signal.send_modify(|signal| {
             if end == SessionEndReason::Fenced {

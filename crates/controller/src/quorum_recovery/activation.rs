@@ -14,15 +14,15 @@ use super::MetadataSurvey;
 
 /// The state that `ottla quorum recover` stores for the controller's first start.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PendingRecovery {
+pub struct PendingQuorumRecovery {
     /// The cluster's brokers and their internal addresses.
     pub brokers: BTreeMap<BrokerId, String>,
-    /// The brokers that responded to the command. All of them must accept. If there were none, a majority of `brokers`
-    /// must.
+    /// The brokers that responded to `ottla quorum recover`. All of them must accept the recovery before it becomes
+    /// active. If the set is empty, a majority of `brokers` must accept it.
     pub required: BTreeSet<BrokerId>,
     /// Brokers whose newer or diverged metadata the operator chose to discard.
     pub excluded: BTreeSet<BrokerId>,
-    /// The other controllers that the command knew of.
+    /// The other controllers that were known when `ottla quorum recover` ran.
     pub controllers: BTreeSet<(BrokerId, String)>,
     /// The start offsets of all earlier recoveries that the command saw.
     pub replaces: BTreeSet<i64>,
@@ -30,23 +30,24 @@ pub struct PendingRecovery {
 
 /// A node's state, according to a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NodeState {
+pub enum ProbedNodeState {
     /// No node of this cluster listens at the address.
     Down,
-    /// It is running, but is paused or still starting.
+    /// The node is running but does not respond, because it is paused or still starting.
     Unresponsive,
     /// The node responded.
     Up {
-        /// Its last applied entry.
+        /// The position of the last metadata entry that the node has applied.
         position: Option<MetadataPosition>,
-        /// The start offset of a recovery that it has accepted (a broker) or is part of (a controller).
+        /// The start offset of the quorum recovery that the node has accepted (if it is a broker) or is part of (if it
+        /// is a controller).
         recovery: Option<i64>,
     },
 }
 
 /// Why a recovery is not active yet.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ActivationBlocked {
+pub enum RecoveryActivationBlocked {
     /// These brokers have not responded.
     #[error(
         "the recovery waits for brokers to accept it; no response from {}. Start them. If they are lost for good, stop this \
@@ -56,8 +57,8 @@ pub enum ActivationBlocked {
     WaitingForBrokers(Vec<BrokerId>),
     /// A broker responds to probes, but the request to accept the recovery failed.
     #[error(
-        "broker {0} could not accept the recovery ({1}); retrying. Repair it, or stop it and this controller and run \
-         `ottla quorum recover` again"
+        "broker {0} could not accept the quorum recovery ({1}); retrying. Repair that broker, or stop both it and \
+         this controller and run `ottla quorum recover` again"
     )]
     AcceptFailed(BrokerId, String),
     /// A running node does not respond, and the brokers that do are not a majority.
@@ -65,14 +66,14 @@ pub enum ActivationBlocked {
         "the recovery waits for node {0}, which accepts connections but does not respond. Resume or stop that node"
     )]
     Unresponsive(BrokerId),
-    /// The recovery would lose entries.
+    /// This broker has applied metadata entries that the recovery lacks and would lose.
     #[error(
         "broker {0} has applied metadata that this recovery lacks, so this controller stays inactive. If the cluster works, \
          format this controller with --no-initial-controllers and add it with `ottla quorum add`. Otherwise stop all \
          controllers and run `ottla quorum recover` again"
     )]
     NewerMetadata(BrokerId),
-    /// The command was run on another controller too.
+    /// This node belongs to a different recovery, because `ottla quorum recover` was also run on another controller.
     #[error(
         "node {0} belongs to another recovery, so this controller stays inactive. If the cluster works, format this controller \
          with --no-initial-controllers and add it with `ottla quorum add`. Otherwise stop all controllers and run \
@@ -86,7 +87,7 @@ fn list(role: &str, ids: &[BrokerId]) -> String {
     names.join(", ")
 }
 
-impl PendingRecovery {
+impl PendingQuorumRecovery {
     pub(super) fn new(
         survey: &MetadataSurvey,
         own: BrokerId,
@@ -128,9 +129,9 @@ impl PendingRecovery {
     pub fn brokers_to_ask(
         &self,
         image: &ClusterImage,
-        brokers: &BTreeMap<BrokerId, NodeState>,
-        controllers: &[(BrokerId, NodeState)],
-    ) -> Result<BTreeSet<BrokerId>, ActivationBlocked> {
+        brokers: &BTreeMap<BrokerId, ProbedNodeState>,
+        controllers: &[(BrokerId, ProbedNodeState)],
+    ) -> Result<BTreeSet<BrokerId>, RecoveryActivationBlocked> {
         let own = image.recoveries.last().map(|recovery| recovery.start.get());
         let nodes = || {
             brokers
@@ -139,37 +140,37 @@ impl PendingRecovery {
                 .chain(controllers.iter().copied())
         };
         for (id, state) in nodes() {
-            if let NodeState::Up {
+            if let ProbedNodeState::Up {
                 recovery: Some(other),
                 ..
             } = state
                 && Some(other) != own
                 && !self.replaces.contains(&other)
             {
-                return Err(ActivationBlocked::OtherRecovery(id));
+                return Err(RecoveryActivationBlocked::OtherRecovery(id));
             }
         }
         let mut ready = BTreeSet::new();
         for (&id, state) in brokers {
-            let NodeState::Up { position, .. } = state else {
+            let ProbedNodeState::Up { position, .. } = state else {
                 continue;
             };
             if position.is_none_or(|position| position.is_in_log_of(image)) {
                 ready.insert(id);
             } else if !self.excluded.contains(&id) {
-                return Err(ActivationBlocked::NewerMetadata(id));
+                return Err(RecoveryActivationBlocked::NewerMetadata(id));
             }
         }
         self.check_accepted(&ready)?;
         // Without a majority, only the other nodes' absence rules out a second recovery. A paused node is not absent.
-        match nodes().find(|(_, state)| *state == NodeState::Unresponsive) {
-            Some((id, _)) if !self.is_majority(&ready) => Err(ActivationBlocked::Unresponsive(id)),
+        match nodes().find(|(_, state)| *state == ProbedNodeState::Unresponsive) {
+            Some((id, _)) if !self.is_majority(&ready) => Err(RecoveryActivationBlocked::Unresponsive(id)),
             _ => Ok(ready),
         }
     }
 
-    /// Whether the acceptance of these brokers is enough.
-    pub fn check_accepted(&self, accepted: &BTreeSet<BrokerId>) -> Result<(), ActivationBlocked> {
+    /// Checks that enough brokers have accepted the recovery for it to become active.
+    pub fn check_accepted(&self, accepted: &BTreeSet<BrokerId>) -> Result<(), RecoveryActivationBlocked> {
         let missing: Vec<BrokerId> = if !self.required.is_empty() {
             self.required.difference(accepted).copied().collect()
         } else if self.is_majority(accepted) {
@@ -184,7 +185,7 @@ impl PendingRecovery {
         if missing.is_empty() {
             Ok(())
         } else {
-            Err(ActivationBlocked::WaitingForBrokers(missing))
+            Err(RecoveryActivationBlocked::WaitingForBrokers(missing))
         }
     }
 
@@ -195,39 +196,39 @@ impl PendingRecovery {
 
 #[cfg(test)]
 mod tests {
-    use metadata::{QuorumRecoveryMark, recovered_image};
+    use metadata::{QuorumRecoveryHistoryEntry, recovered_image};
     use protocol::{LeaderEpoch, Offset};
 
-    use super::ActivationBlocked::{NewerMetadata, OtherRecovery, WaitingForBrokers};
-    use super::NodeState::{Down, Unresponsive};
+    use super::ProbedNodeState::{Down, Unresponsive};
+    use super::RecoveryActivationBlocked::{NewerMetadata, OtherRecovery, WaitingForBrokers};
     use super::*;
 
     const BASE: i64 = 40;
 
-    fn up(offset: i64, recovery: Option<i64>) -> NodeState {
+    fn up(offset: i64, recovery: Option<i64>) -> ProbedNodeState {
         let position = Some(MetadataPosition {
             lineage: None,
             epoch: LeaderEpoch(1),
             offset: Offset(offset),
         });
-        NodeState::Up { position, recovery }
+        ProbedNodeState::Up { position, recovery }
     }
 
-    fn pending(required: &[i32]) -> PendingRecovery {
-        PendingRecovery {
+    fn pending(required: &[i32]) -> PendingQuorumRecovery {
+        PendingQuorumRecovery {
             brokers: (1..=3).map(|id| (BrokerId(id), String::new())).collect(),
             required: required.iter().copied().map(BrokerId).collect(),
             replaces: BTreeSet::from([500]),
-            ..PendingRecovery::default()
+            ..PendingQuorumRecovery::default()
         }
     }
 
     fn ask(
-        pending: &PendingRecovery,
-        brokers: [NodeState; 3],
-        controller: NodeState,
-    ) -> Result<usize, ActivationBlocked> {
-        let recovery = QuorumRecoveryMark {
+        pending: &PendingQuorumRecovery,
+        brokers: [ProbedNodeState; 3],
+        controller: ProbedNodeState,
+    ) -> Result<usize, RecoveryActivationBlocked> {
+        let recovery = QuorumRecoveryHistoryEntry {
             base: Offset(BASE),
             base_epoch: LeaderEpoch(1),
             start: Offset(1_000),
@@ -250,7 +251,7 @@ mod tests {
         assert_eq!(ask(&pending(&[]), [fits, Down, Down], Down), waits_for(&[2, 3]));
         assert_eq!(ask(&pending(&[]), [fits, fits, Unresponsive], Down), Ok(2));
         assert_eq!(ask(&pending(&[1]), [fits, Down, Down], Down), Ok(1));
-        let paused = Err(ActivationBlocked::Unresponsive(BrokerId(102)));
+        let paused = Err(RecoveryActivationBlocked::Unresponsive(BrokerId(102)));
         assert_eq!(ask(&pending(&[1]), [fits, Down, Down], Unresponsive), paused);
     }
 

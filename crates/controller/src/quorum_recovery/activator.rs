@@ -12,7 +12,7 @@ use protocol::BrokerId;
 use serde::{Deserialize, Serialize};
 use tonic::Code;
 
-use super::activation::{ActivationBlocked, NodeState, PendingRecovery};
+use super::activation::{PendingQuorumRecovery, ProbedNodeState, RecoveryActivationBlocked};
 use super::peers::{CONCURRENT_CALLS, RecoveryPeerClient};
 use crate::identity::NodeIdentity;
 
@@ -21,40 +21,40 @@ const FORMAT_VERSION: u32 = 1;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Serialize, Deserialize)]
-struct PendingRecoveryFile {
+struct PendingQuorumRecoveryFile {
     version: u32,
-    recovery: PendingRecovery,
+    recovery: PendingQuorumRecovery,
 }
 
-/// The pending recovery of a running controller.
+/// Activates a running controller's pending quorum recovery once the brokers have accepted it.
 #[derive(Debug)]
-pub(crate) struct RecoveryActivator {
+pub(crate) struct QuorumRecoveryActivator {
     file: PathBuf,
     peers: RecoveryPeerClient,
     /// `None` once the recovery is active, or if there was none.
-    pending: Mutex<Option<PendingRecovery>>,
+    pending: Mutex<Option<PendingQuorumRecovery>>,
 }
 
-impl RecoveryActivator {
-    /// Marks the log in `directory` as pending. Blocking.
-    pub(crate) fn store(directory: &Path, recovery: PendingRecovery) -> io::Result<()> {
+impl QuorumRecoveryActivator {
+    /// Stores the pending quorum recovery next to the metadata log in `directory`. Blocking.
+    pub(crate) fn store(directory: &Path, recovery: PendingQuorumRecovery) -> io::Result<()> {
         let version = FORMAT_VERSION;
-        let json = serde_json::to_vec_pretty(&PendingRecoveryFile { version, recovery })?;
+        let json = serde_json::to_vec_pretty(&PendingQuorumRecoveryFile { version, recovery })?;
         storage::write_atomically(&directory.join(FILE_NAME), &json)
     }
 
-    /// Whether the log in `directory` is marked as pending. Blocking.
+    /// Whether a pending quorum recovery is stored for the metadata log in `directory`. Blocking.
     pub(crate) fn is_stored_in(directory: &Path) -> bool {
         directory.join(FILE_NAME).exists()
     }
 
-    /// Reads the pending recovery of the log in `directory`. The file is ignored unless `is_unused`, which means that
-    /// nothing was written since the recovery, because an older version may have started the log without reading it.
-    /// Blocking.
+    /// Loads the pending quorum recovery of the metadata log in `directory`. `is_unused` means that nothing has been
+    /// written to the log since the recovery. If it is false, the file is ignored, because an older version may have
+    /// started the log without reading the file. Blocking.
     pub(crate) fn load(directory: &Path, identity: &NodeIdentity, is_unused: bool) -> io::Result<Self> {
         let file = directory.join(FILE_NAME);
         let parse = |json: Vec<u8>| match serde_json::from_slice(&json) {
-            Ok(PendingRecoveryFile {
+            Ok(PendingQuorumRecoveryFile {
                 version: FORMAT_VERSION,
                 recovery,
             }) => Ok(recovery),
@@ -79,7 +79,8 @@ impl RecoveryActivator {
         self.pending.lock().is_some()
     }
 
-    /// Updates a broker's address from its probe. The address may have changed since the command ran.
+    /// Updates a broker's address from a probe that the broker sent. The address may have changed since `ottla quorum
+    /// recover` ran.
     pub(crate) fn update_address(&self, broker: BrokerId, address: &str) {
         let mut pending = self.pending.lock();
         let known = pending
@@ -90,11 +91,11 @@ impl RecoveryActivator {
         }
     }
 
-    /// Makes one attempt to activate the recovery. Success is durable.
+    /// Makes one attempt to activate the quorum recovery. A successful activation is stored durably.
     pub(crate) async fn try_activate(
         &self,
         image: &ClusterImage,
-    ) -> io::Result<Result<(), ActivationBlocked>> {
+    ) -> io::Result<Result<(), RecoveryActivationBlocked>> {
         let Some(pending) = self.pending.lock().clone() else {
             return Ok(Ok(()));
         };
@@ -109,15 +110,15 @@ impl RecoveryActivator {
 
     async fn collect_acceptances(
         &self,
-        pending: &PendingRecovery,
+        pending: &PendingQuorumRecovery,
         image: &ClusterImage,
-    ) -> Result<(), ActivationBlocked> {
+    ) -> Result<(), RecoveryActivationBlocked> {
         let to_brokers = self.peers.brokers();
         let (brokers, controllers) = tokio::join!(
             Self::probe_all(&to_brokers, pending.brokers.clone().into_iter().collect()),
             Self::probe_all(&self.peers, pending.controllers.iter().cloned().collect()),
         );
-        let brokers: BTreeMap<BrokerId, NodeState> = brokers.into_iter().collect();
+        let brokers: BTreeMap<BrokerId, ProbedNodeState> = brokers.into_iter().collect();
         let start = image.offset.unwrap_or_default();
         let mut accepted = BTreeSet::new();
         let mut failure = None;
@@ -129,11 +130,11 @@ impl RecoveryActivator {
                 .accept_recovery(broker, &pending.brokers[&broker], start, replaces)
                 .await
             {
-                Ok(false) => return Err(ActivationBlocked::OtherRecovery(broker)),
+                Ok(false) => return Err(RecoveryActivationBlocked::OtherRecovery(broker)),
                 // An older version does not implement the call. It counts as accepting, because its metadata was
                 // already checked.
                 Err(status) if status.code() != Code::Unimplemented => {
-                    failure = Some(ActivationBlocked::AcceptFailed(
+                    failure = Some(RecoveryActivationBlocked::AcceptFailed(
                         broker,
                         status.message().to_owned(),
                     ));
@@ -149,26 +150,26 @@ impl RecoveryActivator {
     async fn probe_all(
         peers: &RecoveryPeerClient,
         nodes: Vec<(BrokerId, String)>,
-    ) -> Vec<(BrokerId, NodeState)> {
+    ) -> Vec<(BrokerId, ProbedNodeState)> {
         let probes = stream::iter(nodes)
             .map(|(id, address)| async move { (id, Self::probe(peers, id, &address).await) });
         probes.buffer_unordered(CONCURRENT_CALLS).collect().await
     }
 
-    async fn probe(peers: &RecoveryPeerClient, node: BrokerId, address: &str) -> NodeState {
+    async fn probe(peers: &RecoveryPeerClient, node: BrokerId, address: &str) -> ProbedNodeState {
         let reply = match peers.probe(Some(node), address, PROBE_TIMEOUT).await {
             Ok(reply) => reply,
             Err(status)
                 if status.code() != Code::FailedPrecondition
                     && RecoveryPeerClient::is_listening(address).await =>
             {
-                return NodeState::Unresponsive;
+                return ProbedNodeState::Unresponsive;
             }
-            Err(_) => return NodeState::Down,
+            Err(_) => return ProbedNodeState::Down,
         };
         let is_controller = reply.quorum.is_some();
         let (position, recovery) = match reply.metadata {
-            Some(status) if status.starting => return NodeState::Unresponsive,
+            Some(status) if status.starting => return ProbedNodeState::Unresponsive,
             Some(status) if is_controller => (None, status.recovery.map(|recovery| recovery.start_offset)),
             Some(status) => (MetadataPosition::from_status(&status), status.accepted_recovery),
             None if is_controller => (None, None),
@@ -178,6 +179,6 @@ impl RecoveryActivator {
                 (image.as_deref().and_then(MetadataPosition::of), None)
             }
         };
-        NodeState::Up { position, recovery }
+        ProbedNodeState::Up { position, recovery }
     }
 }

@@ -26,17 +26,17 @@ use storage::format::meta_properties;
 use storage::format::meta_properties::{MetaProperties, MetaPropertiesError};
 use transport::Dialer;
 
-use self::activation::PendingRecovery;
-pub(crate) use self::activator::RecoveryActivator;
+use self::activation::PendingQuorumRecovery;
+pub(crate) use self::activator::QuorumRecoveryActivator;
 use self::peers::RecoveryPeerClient;
-use self::selection::{ControllerMetadata, SelectedMetadata, SelectionError, select_base};
+use self::selection::{ControllerMetadata, MetadataSelectionError, SelectedMetadata, select_base};
 pub(crate) use self::service::AppliedMetadataService;
 pub(crate) use self::supersession::QuorumReplacementWatcher;
-pub use self::survey::{BrokerMetadata, BrokerReport, KnownNodes, MetadataSurvey, RunningController};
-use crate::raft::{OfflineMetadataLog, RecoveredLogState, RecoveryError};
+pub use self::survey::{BrokerMetadata, BrokerSurveyResult, KnownNodes, MetadataSurvey, RunningController};
+use crate::raft::{MetadataLogRecoveryError, OfflineMetadataLog, RecoveredLogState};
 use crate::removal;
 
-/// The controller that becomes the new quorum.
+/// The configuration of the controller that becomes the only voter of the recovered quorum.
 #[derive(Clone, Debug)]
 pub struct SurvivingControllerConfig {
     /// Its `node.id`.
@@ -72,12 +72,12 @@ pub enum QuorumRecoveryError {
     /// The directory belongs to another node, or its identity cannot be read or written.
     #[error(transparent)]
     Identity(#[from] MetaPropertiesError),
-    /// Its log cannot be opened or replaced.
+    /// The controller's metadata log cannot be opened or replaced.
     #[error(transparent)]
-    Log(#[from] RecoveryError),
-    /// No metadata can be chosen.
+    Log(#[from] MetadataLogRecoveryError),
+    /// No node's metadata can be chosen as the base of the recovery.
     #[error(transparent)]
-    Selection(#[from] SelectionError),
+    Selection(#[from] MetadataSelectionError),
     /// The old quorum may still work.
     #[error(
         "the quorum may still work: {}. If most controllers are lost for good, stop the remaining ones and run the command again",
@@ -100,15 +100,15 @@ pub enum QuorumRecoveryError {
     },
     /// Neither the metadata nor the directory names a cluster.
     #[error(
-        "the metadata names no cluster. Run `ottla format --cluster-id ID` for this controller, then run the command again"
+        "the metadata has no cluster id. Run `ottla format --cluster-id ID` for this controller, then run the command again"
     )]
     NoClusterId,
 }
 
-/// A planned recovery that waits for the operator's confirmation.
+/// A planned quorum recovery that waits for the operator's confirmation.
 #[derive(Clone, Debug)]
-pub struct RecoveryPlan {
-    /// The metadata that the cluster continues with.
+pub struct QuorumRecoveryPlan {
+    /// The metadata from which the recovered quorum starts.
     pub base: SelectedMetadata,
     /// Brokers that have applied entries which are not in `base`. They will reject the new quorum.
     pub excluded: BTreeSet<BrokerId>,
@@ -159,12 +159,13 @@ impl SurvivingController {
         MetadataSurvey::take(&peers, own, known).await
     }
 
-    /// Chooses the metadata to continue with. `from_broker` decides between brokers that have followed different quorums.
+    /// Plans the recovery by choosing the metadata from which the new quorum starts. `from_broker` selects which
+    /// history to keep if brokers have followed different quorums.
     pub fn plan(
         &self,
         survey: &MetadataSurvey,
         from_broker: Option<BrokerId>,
-    ) -> Result<RecoveryPlan, QuorumRecoveryError> {
+    ) -> Result<QuorumRecoveryPlan, QuorumRecoveryError> {
         let brokers = survey.broker_images();
         let newest = selection::newest_broker(&brokers, from_broker)?;
         let running = survey.usable_quorum(self.config.node_id, newest.map(|(_, image)| &**image));
@@ -194,7 +195,7 @@ impl SurvivingController {
                     .is_some_and(|image| !base.image.continues(image))
         };
         let excluded = survey.responded().filter(|(_, applied)| is_excluded(applied));
-        Ok(RecoveryPlan {
+        Ok(QuorumRecoveryPlan {
             excluded: excluded.map(|(id, _)| id).collect(),
             base,
             cluster_id,
@@ -205,7 +206,7 @@ impl SurvivingController {
     pub async fn recover(
         self,
         survey: &MetadataSurvey,
-        plan: RecoveryPlan,
+        plan: QuorumRecoveryPlan,
     ) -> Result<Option<PathBuf>, QuorumRecoveryError> {
         let SurvivingControllerConfig {
             node_id,
@@ -231,11 +232,11 @@ impl SurvivingController {
                 .iter()
                 .flat_map(|image| image.recoveries.iter().copied())
                 .collect(),
-            pending: PendingRecovery::new(survey, node_id, &plan.base.image, plan.excluded),
+            pending: PendingQuorumRecovery::new(survey, node_id, &plan.base.image, plan.excluded),
             base: Arc::new(base),
         };
         let kept = new.write(&log_dir, self.log).await?;
-        removal::remember(&log_dir, None).map_err(RecoveryError::from)?;
+        removal::remember(&log_dir, None).map_err(MetadataLogRecoveryError::from)?;
         Ok(kept)
     }
 }
@@ -250,9 +251,9 @@ fn format(
     if let Some(found) = found.as_ref().filter(|found| found.cluster_id.is_some()) {
         return Ok(found.directory_id);
     }
-    std::fs::create_dir_all(log_dir).map_err(RecoveryError::from)?;
+    std::fs::create_dir_all(log_dir).map_err(MetadataLogRecoveryError::from)?;
     // If the command is interrupted after this, the empty controller must not bootstrap a new quorum.
-    crate::join_only(log_dir).map_err(RecoveryError::from)?;
+    crate::join_only(log_dir).map_err(MetadataLogRecoveryError::from)?;
     let directory_id = found.map_or_else(DirectoryId::random, |found| found.directory_id);
     meta_properties::format(log_dir, Some(&cluster_id), node_id, directory_id)?;
     Ok(directory_id)

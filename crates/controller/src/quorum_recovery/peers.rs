@@ -24,7 +24,8 @@ const MAX_MESSAGE: usize = 16 << 20;
 /// How many nodes are called at the same time.
 pub(super) const CONCURRENT_CALLS: usize = 32;
 
-/// Calls other nodes on behalf of one controller: other controllers, unless it is made by [`RecoveryPeerClient::brokers`].
+/// A client with which a recovering controller calls other nodes. It calls controllers, unless it was created by
+/// [`RecoveryPeerClient::brokers`].
 #[derive(Debug)]
 pub(super) struct RecoveryPeerClient {
     dialer: Dialer,

@@ -38,8 +38,8 @@ pub struct ControllerMetadata {
 }
 
 impl ControllerMetadata {
-    /// The key by which Raft orders logs. A recovery that was never active has added nothing, so it ranks as the entry
-    /// that it was based on.
+    /// The epoch and offset by which Raft decides which log is newer. A quorum recovery that never became active has
+    /// added no entries, so its log ranks as the entry on which the recovery was based.
     fn rank(&self) -> (LeaderEpoch, Option<Offset>) {
         let mut rank = (self.image.epoch, self.image.offset);
         for recovery in self.image.recoveries.iter().rev() {
@@ -53,14 +53,14 @@ impl ControllerMetadata {
 
 /// Why no metadata can be chosen.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SelectionError {
+pub enum MetadataSelectionError {
     /// No node has metadata.
     #[error(
         "no metadata was found on this controller or on any broker. Start the brokers and run the command again. If they look \
          for controllers at other addresses, name one with --broker HOST:PORT, or read a stopped node's disk with --log-dir DIR"
     )]
     NoMetadata,
-    /// Neither of two brokers has everything that the other has.
+    /// Two brokers' metadata has diverged: each has entries that the other lacks.
     #[error(
         "brokers {0} and {1} have followed different quorums, and each has metadata that the other lacks. Choose one with \
          --from-broker {0} or --from-broker {1}. The other broker keeps its data and rejects the new quorum"
@@ -73,12 +73,13 @@ pub enum SelectionError {
     UnknownBroker(BrokerId),
 }
 
-/// The broker image that continues all others or, with `from_broker`, the newest that continues that broker's.
+/// Returns the broker whose metadata image extends the history of all the others, with that image. With `from_broker`,
+/// it considers only the images that extend the history of that broker's image.
 pub fn newest_broker(
     brokers: &BTreeMap<BrokerId, Arc<ClusterImage>>,
     from_broker: Option<BrokerId>,
-) -> Result<Option<(BrokerId, &Arc<ClusterImage>)>, SelectionError> {
-    let chosen = from_broker.map(|id| brokers.get(&id).ok_or(SelectionError::UnknownBroker(id)));
+) -> Result<Option<(BrokerId, &Arc<ClusterImage>)>, MetadataSelectionError> {
+    let chosen = from_broker.map(|id| brokers.get(&id).ok_or(MetadataSelectionError::UnknownBroker(id)));
     let chosen = chosen.transpose()?;
     let candidates = brokers
         .iter()
@@ -87,7 +88,7 @@ pub fn newest_broker(
         return Ok(None);
     };
     match { candidates }.find(|(_, other)| !image.continues(other)) {
-        Some((&other, _)) => Err(SelectionError::Diverged(newest, other)),
+        Some((&other, _)) => Err(MetadataSelectionError::Diverged(newest, other)),
         None => Ok(Some((newest, image))),
     }
 }
@@ -97,7 +98,7 @@ pub fn select_base(
     brokers: &BTreeMap<BrokerId, Arc<ClusterImage>>,
     controllers: &[ControllerMetadata],
     from_broker: Option<BrokerId>,
-) -> Result<SelectedMetadata, SelectionError> {
+) -> Result<SelectedMetadata, MetadataSelectionError> {
     let broker = newest_broker(brokers, from_broker)?;
     let controller = controllers
         .iter()
@@ -108,7 +109,7 @@ pub fn select_base(
     let controller = controller.map(|log| (MetadataSourceNode::Controller(log.id), &log.image));
     let (source, image) = controller
         .or_else(|| broker.map(|(id, image)| (MetadataSourceNode::Broker(id), image)))
-        .ok_or(SelectionError::NoMetadata)?;
+        .ok_or(MetadataSelectionError::NoMetadata)?;
     Ok(SelectedMetadata {
         source,
         image: Arc::clone(image),
@@ -117,7 +118,7 @@ pub fn select_base(
 
 #[cfg(test)]
 mod tests {
-    use metadata::{MetadataLineage, QuorumRecoveryMark, recovered_image};
+    use metadata::{MetadataLogIdentity, QuorumRecoveryHistoryEntry, recovered_image};
     use protocol::LineageId;
 
     use super::*;
@@ -129,7 +130,7 @@ mod tests {
     }
 
     fn recovered(base: &ClusterImage) -> ClusterImage {
-        let recovery = QuorumRecoveryMark {
+        let recovery = QuorumRecoveryHistoryEntry {
             base: base.offset.unwrap(),
             base_epoch: base.epoch,
             start: Offset(1 << 40),
@@ -149,19 +150,20 @@ mod tests {
         brokers: &[ClusterImage],
         logs: &[ControllerMetadata],
         from: Option<i32>,
-    ) -> Result<MetadataSourceNode, SelectionError> {
+    ) -> Result<MetadataSourceNode, MetadataSelectionError> {
         let brokers = (1..).map(BrokerId).zip(brokers.iter().cloned().map(Arc::new));
         select_base(&brokers.collect(), logs, from.map(BrokerId)).map(|base| base.source)
     }
 
-    const BROKER_2: Result<MetadataSourceNode, SelectionError> = Ok(MetadataSourceNode::Broker(BrokerId(2)));
-    const CONTROLLER_102: Result<MetadataSourceNode, SelectionError> =
+    const BROKER_2: Result<MetadataSourceNode, MetadataSelectionError> =
+        Ok(MetadataSourceNode::Broker(BrokerId(2)));
+    const CONTROLLER_102: Result<MetadataSourceNode, MetadataSelectionError> =
         Ok(MetadataSourceNode::Controller(BrokerId(102)));
 
     #[test]
     fn the_newest_node_is_chosen() {
         let brokers = [at(3, 40), at(4, 50)];
-        assert_eq!(select(&[], &[], None), Err(SelectionError::NoMetadata));
+        assert_eq!(select(&[], &[], None), Err(MetadataSelectionError::NoMetadata));
         assert_eq!(select(&brokers, &[], None), BROKER_2);
         assert_eq!(select(&brokers, &[log(101, at(3, 90))], None), BROKER_2);
         let logs = [log(101, at(4, 50)), log(102, at(4, 51))];
@@ -179,7 +181,7 @@ mod tests {
         assert_eq!(select(&brokers, &[grown], None), BROKER_2);
 
         let mut reformatted = at(9, 900);
-        reformatted.lineage = Some(MetadataLineage {
+        reformatted.lineage = Some(MetadataLogIdentity {
             id: LineageId::random(),
             since: Offset(1),
         });
@@ -199,13 +201,13 @@ mod tests {
     #[test]
     fn the_operator_chooses_between_diverged_brokers() {
         let brokers = [recovered(&at(3, 40)), at(4, 50), at(3, 30)];
-        let diverged = Err(SelectionError::Diverged(BrokerId(1), BrokerId(2)));
+        let diverged = Err(MetadataSelectionError::Diverged(BrokerId(1), BrokerId(2)));
         assert_eq!(select(&brokers, &[], None), diverged);
         assert_eq!(select(&brokers, &[], Some(3)), diverged, "both continue broker 3");
         assert_eq!(select(&brokers, &[], Some(2)), BROKER_2);
         assert_eq!(
             select(&brokers, &[], Some(7)),
-            Err(SelectionError::UnknownBroker(BrokerId(7)))
+            Err(MetadataSelectionError::UnknownBroker(BrokerId(7)))
         );
     }
 }

@@ -48,7 +48,7 @@ impl AppliedMetadata for AppliedMetadataService {
         _: Request<AcceptRecoveryRequest>,
     ) -> Result<Response<AcceptRecoveryResponse>, Status> {
         Err(Status::failed_precondition(
-            "this is a controller; only brokers accept a recovery",
+            "this node is a controller; only brokers can be asked to accept a quorum recovery",
         ))
     }
 }

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
-use metadata::{ClusterImage, MetadataPosition, QuorumRecoveryMark};
+use metadata::{ClusterImage, MetadataPosition, QuorumRecoveryHistoryEntry};
 use parking_lot::Mutex;
 use prost::Message;
 use protocol::BrokerId;
@@ -19,9 +19,9 @@ use protocol::grpc::v1::MetadataStatus;
 use super::peers::RecoveryPeerClient;
 use crate::identity::NodeIdentity;
 
-/// Holds the `MetadataStatus` of a node that follows the newer quorum.
+/// The name of the file that stores the `MetadataStatus` of a node that follows a newer, recovered quorum.
 const FILE_NAME: &str = "superseded-by";
-/// How many brokers are asked in one round.
+/// How many brokers are probed at a time to detect whether a quorum recovery has replaced this quorum.
 const BROKERS_PER_ROUND: usize = 16;
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -30,7 +30,7 @@ fn supersedes(status: &MetadataStatus, image: &ClusterImage) -> bool {
     let (Some(position), Some(theirs)) = (MetadataPosition::from_status(status), &status.recovery) else {
         return false;
     };
-    let theirs = QuorumRecoveryMark::from(theirs);
+    let theirs = QuorumRecoveryHistoryEntry::from(theirs);
     // A quorum that was deliberately bootstrapped again is not replaced by a recovery of the previous one.
     let same_log = image.lineage.is_none() || image.lineage_id() == position.lineage;
     same_log
@@ -48,12 +48,13 @@ pub(crate) struct QuorumReplacementWatcher {
     file: PathBuf,
     peers: RecoveryPeerClient,
     evidence: Mutex<Option<MetadataStatus>>,
-    /// Where the next round continues in the list of brokers.
+    /// The position in the list of brokers at which the next batch of probes starts.
     next_broker: AtomicUsize,
 }
 
 impl QuorumReplacementWatcher {
-    /// Loads the evidence that an earlier run stored for the log in `directory`. Blocking.
+    /// Creates the watcher for the metadata log in `directory`, loading any stored evidence that a recovery has
+    /// replaced this quorum. Blocking.
     pub(crate) fn load(directory: &Path, identity: &NodeIdentity) -> io::Result<Self> {
         let file = directory.join(FILE_NAME);
         let evidence =
@@ -66,7 +67,8 @@ impl QuorumReplacementWatcher {
         })
     }
 
-    /// Whether the quorum of `image` is known to be replaced. That ends when the new quorum adds this controller.
+    /// Whether a quorum recovery is known to have replaced the quorum that wrote `image`. It becomes false again once
+    /// the new quorum adds this controller.
     pub(crate) fn is_superseded(&self, image: &ClusterImage) -> bool {
         self.evidence
             .lock()
@@ -74,7 +76,8 @@ impl QuorumReplacementWatcher {
             .is_some_and(|status| supersedes(status, image))
     }
 
-    /// Asks `controllers` and some of `brokers`. Successive rounds go through all brokers.
+    /// Asks `controllers` and some of `brokers` whether a quorum recovery has replaced this quorum. Successive calls
+    /// rotate through all brokers.
     pub(crate) async fn ask(
         &self,
         image: &ClusterImage,
@@ -110,20 +113,21 @@ impl QuorumReplacementWatcher {
         *self.evidence.lock() = Some(status);
         let written = tokio::task::spawn_blocking(move || storage::write_atomically(&file, &bytes)).await;
         if let Err(error) = written.unwrap_or_else(|error| Err(error.into())) {
-            tracing::error!(file = %self.file.display(), %error, "the recovery that replaces this quorum could not be stored");
+            tracing::error!(file = %self.file.display(), %error, "failed to write the marker file which records that `ottla \
+             quorum recover` has replaced this controller's quorum");
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use metadata::{MetadataLineage, recovered_image};
+    use metadata::{MetadataLogIdentity, recovered_image};
     use protocol::{LeaderEpoch, LineageId, Offset};
 
     use super::*;
 
     fn recovered(base: &ClusterImage, start: i64, time_ms: i64) -> ClusterImage {
-        let recovery = QuorumRecoveryMark {
+        let recovery = QuorumRecoveryHistoryEntry {
             base: base.offset.unwrap(),
             base_epoch: base.epoch,
             start: Offset(start),
@@ -162,7 +166,7 @@ mod tests {
         without_history.recoveries.clear();
         assert!(!replaces(&first, &without_history));
         let mut founded_again = original;
-        founded_again.lineage = Some(MetadataLineage {
+        founded_again.lineage = Some(MetadataLogIdentity {
             id: LineageId::random(),
             since: Offset(1),
         });

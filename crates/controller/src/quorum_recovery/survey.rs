@@ -12,11 +12,11 @@ use protocol::{BrokerId, Offset};
 
 use super::peers::{CONCURRENT_CALLS, RecoveryPeerClient};
 use super::selection::ControllerMetadata;
-use crate::raft::{OfflineMetadataLog, RecoveryError};
+use crate::raft::{MetadataLogRecoveryError, OfflineMetadataLog};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The nodes and metadata that are known before the survey starts.
+/// The nodes and metadata that are known before a quorum recovery starts to query the cluster's nodes.
 #[derive(Clone, Debug, Default)]
 pub struct KnownNodes {
     /// Internal addresses of brokers, with their ids where those are known.
@@ -29,7 +29,11 @@ pub struct KnownNodes {
 
 impl KnownNodes {
     /// Reads the metadata log of another stopped controller. Returns whether the directory has one.
-    pub async fn read_log(&mut self, controller: BrokerId, log_dir: &Path) -> Result<bool, RecoveryError> {
+    pub async fn read_log(
+        &mut self,
+        controller: BrokerId,
+        log_dir: &Path,
+    ) -> Result<bool, MetadataLogRecoveryError> {
         let Some(log) = OfflineMetadataLog::open(log_dir).await? else {
             return Ok(false);
         };
@@ -49,17 +53,17 @@ impl KnownNodes {
 pub struct BrokerMetadata {
     /// The position of the broker's last applied entry.
     pub position: Option<MetadataPosition>,
-    /// Its metadata. It is missing or older than `position` if the broker could not store it.
+    /// The broker's metadata image. It is missing or older than `position` if the broker could not store it.
     pub image: Option<Arc<ClusterImage>>,
-    /// A recovery that it has accepted and not followed yet.
+    /// The start offset of a quorum recovery that the broker has accepted, but whose metadata it has not applied yet.
     pub accepted_recovery: Option<Offset>,
     /// True if the broker responded; false if its disk was read instead.
     pub is_running: bool,
 }
 
-/// The result for one broker.
+/// The result of asking one broker for its metadata.
 #[derive(Clone, Debug)]
-pub struct BrokerReport {
+pub struct BrokerSurveyResult {
     /// Its internal address; empty if none is known.
     pub address: String,
     /// Its metadata, or why it did not respond.
@@ -80,15 +84,15 @@ pub struct RunningController {
 /// The metadata found on the cluster's nodes.
 #[derive(Clone, Debug, Default)]
 pub struct MetadataSurvey {
-    /// Every broker that is named anywhere.
-    pub brokers: BTreeMap<BrokerId, BrokerReport>,
+    /// The result for every broker that the configuration, the operator or any node's metadata names.
+    pub brokers: BTreeMap<BrokerId, BrokerSurveyResult>,
     /// Addresses without a known broker id that did not respond, each with the error.
     pub silent_addresses: Vec<(String, String)>,
     /// The logs of stopped controllers, including this one's.
     pub logs: Vec<ControllerMetadata>,
     /// The other controllers that are running.
     pub running: BTreeMap<BrokerId, RunningController>,
-    /// Every other controller that is named anywhere.
+    /// Every other controller that the configuration or any node's metadata names.
     pub controllers: BTreeSet<(BrokerId, String)>,
 }
 
@@ -213,7 +217,7 @@ impl MetadataSurvey {
                     known.address = address;
                 }
             }
-            _ => drop(self.brokers.insert(id, BrokerReport { address, metadata })),
+            _ => drop(self.brokers.insert(id, BrokerSurveyResult { address, metadata })),
         }
     }
 

@@ -13,7 +13,7 @@ use super::bootstrap::{BootstrapWaitReason, VoterResponse, existing_quorum};
 
 /// The result of probing one bootstrap server.
 #[derive(Clone, Debug)]
-pub(super) struct ServerProbe {
+pub(super) struct BootstrapServerProbeResult {
     pub(super) address: String,
     /// The node that responded and its response, or why there is none.
     pub(super) result: Result<(BrokerId, VoterResponse), String>,
@@ -23,16 +23,22 @@ pub(super) struct ServerProbe {
 pub(super) fn check_no_quorum(
     own: BrokerId,
     directory: DirectoryId,
-    probes: &[ServerProbe],
+    probes: &[BootstrapServerProbeResult],
 ) -> Result<(), BootstrapWaitReason> {
     let responses = probes.iter().filter_map(|probe| probe.result.clone().ok());
     let others = responses.filter(|(id, _)| *id != own).collect();
     existing_quorum(own, directory, &others).map_or(Ok(()), Err)
 }
 
-/// Fails unless every server other than `own_address` reports that it is blank. A silent one may have the quorum's log.
-pub(super) fn check_all_blank(own_address: &str, probes: &[ServerProbe]) -> Result<(), BootstrapWaitReason> {
-    for ServerProbe { address, result } in probes.iter().filter(|probe| probe.address != own_address) {
+/// Fails unless every bootstrap server other than `own_address` reports that it has no metadata log. A server that does
+/// not respond may have the quorum's log.
+pub(super) fn check_all_blank(
+    own_address: &str,
+    probes: &[BootstrapServerProbeResult],
+) -> Result<(), BootstrapWaitReason> {
+    for BootstrapServerProbeResult { address, result } in
+        probes.iter().filter(|probe| probe.address != own_address)
+    {
         let reason = match result {
             Ok((_, VoterResponse::HelloReceived(_, Some(status)))) if !status.has_log => continue,
             Ok((id, _)) => format!("node {id} does not report that it is a blank controller"),
@@ -47,10 +53,10 @@ pub(super) fn check_all_blank(own_address: &str, probes: &[ServerProbe]) -> Resu
 /// The voters and their addresses, if the servers can bootstrap a quorum that includes `own`.
 pub(super) fn voters(
     own: BrokerId,
-    probes: &[ServerProbe],
+    probes: &[BootstrapServerProbeResult],
 ) -> Result<BTreeMap<BrokerId, String>, BootstrapWaitReason> {
     let mut voters = BTreeMap::new();
-    for ServerProbe { address, result } in probes {
+    for BootstrapServerProbeResult { address, result } in probes {
         let unusable = |reason: String| BootstrapWaitReason::BootstrapServer {
             address: address.clone(),
             reason,
@@ -83,7 +89,7 @@ mod tests {
 
     const OWN: BrokerId = BrokerId(1);
 
-    fn probe(address: &str, id: i32, has_log: bool) -> ServerProbe {
+    fn probe(address: &str, id: i32, has_log: bool) -> BootstrapServerProbeResult {
         let status = QuorumStatus {
             has_log,
             voters: [(OWN, Some(DirectoryId::random()))].into(),
@@ -92,14 +98,14 @@ mod tests {
             removed: false,
         };
         let response = VoterResponse::HelloReceived(DirectoryId::random(), Some(status));
-        ServerProbe {
+        BootstrapServerProbeResult {
             address: address.to_owned(),
             result: Ok((BrokerId(id), response)),
         }
     }
 
-    fn silent(address: &str) -> ServerProbe {
-        ServerProbe {
+    fn silent(address: &str) -> BootstrapServerProbeResult {
+        BootstrapServerProbeResult {
             address: address.to_owned(),
             result: Err("no response".to_owned()),
         }

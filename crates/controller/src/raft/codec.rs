@@ -16,7 +16,7 @@ use super::types::{Command, Entry, Membership, log_id};
 const CONTROL: i16 = 0x20;
 /// Version of the control records' keys and values.
 const CONTROL_VERSION: i16 = 0;
-/// Control record of a new leader's first entry.
+/// The control record type of the empty entry that a new Raft leader writes first.
 const TYPE_BLANK: i16 = 100;
 /// Control record that carries the quorum's membership as JSON.
 const TYPE_MEMBERSHIP: i16 = 101;

@@ -47,8 +47,8 @@ pub(super) async fn append(raft: &Raft, request: AppendEntriesRequest<TypeConfig
     response
 }
 
-/// Whether Raft holds this vote after processing all earlier messages. This avoids `with_raft_state`, which logs an
-/// error if the caller has stopped waiting, as happens when the flush finishes first.
+/// Whether Raft's current vote equals `vote`, after Raft has processed all earlier messages. This avoids
+/// `with_raft_state`, which logs an error if the caller has stopped waiting, as happens when the flush finishes first.
 async fn follows(raft: &Raft, vote: Vote) -> Option<bool> {
     let (notify, received) = oneshot::channel();
     let requested = raft.external_request(move |state| {
@@ -67,7 +67,8 @@ struct AckedLogPosition(Arc<Mutex<Option<DurableRaftState>>>);
 type DurableRaftState = (Vote, Option<LogId>);
 
 impl AckedLogPosition {
-    /// Whether the leader knows already that everything up to `last` is on disk here.
+    /// Whether this follower has already acknowledged every entry up to `last` as durable to the leader that holds
+    /// `vote`.
     fn holds(&self, vote: Vote, last: Option<LogId>) -> bool {
         self.0.lock().is_some_and(|(of, told)| of == vote && last <= told)
     }

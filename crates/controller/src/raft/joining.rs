@@ -17,12 +17,13 @@ use super::state_machine::position;
 use super::types::{Membership, Payload, TypeConfig, Voter};
 use super::voter_change::{self, VoterChangeError};
 
-/// The maximum lag, in entries, at which a learner is promoted. It fetches that many within a round or two.
+/// The maximum lag, in log entries, at which a learner is promoted to voter. The learner can fetch that many entries in
+/// one or two round trips.
 const MAX_LAG: u64 = 100;
 /// The polling interval while a change waits for the quorum.
 const ASK_AGAIN: Duration = Duration::from_millis(20);
 
-/// Names the controllers that do not respond, and the next step.
+/// Formats the part of an error message that names the unresponsive controllers and says what to do.
 fn not_responding(controllers: &[BrokerId]) -> String {
     match controllers {
         [id] => format!("controller {id} does not respond: start it, or remove it first if it is gone"),
@@ -56,8 +57,8 @@ pub(crate) enum QuorumChangeError {
     Busy,
     /// The new controller is a learner and has not caught up yet.
     #[error(
-        "controller {node_id} has {has} of {of} entries of the metadata log; it becomes a voter once it has \
-         caught up, unless it is removed"
+        "controller {node_id} has replicated {has} of {of} entries of the metadata log; it becomes a voter once \
+         it has caught up, unless it is removed"
     )]
     Behind {
         /// The new controller.
@@ -237,8 +238,8 @@ impl RaftNode {
         others.chain([self.voters.own_raft_id()]).collect()
     }
 
-    /// Notifies brokers whenever the voters change. While this controller leads, it also promotes learners that have
-    /// caught up, whichever leader added them.
+    /// Notifies brokers whenever the voters change. While this controller is the leader, it also promotes learners that
+    /// have caught up, including learners that an earlier leader added.
     pub(crate) async fn follow_members(self, stop: CancellationToken) {
         let mut metrics = self.raft.metrics();
         let mut told = None;

@@ -26,12 +26,12 @@ use storage::{Log, LogConfig, OpenOptions, ReadRequest};
 use super::codec;
 use super::exhaustion::is_exhaustion;
 use super::log_writer::{LogWriter, LogWriterJob, offset_after, purge_log};
-use super::quorum_state::{PinnedVoter, QuorumState, QuorumStateError};
+use super::quorum_state::{QuorumState, QuorumStateError, StoredVoterDirectory};
 use super::types::{Entry, LogId, Payload, TypeConfig, Vote};
 
 /// The lock file that prevents a second process from opening the log.
 const LOCK_FILE: &str = ".lock";
-/// Bytes of entries that are kept in memory although they are on disk.
+/// The maximum size, in bytes, of the recent entries that stay cached in memory after they are written to disk.
 const TAIL_BYTES: usize = 8 << 20;
 /// Bytes of entries that one replication message carries, unless a single entry is larger.
 const MESSAGE_BYTES: usize = 1 << 20;
@@ -43,7 +43,7 @@ const ASK_AGAIN: Duration = Duration::from_millis(100);
 /// Why the metadata log could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LogStoreError {
-    /// The vote or the pointers cannot be read.
+    /// The quorum state file, which stores the vote and the purged and committed log ids, cannot be read.
     #[error(transparent)]
     State(#[from] QuorumStateError),
     /// The log cannot be opened or read.
@@ -90,8 +90,8 @@ struct LogStoreState {
     vote: Option<Vote>,
     committed: Option<LogId>,
     purged: Option<LogId>,
-    /// The voters' directories, as last written.
-    voters: Vec<PinnedVoter>,
+    /// The voters' directory ids, as last written to the quorum state file.
+    voters: Vec<StoredVoterDirectory>,
     raft_id: Option<u64>,
     /// The index of the first entry or, in an empty log, of the next one.
     first: u64,
@@ -273,19 +273,19 @@ impl LogStore {
         self.writer.end_timeout();
     }
 
-    /// Whether this controller has never voted and never had an entry.
+    /// Whether this controller has never voted and has never had an entry in its Raft log.
     pub(crate) fn is_blank(&self) -> bool {
         let view = self.shared.view.lock();
         view.vote.is_none() && view.last.is_none() && view.purged.is_none()
     }
 
-    /// The pinned directories of the voters, as last stored.
-    pub(crate) fn pinned(&self) -> Vec<PinnedVoter> {
+    /// The voters' directory ids that are stored (pinned) in the quorum state file.
+    pub(crate) fn pinned(&self) -> Vec<StoredVoterDirectory> {
         self.shared.view.lock().voters.clone()
     }
 
-    /// Durably stores the pinned directories of the voters.
-    pub(crate) async fn pin(&self, voters: Vec<PinnedVoter>) -> io::Result<()> {
+    /// Durably stores (pins) the voters' directory ids in the quorum state file.
+    pub(crate) async fn pin(&self, voters: Vec<StoredVoterDirectory>) -> io::Result<()> {
         let written = voters.clone();
         self.writer
             .run(|done| LogWriterJob::Voters(written, done))
@@ -294,7 +294,8 @@ impl LogStore {
         Ok(())
     }
 
-    /// This controller's stored Raft id. `None` means that its `node.id` is used, unless the store is blank.
+    /// This controller's stored Raft id. `None` means that its `node.id` is its Raft id, unless it has never voted or
+    /// stored an entry.
     pub(crate) fn raft_id(&self) -> Option<u64> {
         self.shared.view.lock().raft_id
     }
@@ -306,13 +307,14 @@ impl LogStore {
         Ok(())
     }
 
-    /// The last entry and the hint of the last committed one.
+    /// Returns the log ids of the last entry and of the last entry known to be committed. The latter may lag the real
+    /// commit index.
     pub(crate) fn pointers(&self) -> (Option<LogId>, Option<LogId>) {
         let view = self.shared.view.lock();
         (view.last, view.committed)
     }
 
-    /// The last entry removed from the front.
+    /// The log id of the last entry that was purged from the start of the log.
     pub(crate) fn purged(&self) -> Option<LogId> {
         self.shared.view.lock().purged
     }
@@ -429,7 +431,8 @@ fn offset(index: u64) -> io::Result<Offset> {
         .map_err(|_| codec::CodecError::Index(index).into())
 }
 
-/// The metadata log is never expired by time or size: only snapshots remove from it.
+/// The storage configuration of the metadata log. It disables retention by time and size, because entries are removed
+/// only after a snapshot covers them.
 fn log_config() -> LogConfig {
     LogConfig {
         segment_bytes: 64 << 20,

@@ -21,27 +21,27 @@ use storage::Log;
 use tokio::sync::oneshot;
 
 use super::exhaustion::is_exhaustion;
-use super::quorum_state::{PinnedVoter, QuorumState, QuorumStateFile};
+use super::quorum_state::{QuorumState, QuorumStateFile, StoredVoterDirectory};
 use super::types::{LogId, TypeConfig, Vote};
 use crate::metric;
 
-/// The minimum interval between writes of the committed hint.
+/// The minimum interval between writes of the last known committed log id to the quorum state file.
 const COMMITTED_HINT_INTERVAL: Duration = Duration::from_secs(1);
 /// The retry delay while file descriptors or disk space are exhausted.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
-/// How often that exhaustion is logged.
+/// The minimum interval between warnings that file descriptors or disk space are exhausted.
 const WARN_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Reports the end of a job that its sender waits for.
+/// The channel on which the writer thread reports a job's result to the caller that waits for it.
 pub(crate) type CompletionSender = oneshot::Sender<io::Result<()>>;
 
 /// A job for the writer thread. Jobs run in queue order.
 pub(crate) enum LogWriterJob {
-    /// Append encoded batches, the last of which has this index.
+    /// Append encoded batches to the metadata log.
     Append {
         /// Encoded batches, back to back.
         batches: Bytes,
-        /// Index of the last one.
+        /// The Raft index of the last batch.
         last_index: u64,
         /// Notified when the batches are on disk.
         flushed: IOFlushed<TypeConfig>,
@@ -52,17 +52,17 @@ pub(crate) enum LogWriterJob {
     Purge(LogId, CompletionSender),
     /// Make a vote durable.
     Vote(Vote, CompletionSender),
-    /// Remember the voters' directories, durably.
-    Voters(Vec<PinnedVoter>, CompletionSender),
+    /// Durably store the voters' directory ids.
+    Voters(Vec<StoredVoterDirectory>, CompletionSender),
     /// Durably store this controller's Raft id.
     RaftId(u64, CompletionSender),
-    /// Store the committed hint, lazily.
+    /// Store the last known committed log id. The write may be delayed.
     Committed(Option<LogId>),
     /// Flush, write the quorum state and end the thread.
     Close(CompletionSender),
 }
 
-/// The sending half of the queue.
+/// The handle that queues jobs for the metadata log's writer thread.
 #[derive(Clone, Debug)]
 pub(crate) struct LogWriter {
     queue: Sender<LogWriterJob>,
@@ -109,7 +109,7 @@ impl LogWriter {
         self.queue.send(job).map_err(|_| closed())
     }
 
-    /// Puts a job into the queue and waits for its end.
+    /// Queues a job and waits for it to finish.
     pub(crate) async fn run(&self, job: impl FnOnce(CompletionSender) -> LogWriterJob) -> io::Result<()> {
         let (done, result) = oneshot::channel();
         self.send(job(done))?;
@@ -125,7 +125,7 @@ struct LogWriterThread<F> {
     log: Arc<Log>,
     directory: PathBuf,
     file: QuorumStateFile,
-    /// Held for as long as this thread may write.
+    /// The metadata log's lock file, which is held for as long as this thread may write.
     lock: Option<File>,
     ending: Arc<AtomicBool>,
     next_log_at: Instant,
@@ -216,8 +216,8 @@ impl<F: Fn(u64)> LogWriterThread<F> {
         self.write_hint();
     }
 
-    /// Writes this append and all that wait behind it with one flush. Returns the job that ended the
-    /// run of appends, if one did.
+    /// Writes this append and the appends queued directly after it, with one flush. Returns the first queued job that
+    /// is not an append, if there is one.
     fn append(
         &mut self,
         jobs: &Receiver<LogWriterJob>,
@@ -315,7 +315,8 @@ impl<F: Fn(u64)> LogWriterThread<F> {
         Ok(())
     }
 
-    /// Writes the committed hint. If file descriptors or disk space are exhausted, it is postponed without blocking.
+    /// Writes the last known committed log id to the quorum state file. If file descriptors or disk space are
+    /// exhausted, the write is postponed without blocking.
     fn write_hint(&mut self) {
         if !self.hint_is_due || self.failed.is_some() {
             return;
@@ -357,7 +358,7 @@ impl<F: Fn(u64)> LogWriterThread<F> {
     }
 
     fn fail(&mut self, error: &io::Error) {
-        tracing::error!(%error, directory = %self.directory.display(), "the metadata log failed");
+        tracing::error!(%error, directory = %self.directory.display(), "writing to the metadata log failed");
         self.failed = Some((error.kind(), error.to_string()));
     }
 }

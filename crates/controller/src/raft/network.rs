@@ -37,7 +37,8 @@ use crate::identity::NodeIdentity;
 const SNAPSHOT_CHUNK: usize = 512 << 10;
 /// Snapshot messages that are read ahead of the network.
 const SNAPSHOT_AHEAD: usize = 4;
-/// The largest message between controllers: entries of one replication round.
+/// The maximum size of a message between controllers, in bytes. It must hold the log entries of one replication
+/// request.
 pub(crate) const MAX_MESSAGE: usize = 64 << 20;
 /// The connect timeout. The calls have their own, shorter timeouts.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -54,7 +55,7 @@ pub(crate) struct RaftClientFactory {
 }
 
 impl RaftClientFactory {
-    /// Calls carry `identity` and go to the addresses in `voters`.
+    /// Creates a factory whose clients identify themselves as `identity` and connect to the addresses in `voters`.
     pub(crate) fn new(identity: Arc<NodeIdentity>, voters: Arc<VoterRegistry>) -> Self {
         Self { identity, voters }
     }
@@ -132,7 +133,7 @@ impl RaftPeerClient {
         }
     }
 
-    /// The hello that each call carries.
+    /// The handshake message (hello) that each call carries.
     fn hello(&self) -> InternalHello {
         self.voters.hello(&self.identity, self.target, Some(self.raft_id))
     }
@@ -232,7 +233,12 @@ async fn read_chunks(file: SnapshotFile, first: RaftSnapshotChunk, chunks: mpsc:
         };
         let Ok(Ok(data)) = piece else {
             // The receiver rejects the truncated snapshot.
-            tracing::error!(?file, at, "a snapshot could not be read while it was sent");
+            tracing::error!(
+                ?file,
+                at,
+                "cannot read the metadata snapshot that is being sent to another \
+             controller"
+            );
             return;
         };
         at += data.len() as u64;

@@ -17,11 +17,11 @@ use tokio::sync::watch;
 use super::committed_log::CommittedLog;
 use super::log_store::LogStore;
 use super::network::{MAX_MESSAGE, RaftClientFactory};
-use super::opening::{self, OpenedStorage};
+use super::opening::{self, OpenedRaftStorage};
 use super::service::RaftService;
 use super::snapshot::SnapshotDirectory;
 use super::start_error::RaftStartError;
-use super::startup_users::StartupUsers;
+use super::startup_users::StartupScramCredentials;
 use super::types::{Raft, TypeConfig};
 use super::voter_discovery::VoterDiscovery;
 use super::voters::VoterRegistry;
@@ -110,7 +110,7 @@ impl RaftNode {
     ) -> Result<Self, RaftStartError> {
         let config = config(settings)?;
         let directory = log_dir.join(LOG_NAME);
-        let OpenedStorage {
+        let OpenedRaftStorage {
             store,
             machine,
             voters,
@@ -156,9 +156,9 @@ impl RaftNode {
 
     /// Returns the SCRAM users according to the whole metadata log, including entries that are not applied yet. `first`
     /// holds the initial credentials, which are used if the cluster has no metadata yet.
-    pub(crate) async fn startup_users(&self, first: &[MetadataRecord]) -> StartupUsers {
+    pub(crate) async fn startup_users(&self, first: &[MetadataRecord]) -> StartupScramCredentials {
         let image = Arc::clone(&self.images.borrow());
-        StartupUsers::read(&self.store, &image, first).await
+        StartupScramCredentials::read(&self.store, &image, first).await
     }
 
     /// The component that probes the other voters.
@@ -266,8 +266,8 @@ impl RaftRoleWatcher {
 /// bound, and *then* for a time sampled from the range. Halving both bounds puts the sum between their mean and
 /// `election_max`.
 ///
-/// Safety does not depend on these timeouts: Raft's votes determine the leader, and a committed leadership claim entry
-/// determines the active controller.
+/// Safety does not depend on the election timeouts: Raft's votes determine the leader, and the leader becomes the
+/// active controller only by committing a log entry (its leadership claim).
 fn openraft_election(settings: &RaftSettings) -> Range<u64> {
     let half = |time: Duration| time.as_millis() as u64 / 2;
     half(settings.election_min)..half(settings.election_max)

@@ -17,16 +17,16 @@ use super::types::{LogId, StoredMembership, Voter, is_raft_id_of, raft_id_of};
 use super::voters::VoterRegistry;
 use crate::identity::NodeIdentity;
 use crate::joins_quorum::BootstrapMode;
-use crate::quorum_recovery::{QuorumReplacementWatcher, RecoveryActivator};
+use crate::quorum_recovery::{QuorumRecoveryActivator, QuorumReplacementWatcher};
 use crate::removal;
 
 /// The storage and state that Raft starts with.
-pub(super) struct OpenedStorage {
+pub(super) struct OpenedRaftStorage {
     pub(super) store: LogStore,
     pub(super) machine: StateMachine,
     pub(super) voters: VoterRegistry,
     pub(super) bootstrap_mode: BootstrapMode,
-    pub(super) activator: RecoveryActivator,
+    pub(super) activator: QuorumRecoveryActivator,
     pub(super) supersession: QuorumReplacementWatcher,
 }
 
@@ -36,7 +36,7 @@ pub(super) async fn open(
     identity: &NodeIdentity,
     directory: &Path,
     (configured, address): (&[(BrokerId, String)], &str),
-) -> Result<OpenedStorage, RaftStartError> {
+) -> Result<OpenedRaftStorage, RaftStartError> {
     let log_dir = directory.parent().unwrap_or(directory).to_owned();
     let removed = tokio::task::spawn_blocking(move || {
         finish_interrupted_exchange(&log_dir)?;
@@ -79,12 +79,12 @@ pub(super) async fn open(
             .map(|recovery| recovery.start);
         let last = store.pointers().0.map(|id| Offset(id.index as i64));
         let is_unused = recovered_at.is_some() && last <= recovered_at;
-        let activator = RecoveryActivator::load(directory, identity, is_unused).map_err(failed)?;
+        let activator = QuorumRecoveryActivator::load(directory, identity, is_unused).map_err(failed)?;
         let supersession = QuorumReplacementWatcher::load(directory, identity).map_err(failed)?;
         Ok((voters, activator, supersession))
     };
     match checked.await {
-        Ok((voters, activator, supersession)) => Ok(OpenedStorage {
+        Ok((voters, activator, supersession)) => Ok(OpenedRaftStorage {
             store,
             machine,
             voters,
@@ -99,8 +99,8 @@ pub(super) async fn open(
     }
 }
 
-/// Determines this controller's Raft id. Logs written by commit b4c8e7f use the `node.id`. A blank controller gets an
-/// id derived from its directory id.
+/// Determines this controller's Raft id. Logs written by the release at commit b4c8e7f use the `node.id`. A controller
+/// with an empty metadata log gets an id derived from its directory id.
 async fn raft_id(
     identity: &NodeIdentity,
     store: &LogStore,

@@ -22,7 +22,8 @@ use super::types::{LogId, Vote};
 
 /// The file's name, as in KRaft.
 const FILE_NAME: &str = "quorum-state";
-/// The spare file. Opening the log removes it, like any other temporary file that a crash left behind.
+/// The name of the spare file to which a new quorum state is written before it replaces the current one. Opening the
+/// log removes it, like any other temporary file that a crash left behind.
 const SPARE_NAME: &str = "quorum-state.tmp";
 /// The newest format.
 const FORMAT_VERSION: u32 = 2;
@@ -60,7 +61,7 @@ pub(crate) enum QuorumStateError {
     },
 }
 
-/// The contents of the file.
+/// The contents of the quorum state file.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct QuorumState {
     /// This controller's Raft id; `None` means that its `node.id` is used.
@@ -74,12 +75,12 @@ pub(crate) struct QuorumState {
     pub(crate) committed: Option<LogId>,
     /// The known directories of the voters.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) voters: Vec<PinnedVoter>,
+    pub(crate) voters: Vec<StoredVoterDirectory>,
 }
 
-/// A voter and its directory.
+/// A voter and the directory id that is stored for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct PinnedVoter {
+pub(crate) struct StoredVoterDirectory {
     pub(crate) node_id: BrokerId,
     pub(crate) directory_id: DirectoryId,
 }
@@ -149,17 +150,18 @@ impl QuorumState {
     }
 }
 
-/// Writes the quorum state, and keeps the files for that open.
+/// The writer of the quorum state file. It keeps the files that it needs open between writes.
 #[derive(Debug)]
 pub(crate) struct QuorumStateFile {
     path: PathBuf,
     spare_path: PathBuf,
-    /// `None` if the file system cannot exchange two files atomically. Each write then opens its own file.
-    held: Option<OpenFiles>,
+    /// The open state file and spare file. It is `None` if the file system cannot exchange two files atomically, in
+    /// which case each write opens its own file.
+    held: Option<OpenQuorumStateFiles>,
 }
 
 #[derive(Debug)]
-struct OpenFiles {
+struct OpenQuorumStateFiles {
     directory: File,
     current: File,
     spare: File,
@@ -183,7 +185,7 @@ impl QuorumStateFile {
         };
         let held = File::open(directory)
             .and_then(|directory| {
-                Ok(OpenFiles {
+                Ok(OpenQuorumStateFiles {
                     directory,
                     current: open(&path)?,
                     spare: open(&spare_path)?,
@@ -239,7 +241,7 @@ mod tests {
             vote: Some(Vote::new_committed(3, u64::MAX - 7)),
             purged: Some(log_id(2, 7)),
             committed: None,
-            voters: vec![PinnedVoter {
+            voters: vec![StoredVoterDirectory {
                 node_id: BrokerId(101),
                 directory_id: DirectoryId::ZERO,
             }],

@@ -8,7 +8,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use metadata::{ClusterImage, MetadataPosition, QuorumRecoveryMark, RecoveredImageError, recovered_image};
+use metadata::{
+    ClusterImage, MetadataPosition, QuorumRecoveryHistoryEntry, QuorumRecoveryImageError, recovered_image,
+};
 use openraft::RaftLogReader;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use protocol::{BrokerId, DirectoryId};
@@ -22,28 +24,28 @@ use super::snapshot::SnapshotDirectory;
 use super::start_error::RaftStartError;
 use super::state_machine::position;
 use super::types::{Membership, SnapshotMeta, StoredMembership, Vote, Voter, log_id, next_raft_id};
-use crate::quorum_recovery::RecoveryActivator;
-use crate::quorum_recovery::activation::PendingRecovery;
+use crate::quorum_recovery::QuorumRecoveryActivator;
+use crate::quorum_recovery::activation::PendingQuorumRecovery;
 use crate::quorum_recovery::selection::ControllerMetadata;
 
-/// The number of offsets that the new log skips. It exceeds what the lost voters can have written unobserved, or can
-/// write if they return, before they learn of the new quorum.
+/// The number of offsets that a recovered metadata log skips. It exceeds the number of entries that the lost voters can
+/// have written unnoticed, or can write if they return, before they learn of the new quorum.
 pub(super) const ENTRIES_AHEAD: u64 = 1 << 32;
-/// A random number of entries below this is skipped in addition, so that two recoveries do not share offsets. Offsets stay
-/// exact in JSON and in metrics (below 2^53) for 500 recoveries.
+/// The upper bound on a random number of additional offsets that a recovery skips, so that two recoveries do not share
+/// offsets. Offsets stay exact in JSON and in metrics (below 2^53) for 500 recoveries.
 const RANDOM_ENTRIES: u64 = 1 << 44;
 /// The number of terms that the new log skips. It exceeds the number of elections that the lost voters can have held.
 const TERMS_AHEAD: u64 = 1 << 20;
 
 /// Why the metadata log could not be read or replaced.
 #[derive(Debug, thiserror::Error)]
-pub enum RecoveryError {
+pub enum MetadataLogRecoveryError {
     /// The log cannot be opened.
     #[error(transparent)]
     Open(#[from] RaftStartError),
-    /// The metadata cannot be carried over.
+    /// The recovered metadata image cannot be built from the chosen metadata.
     #[error(transparent)]
-    Metadata(#[from] RecoveredImageError),
+    Metadata(#[from] QuorumRecoveryImageError),
     /// The new log cannot be written. The old one is unchanged.
     #[error("the new metadata log cannot be written: {0}")]
     Io(#[from] io::Error),
@@ -61,7 +63,7 @@ pub(crate) struct OfflineMetadataLog {
 impl OfflineMetadataLog {
     /// Opens the log and applies all of it, because any entry may have been committed without this controller's
     /// knowledge. Returns `None` if the directory has no log.
-    pub(crate) async fn open(log_dir: &Path) -> Result<Option<Self>, RecoveryError> {
+    pub(crate) async fn open(log_dir: &Path) -> Result<Option<Self>, MetadataLogRecoveryError> {
         finish_interrupted_exchange(log_dir)?;
         let directory = log_dir.join(LOG_NAME);
         if !directory.is_dir() {
@@ -115,13 +117,14 @@ pub(crate) struct RecoveredLogState {
     pub(crate) node_id: BrokerId,
     pub(crate) directory_id: DirectoryId,
     pub(crate) address: String,
-    /// The metadata to continue with.
+    /// The metadata image from which the recovered quorum starts.
     pub(crate) base: Arc<ClusterImage>,
     /// The last entry of every node that was asked. The new log begins beyond all of them.
     pub(crate) positions: Vec<MetadataPosition>,
-    /// Every recovery that was seen. The new one is later than all of them, whatever this machine's clock says.
-    pub(crate) earlier: Vec<QuorumRecoveryMark>,
-    pub(crate) pending: PendingRecovery,
+    /// The earlier quorum recoveries that any node reported. The new recovery gets a later timestamp than all of them,
+    /// regardless of this machine's clock.
+    pub(crate) earlier: Vec<QuorumRecoveryHistoryEntry>,
+    pub(crate) pending: PendingQuorumRecovery,
 }
 
 impl RecoveredLogState {
@@ -130,7 +133,7 @@ impl RecoveredLogState {
         self,
         log_dir: &Path,
         old: Option<OfflineMetadataLog>,
-    ) -> Result<Option<PathBuf>, RecoveryError> {
+    ) -> Result<Option<PathBuf>, MetadataLogRecoveryError> {
         let raft_id = next_raft_id(
             old.as_ref().and_then(|old| old.store.raft_id()),
             self.directory_id,
@@ -143,12 +146,12 @@ impl RecoveredLogState {
             .map(|at| u64::from(at.epoch.get().unsigned_abs()));
         let term = terms.chain(old.as_ref().map(|old| old.term)).max().unwrap_or(0) + TERMS_AHEAD;
         let last = log_id(term, index);
-        let (start, epoch) = position(last).map_err(|_| RecoveredImageError::Exhausted)?;
+        let (start, epoch) = position(last).map_err(|_| QuorumRecoveryImageError::Exhausted)?;
         let times = self
             .earlier
             .iter()
             .map(|earlier| earlier.time_ms.saturating_add(1));
-        let recovery = QuorumRecoveryMark {
+        let recovery = QuorumRecoveryHistoryEntry {
             base: self.base.offset.unwrap_or_default(),
             base_epoch: self.base.epoch,
             start,
@@ -182,7 +185,7 @@ impl RecoveredLogState {
         store.save_committed(Some(last)).await?;
         store.close().await?;
         // Last, so that it also marks the new log as complete.
-        RecoveryActivator::store(&new, self.pending)?;
+        QuorumRecoveryActivator::store(&new, self.pending)?;
         let Some(old) = old else {
             finish_interrupted_exchange(log_dir)?;
             return Ok(None);
@@ -216,14 +219,15 @@ fn exchange(log_dir: &Path, new: &Path, current: &Path) -> io::Result<PathBuf> {
 /// between the two renames leaves this state. Blocking.
 pub(super) fn finish_interrupted_exchange(log_dir: &Path) -> io::Result<()> {
     let (current, new) = (log_dir.join(LOG_NAME), staging_directory(log_dir));
-    if RecoveryActivator::is_stored_in(&new) && !current.try_exists()? {
+    if QuorumRecoveryActivator::is_stored_in(&new) && !current.try_exists()? {
         std::fs::rename(new, current)?;
         storage::sync_dir(log_dir)?;
     }
     Ok(())
 }
 
-/// An unused name for a replaced log. A broker that shares the directory does not mistake it for a partition.
+/// Returns an unused directory name under which a replaced metadata log is kept. A broker that shares the log directory
+/// does not mistake this name for a partition.
 fn free_name(log_dir: &Path) -> PathBuf {
     let names = (1..).map(|n| log_dir.join(format!("{LOG_NAME}.before-recovery.{n}")));
     { names }.find(|name| !name.exists()).expect("numbers do not end")
@@ -248,7 +252,7 @@ mod tests {
             positions: MetadataPosition::of(&base).into_iter().collect(),
             base: Arc::new(base.clone()),
             earlier: Vec::new(),
-            pending: PendingRecovery::default(),
+            pending: PendingQuorumRecovery::default(),
         };
         assert_eq!(new.write(dir.path(), None).await.expect("written"), None);
         std::fs::rename(dir.path().join(LOG_NAME), staging_directory(dir.path())).expect("renamed");

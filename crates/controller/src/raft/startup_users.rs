@@ -15,17 +15,19 @@ use super::types::Payload;
 /// How much of the log is read at a time.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// The users that apply until the committed image has caught up with them.
+/// The SCRAM users that a starting controller authenticates against, until its committed metadata image contains their
+/// latest credentials.
 #[derive(Clone, Debug, Default)]
-pub struct StartupUsers {
+pub struct StartupScramCredentials {
     /// The credentials by user and mechanism.
     pub credentials: ScramCredentials,
-    /// The offset of the last unapplied entry that changes them, if there is one.
+    /// The offset of the last unapplied log entry that changes a credential, if there is one.
     pub offset: Option<Offset>,
 }
 
-impl StartupUsers {
-    /// The users of `image`, or the `first` ones if it is empty, with the changes in the rest of the log.
+impl StartupScramCredentials {
+    /// Collects the SCRAM users from `image`, or from the initial credentials `first` if the image is empty, and then
+    /// applies the credential changes in the rest of the log.
     pub(super) async fn read(store: &LogStore, image: &ClusterImage, first: &[MetadataRecord]) -> Self {
         let mut users = Self {
             credentials: image.scram_credentials.clone(),
@@ -53,7 +55,7 @@ impl StartupUsers {
         users
     }
 
-    /// Returns whether `records` has any credential.
+    /// Applies the SCRAM credential changes in `records`. Returns whether there were any.
     fn apply(&mut self, records: &[MetadataRecord]) -> bool {
         let mut has_credential = false;
         for record in records {

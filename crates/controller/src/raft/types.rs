@@ -34,7 +34,7 @@ pub(crate) type Responder<T> = ProgressResponder<TypeConfig, T>;
 /// The payload of a Raft log entry: an encoded `MetadataEntry` and the time of the decision.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Command {
-    /// Milliseconds since 1970 on the proposer's clock: the record's timestamp, for people.
+    /// The record's timestamp, in milliseconds since 1970 on the proposer's clock. It is informational only.
     pub(crate) timestamp_ms: i64,
     /// The entry, encoded.
     pub(crate) entry: Bytes,
@@ -52,7 +52,7 @@ impl fmt::Display for Command {
     }
 }
 
-/// The state machine's response, which confirms that the entry is applied to the image.
+/// The Raft state machine's response, which confirms that a log entry has been applied to the metadata image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Applied;
 
@@ -62,14 +62,15 @@ impl fmt::Display for Applied {
     }
 }
 
-/// A quorum member: its id, its address, and the directory that holds its vote. Raft never sees it change.
+/// A quorum member: its node id, its address, and the id of the directory that stores its vote. These values never
+/// change within Raft's membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Voter {
     /// `host:port` of its internal port.
     pub address: String,
     /// The voter's directory. It is zero in a quorum bootstrapped by commit b4c8e7f, which did not record directories.
     pub directory_id: DirectoryId,
-    /// Its `node.id`; `None` if that is also its Raft id.
+    /// The voter's `node.id`; `None` if its `node.id` equals its Raft id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_id: Option<BrokerId>,
 }

@@ -21,20 +21,21 @@ use super::bootstrap::{
     BootstrapDecision, BootstrapWaitReason, LocalQuorumStatus, MembershipCheck, QuorumStatus, VoterResponse,
     check_membership, decide, learn,
 };
-use super::bootstrap_servers::{self, ServerProbe};
+use super::bootstrap_servers::{self, BootstrapServerProbeResult};
 use super::log_store::LogStore;
 use super::quorum_state::StoredVoterDirectory;
 use super::start_error::RaftStartError;
 use super::types::{Raft, StoredMembership, Voter, raft_id_of};
 use super::voters::VoterRegistry;
 use crate::identity::NodeIdentity;
-use crate::joins_quorum::{BootstrapChecks, BootstrapMode, Formatting};
+use crate::joins_quorum::{BootstrapChecks, BootstrapMode, StorageFormatMode};
 use crate::prober;
 use crate::quorum_recovery::activation::RecoveryActivationBlocked;
-use crate::quorum_recovery::{QuorumReplacementWatcher, RecoveryActivator};
+use crate::quorum_recovery::{QuorumRecoveryActivator, QuorumReplacementWatcher};
 use crate::removal;
 
-/// The initial delay between probe rounds while anything is unresolved. It doubles up to [`PAUSE_MAX`].
+/// The initial delay between rounds of probing the other voters, while the quorum's state is not fully known. It
+/// doubles up to [`PAUSE_MAX`].
 const PAUSE: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// The delay between probe rounds once every voter's directory id is known.
@@ -65,7 +66,7 @@ pub(crate) struct VoterDiscovery {
     waits: watch::Sender<Option<String>>,
     /// The voter list that is sent to brokers.
     told: watch::Sender<Vec<QuorumVoter>>,
-    activator: Arc<RecoveryActivator>,
+    activator: Arc<QuorumRecoveryActivator>,
     supersession: Arc<QuorumReplacementWatcher>,
     /// Whether a pending quorum recovery is blocked only by brokers that have not responded yet.
     awaits_brokers: watch::Sender<bool>,
@@ -79,7 +80,7 @@ impl VoterDiscovery {
         store: LogStore,
         voters: Arc<VoterRegistry>,
         images: watch::Receiver<Arc<ClusterImage>>,
-        (activator, supersession): (RecoveryActivator, QuorumReplacementWatcher),
+        (activator, supersession): (QuorumRecoveryActivator, QuorumReplacementWatcher),
     ) -> Self {
         Self {
             activator: Arc::new(activator),
@@ -201,8 +202,8 @@ impl VoterDiscovery {
         }
     }
 
-    /// Bootstraps the quorum or starts an election immediately if this controller is the sole voter. Otherwise it
-    /// leaves that to the first probe round.
+    /// Bootstraps the quorum or starts an election immediately if this controller is the sole voter. With several
+    /// voters, that waits until the others have been probed once.
     pub(super) async fn begin_alone(&self) -> Result<(), RaftStartError> {
         let was_recovered = !self.images.borrow().recoveries.is_empty();
         if was_recovered || self.voters.is_removed() || !self.is_sole_voter() {
@@ -275,7 +276,7 @@ impl VoterDiscovery {
         Ok(())
     }
 
-    /// Runs probe rounds until `stop` is cancelled.
+    /// Probes the other voters repeatedly until `stop` is cancelled.
     pub(crate) async fn run(self, stop: CancellationToken) {
         let mut pause = PAUSE;
         let mut next_log_at = Instant::now();
@@ -344,8 +345,8 @@ impl VoterDiscovery {
         self.supersession.ask(&image, former, brokers).await;
     }
 
-    /// Probes every other voter once and acts on the responses. Returns true if the state is settled, so that the next
-    /// round can wait longer.
+    /// Probes every other voter once and acts on the responses. Returns true if nothing is left to resolve, so that the
+    /// next probes can wait longer.
     async fn round(&self, next_log_at: &mut Instant, is_first: bool) -> Result<bool, RaftStartError> {
         if self.store.is_blank()
             && let Err(reason) = self.probe_bootstrap_servers().await
@@ -459,7 +460,7 @@ impl VoterDiscovery {
         if let Some(caller) = self.voters.predecessor_caller() {
             return Err(BootstrapWaitReason::HasPredecessor(caller));
         }
-        if self.checks.formatting != Formatting::Manual {
+        if self.checks.formatting != StorageFormatMode::Manual {
             bootstrap_servers::check_all_blank(&self.voters.address(own), &probes)?;
         }
         if self.voters.configured().is_empty() {
@@ -471,7 +472,10 @@ impl VoterDiscovery {
         Ok(())
     }
 
-    async fn discover_voters(&self, probes: &[ServerProbe]) -> Result<(), BootstrapWaitReason> {
+    async fn discover_voters(
+        &self,
+        probes: &[BootstrapServerProbeResult],
+    ) -> Result<(), BootstrapWaitReason> {
         let voters = bootstrap_servers::voters(self.identity.node_id, probes)?;
         if let [address] = &*self.checks.servers
             && !bootstrap_servers::is_only_this_machine(address).await
@@ -487,7 +491,7 @@ impl VoterDiscovery {
         Ok(())
     }
 
-    async fn probe_server(&self, address: &str) -> ServerProbe {
+    async fn probe_server(&self, address: &str) -> BootstrapServerProbeResult {
         let mut hello = self.identity.hello(None);
         // Without a Raft id, the caller is taken for a broker.
         hello.raft_id = Some(self.voters.own_raft_id());
@@ -508,7 +512,7 @@ impl VoterDiscovery {
             Err(status) => Err(status.message().to_owned()),
         };
         let address = address.to_owned();
-        ServerProbe { address, result }
+        BootstrapServerProbeResult { address, result }
     }
 
     /// Filters `directories` to the members whose directory id the metadata log does not record.

@@ -41,7 +41,7 @@ struct KnownVoters {
     names: BTreeMap<u64, BrokerId>,
     /// The members' directories, from the log.
     logged: BTreeMap<BrokerId, DirectoryId>,
-    /// The directories of voters for which the log records none.
+    /// The locally stored directory ids of the voters whose directory id the metadata log does not record.
     pinned: BTreeMap<BrokerId, DirectoryId>,
     /// Nodes that respond with a voter's id but a different directory.
     strangers: BTreeMap<BrokerId, DirectoryId>,

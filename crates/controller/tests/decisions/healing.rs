@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use controller::decisions::{self, Balancer, DiskUsage, MoveObstacle, ReplicaMoveReason, ReplicaPlacer};
+use controller::decisions::{
+    self, Balancer, DiskUsage, ReassignmentObstacle, ReplicaMoveReason, ReplicaPlacer,
+};
 use proptest::prelude::*;
 use protocol::grpc::v1::{
     AlterPartitionReassignmentsRequest, AlterReassignment, DirectorySpace, Heartbeat, ReplicaBytes,
@@ -127,7 +129,7 @@ impl World {
     }
 
     /// What `ottla balance status` lists as stuck.
-    fn stuck(&self) -> Vec<(i32, MoveObstacle)> {
+    fn stuck(&self) -> Vec<(i32, ReassignmentObstacle)> {
         let mut balance = self.balancer.report(self.cluster.view(), self.now);
         balance.add_stalled(decisions::stalled_reassignments(self.cluster.view()));
         balance
@@ -160,7 +162,7 @@ fn an_unregistered_broker_that_is_not_replaced_does_not_block_a_drain() {
     world.drain(2);
     world.settle();
     assert!(!world.target(tp).contains(&2));
-    assert_eq!(world.stuck(), [(3, MoveObstacle::RecoveryOff)]);
+    assert_eq!(world.stuck(), [(3, ReassignmentObstacle::RecoveryOff)]);
 }
 
 #[test]
@@ -171,7 +173,7 @@ fn one_spare_broker_replaces_one_of_two_lost_replicas() {
     world.unregister(3);
     world.settle();
     assert_eq!(world.cluster.state(tp).1, [1, 4]);
-    assert_eq!(world.stuck(), [(3, MoveObstacle::NoBroker)]);
+    assert_eq!(world.stuck(), [(3, ReassignmentObstacle::NoBroker)]);
 }
 
 #[test]
@@ -205,7 +207,10 @@ fn an_outage_is_reported_and_unregistering_ends_it() {
     assert_eq!(world.lose(3), []);
     assert_eq!(
         world.stuck(),
-        [(2, MoveObstacle::Outage), (3, MoveObstacle::Outage)]
+        [
+            (2, ReassignmentObstacle::Outage),
+            (3, ReassignmentObstacle::Outage)
+        ]
     );
     world.unregister(2);
     world.settle();
@@ -228,7 +233,7 @@ fn copies_in_progress_count_against_free_space() {
         "two of 10 GiB fit into 25"
     );
     assert_eq!(world.tick(1_000), [], "nor does the third fit in a later round");
-    assert_eq!(world.stuck(), [(2, MoveObstacle::NoSpace)]);
+    assert_eq!(world.stuck(), [(2, ReassignmentObstacle::NoSpace)]);
     world.heartbeat(3, 40, &[]);
     assert_eq!(world.tick(1_000), [ReplicaMoveReason::Recovery]);
 }
@@ -271,7 +276,7 @@ fn a_copy_is_redirected_or_withdrawn_before_it_fills_its_destination() {
     assert_eq!(world.tick(1_000), []);
     assert_eq!(
         (world.target(tp), world.stuck()),
-        (vec![1, 2], vec![(2, MoveObstacle::NoSpace)])
+        (vec![1, 2], vec![(2, ReassignmentObstacle::NoSpace)])
     );
 }
 
@@ -349,7 +354,7 @@ fn a_drain_waits_for_a_rack_that_is_restarting() {
     world.cluster.fence(6);
     world.drain(3);
     assert_eq!(world.tick(1_000), []);
-    assert_eq!(world.stuck(), [(3, MoveObstacle::RackUnavailable(b(6)))]);
+    assert_eq!(world.stuck(), [(3, ReassignmentObstacle::RackUnavailable(b(6)))]);
     world.rejoin(6);
     world.settle();
     assert_eq!(world.target(tp), [1, 2, 6]);
@@ -376,7 +381,7 @@ fn replicas_in_one_rack_move_apart_unless_an_operator_put_them_there() {
     let chosen = world.cluster.create("chosen", &[1, 2], &[]);
     world.reassign(chosen, &[1, 4]);
     world.settle();
-    assert_eq!(world.stuck(), [(4, MoveObstacle::SharedRackBalancingOff)]);
+    assert_eq!(world.stuck(), [(4, ReassignmentObstacle::SharedRackBalancingOff)]);
     world.cluster.defaults(&[]);
     world.settle();
     assert_eq!((world.racks(created), world.target(chosen)), (2, vec![1, 4]));
@@ -427,9 +432,9 @@ fn an_operators_failed_destination_is_reported_and_replaced_only_for_healing() {
     world.reassign(tp, &[1, 2, 4]);
     world.cluster.disks.full.notify(b(4), vec![dir(4)]);
     assert_eq!(world.tick(1_000), []);
-    assert_eq!(world.stuck(), [(3, MoveObstacle::DestinationFull(b(4)))]);
+    assert_eq!(world.stuck(), [(3, ReassignmentObstacle::DestinationFull(b(4)))]);
     assert_eq!(world.lose(4), []);
-    assert_eq!(world.stuck(), [(3, MoveObstacle::DestinationGone(b(4)))]);
+    assert_eq!(world.stuck(), [(3, ReassignmentObstacle::DestinationGone(b(4)))]);
     assert_eq!(world.lose(2), [ReplicaMoveReason::Recovery]);
     world.cluster.restart(2);
     world.cluster.set_isr(tp, &[1, 2, 3]);
@@ -470,7 +475,7 @@ fn a_reassignment_to_a_drained_broker_stands_until_a_later_request_or_failure() 
         world.fail_over();
         world.settle();
         assert_eq!(world.target(tp), [1, 3]);
-        assert_eq!(world.stuck(), [(3, MoveObstacle::PinnedToDrained(b(3)))]);
+        assert_eq!(world.stuck(), [(3, ReassignmentObstacle::PinnedToDrained(b(3)))]);
         end(&mut world, tp);
         world.settle();
         assert_eq!(world.target(tp), [1, 2]);
@@ -491,7 +496,7 @@ fn a_higher_replication_factor_that_needs_a_full_broker_is_accepted_and_reported
     assert_eq!(world.tick(1_000), []);
     assert_eq!(
         (world.target(tp), world.stuck()),
-        (vec![1, 2], vec![(2, MoveObstacle::NoSpace)])
+        (vec![1, 2], vec![(2, ReassignmentObstacle::NoSpace)])
     );
 }
 
@@ -503,7 +508,10 @@ fn rack_spread_leaves_explicit_and_unknown_placements_until_they_are_unpinned() 
     world.cluster.image.assignment_origins.remove(&old);
     world.fail_over();
     assert_eq!(world.tick(1_000), []);
-    assert_eq!(world.stuck(), [(4, MoveObstacle::SharedRackUnknownOrigin)]);
+    assert_eq!(
+        world.stuck(),
+        [(4, ReassignmentObstacle::SharedRackUnknownOrigin)]
+    );
     world.unpin(explicit);
     world.unpin(old);
     world.settle();
@@ -586,7 +594,7 @@ fn a_partition_without_a_leader_is_reported() {
     world.cluster.fence(2);
     world.drain(2);
     world.tick(1_000);
-    assert_eq!(world.stuck(), [(2, MoveObstacle::NoLeader)]);
+    assert_eq!(world.stuck(), [(2, ReassignmentObstacle::NoLeader)]);
 }
 
 #[derive(Clone, Debug)]

@@ -3,7 +3,9 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
-use controller::{Controller, ControllerConfig, ControllerHandle, Formatting, RaftSettings, StartError};
+use controller::{
+    Controller, ControllerConfig, ControllerHandle, RaftSettings, StartError, StorageFormatMode,
+};
 use metadata::configs::NodeDefaults;
 use protocol::{BrokerId, DirectoryId, IncarnationId};
 use storage::format::meta_properties;
@@ -25,7 +27,7 @@ pub(crate) struct Seat {
     pub(crate) address: SocketAddr,
     pub(crate) raft: RaftSettings,
     pub(crate) bootstrap_servers: Vec<String>,
-    pub(crate) formatting: Formatting,
+    pub(crate) formatting: StorageFormatMode,
 }
 
 impl Seat {
@@ -37,7 +39,7 @@ impl Seat {
             address: SocketAddr::from(([127, 0, 0, 1], 0)),
             raft: raft_settings(),
             bootstrap_servers: Vec::new(),
-            formatting: Formatting::Manual,
+            formatting: StorageFormatMode::Manual,
         };
         format(seat.dir.path(), seat.id);
         seat.move_port().await;

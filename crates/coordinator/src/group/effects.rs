@@ -6,17 +6,17 @@ use super::{
     config::GroupConfig,
     ids::{GroupId, MemberId},
     records::GroupStateChange,
-    request::{AddressedGroupReply, GroupClient, GroupOutcome, GroupReply, VisibleTopics},
+    request::{DeferredGroupResponse, GroupClient, GroupCoordinatorResult, GroupReply, VisibleTopics},
     timers::{TimerKey, TimerQueue},
     topics::TopicsView,
 };
-use crate::runtime::{CoordinatorRecord, EventTime, ReleaseCondition, ReplyToken};
+use crate::runtime::{CoordinatorRecord, EventTime, ReplyToken, ResponseSendCondition};
 
-/// The shard's current view of the topics.
+/// The shard's current snapshot of the cluster's topics.
 #[derive(Clone, Debug, Default)]
-pub(super) struct CurrentTopics {
+pub(super) struct VersionedTopicsSnapshot {
     pub(super) view: Arc<TopicsView>,
-    /// The number of views that this shard has received.
+    /// The version of the topic snapshot, which counts the snapshots that this shard has received.
     pub(super) version: u64,
 }
 
@@ -25,20 +25,20 @@ pub(super) struct CurrentTopics {
 pub(super) struct GroupEventContext<'a> {
     pub(super) now: EventTime,
     pub(super) config: &'a GroupConfig,
-    pub(super) topics: &'a CurrentTopics,
+    pub(super) topics: &'a VersionedTopicsSnapshot,
     /// The topics that the requesting client is authorized to see.
     pub(super) visible: VisibleTopics,
     timers: &'a mut TimerQueue,
-    outcome: &'a mut GroupOutcome,
+    outcome: &'a mut GroupCoordinatorResult,
 }
 
 impl<'a> GroupEventContext<'a> {
     pub(super) fn new(
         now: EventTime,
         config: &'a GroupConfig,
-        topics: &'a CurrentTopics,
+        topics: &'a VersionedTopicsSnapshot,
         timers: &'a mut TimerQueue,
-        outcome: &'a mut GroupOutcome,
+        outcome: &'a mut GroupCoordinatorResult,
     ) -> Self {
         Self {
             now,
@@ -68,18 +68,18 @@ impl<'a> GroupEventContext<'a> {
 
     /// Responds immediately. The response must not depend on anything that a failover could undo.
     pub(super) fn respond_now(&mut self, token: ReplyToken, reply: GroupReply) {
-        self.respond(token, reply, ReleaseCondition::Now);
+        self.respond(token, reply, ResponseSendCondition::Now);
     }
 
     /// Responds once all records so far are committed, because the response may depend on them.
     pub(super) fn respond_after_commit(&mut self, token: ReplyToken, reply: GroupReply) {
-        self.respond(token, reply, ReleaseCondition::Committed);
+        self.respond(token, reply, ResponseSendCondition::Committed);
     }
 
-    fn respond(&mut self, token: ReplyToken, reply: GroupReply, after: ReleaseCondition) {
+    fn respond(&mut self, token: ReplyToken, reply: GroupReply, after: ResponseSendCondition) {
         self.outcome
             .replies
-            .push(AddressedGroupReply { token, reply, after });
+            .push(DeferredGroupResponse { token, reply, after });
     }
 
     /// Starts or restarts a member's session timer.

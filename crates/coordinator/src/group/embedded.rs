@@ -26,7 +26,7 @@ const LATEST: i16 = 3;
 const LARGEST: usize = 1 << 20;
 
 /// Partitions by topic name.
-pub(super) type NamedPartitions = BTreeMap<Arc<str>, BTreeSet<PartitionIndex>>;
+pub(super) type PartitionsByTopicName = BTreeMap<Arc<str>, BTreeSet<PartitionIndex>>;
 
 /// A classic consumer's subscription, including the partitions that it owns.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub(super) struct Subscription {
     /// The subscription's version. The member's assignment must use the same version.
     pub(super) version: i16,
     pub(super) topics: BTreeSet<Arc<str>>,
-    pub(super) owned: NamedPartitions,
+    pub(super) owned: PartitionsByTopicName,
     pub(super) rack: Option<Arc<str>>,
 }
 
@@ -92,8 +92,8 @@ fn add_read_topics(reader: &mut WireReader<'_>, topics: &mut BTreeSet<Arc<str>>)
     Some(())
 }
 
-fn read_partitions(reader: &mut WireReader<'_>) -> Option<NamedPartitions> {
-    let mut read = NamedPartitions::new();
+fn read_partitions(reader: &mut WireReader<'_>) -> Option<PartitionsByTopicName> {
+    let mut read = PartitionsByTopicName::new();
     for _ in 0..reader.count().ok()? {
         let topic = Arc::from(reader.string().ok()?);
         let partitions: &mut BTreeSet<_> = read.entry(topic).or_default();
@@ -113,20 +113,20 @@ pub(super) fn add_topics(subscription: &[u8], topics: &mut BTreeSet<Arc<str>>) -
 
 /// The assignment that a group leader computed for a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct LeaderAssignment {
-    pub(super) partitions: NamedPartitions,
+pub(super) struct ClassicMemberAssignment {
+    pub(super) partitions: PartitionsByTopicName,
     /// Whether the assignment has user data, which only the clients' assignor can interpret.
     pub(super) has_user_data: bool,
 }
 
 /// Parses a leader's assignment. Empty input is an assignment without partitions.
-pub(super) fn read_assignment(bytes: &[u8]) -> Option<LeaderAssignment> {
+pub(super) fn read_assignment(bytes: &[u8]) -> Option<ClassicMemberAssignment> {
     if bytes.is_empty() {
-        return Some(LeaderAssignment::default());
+        return Some(ClassicMemberAssignment::default());
     }
     let mut reader = open(bytes)?;
     read_version(&mut reader)?;
-    Some(LeaderAssignment {
+    Some(ClassicMemberAssignment {
         partitions: read_partitions(&mut reader)?,
         has_user_data: reader.nullable_bytes().ok()?.is_some_and(|data| !data.is_empty()),
     })
@@ -153,7 +153,7 @@ pub(super) fn write_assignment(version: i16, assignment: &Assignment, topics: &T
 }
 
 /// Converts topic names to topic ids. Unknown topics are omitted.
-pub(super) fn identified(named: &NamedPartitions, topics: &TopicsView) -> Assignment {
+pub(super) fn identified(named: &PartitionsByTopicName, topics: &TopicsView) -> Assignment {
     let of = |name: &str| topics.topic_by_name(name).map(|topic| topic.id);
     let found = named
         .iter()
@@ -275,7 +275,7 @@ mod tests {
         assert_eq!(bytes, golden);
         let read = read_assignment(&bytes).expect("it is one");
         assert_eq!(identified(&read.partitions, &view), known);
-        assert_eq!(read_assignment(b""), Some(LeaderAssignment::default()));
+        assert_eq!(read_assignment(b""), Some(ClassicMemberAssignment::default()));
         assert_eq!(read_assignment(b"\0"), None);
         assert_eq!(read_assignment(b"\0\0\x7f\xff\xff\xff"), None);
         // User data from a custom assignor is detected, and empty user data counts as none.

@@ -5,7 +5,7 @@ use protocol::ErrorCode;
 use super::{GroupReply, replies};
 
 impl GroupReply {
-    /// Whether the response, or any part of it, has an error that clients do not retry, or says that the group is gone.
+    /// Whether the response, or any part of it, has a non-retriable error or reports that the group does not exist.
     pub fn has_final_error(&self) -> bool {
         match self {
             Self::Join(reply) => is_final(reply.error_code),

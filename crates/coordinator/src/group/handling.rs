@@ -20,7 +20,7 @@ use super::{
     record_bounds,
     records::GroupStateChange,
     replies,
-    request::{GroupClient, GroupOutcome, GroupReply, GroupRequest},
+    request::{GroupClient, GroupCoordinatorResult, GroupReply, GroupRequest},
     shard::{Group, GroupEntry, GroupShard},
 };
 use crate::runtime::{CoordinatorRecord, EventTime, ReplyToken};
@@ -36,7 +36,7 @@ pub(super) struct GroupRequestHandler<'a> {
     pub(super) now: EventTime,
     pub(super) caller: &'a GroupClient,
     pub(super) token: ReplyToken,
-    pub(super) outcome: &'a mut GroupOutcome,
+    pub(super) outcome: &'a mut GroupCoordinatorResult,
 }
 
 impl GroupShard {
@@ -48,8 +48,8 @@ impl GroupShard {
         caller: &GroupClient,
         token: ReplyToken,
         request: GroupRequest,
-    ) -> GroupOutcome {
-        let mut outcome = GroupOutcome::default();
+    ) -> GroupCoordinatorResult {
+        let mut outcome = GroupCoordinatorResult::default();
         let rejection = record_bounds::validation_error(&request, caller, &self.config);
         let mut handling = GroupRequestHandler {
             shard: self,

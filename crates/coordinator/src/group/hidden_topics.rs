@@ -3,13 +3,14 @@
 use bytes::Bytes;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 
-use super::embedded::{CONSUMER, NamedPartitions, Subscription, read_assignment};
+use super::embedded::{CONSUMER, PartitionsByTopicName, Subscription, read_assignment};
 use crate::wire::WireWriter;
 
 /// Rewrites the members' subscriptions and assignments without the topics that are not `visible`.
 ///
-/// Sticky assignors keep topic names in their user data, also of earlier subscriptions. It is kept only if the caller
-/// `may_see_user_data` and no topic is hidden. Groups of other protocol types are opaque and are left as they are.
+/// Sticky assignors store topic names in their user data, including names from earlier subscriptions. The user data is
+/// therefore kept only if `may_see_user_data` is set and no topic is hidden. Groups whose protocol type is not
+/// `consumer` are opaque and are left unchanged.
 pub fn hide_topics(group: &mut DescribedGroup, may_see_user_data: bool, visible: impl Fn(&str) -> bool) {
     if &*group.protocol_type != CONSUMER {
         return;
@@ -40,8 +41,8 @@ pub fn hide_topics(group: &mut DescribedGroup, may_see_user_data: bool, visible:
     }
 }
 
-/// An assignment of version 0, without user data.
-fn write_assignment(assigned: &NamedPartitions) -> Bytes {
+/// Encodes a version 0 assignment without user data.
+fn write_assignment(assigned: &PartitionsByTopicName) -> Bytes {
     let mut writer = WireWriter::default();
     writer.i16(0);
     writer.count(assigned.len());

@@ -1,8 +1,8 @@
 //! The group coordinator as a pure state machine for all groups of one `__consumer_offsets` partition.
 //!
 //! **Owns** the rules of Kafka's two group protocols, committed offsets, and the records that store both. A
-//! [`GroupShard`] takes a request and the current time, and returns an [`GroupOutcome`]: records to append, and responses,
-//! each with the [`ReleaseCondition`] that it waits for.
+//! [`GroupShard`] takes a request and the current time, and returns an [`GroupCoordinatorResult`]: records to append, and responses,
+//! each with the [`ResponseSendCondition`] that it waits for.
 //!
 //! **Never** reads a clock, generates random numbers, waits, locks or does I/O. Such inputs (the time, the UUID for a
 //! new member id) arrive with the event.
@@ -46,12 +46,12 @@ pub use hidden_topics::hide_topics;
 pub use ids::{GenerationId, GroupEpoch, GroupId, InstanceId, MemberId};
 pub use records::{CoordinatorRecord, RecordError};
 pub use request::{
-    AddressedGroupReply, EventTime, GroupClient, GroupOutcome, GroupReply, GroupRequest, ReleaseCondition,
-    ReplyToken, VisibleTopics,
+    DeferredGroupResponse, EventTime, GroupClient, GroupCoordinatorResult, GroupReply, GroupRequest,
+    ReplyToken, ResponseSendCondition, VisibleTopics,
 };
 pub use shard::GroupShard;
 pub use subscription::{PatternError, TopicPattern};
 pub use topics::{TopicView, TopicsView};
 pub use views::{
-    GROUP_STATES, GroupKind, GroupLag, GroupShardSnapshot, GroupSnapshot, LagView, PendingOffset,
+    GROUP_STATES, GroupKind, GroupLag, GroupLagSnapshot, GroupShardSnapshot, GroupSnapshot, PendingOffset,
 };

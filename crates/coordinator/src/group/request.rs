@@ -19,16 +19,16 @@ use protocol::ErrorCode;
 use uuid::Uuid;
 
 use super::replies;
-use crate::runtime::{self, TransactionWriter};
-pub use crate::runtime::{EventTime, ReleaseCondition, ReplyToken};
+use crate::runtime::{self, TransactionalProducerContext};
+pub use crate::runtime::{EventTime, ReplyToken, ResponseSendCondition};
 
 /// The response to one group request.
-pub type AddressedGroupReply = runtime::DeferredResponse<GroupReply>;
+pub type DeferredGroupResponse = runtime::DeferredResponse<GroupReply>;
 
-/// The records and responses that an event produced. The records of a protocol migration come first in their event and
-/// fit in one batch. Larger events (a commit of very many offsets, a group deletion, offset expiry) may span several
-/// batches.
-pub type GroupOutcome = runtime::CoordinatorResult<GroupReply>;
+/// The records and responses that one group coordinator event produced. If the event migrates a group between
+/// protocols, the migration's records come first and fit in one batch. Larger events (a commit of very many offsets, a
+/// group deletion, offset expiry) may span several batches.
+pub type GroupCoordinatorResult = runtime::CoordinatorResult<GroupReply>;
 
 /// The client that sent a request, and the request's API version.
 #[derive(Clone, Debug)]
@@ -103,7 +103,7 @@ pub enum GroupRequest {
         /// The request.
         body: TxnOffsetCommitRequest,
         /// The producer, and its permit to append to the partition.
-        writer: TransactionWriter,
+        writer: TransactionalProducerContext,
     },
     /// One group of an OffsetFetch 1–9. Versions below 8 have only one group.
     FetchOffsets {
@@ -228,7 +228,7 @@ impl GroupRequest {
     }
 
     /// Returns the transactional producer, if the request writes in a transaction.
-    pub fn writer(&self) -> Option<TransactionWriter> {
+    pub fn writer(&self) -> Option<TransactionalProducerContext> {
         match self {
             Self::CommitInTransaction { writer, .. } => Some(*writer),
             _ => None,

@@ -11,11 +11,11 @@ use super::{
     classic::ClassicGroup,
     config::GroupConfig,
     consumer::ConsumerGroup,
-    effects::{CurrentTopics, GroupEventContext},
+    effects::{GroupEventContext, VersionedTopicsSnapshot},
     ids::{GroupId, MemberId},
     offsets::GroupOffsets,
     records::{GroupStateChange, OffsetKey, RecordError},
-    request::{AddressedGroupReply, GroupOutcome},
+    request::{DeferredGroupResponse, GroupCoordinatorResult},
     timers::{TimerKey, TimerQueue},
     topics::TopicsView,
     views::GroupKind,
@@ -159,7 +159,7 @@ impl GroupEntry {
 #[derive(Debug)]
 pub struct GroupShard {
     pub(super) config: GroupConfig,
-    pub(super) topics: CurrentTopics,
+    pub(super) topics: VersionedTopicsSnapshot,
     pub(super) groups: BTreeMap<GroupId, GroupEntry>,
     pub(super) timers: TimerQueue,
     /// The keys of each producer's pending transactional offsets, including offsets that have since been deleted. It is
@@ -172,7 +172,7 @@ impl GroupShard {
     pub fn new(config: GroupConfig) -> Self {
         Self {
             config,
-            topics: CurrentTopics::default(),
+            topics: VersionedTopicsSnapshot::default(),
             groups: BTreeMap::new(),
             timers: TimerQueue::default(),
             pending_offset_keys: HashMap::new(),
@@ -184,7 +184,8 @@ impl GroupShard {
         self.config = config;
     }
 
-    /// Replaces the view of the topics. An affected group notices the change with the next heartbeat of a member.
+    /// Replaces the shard's snapshot of the topic metadata. An affected group notices the change with the next
+    /// heartbeat of a member.
     pub fn topics_changed(&mut self, view: Arc<TopicsView>) {
         if self.topics.version > 0 && Arc::ptr_eq(&self.topics.view, &view) {
             return;
@@ -219,7 +220,7 @@ impl GroupShard {
     /// Finishes loading by starting the timers, including the session timers of replayed members.
     pub fn loaded(&mut self, now: EventTime) {
         // This produces no records or responses: replayed members have no parked requests, so no rebalance completes.
-        let mut nothing = GroupOutcome::default();
+        let mut nothing = GroupCoordinatorResult::default();
         let mut fx = GroupEventContext::new(now, &self.config, &self.topics, &mut self.timers, &mut nothing);
         for entry in self.groups.values_mut() {
             match &mut entry.group {
@@ -239,8 +240,8 @@ impl GroupShard {
     }
 
     /// Fires all timers that are due.
-    pub fn tick(&mut self, now: EventTime) -> GroupOutcome {
-        let mut outcome = GroupOutcome::default();
+    pub fn tick(&mut self, now: EventTime) -> GroupCoordinatorResult {
+        let mut outcome = GroupCoordinatorResult::default();
         while let Some(due) = self.timers.pop_due(now.instant_ms) {
             outcome.begin_event();
             match due {
@@ -285,7 +286,7 @@ impl GroupShard {
         &mut self,
         now: EventTime,
         id: &GroupId,
-        outcome: &mut GroupOutcome,
+        outcome: &mut GroupCoordinatorResult,
         event: impl FnOnce(&mut GroupEntry, &mut GroupEventContext<'_>),
     ) {
         let Some(entry) = self.groups.get_mut(id) else {
@@ -300,7 +301,7 @@ impl GroupShard {
         &mut self,
         now: EventTime,
         id: &GroupId,
-        outcome: &mut GroupOutcome,
+        outcome: &mut GroupCoordinatorResult,
         event: impl FnOnce(&mut ClassicGroup, &mut GroupEventContext<'_>),
     ) {
         self.on_group(now, id, outcome, |entry, fx| {
@@ -316,7 +317,7 @@ impl GroupShard {
         now: EventTime,
         id: &GroupId,
         member: MemberId,
-        outcome: &mut GroupOutcome,
+        outcome: &mut GroupCoordinatorResult,
         is_late: impl FnOnce(&ConsumerGroup, &MemberId) -> bool,
     ) {
         self.on_group(now, id, outcome, |entry, fx| {
@@ -330,7 +331,7 @@ impl GroupShard {
 
     /// Deletes expired offsets, and groups that have nothing else left (KIP-211). No offset expires while
     /// [`EventTime::deletion_ms`] is unknown.
-    fn expire(&mut self, now: EventTime, outcome: &mut GroupOutcome) {
+    fn expire(&mut self, now: EventTime, outcome: &mut GroupCoordinatorResult) {
         let retention_ms = self.config.offsets_retention_ms;
         let mut fx = GroupEventContext::new(now, &self.config, &self.topics, &mut self.timers, outcome);
         for (id, entry) in &mut self.groups {
@@ -356,8 +357,8 @@ impl GroupShard {
     }
 
     /// Deletes the offsets of deleted topics.
-    pub fn topics_deleted(&mut self, now: EventTime, topics: &[impl AsRef<str>]) -> GroupOutcome {
-        let mut outcome = GroupOutcome::default();
+    pub fn topics_deleted(&mut self, now: EventTime, topics: &[impl AsRef<str>]) -> GroupCoordinatorResult {
+        let mut outcome = GroupCoordinatorResult::default();
         let mut fx = GroupEventContext::new(now, &self.config, &self.topics, &mut self.timers, &mut outcome);
         for (id, entry) in &mut self.groups {
             let is_gone = |name: &str| topics.iter().any(|topic| topic.as_ref() == name);
@@ -381,8 +382,8 @@ impl GroupShard {
     }
 
     /// Drops all state, and returns a NOT_COORDINATOR response for each parked request.
-    pub fn unload(mut self) -> Vec<AddressedGroupReply> {
-        let mut outcome = GroupOutcome::default();
+    pub fn unload(mut self) -> Vec<DeferredGroupResponse> {
+        let mut outcome = GroupCoordinatorResult::default();
         let now = EventTime {
             instant_ms: 0,
             wall_ms: 0,

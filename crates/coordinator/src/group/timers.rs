@@ -19,8 +19,8 @@ pub(super) enum TimerKey {
     MemberJoin(GroupId, MemberId),
     /// The deadline for a classic member of a consumer group to sync.
     MemberSync(GroupId, MemberId),
-    /// The deadline for joining with a member id that a consumer group has issued. While the timer runs, the id is
-    /// known to be new and not that of a removed member.
+    /// The deadline for joining with a member id that a consumer group has issued. While the timer runs, the
+    /// coordinator knows that the id is new and does not belong to a removed member.
     IssuedMemberId(GroupId, MemberId),
     /// The next check for expired offsets.
     Expiry,

@@ -43,7 +43,7 @@ impl TopicView {
         self.racks.len()
     }
 
-    /// Its partitions, in their order.
+    /// Iterates over the topic's partitions in index order.
     pub fn partitions(&self) -> impl Iterator<Item = PartitionIndex> + use<> {
         // Partition indexes in the metadata fit in 31 bits.
         (0..i32::try_from(self.racks.len()).unwrap_or(i32::MAX)).map(PartitionIndex)
@@ -81,7 +81,8 @@ impl TopicsView {
         self.by_name.values().filter_map(|&id| self.topic_by_id(id))
     }
 
-    /// Returns the view with this topic, replacing any topic with the same id or name.
+    /// Returns a copy of this topic metadata snapshot with the given topic added, replacing any topic with the same id
+    /// or name.
     #[must_use]
     pub fn with(mut self, topic: TopicView) -> Self {
         self = self.without(topic.id);
@@ -92,7 +93,7 @@ impl TopicsView {
         self
     }
 
-    /// The view without this topic.
+    /// Returns a copy of this topic metadata snapshot without the given topic.
     #[must_use]
     pub fn without(mut self, id: TopicId) -> Self {
         if let Some(gone) = self.by_id.remove(&id) {

@@ -6,7 +6,7 @@ use protocol::{Offset, PartitionIndex, ProducerId};
 
 use super::{
     consumer::ConsumerGroupRecords,
-    embedded::{NamedPartitions, read_assignment},
+    embedded::{PartitionsByTopicName, read_assignment},
     ids::GroupId,
     records::{GroupMetadata, OffsetValue},
     shard::{Group, GroupShard},
@@ -43,17 +43,18 @@ impl GroupKind {
     }
 }
 
-/// All groups of a shard with their committed offsets, for metrics. It copies as little as possible, because it is
-/// built every few seconds for up to ten thousand groups while their requests wait.
+/// All groups of a shard with their committed offsets, for consumer lag metrics. It copies as little as possible,
+/// because it is built every few seconds for up to ten thousand groups while their requests wait.
 ///
-/// It may include uncommitted state. Use it for statistics, not for responses that clients act on.
+/// This snapshot may include state whose records are not committed yet. Use it for statistics, not for responses that
+/// clients act on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LagView {
+pub struct GroupLagSnapshot {
     /// The groups, by name.
     pub groups: Vec<GroupLag>,
 }
 
-/// One group in a [`LagView`].
+/// One group in a [`GroupLagSnapshot`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupLag {
     /// The group.
@@ -104,8 +105,8 @@ pub struct PendingOffset {
 
 impl Group {
     /// The existing partitions that members consume. A classic group keeps its last assignment during a rebalance.
-    fn assigned(&self, topics: &TopicsView) -> NamedPartitions {
-        let mut assigned = NamedPartitions::new();
+    fn assigned(&self, topics: &TopicsView) -> PartitionsByTopicName {
+        let mut assigned = PartitionsByTopicName::new();
         match self {
             Self::Classic(group) => {
                 let recorded = group.recorded().filter(|_| group.is_of_consumers());
@@ -132,7 +133,7 @@ impl Group {
 
 impl GroupShard {
     /// The groups and their committed offsets, as they are now.
-    pub fn lag_view(&self) -> LagView {
+    pub fn lag_view(&self) -> GroupLagSnapshot {
         let groups = self.groups.iter().map(|(id, entry)| {
             let group = &entry.group;
             let mut assigned = group.assigned(&self.topics.view);
@@ -164,7 +165,7 @@ impl GroupShard {
                     .collect(),
             }
         });
-        LagView {
+        GroupLagSnapshot {
             groups: groups.collect(),
         }
     }

@@ -14,7 +14,7 @@ pub(super) fn appended(records: &[CoordinatorRecord]) {
     }
 }
 
-/// Counts the rebalance or the offset commits that a response reports.
+/// Updates the rebalance and offset commit metrics from a response.
 pub(super) fn responded(reply: &GroupReply) {
     match reply {
         // Only the leader of a new generation receives the member list.

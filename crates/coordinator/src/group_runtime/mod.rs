@@ -13,17 +13,18 @@ use protocol::{CONSUMER_OFFSETS, ProducerId};
 use tokio::sync::watch;
 
 use crate::group::{
-    GroupClient, GroupConfig, GroupOutcome, GroupReply, GroupRequest, GroupShard, RecordError, TopicsView,
+    GroupClient, GroupConfig, GroupCoordinatorResult, GroupReply, GroupRequest, GroupShard, RecordError,
+    TopicsView,
 };
 use crate::metric_names;
 use crate::runtime::{
     CoordinatorRecord, CoordinatorShard, EventTime, LogRecord, ReplyToken, ShardContextSource,
-    TransactionWriter,
+    TransactionalProducerContext,
 };
 
 /// A group request and its caller.
 #[derive(Clone, Debug)]
-pub struct GroupCall {
+pub struct GroupRequestWithCaller {
     /// The client that sent the request.
     pub caller: GroupClient,
     /// The request.
@@ -76,7 +77,7 @@ impl ShardContextSource for GroupContextSource {
 
 impl CoordinatorShard for GroupShard {
     const TOPIC: &'static str = CONSUMER_OFFSETS;
-    type Request = GroupCall;
+    type Request = GroupRequestWithCaller;
     type Reply = GroupReply;
     type Command = std::convert::Infallible;
     type Context = GroupContext;
@@ -112,15 +113,20 @@ impl CoordinatorShard for GroupShard {
         Self::loaded(self, now);
     }
 
-    fn may_write(call: &GroupCall) -> bool {
+    fn may_write(call: &GroupRequestWithCaller) -> bool {
         call.request.may_write()
     }
 
-    fn writer(call: &GroupCall) -> Option<TransactionWriter> {
+    fn writer(call: &GroupRequestWithCaller) -> Option<TransactionalProducerContext> {
         call.request.writer()
     }
 
-    fn handle(&mut self, now: EventTime, token: ReplyToken, call: GroupCall) -> GroupOutcome {
+    fn handle(
+        &mut self,
+        now: EventTime,
+        token: ReplyToken,
+        call: GroupRequestWithCaller,
+    ) -> GroupCoordinatorResult {
         Self::handle(self, now, &call.caller, token, call.request)
     }
 
@@ -128,11 +134,11 @@ impl CoordinatorShard for GroupShard {
         Self::next_deadline(self)
     }
 
-    fn tick(&mut self, now: EventTime) -> GroupOutcome {
+    fn tick(&mut self, now: EventTime) -> GroupCoordinatorResult {
         Self::tick(self, now)
     }
 
-    fn topics_deleted(&mut self, now: EventTime, topics: &[String]) -> GroupOutcome {
+    fn topics_deleted(&mut self, now: EventTime, topics: &[String]) -> GroupCoordinatorResult {
         Self::topics_deleted(self, now, topics)
     }
 

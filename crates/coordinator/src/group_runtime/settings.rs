@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use metadata::configs::GroupOverrides;
+use metadata::configs::GroupTimingOverrides;
 use metadata::delta::ImageDelta;
 use metadata::{ClusterImage, ConfigResource};
 
@@ -33,7 +33,7 @@ fn overrides(image: &ClusterImage) -> BTreeMap<GroupId, ConsumerGroupOverrides> 
         .map(|group| {
             (
                 GroupId::from(group.as_str()),
-                GroupOverrides::set_for(image, group),
+                GroupTimingOverrides::set_for(image, group),
             )
         })
         .map(|(group, set)| {

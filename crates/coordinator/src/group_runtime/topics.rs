@@ -10,7 +10,8 @@ use protocol::{BrokerId, TopicId};
 
 use crate::group::{TopicView, TopicsView};
 
-/// Updates the view from `older` to `newer`, whose difference is `delta`. Returns `None` if the view is unchanged.
+/// Updates the topic snapshot from the metadata image `older` to `newer`, whose difference is `delta`. Returns `None`
+/// if the snapshot is unchanged.
 pub(super) fn follow(
     latest: &TopicsView,
     older: &ClusterImage,
@@ -37,7 +38,7 @@ pub(super) fn follow(
     differs.then_some(view)
 }
 
-/// Returns the topics whose view may have changed.
+/// Returns the topics whose entry in the topic snapshot may have changed.
 fn changed_topics(older: &ClusterImage, newer: &ClusterImage, delta: &ImageDelta) -> BTreeSet<TopicId> {
     let rack = |image: &ClusterImage, id: &BrokerId| -> Option<String> {
         image.brokers.get(id).and_then(|broker| broker.rack.clone())

@@ -10,7 +10,8 @@ use super::shard::EventTime;
 
 /// The source of wall-clock time for a coordinator.
 pub trait WallClock: Debug + Send + Sync {
-    /// Returns the timestamp for new records, in milliseconds since 1970. Their expiry is measured from it.
+    /// Returns the timestamp for new records, in milliseconds since 1970. The records' expiry is measured from this
+    /// timestamp.
     fn stamp_ms(&self) -> i64;
     /// Returns the time to use for expiry, in milliseconds since 1970, or `None` if it is unknown.
     fn deletion_ms(&self) -> Option<i64>;
@@ -63,7 +64,7 @@ impl PausableClock {
     /// Returns the instant at which the clock will read `instant_ms`, unless it is paused first. Returns a far-future
     /// instant on overflow.
     pub(super) fn at(&self, instant_ms: u64) -> Instant {
-        /// One year. Every timer is re-evaluated sooner than that.
+        /// One year, which stands for the far future. Every timer is re-evaluated sooner than that.
         const FAR: Duration = Duration::from_secs(365 * 24 * 3600);
         self.began
             .checked_add(Duration::from_millis(instant_ms))

@@ -7,10 +7,11 @@ use bytes::Bytes;
 use protocol::batch::{BatchBuilder, KeyValue};
 use protocol::{ErrorCode, LeaderEpoch, Offset};
 use replication::{
-    Acks, AppendOrigin, AppendTicket, EndTransaction, Partition, PartitionAppendError, ProduceAppend,
+    Acks, AppendOrigin, EndTransaction, Partition, PartitionAppendError, PendingAppendHandle,
+    ProduceAppendRequest,
 };
 
-use super::{CoordinatorRecord, CoordinatorResult, TransactionWriter};
+use super::{CoordinatorRecord, CoordinatorResult, TransactionalProducerContext};
 
 /// The maximum uncompressed batch size. With the header, it stays below the default `max.message.bytes`. An event with
 /// more records than this spans several batches. That is safe because the records of a commit, a group deletion or an
@@ -84,9 +85,9 @@ pub(super) fn append_in_transaction(
     partition: &Partition,
     epoch: LeaderEpoch,
     timestamp_ms: i64,
-    writer: TransactionWriter,
+    writer: TransactionalProducerContext,
     records: &[CoordinatorRecord],
-) -> AppendTicket {
+) -> PendingAppendHandle {
     let builder = BatchBuilder {
         attributes: TRANSACTIONAL,
         base_timestamp: timestamp_ms,
@@ -102,15 +103,19 @@ pub(super) fn append_in_transaction(
 }
 
 /// Queues a transaction marker. Like all of the shard's appends, it is valid only in this leader epoch.
-pub(super) fn append_marker(partition: &Partition, epoch: LeaderEpoch, end: &EndTransaction) -> AppendTicket {
+pub(super) fn append_marker(
+    partition: &Partition,
+    epoch: LeaderEpoch,
+    end: &EndTransaction,
+) -> PendingAppendHandle {
     let marker = end
         .marker
         .batch(end.producer_id, end.producer_epoch, end.timestamp);
     partition.append_from(AppendOrigin::Marker(end.version), for_all(epoch, marker.into()))
 }
 
-fn for_all(epoch: LeaderEpoch, batches: Bytes) -> ProduceAppend {
-    ProduceAppend {
+fn for_all(epoch: LeaderEpoch, batches: Bytes) -> ProduceAppendRequest {
+    ProduceAppendRequest {
         batches,
         acks: Acks::All,
         leader_epoch: Some(epoch),

@@ -145,8 +145,8 @@ pub(super) async fn load<S: CoordinatorShard>(
     Ok(loaded)
 }
 
-/// The number of consecutive failed reads. It guarantees that a load terminates, because the load moves on after a
-/// fixed number of attempts.
+/// The number of consecutive failed reads at one offset. Loading skips the offset after a fixed number of attempts,
+/// which guarantees that it terminates.
 #[derive(Debug, Default)]
 struct ReadAttempts(u32);
 
@@ -160,7 +160,8 @@ impl ReadAttempts {
         }
     }
 
-    /// Records that the search found a batch at `next`, which is not below the offset searched from.
+    /// Records that the search for an intact batch, after a failed read at `from`, found one at `next`. The count is
+    /// reset if the search advanced, and incremented otherwise.
     fn found(&mut self, from: Offset, next: Offset) {
         // The offset after a skipped one may belong to the same batch.
         if next > self.requested(from) {

@@ -20,8 +20,9 @@ mod task;
 
 pub use clock::WallClock;
 pub use outcome::{
-    CoordinatorRecord, CoordinatorResult, DeferredCommand, DeferredResponse, ReleaseCondition, ReplyToken,
+    CoordinatorRecord, CoordinatorResult, DeferredCommand, DeferredResponse, ReplyToken,
+    ResponseSendCondition,
 };
-pub use shard::{CoordinatorShard, EventTime, LogRecord, ShardContextSource, TransactionWriter};
+pub use shard::{CoordinatorShard, EventTime, LogRecord, ShardContextSource, TransactionalProducerContext};
 pub use shards::ShardRegistry;
 pub use supervisor::{CoordinatorDeps, start};

@@ -34,11 +34,11 @@ pub struct ReplyToken(pub u64);
 
 /// When a response or a command may be sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReleaseCondition {
-    /// Immediately, because it reveals nothing that a failover could undo.
+pub enum ResponseSendCondition {
+    /// Send immediately, because the response or command reveals nothing that a failover could undo.
     Now,
-    /// Once all records that the shard has produced so far, including those of this [`CoordinatorResult`], are below the high
-    /// watermark.
+    /// Send once all records that the shard has produced so far, including those of this [`CoordinatorResult`], are
+    /// below the high watermark.
     Committed,
 }
 
@@ -50,7 +50,7 @@ pub struct DeferredResponse<R> {
     /// The response body.
     pub reply: R,
     /// When the response may be sent.
-    pub after: ReleaseCondition,
+    pub after: ResponseSendCondition,
 }
 
 /// A command for another component, such as writing transaction markers. Its result comes back as a request.
@@ -59,7 +59,7 @@ pub struct DeferredCommand<O> {
     /// The command.
     pub command: O,
     /// When the command may be sent.
-    pub after: ReleaseCondition,
+    pub after: ResponseSendCondition,
 }
 
 /// The records, responses and commands that an event produced.

@@ -6,7 +6,7 @@ use metadata::ClusterImage;
 use metadata::delta::ImageDelta;
 use protocol::batch::TransactionEnd;
 use protocol::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-use replication::TransactionPermit;
+use replication::TransactionBeginPermission;
 use tokio::sync::watch;
 
 use super::{CoordinatorRecord, CoordinatorResult, ReplyToken};
@@ -16,10 +16,10 @@ use super::{CoordinatorRecord, CoordinatorResult, ReplyToken};
 pub struct EventTime {
     /// Monotonic time in milliseconds since an arbitrary instant, for timers.
     pub instant_ms: u64,
-    /// The timestamp for records, in milliseconds since 1970. It is not behind the majority of the cluster's clocks, so
-    /// that other nodes do not consider new records old.
+    /// The timestamp for new records, in milliseconds since 1970. It is never earlier than the clocks of a majority of
+    /// the cluster, so that other nodes do not consider new records old.
     pub wall_ms: i64,
-    /// The time to use for expiry, in milliseconds since 1970. It is not ahead of the cluster's clocks. If it is
+    /// The time to use for expiry, in milliseconds since 1970. It is never later than the cluster's clocks. If it is
     /// `None`, the time is unknown and nothing expires.
     pub deletion_ms: Option<i64>,
 }
@@ -40,13 +40,13 @@ pub struct LogRecord<'a> {
 
 /// The producer in whose transaction a request writes, with its permit to append to the partition.
 #[derive(Clone, Copy, Debug)]
-pub struct TransactionWriter {
+pub struct TransactionalProducerContext {
     /// The producer id.
     pub producer_id: ProducerId,
     /// The producer epoch.
     pub epoch: ProducerEpoch,
     /// The permit from [`join_transaction`](replication::Partition::join_transaction), obtained in this leader epoch.
-    pub permit: TransactionPermit,
+    pub permit: TransactionBeginPermission,
 }
 
 /// A coordinator's state machine for one partition of an internal topic.
@@ -57,8 +57,9 @@ pub struct TransactionWriter {
 /// records. If an append fails, the shard is dropped and reloaded, and everything that was waiting at a
 /// [`Barrier`](super::Barrier) is cancelled.
 ///
-/// Requests with a [`writer`](Self::writer) are the exception, because a healthy log may still reject a producer's
-/// records. Handling them must not change the state. Their records are replayed once they are in the log.
+/// Requests with a transactional [`writer`](Self::writer) are not applied immediately, because a healthy log may still
+/// reject a producer's records. Handling such a request must not change the state. Its records are replayed once they
+/// are in the log.
 ///
 /// The methods run on an async worker thread, and must neither block nor read a clock.
 pub trait CoordinatorShard: Debug + Send + Sized + 'static {
@@ -81,7 +82,7 @@ pub trait CoordinatorShard: Debug + Send + Sized + 'static {
     fn replay(&mut self, record: LogRecord<'_>) -> Result<(), Self::RecordError>;
     /// Applies a transaction marker. Shards without transactional records can ignore it.
     fn transaction_ended(&mut self, _producer: ProducerId, _end: TransactionEnd) {}
-    /// Applies a change of the context.
+    /// Applies a change of the cluster metadata or configuration that the shard uses.
     fn follow(&mut self, context: &Self::Context);
     /// Sets the partition's leader epoch. Requests that are sent on the shard's behalf may need to carry it.
     fn lead(&mut self, _epoch: LeaderEpoch) {}
@@ -91,7 +92,7 @@ pub trait CoordinatorShard: Debug + Send + Sized + 'static {
     /// Whether handling a request may append records. Such requests are rejected while the log is not writable.
     fn may_write(request: &Self::Request) -> bool;
     /// Returns the transactional producer, if the request writes in a transaction.
-    fn writer(_request: &Self::Request) -> Option<TransactionWriter> {
+    fn writer(_request: &Self::Request) -> Option<TransactionalProducerContext> {
         None
     }
     /// Handles one request. The response is in this outcome or in a later one.

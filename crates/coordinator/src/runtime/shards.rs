@@ -37,7 +37,7 @@ impl<S: CoordinatorShard> Clone for ShardHandle<S> {
 pub struct ShardRegistry<S: CoordinatorShard> {
     pub(super) me: BrokerId,
     pub(super) running: Arc<RwLock<HashMap<PartitionIndex, ShardHandle<S>>>>,
-    /// The offset of the last image that the supervisor has passed on to the shards.
+    /// The offset of the last metadata image that the supervisor has passed on to the shards.
     pub(super) followed: watch::Receiver<Option<Offset>>,
 }
 
@@ -141,7 +141,7 @@ impl<S: CoordinatorShard> ShardRegistry<S> {
         replies
     }
 
-    /// Runs `look` on every loaded shard, between two of its rounds.
+    /// Runs `look` on every loaded shard, between two batches of requests.
     pub async fn look_at_all<T: Send + 'static>(
         &self,
         look: impl Fn(&S) -> T + Clone + Send + 'static,
@@ -216,14 +216,14 @@ fn submit<S: CoordinatorShard>(shard: &ShardHandle<S>, job: ShardJob<S>) -> Resu
 mod tests {
     use super::*;
     use crate::group::{GroupClient, GroupRequest, GroupShard, VisibleTopics};
-    use crate::group_runtime::GroupCall;
+    use crate::group_runtime::GroupRequestWithCaller;
     use kafka_protocol::messages::ListGroupsRequest;
     use kafka_protocol::protocol::StrBytes;
 
     #[tokio::test]
     async fn shards_that_load_are_among_the_answers() {
         let shards: ShardRegistry<GroupShard> = ShardRegistry::none(BrokerId(1));
-        let call = GroupCall {
+        let call = GroupRequestWithCaller {
             caller: GroupClient {
                 client_id: StrBytes::new(),
                 client_host: StrBytes::new(),

@@ -21,8 +21,8 @@ use super::task::{CommandExecutor, QUEUE, ShardJob, ShardTask};
 
 /// The interval between checks for shard tasks that have exited.
 const TASK_CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// The interval between checks for replicas that the metadata has made leaders but that do not lead yet. Their keys
-/// have no coordinator during that short time.
+/// The interval between checks for replicas that are leaders in the metadata but have not taken that role locally yet.
+/// Their groups or transactional ids have no coordinator during that short time.
 const NEW_LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The dependencies of a coordinator.
@@ -120,8 +120,8 @@ where
         self.running.clear();
     }
 
-    /// Starts and stops shards to match the partition leadership. Returns false while a replica that the metadata has
-    /// made the leader does not lead yet.
+    /// Starts and stops shards to match the partition leadership. Returns false if a replica is the leader in the
+    /// metadata but has not taken that role locally yet.
     fn reconcile(&mut self, image: &ClusterImage) -> bool {
         let me = self.shards.me;
         let wanted: HashMap<PartitionIndex, (TopicPartition, LeaderEpoch)> = image

@@ -16,7 +16,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use protocol::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
-use replication::{Acks, AppendTicket, EndTransaction, Partition, PartitionAppendError, ProgressListener};
+use replication::{
+    Acks, EndTransaction, Partition, PartitionAppendError, PendingAppendHandle, ProgressListener,
+};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until};
@@ -28,19 +30,22 @@ use super::loader::{self, LoadError, LoadedShard};
 use super::pauses::{Backoff, WritePause};
 use super::shard::CoordinatorShard;
 use super::{
-    CoordinatorRecord, CoordinatorResult, DeferredCommand, DeferredResponse, ReleaseCondition, ReplyToken,
+    CoordinatorRecord, CoordinatorResult, DeferredCommand, DeferredResponse, ReplyToken,
+    ResponseSendCondition,
 };
 
 /// The capacity of a shard's queue. Further requests get a retriable error.
 pub(super) const QUEUE: usize = 8192;
-/// The maximum number of requests in one round.
+/// The maximum number of requests that the coordinator handles as one batch, whose records are appended together.
 const ROUND: usize = 512;
-/// The size of a round's records, in bytes, at which the round is closed.
+/// The size of the accumulated records, in bytes, at which the shard stops adding requests to the current batch and
+/// appends the records.
 const ROUND_BYTES: usize = 512 << 10;
-/// The processing time after which a round is closed. The target assignment of a group with thousands of members takes
-/// milliseconds, and every joining member triggers one while other requests wait and a worker thread is busy.
+/// The processing time after which the shard stops adding requests to the current batch. Computing the target
+/// assignment of a group with thousands of members takes milliseconds, and every joining member triggers one
+/// computation while other requests wait and a worker thread is busy.
 const ROUND_TIME: Duration = Duration::from_millis(20);
-/// The interval between checks whether a shard with due timers can write again.
+/// How often a shard that has due timers checks whether its log is writable again.
 const WRITABLE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The channel for a request's response or error.
@@ -65,15 +70,15 @@ pub(super) enum ShardJob<S: CoordinatorShard> {
         end: EndTransaction,
         /// Receives the result once the marker is in the log and the shard has applied it. It is dropped if the append
         /// was not attempted.
-        marked: oneshot::Sender<Result<AppendTicket, PartitionAppendError>>,
+        marked: oneshot::Sender<Result<PendingAppendHandle, PartitionAppendError>>,
     },
     /// Topics were deleted, and their state must be deleted too.
     TopicsDeleted(Vec<String>),
-    /// A read-only inspection of the shard between two rounds.
+    /// A read-only inspection of the shard, which runs between two batches of requests.
     Inspect(ShardInspector<S>),
 }
 
-/// A function that inspects a shard between two rounds. It must be fast.
+/// A function that inspects a shard between two batches of requests. It must be fast.
 pub(super) type ShardInspector<S> = Box<dyn FnOnce(&S) + Send>;
 
 /// The task that loads and serves one shard.
@@ -100,7 +105,7 @@ pub(super) struct ShardTask<S: CoordinatorShard> {
 }
 
 /// Why a shard stopped serving.
-enum StopReason {
+enum ShardStopReason {
     /// Leadership moved to another broker or another epoch.
     Lost,
     /// An append failed.
@@ -131,7 +136,7 @@ impl<S: CoordinatorShard> ShardTask<S> {
         self.serving.store(false, Ordering::Release);
         tracing::info!(
         topic = S::TOPIC, partition = %self.index(), epoch = %self.epoch,
-        "stopped coordinating this partition"
+        "this broker is no longer the coordinator for this partition of the internal topic"
         );
         // Dropping the queue fails the remaining requests with NOT_COORDINATOR.
     }
@@ -160,8 +165,8 @@ impl<S: CoordinatorShard> ShardTask<S> {
                     let end = ServingShard::new(self, loaded, clock.clone()).serve(moved).await;
                     self.serving.store(false, Ordering::Release);
                     match end {
-                        StopReason::Lost => return,
-                        StopReason::Failed(error) => {
+                        ShardStopReason::Lost => return,
+                        ShardStopReason::Failed(error) => {
                             let pause = self.writes.begin(error, Instant::now());
                             tracing::warn!(
                                 topic = S::TOPIC, partition = %self.index(), %error,
@@ -253,13 +258,13 @@ impl<'a, S: CoordinatorShard> ServingShard<'a, S> {
         }
     }
 
-    async fn serve(mut self, moved: &Notify) -> StopReason {
+    async fn serve(mut self, moved: &Notify) -> ShardStopReason {
         let mut received = Vec::with_capacity(ROUND);
         // Jobs that were taken from the queue but have not been processed yet.
         let mut jobs: VecDeque<ShardJob<S>> = VecDeque::with_capacity(ROUND);
         loop {
             if !self.release() {
-                return StopReason::Lost;
+                return ShardStopReason::Lost;
             }
             let timer = self.next_timer();
             tokio::select! {
@@ -275,7 +280,7 @@ impl<'a, S: CoordinatorShard> ServingShard<'a, S> {
                 () = yield_now(), if !jobs.is_empty() => {}
                 count = self.task.queue.recv_many(&mut received, ROUND), if jobs.is_empty() => {
                     if count == 0 {
-                        return StopReason::Lost;
+                        return ShardStopReason::Lost;
                     }
                     jobs.extend(received.drain(..));
                 }
@@ -297,7 +302,8 @@ impl<'a, S: CoordinatorShard> ServingShard<'a, S> {
         }
     }
 
-    /// Fires due timers and processes jobs, until the round is full or the next job is transactional.
+    /// Fires due timers and processes queued jobs, until the current batch of requests is full or the next job is
+    /// transactional.
     fn decide(&mut self, jobs: &mut VecDeque<ShardJob<S>>) -> EventBatchOutput<S> {
         // While the log is not writable, process nothing that would produce records. The state would get ahead of the
         // log.
@@ -381,8 +387,8 @@ impl<'a, S: CoordinatorShard> ServingShard<'a, S> {
         for DeferredResponse { token, reply, after } in answers {
             S::report_response(&reply);
             match after {
-                ReleaseCondition::Now => self.send(token, Ok(reply)),
-                ReleaseCondition::Committed => self.waiting.push_back(PendingResponse {
+                ResponseSendCondition::Now => self.send(token, Ok(reply)),
+                ResponseSendCondition::Committed => self.waiting.push_back(PendingResponse {
                     until: self.end,
                     expires_at,
                     token,
@@ -395,8 +401,8 @@ impl<'a, S: CoordinatorShard> ServingShard<'a, S> {
     fn dispatch_commands(&mut self, commands: Vec<DeferredCommand<S::Command>>) {
         for DeferredCommand { command, after } in commands {
             match after {
-                ReleaseCondition::Now => (self.task.commands)(self.task.partition.tp(), command),
-                ReleaseCondition::Committed => self.pending_commands.push_back((self.end, command)),
+                ResponseSendCondition::Now => (self.task.commands)(self.task.partition.tp(), command),
+                ResponseSendCondition::Committed => self.pending_commands.push_back((self.end, command)),
             }
         }
     }
@@ -462,21 +468,21 @@ impl<'a, S: CoordinatorShard> ServingShard<'a, S> {
             .map_or(far, |due| due.min(far))
     }
 
-    fn failed(mut self, refused: PartitionAppendError) -> StopReason {
+    fn failed(mut self, refused: PartitionAppendError) -> ShardStopReason {
         let why = journal::code_of(refused);
         for (_, requester) in self.requested.drain() {
             reject::<S>(requester, why);
         }
-        StopReason::Failed(refused)
+        ShardStopReason::Failed(refused)
     }
 }
 
-/// The output of one round.
+/// The output of one batch of requests and timer events, whose records are appended together.
 struct EventBatchOutput<S: CoordinatorShard> {
     outcome: CoordinatorResult<S::Reply, S::Command>,
-    /// The size of its records, in bytes.
+    /// The total size of the output's records, in bytes.
     bytes: usize,
-    /// Whether it includes the tombstones for deleted topics.
+    /// Whether the output includes the tombstones for deleted topics.
     topics_forgotten: bool,
 }
 

@@ -4,9 +4,9 @@ use protocol::batch::TransactionVersion;
 
 /// The finalized level of `transaction.version`.
 ///
-/// It determines the record format, and the protocol with which the coordinator aborts transactions on its own. For
-/// client requests, the request version determines the protocol, because clients learn of a new level at different
-/// times.
+/// The level determines the record format, and the transaction protocol that the coordinator uses when it aborts a
+/// transaction itself. For client requests, the request version determines the protocol, because clients learn of a new
+/// level at different times.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TransactionFeatureLevel {
     /// Level 0: Kafka's original record format.

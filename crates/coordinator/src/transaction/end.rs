@@ -4,7 +4,7 @@ use protocol::ErrorCode;
 use protocol::batch::{TransactionEnd, TransactionVersion};
 
 use super::initialize::{InitProducerIdCaller, next_instance};
-use super::shard::RequestEffect;
+use super::shard::TransactionRequestAction;
 use super::{
     EndTransaction, ProducerIdAndEpoch, TransactionMetadata, TransactionReply, TransactionShard,
     TransactionStatus,
@@ -12,7 +12,11 @@ use super::{
 use crate::runtime::EventTime;
 
 impl TransactionShard {
-    pub(super) fn end(&self, now: EventTime, request: &EndTransaction) -> Result<RequestEffect, ErrorCode> {
+    pub(super) fn end(
+        &self,
+        now: EventTime,
+        request: &EndTransaction,
+    ) -> Result<TransactionRequestAction, ErrorCode> {
         let known = self
             .transactions
             .get(&request.transactional_id)
@@ -47,7 +51,7 @@ fn end_keeping_epoch(
     known: &TransactionMetadata,
     now: EventTime,
     request: &EndTransaction,
-) -> Result<RequestEffect, ErrorCode> {
+) -> Result<TransactionRequestAction, ErrorCode> {
     if request.producer.id != known.producer.id {
         return Err(ErrorCode::InvalidProducerIdMapping);
     }
@@ -60,15 +64,15 @@ fn end_keeping_epoch(
         }
         (TransactionStatus::Ongoing, end) => {
             let prepared = known.prepared(end, TransactionVersion::V1, now.wall_ms);
-            Ok(RequestEffect::Write(
+            Ok(TransactionRequestAction::Write(
                 prepared,
                 Ok(TransactionReply::Producer(known.producer)),
             ))
         }
         (TransactionStatus::CompleteCommit, TransactionEnd::Commit)
-        | (TransactionStatus::CompleteAbort, TransactionEnd::Abort) => Ok(RequestEffect::Response(
-            TransactionReply::Producer(known.producer),
-        )),
+        | (TransactionStatus::CompleteAbort, TransactionEnd::Abort) => Ok(
+            TransactionRequestAction::Response(TransactionReply::Producer(known.producer)),
+        ),
         (
             TransactionStatus::Empty | TransactionStatus::CompleteCommit | TransactionStatus::CompleteAbort,
             _,
@@ -82,7 +86,7 @@ fn end_raising_epoch(
     known: &TransactionMetadata,
     now: EventTime,
     request: &EndTransaction,
-) -> Result<RequestEffect, ErrorCode> {
+) -> Result<TransactionRequestAction, ErrorCode> {
     if known.status.ending().is_some() {
         // Check this before the epoch, because the client may already use the epoch from this EndTxn.
         return Err(ErrorCode::ConcurrentTransactions);
@@ -98,7 +102,7 @@ fn end_raising_epoch(
             prepared.producer = known.producer.next();
             prepared.next_producer_id = (goes_on_as.id != known.producer.id).then_some(goes_on_as.id);
             prepared.previous_producer_id = Some(known.producer.id);
-            Ok(RequestEffect::Write(
+            Ok(TransactionRequestAction::Write(
                 prepared,
                 Ok(TransactionReply::Producer(goes_on_as)),
             ))
@@ -113,7 +117,7 @@ fn end_retried(
     known: &TransactionMetadata,
     now: EventTime,
     request: &EndTransaction,
-) -> Result<RequestEffect, ErrorCode> {
+) -> Result<TransactionRequestAction, ErrorCode> {
     if known.last() != Some(request.producer) {
         let foreign = request.producer.id != known.producer.id;
         return Err(if foreign {
@@ -126,7 +130,7 @@ fn end_retried(
         (TransactionStatus::CompleteCommit, TransactionEnd::Commit)
         | (TransactionStatus::CompleteAbort, TransactionEnd::Abort) => {
             if known.producer.epoch <= ProducerIdAndEpoch::LAST_EPOCH {
-                return Ok(RequestEffect::Response(TransactionReply::Producer(
+                return Ok(TransactionRequestAction::Response(TransactionReply::Producer(
                     known.producer,
                 )));
             }
@@ -134,7 +138,7 @@ fn end_retried(
             let mut rotated = known.completed(request.end, now.wall_ms);
             rotated.producer = next_instance(known.producer, request.fresh_producer_id)?;
             let reply = TransactionReply::Producer(rotated.producer);
-            Ok(RequestEffect::Write(rotated, Ok(reply)))
+            Ok(TransactionRequestAction::Write(rotated, Ok(reply)))
         }
         (TransactionStatus::CompleteCommit, TransactionEnd::Abort) => Err(ErrorCode::InvalidTxnState),
         // The transaction timed out before the commit.

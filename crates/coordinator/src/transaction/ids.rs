@@ -62,14 +62,15 @@ impl ProducerIdAndEpoch {
         Self { id, epoch }
     }
 
-    /// Whether the epochs are exhausted. A request with such an epoch must come with a new producer id.
+    /// Whether this producer id has used up its epochs. A request with such an epoch must be accompanied by an unused
+    /// producer id to switch to.
     pub fn is_spent(self) -> bool {
         self.epoch >= Self::LAST_EPOCH
     }
 
-    /// Returns the same producer id with the next epoch. An epoch above [`LAST_EPOCH`](Self::LAST_EPOCH) only fences
-    /// and is never given to a client. The epoch saturates at `i16::MAX`: this coordinator never gives that epoch to a
-    /// client, but it can still end such a transaction in a log from another writer.
+    /// Returns the same producer id with the next epoch. An epoch above [`LAST_EPOCH`](Self::LAST_EPOCH) is used only
+    /// for fencing and is never given to a client. The epoch saturates at `i16::MAX`, so that this coordinator can
+    /// still end a transaction that another implementation logged with that epoch.
     pub(super) fn next(self) -> Self {
         let epoch = ProducerEpoch(self.epoch.0.saturating_add(1));
         Self { epoch, ..self }

@@ -2,7 +2,7 @@
 
 use protocol::{ErrorCode, ProducerId};
 
-use super::shard::RequestEffect;
+use super::shard::TransactionRequestAction;
 use super::{
     InitializeProducer, ProducerIdAndEpoch, TransactionMetadata, TransactionReply, TransactionShard,
     TransactionStatus,
@@ -14,7 +14,7 @@ impl TransactionShard {
         &self,
         now: EventTime,
         request: &InitializeProducer,
-    ) -> Result<RequestEffect, ErrorCode> {
+    ) -> Result<TransactionRequestAction, ErrorCode> {
         let fresh = request.fresh_producer_id;
         let timeout_ms = request.timeout_ms;
         let Some(known) = self.transactions.get(&request.transactional_id) else {
@@ -32,7 +32,7 @@ impl TransactionShard {
         if known.status == TransactionStatus::Ongoing {
             // The client retries, and receives its epoch once all markers are written.
             let aborted = self.abort_by_coordinator(known, requester, now);
-            return Ok(RequestEffect::Write(
+            return Ok(TransactionRequestAction::Write(
                 aborted,
                 Err(ErrorCode::ConcurrentTransactions),
             ));
@@ -40,7 +40,7 @@ impl TransactionShard {
         let producer = match requester {
             InitProducerIdCaller::Retrying if known.producer.epoch <= ProducerIdAndEpoch::LAST_EPOCH => {
                 if known.status == TransactionStatus::Empty {
-                    return Ok(RequestEffect::Response(TransactionReply::Producer(
+                    return Ok(TransactionRequestAction::Response(TransactionReply::Producer(
                         known.producer,
                     )));
                 }
@@ -56,9 +56,9 @@ impl TransactionShard {
     }
 }
 
-fn responded(transaction: TransactionMetadata) -> RequestEffect {
+fn responded(transaction: TransactionMetadata) -> TransactionRequestAction {
     let reply = TransactionReply::Producer(transaction.producer);
-    RequestEffect::Write(transaction, Ok(reply))
+    TransactionRequestAction::Write(transaction, Ok(reply))
 }
 
 /// Returns the producer with the next epoch, or the `fresh` producer id if the epochs are exhausted.

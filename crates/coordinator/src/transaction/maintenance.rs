@@ -2,7 +2,7 @@
 
 use super::initialize::InitProducerIdCaller;
 use super::markers::PendingMarkers;
-use super::{TransactionOutcome, TransactionShard, TransactionStatus, TransactionalId, record};
+use super::{TransactionCoordinatorResult, TransactionShard, TransactionStatus, TransactionalId, record};
 use crate::runtime::EventTime;
 
 /// The maximum number of ids that expire in one tick. The rest expire in the following ticks.
@@ -11,8 +11,8 @@ const MAX_EXPIRED_PER_TICK: usize = 10_000;
 impl TransactionShard {
     /// Finishes loading: starts the timers, and schedules the markers of ending transactions again.
     ///
-    /// An open transaction's timeout counts from its start. Clock skew between coordinators never aborts it early: if
-    /// the cluster time is unknown, it gets its full timeout again.
+    /// An open transaction's timeout counts from the transaction's start. Clock skew between coordinators never aborts
+    /// it early: if the cluster time is unknown, the transaction gets its full timeout again.
     pub fn loaded(&mut self, now: EventTime) {
         for (id, transaction) in &self.transactions {
             if transaction.status == TransactionStatus::Ongoing {
@@ -41,8 +41,8 @@ impl TransactionShard {
     }
 
     /// Fires all timers that are due.
-    pub fn tick(&mut self, now: EventTime) -> TransactionOutcome {
-        let mut outcome = TransactionOutcome::default();
+    pub fn tick(&mut self, now: EventTime) -> TransactionCoordinatorResult {
+        let mut outcome = TransactionCoordinatorResult::default();
         while self
             .marker_retries
             .first()
@@ -71,7 +71,7 @@ impl TransactionShard {
         outcome
     }
 
-    fn abort_timed_out(&mut self, now: EventTime, outcome: &mut TransactionOutcome) {
+    fn abort_timed_out(&mut self, now: EventTime, outcome: &mut TransactionCoordinatorResult) {
         let is_late = |(_, time_is_up): &(_, &u64)| **time_is_up < now.instant_ms;
         let late: Vec<TransactionalId> = self
             .open
@@ -93,7 +93,7 @@ impl TransactionShard {
 
     /// Deletes expired transactional ids, and returns whether more may remain. No id expires while [`EventTime::deletion_ms`]
     /// is unknown.
-    fn expire(&mut self, now: EventTime, outcome: &mut TransactionOutcome) -> bool {
+    fn expire(&mut self, now: EventTime, outcome: &mut TransactionCoordinatorResult) -> bool {
         let Some(now_ms) = now.deletion_ms else {
             return false;
         };

@@ -3,18 +3,18 @@
 use protocol::batch::EndMarker;
 
 use super::{
-    MarkerCommand, MarkerCommandId, MarkerReport, MarkerResult, TransactionOutcome, TransactionPartitions,
-    TransactionShard, TransactionalId,
+    MarkerCommand, MarkerCommandId, MarkerReport, MarkerResult, TransactionCoordinatorResult,
+    TransactionPartitions, TransactionShard, TransactionalId,
 };
-use crate::runtime::{DeferredCommand, EventTime, ReleaseCondition};
+use crate::runtime::{DeferredCommand, EventTime, ResponseSendCondition};
 
 /// The markers that an ending transaction still needs before it is complete.
 #[derive(Debug)]
 pub(super) struct PendingMarkers {
-    /// The partitions whose markers have not been confirmed. It may be empty.
+    /// The partitions whose transaction markers are not yet known to be written. It may be empty.
     pub(super) partitions: TransactionPartitions,
-    /// The command in progress. Reports for an earlier command are ignored, because this command's markers may still be
-    /// in flight to the same partitions and would end the next transaction.
+    /// The id of the marker write command that is in progress. Reports for an earlier command are ignored, because this
+    /// command's markers may still be in flight to the same partitions and would end the next transaction.
     in_progress: Option<MarkerCommandId>,
 }
 
@@ -36,7 +36,7 @@ impl TransactionShard {
         &mut self,
         now: EventTime,
         id: &TransactionalId,
-        outcome: &mut TransactionOutcome,
+        outcome: &mut TransactionCoordinatorResult,
     ) {
         let (Some(transaction), Some(pending_markers)) =
             (self.transactions.get(id), self.pending_markers.get_mut(id))
@@ -69,16 +69,16 @@ impl TransactionShard {
             version: transaction.version,
             partitions: pending_markers.partitions.clone(),
         };
-        let after = ReleaseCondition::Committed;
+        let after = ResponseSendCondition::Committed;
         outcome.commands.push(DeferredCommand { command, after });
     }
 
-    /// Handles a report about markers, and completes the transaction when the last one is confirmed.
+    /// Handles a report of written transaction markers, and completes the transaction once all its markers are written.
     pub(super) fn on_marker_report(
         &mut self,
         now: EventTime,
         report: MarkerReport,
-        outcome: &mut TransactionOutcome,
+        outcome: &mut TransactionCoordinatorResult,
     ) {
         let id = report.transactional_id;
         let Some(pending_markers) = self.pending_markers.get_mut(&id) else {

@@ -3,7 +3,7 @@
 //!
 //! **Owns** each transactional id's current producer, its transaction's partitions and result, and the delivery of
 //! markers to those partitions. A [`TransactionShard`] takes a request and the current time, and returns an
-//! [`TransactionOutcome`]: records to append, responses, and commands to write markers. Responses and commands each have a
+//! [`TransactionCoordinatorResult`]: records to append, responses, and commands to write markers. Responses and commands each have a
 //! [`Barrier`](crate::runtime::Barrier) that they wait for.
 //!
 //! **Never** reads a clock, waits or does I/O. Such inputs (the time, a new producer id, the result of a marker write)
@@ -45,7 +45,7 @@ pub use ids::{ProducerIdAndEpoch, TransactionalId};
 pub use partitions::TransactionPartitions;
 pub use request::{
     AddPartitions, EndTransaction, InitializeProducer, MarkerCommand, MarkerCommandId, MarkerReport,
-    MarkerResult, TransactionOutcome, TransactionReply, TransactionRequest, TransactionResult,
+    MarkerResult, TransactionCoordinatorResult, TransactionReply, TransactionReplyResult, TransactionRequest,
     VerifyPartitions,
 };
 pub use shard::TransactionShard;

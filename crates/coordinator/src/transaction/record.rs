@@ -24,7 +24,8 @@ const PREVIOUS_PRODUCER_ID: u32 = 0;
 const NEXT_PRODUCER_ID: u32 = 1;
 const CLIENT_VERSION: u32 = 2;
 
-/// Why a record cannot be decoded. Its transactional id keeps the state from the preceding records.
+/// Why a `__transaction_state` record cannot be decoded. The state of its transactional id stays as the preceding
+/// records left it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     /// The bytes do not match the schema.
@@ -52,7 +53,7 @@ pub enum RecordError {
 
 /// The encoding of a value: plain lengths, or compact lengths with tagged fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum ValueEncoding {
+enum RecordValueEncoding {
     Plain,
     Compact,
 }
@@ -61,7 +62,7 @@ enum ValueEncoding {
 pub(super) fn largest_size(id: &TransactionalId, transaction: &TransactionMetadata) -> usize {
     /// The maximum size of the three tagged fields.
     const TAGS: usize = 3 * 10;
-    let value = encode_value(transaction, ValueEncoding::Plain);
+    let value = encode_value(transaction, RecordValueEncoding::Plain);
     let record = CoordinatorRecord {
         key: encode_key(id),
         value: Some(value),
@@ -80,9 +81,9 @@ pub fn encode(
 ) -> CoordinatorRecord {
     let value = transaction.map(|transaction| {
         let form = if level > TransactionFeatureLevel::Plain || !tags(transaction).is_empty() {
-            ValueEncoding::Compact
+            RecordValueEncoding::Compact
         } else {
-            ValueEncoding::Plain
+            RecordValueEncoding::Plain
         };
         encode_value(transaction, form)
     });
@@ -99,10 +100,10 @@ fn encode_key(id: &TransactionalId) -> Bytes {
     key.finish()
 }
 
-fn encode_value(transaction: &TransactionMetadata, form: ValueEncoding) -> Bytes {
+fn encode_value(transaction: &TransactionMetadata, form: RecordValueEncoding) -> Bytes {
     let mut value = WireWriter::default();
-    value.i16(i16::from(form == ValueEncoding::Compact));
-    value.flexible = form == ValueEncoding::Compact;
+    value.i16(i16::from(form == RecordValueEncoding::Compact));
+    value.flexible = form == RecordValueEncoding::Compact;
     value.i64(transaction.producer.id.0);
     value.i16(transaction.producer.epoch.0);
     value.i32(transaction.timeout_ms);

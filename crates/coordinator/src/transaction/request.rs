@@ -13,23 +13,24 @@ use super::{
 use crate::runtime;
 
 /// The records, responses and marker commands that an event produced.
-pub type TransactionOutcome = runtime::CoordinatorResult<TransactionResult, MarkerCommand>;
+pub type TransactionCoordinatorResult = runtime::CoordinatorResult<TransactionReplyResult, MarkerCommand>;
 
 /// A response or an error. The error codes are those of the latest versions of Kafka's APIs.
-pub type TransactionResult = Result<TransactionReply, ErrorCode>;
+pub type TransactionReplyResult = Result<TransactionReply, ErrorCode>;
 
 /// A request to a [`TransactionShard`](super::TransactionShard).
 #[derive(Clone, Debug)]
 pub enum TransactionRequest {
     /// InitProducerId with a transactional id. Returns [`TransactionReply::Producer`].
     Initialize(InitializeProducer),
-    /// AddPartitionsToTxn, AddOffsetsToTxn, or a leader that adds its partition on the first batch. Returns
-    /// [`TransactionReply::Done`].
+    /// Adds partitions to a transaction, for AddPartitionsToTxn, AddOffsetsToTxn, or a partition leader that received
+    /// the transaction's first batch. Returns [`TransactionReply::Done`].
     Add(AddPartitions),
     /// A leader's check that partitions are in the transaction, before it accepts a V1 client's first batch. Returns
     /// [`TransactionReply::Missing`].
     Verify(VerifyPartitions),
-    /// EndTxn. Returns [`TransactionReply::Producer`], with which a V2 client continues.
+    /// EndTxn. Returns [`TransactionReply::Producer`] with the producer id and epoch that a client of transaction
+    /// protocol V2 uses next.
     End(EndTransaction),
     /// The result of a marker command. Returns [`TransactionReply::Done`].
     Report(MarkerReport),
@@ -62,7 +63,7 @@ pub struct AddPartitions {
     pub producer: ProducerIdAndEpoch,
     /// The partitions to add, all of which exist. A group is represented by its `__consumer_offsets` partition.
     pub partitions: TransactionPartitions,
-    /// The client's protocol.
+    /// The version of the transaction protocol that the client uses.
     pub version: TransactionVersion,
 }
 
@@ -86,20 +87,22 @@ pub struct EndTransaction {
     pub producer: ProducerIdAndEpoch,
     /// Whether to commit or abort.
     pub end: TransactionEnd,
-    /// The client's protocol.
+    /// The version of the transaction protocol that the client uses.
     pub version: TransactionVersion,
     /// An unused producer id. It is only used if the version is V2 and [`ProducerIdAndEpoch::is_spent`] is true for `producer`.
     /// `None` if none could be allocated, as in [`InitializeProducer`].
     pub fresh_producer_id: Option<ProducerId>,
 }
 
-/// Identifies a marker command by its coordinator epoch, the prepare record's timestamp and the time of issue. Reports
-/// carry it, because a report for an earlier command says nothing about the markers now in flight.
+/// Identifies a command to write transaction markers, by its coordinator epoch, the prepare record's timestamp and the
+/// time at which it was issued. Progress reports carry this id, because a report for an earlier command says nothing
+/// about the markers now in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MarkerCommandId {
     pub(super) coordinator_epoch: CoordinatorEpoch,
     pub(super) decided_ms: i64,
-    /// The time of issue on the shard task's clock, which keeps running across reloads of the shard.
+    /// The time at which the command was issued, on the shard task's clock, which keeps running across reloads of the
+    /// shard.
     pub(super) ordered_ms: u64,
 }
 
@@ -142,8 +145,9 @@ pub struct MarkerReport {
 /// The result of writing markers.
 #[derive(Clone, Debug)]
 pub enum MarkerResult {
-    /// The markers are committed in these partitions, or the partitions are deleted. A partition counts as deleted if
-    /// it is missing from a cluster image that is at least as new as this coordinator's leadership.
+    /// The transaction markers are committed in these partitions, or the partitions are deleted. A partition counts as
+    /// deleted if it is missing from a metadata image that is at least as new as the one that made this broker the
+    /// coordinator.
     Settled(TransactionPartitions),
     /// A partition returned TRANSACTION_COORDINATOR_FENCED or INVALID_PRODUCER_EPOCH, so a newer coordinator exists.
     /// The whole command is abandoned, and none of its markers are in flight. If this coordinator remains the leader,

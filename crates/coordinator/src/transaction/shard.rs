@@ -8,19 +8,19 @@ use protocol::{CoordinatorEpoch, ErrorCode};
 use super::markers::PendingMarkers;
 use super::record::{self, RecordError};
 use super::{
-    AddPartitions, ProducerIdAndEpoch, TransactionConfig, TransactionMetadata, TransactionOutcome,
-    TransactionPartitions, TransactionReply, TransactionRequest, TransactionResult, TransactionStatus,
+    AddPartitions, ProducerIdAndEpoch, TransactionConfig, TransactionCoordinatorResult, TransactionMetadata,
+    TransactionPartitions, TransactionReply, TransactionReplyResult, TransactionRequest, TransactionStatus,
     TransactionalId, VerifyPartitions,
 };
-use crate::runtime::{DeferredResponse, EventTime, ReleaseCondition, ReplyToken};
+use crate::runtime::{DeferredResponse, EventTime, ReplyToken, ResponseSendCondition};
 
 /// The effect of an accepted request.
 #[derive(Debug)]
-pub(super) enum RequestEffect {
+pub(super) enum TransactionRequestAction {
     /// Respond without changing any state.
     Response(TransactionReply),
     /// Write this new state, and then respond.
-    Write(TransactionMetadata, TransactionResult),
+    Write(TransactionMetadata, TransactionReplyResult),
 }
 
 /// The state of all transactional ids in one `__transaction_state` partition.
@@ -38,7 +38,8 @@ pub struct TransactionShard {
     pub(super) open: BTreeMap<TransactionalId, u64>,
     /// The missing markers of each ending transaction.
     pub(super) pending_markers: BTreeMap<TransactionalId, PendingMarkers>,
-    /// The ending transactions without a marker command in progress, by the time at which to issue one.
+    /// The committing or aborting transactions that have no marker write in progress, ordered by the time at which to
+    /// retry their markers.
     pub(super) marker_retries: BTreeSet<(u64, TransactionalId)>,
     /// The time of the next check for timed-out transactions. `None` until the shard is loaded.
     pub(super) next_timeout_check: Option<u64>,
@@ -92,8 +93,8 @@ impl TransactionShard {
         now: EventTime,
         token: ReplyToken,
         request: TransactionRequest,
-    ) -> TransactionOutcome {
-        let mut outcome = TransactionOutcome::default();
+    ) -> TransactionCoordinatorResult {
+        let mut outcome = TransactionCoordinatorResult::default();
         let (reply, after) = self.reply(now, request, &mut outcome);
         outcome.replies.push(DeferredResponse { token, reply, after });
         outcome
@@ -116,10 +117,10 @@ impl TransactionShard {
         &mut self,
         now: EventTime,
         request: TransactionRequest,
-        outcome: &mut TransactionOutcome,
-    ) -> (TransactionResult, ReleaseCondition) {
+        outcome: &mut TransactionCoordinatorResult,
+    ) -> (TransactionReplyResult, ResponseSendCondition) {
         if let Some(refused) = self.validation_error(&request) {
-            return (Err(refused), ReleaseCondition::Now);
+            return (Err(refused), ResponseSendCondition::Now);
         }
         let (id, step) = match request {
             TransactionRequest::Initialize(request) => {
@@ -133,30 +134,33 @@ impl TransactionShard {
             }
             TransactionRequest::Report(report) => {
                 self.on_marker_report(now, report, outcome);
-                return (Ok(TransactionReply::Done), ReleaseCondition::Now);
+                return (Ok(TransactionReply::Done), ResponseSendCondition::Now);
             }
             TransactionRequest::Verify(request) => {
                 let reply = self.verify(&request);
-                (request.transactional_id, reply.map(RequestEffect::Response))
+                (
+                    request.transactional_id,
+                    reply.map(TransactionRequestAction::Response),
+                )
             }
             TransactionRequest::Describe(id) => {
                 let reply = self.describe(&id);
-                (id, reply.map(RequestEffect::Response))
+                (id, reply.map(TransactionRequestAction::Response))
             }
             TransactionRequest::List(filter) => {
                 let listed = TransactionReply::Listed(self.list(&filter, now));
-                return (Ok(listed), ReleaseCondition::Committed);
+                return (Ok(listed), ResponseSendCondition::Committed);
             }
         };
         match step {
             // The client retries, so it does not matter whether the pending records are committed.
-            Err(refused) if refused.is_retriable() => (Err(refused), ReleaseCondition::Now),
+            Err(refused) if refused.is_retriable() => (Err(refused), ResponseSendCondition::Now),
             // Clients treat other errors as final, so they must not depend on state that a failover could undo.
-            Err(refused) => (Err(refused), ReleaseCondition::Committed),
-            Ok(RequestEffect::Response(reply)) => (Ok(reply), ReleaseCondition::Committed),
-            Ok(RequestEffect::Write(transaction, reply)) => {
+            Err(refused) => (Err(refused), ResponseSendCondition::Committed),
+            Ok(TransactionRequestAction::Response(reply)) => (Ok(reply), ResponseSendCondition::Committed),
+            Ok(TransactionRequestAction::Write(transaction, reply)) => {
                 self.write(now, &id, transaction, outcome);
-                (reply, ReleaseCondition::Committed)
+                (reply, ResponseSendCondition::Committed)
             }
         }
     }
@@ -188,7 +192,7 @@ impl TransactionShard {
         &self,
         now: EventTime,
         request: AddPartitions,
-    ) -> (TransactionalId, Result<RequestEffect, ErrorCode>) {
+    ) -> (TransactionalId, Result<TransactionRequestAction, ErrorCode>) {
         let id = request.transactional_id;
         let step = self.joined(now, &id, request.producer, request.partitions, request.version);
         (id, step)
@@ -201,7 +205,7 @@ impl TransactionShard {
         producer: ProducerIdAndEpoch,
         partitions: TransactionPartitions,
         version: TransactionVersion,
-    ) -> Result<RequestEffect, ErrorCode> {
+    ) -> Result<TransactionRequestAction, ErrorCode> {
         let known = self.transactions.get(id);
         let known = known.ok_or(ErrorCode::InvalidProducerIdMapping)?;
         if known.status.ending().is_some() {
@@ -215,13 +219,16 @@ impl TransactionShard {
             return Err(ErrorCode::ProducerFenced);
         }
         if partitions.without(&known.partitions).is_empty() {
-            return Ok(RequestEffect::Response(TransactionReply::Done));
+            return Ok(TransactionRequestAction::Response(TransactionReply::Done));
         }
         let joined = known.joined(partitions, version, now.wall_ms);
         if record::largest_size(id, &joined) > self.config.max_record_bytes {
             return Err(ErrorCode::TransactionAbortable);
         }
-        Ok(RequestEffect::Write(joined, Ok(TransactionReply::Done)))
+        Ok(TransactionRequestAction::Write(
+            joined,
+            Ok(TransactionReply::Done),
+        ))
     }
 
     fn verify(&self, request: &VerifyPartitions) -> Result<TransactionReply, ErrorCode> {
@@ -247,7 +254,7 @@ impl TransactionShard {
         now: EventTime,
         id: &TransactionalId,
         transaction: TransactionMetadata,
-        outcome: &mut TransactionOutcome,
+        outcome: &mut TransactionCoordinatorResult,
     ) {
         if let Some(earlier) = self.transactions.get(id) {
             transaction.assert_follows(earlier);

@@ -66,8 +66,8 @@ impl TransactionStatus {
 pub struct TransactionMetadata {
     /// The current producer id and epoch. While markers are being written, this is the markers' epoch.
     pub producer: ProducerIdAndEpoch,
-    /// The producer id of the previous epoch, if the same client instance received the current epoch. That instance may
-    /// retry because the response was lost. See [`last`](Self::last).
+    /// The producer id that the client used in the previous epoch, if the same client instance also received the
+    /// current epoch. That instance may retry with the old values if the response was lost. See [`last`](Self::last).
     pub previous_producer_id: Option<ProducerId>,
     /// The producer id that the client uses once all markers are written, if the current id's epochs are exhausted.
     pub next_producer_id: Option<ProducerId>,

@@ -234,7 +234,7 @@ pub static KNOWN_BUT_ABSENT: &[&str] = &[
 /// Prefixes of keys that belong to a plugin or to ZooKeeper.
 pub static PREFIXES: &[&str] = &["password.encoder.", "rlmm.config.", "rsm.config.", "zookeeper."];
 
-/// Whether Kafka has this node key and Ottla does not: worth a warning, not an error.
+/// Whether this node key exists in Kafka but not in Ottla. Such a key causes a warning, not an error.
 pub fn is_known_but_absent(key: &str) -> bool {
     KNOWN_BUT_ABSENT.binary_search(&key).is_ok()
         || ignored_def(key).is_some()

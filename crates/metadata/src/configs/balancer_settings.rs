@@ -7,8 +7,8 @@ use protocol::{BrokerId, grpc::v1::MetadataRecord};
 use super::resolve::{NodeDefaults, node_setting};
 use crate::{ClusterImage, ConfigResource, records};
 
-/// Marks a broker as drained. It is not a user setting: the controller writes it, and it outlives the broker's
-/// registrations.
+/// The internal configuration key that marks a broker as drained. It is not a user setting: the controller writes it,
+/// and it persists when the broker registers again.
 const DRAINED: &str = "ottla.drained";
 
 /// The balancer's settings.

@@ -7,14 +7,14 @@ use super::listener_keys::listener_prefix;
 use super::resolve::{ConfigSource, NodeDefaults, node_setting, node_values};
 use crate::ClusterImage;
 
-/// Limits that admit no client when they are 0.
+/// The connection limit keys that would block every client if they were set to 0.
 pub(super) const CONNECTION_LIMITS: [&str; 3] = [
     "max.connections",
     "max.connections.per.ip",
     "max.connection.creation.rate",
 ];
 
-/// The built-in default of these limits.
+/// The built-in default of the connection limits, which means unlimited.
 const UNLIMITED: u32 = i32::MAX as u32;
 
 /// `max.connections`, `max.connections.per.ip` and `max.connection.creation.rate`, which may change while the broker runs.
@@ -73,8 +73,8 @@ fn applies_dynamic_limits(image: &ClusterImage, node: &NodeDefaults) -> bool {
     node_setting(image, node, "ottla.dynamic.connection.limits.enable")
 }
 
-/// The nearest value of a limit. A dynamic 0, which an earlier version may have stored, is skipped: no client could
-/// connect to remove it.
+/// The value of a connection limit from the source with the highest precedence. A dynamic value of 0, which an earlier
+/// version may have stored, is skipped, because no client could connect to remove it.
 fn limit(image: &ClusterImage, node: &NodeDefaults, key: &'static str) -> u32 {
     let nearest = node_values(image, BrokerSynonym::of(key), node).find_map(|found| {
         let value: u32 = found.value.trim().parse().ok()?;

@@ -41,7 +41,8 @@ pub enum ValidValues {
     OneOf(&'static [&'static str]),
     /// For a list, any selection of these strings without duplicates, including the empty one.
     AnyOf(&'static [&'static str]),
-    /// Only these values, which leave an unsupported feature off. The second field explains why others are rejected.
+    /// Only the listed values are accepted, because they leave a feature off that Ottla does not support. The second
+    /// field explains why other values are rejected.
     Only(&'static [&'static str], &'static str),
     /// Replicas as `partition:broker`, or `*` for all.
     Replicas,
@@ -52,13 +53,14 @@ pub enum ValidValues {
 /// When a changed value takes effect, in Kafka's terms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UpdateMode {
-    /// At the next start: the value comes from the node's file, environment or command line.
+    /// The change takes effect at the next start. The value comes from the node's file, environment or command line.
     ReadOnly,
-    /// Immediately, for one broker or for all.
+    /// The change takes effect immediately, and may be set for one broker or for all.
     PerBroker,
-    /// Never. A runtime change for one broker or for all is accepted and displayed, because Kafka's tools expect that.
+    /// The change has no effect. A runtime change for one broker or for all is still accepted and displayed, because
+    /// Kafka's tools expect that.
     Ignored,
-    /// Immediately, and only for all brokers together.
+    /// The change takes effect immediately, and may be set only for all brokers together.
     ClusterWide,
 }
 
@@ -67,23 +69,27 @@ pub enum UpdateMode {
 pub struct BrokerSynonym {
     /// The node's key.
     pub key: &'static str,
-    /// The factor from the node key's unit to the topic key's, such as 3,600,000 from `log.retention.hours` to
-    /// `retention.ms`. Negative values mean "no limit" and are not multiplied.
+    /// The factor that converts a value of the broker configuration key to the unit of the topic configuration key,
+    /// such as 3,600,000 from `log.retention.hours` to `retention.ms`. Negative values mean "no limit" and are not
+    /// multiplied.
     pub scale: i64,
 }
 
 impl BrokerSynonym {
-    /// A node's key in the topic key's own unit.
+    /// Creates a synonym for a broker configuration key that has the same unit of measure as the topic configuration
+    /// key.
     pub const fn of(key: &'static str) -> Self {
         Self { key, scale: 1 }
     }
 
-    /// A node's key in a larger unit.
+    /// Creates a synonym for a broker configuration key that has a larger unit than the topic configuration key, such
+    /// as hours instead of milliseconds.
     pub const fn scaled(key: &'static str, scale: i64) -> Self {
         Self { key, scale }
     }
 
-    /// The node's value in the topic key's unit.
+    /// Converts a value of the broker configuration key to the unit of the topic configuration key, such as from hours
+    /// to milliseconds.
     pub(crate) fn convert(self, value: &str) -> String {
         match value.trim().parse::<i64>() {
             Ok(number) if self.scale != 1 && number > 0 => number.saturating_mul(self.scale).to_string(),
@@ -95,7 +101,7 @@ impl BrokerSynonym {
 /// One configuration key.
 #[derive(Clone, Copy, Debug)]
 pub struct ConfigDef {
-    /// Kafka's name; Ottla's own begin with `ottla.`.
+    /// The key's name, as in Kafka. Keys that only Ottla has begin with `ottla.`.
     pub name: &'static str,
     /// The type of its values.
     pub kind: ConfigType,
@@ -281,7 +287,7 @@ fn are_replicas(items: &[&str]) -> bool {
         })
 }
 
-/// The items of a comma-separated list, without blanks.
+/// The items of a comma-separated list, with surrounding whitespace removed.
 pub fn list_items(text: &str) -> Vec<&str> {
     text.split(',')
         .map(str::trim)

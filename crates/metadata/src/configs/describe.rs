@@ -36,7 +36,7 @@ pub struct DescribedConfig {
 pub struct ConfigSynonym {
     /// The key's name in that source.
     pub name: &'static str,
-    /// The value, in the described key's unit.
+    /// The value, in the unit of measure (such as milliseconds) of the configuration key that is being described.
     pub value: String,
     /// The value's source.
     pub source: ConfigSource,
@@ -109,7 +109,8 @@ pub fn describe(
     }
 }
 
-/// The value of one key of a resource, after defaults. `None` where there is none, or no such key.
+/// The effective value of one key of a resource, with defaults applied. Returns `None` if the key has no value or does
+/// not exist.
 pub fn effective_value(
     image: &ClusterImage,
     resource: &ConfigResource,

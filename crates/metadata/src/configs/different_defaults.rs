@@ -1,8 +1,8 @@
 //! The node keys whose defaults make a node behave differently from a Kafka broker.
 
-/// A key's default in both systems.
+/// A configuration key whose default differs between Kafka and Ottla.
 #[derive(Clone, Copy, Debug)]
-pub struct DifferentDefault {
+pub struct KafkaDefaultDifference {
     /// The node key.
     pub key: &'static str,
     /// Kafka's default.
@@ -12,23 +12,23 @@ pub struct DifferentDefault {
 }
 
 /// The defaults that differ, sorted by key.
-pub static DIFFERENT_DEFAULTS: &[DifferentDefault] = &[
-    DifferentDefault {
+pub static DIFFERENT_DEFAULTS: &[KafkaDefaultDifference] = &[
+    KafkaDefaultDifference {
         key: "broker.heartbeat.interval.ms",
         kafka: "2000",
         ottla: "500, to match the shorter session timeout",
     },
-    DifferentDefault {
+    KafkaDefaultDifference {
         key: "broker.session.timeout.ms",
         kafka: "9000",
         ottla: "3000, so an unresponsive broker is fenced sooner",
     },
-    DifferentDefault {
+    KafkaDefaultDifference {
         key: "log.flush.interval.messages",
         kafka: "9223372036854775807",
         ottla: "1, so records are on disk before they are acknowledged",
     },
-    DifferentDefault {
+    KafkaDefaultDifference {
         key: "min.insync.replicas",
         kafka: "1",
         ottla: "2 for topics with three or more replicas, otherwise 1",

@@ -3,7 +3,8 @@
 use super::resolve::{NodeDefaults, node_setting};
 use crate::ClusterImage;
 
-/// `ottla.follower.page.cache.bytes` on the node, at this image; `u64::MAX`: the kernel decides.
+/// The node's `ottla.follower.page.cache.bytes` in this metadata image. `u64::MAX` means that page cache eviction is
+/// left to the kernel.
 pub fn follower_cache_bytes(image: &ClusterImage, node: &NodeDefaults) -> u64 {
     let bytes: i64 = node_setting(image, node, "ottla.follower.page.cache.bytes");
     u64::try_from(bytes).unwrap_or(u64::MAX)

@@ -22,7 +22,7 @@ const fn millis(
 
 /// The group key for the heartbeat interval.
 pub(crate) const HEARTBEAT: &str = "consumer.heartbeat.interval.ms";
-/// The group key for the session timeout.
+/// The name of the group configuration key for a consumer's session timeout.
 pub(crate) const SESSION: &str = "consumer.session.timeout.ms";
 
 /// Group keys, in the order of their names.

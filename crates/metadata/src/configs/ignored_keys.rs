@@ -21,7 +21,7 @@ const fn ignored(
     }
 }
 
-/// The ignored keys, sorted by name.
+/// The Kafka configuration keys that Ottla accepts but ignores, sorted by name.
 pub static IGNORED_CONFIGS: &[ConfigDef] = &[
     ignored(
         "background.threads",

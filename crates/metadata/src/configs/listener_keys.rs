@@ -17,7 +17,7 @@ pub fn listener_prefix(listener: &str) -> String {
     format!("{PREFIX}{}.", listener.to_ascii_lowercase())
 }
 
-/// Whether a node key can be overridden per listener.
+/// Whether a node key can be overridden for an individual listener.
 fn is_of_listeners(key: &str) -> bool {
     ["ssl.", "sasl."].iter().any(|prefix| key.starts_with(prefix))
         || [
@@ -44,14 +44,15 @@ pub(super) fn listener_def(key: &str) -> Option<&'static ConfigDef> {
     }
 }
 
-/// The non-empty prefix of `text` before the separator and `key`, if there is one.
+/// Returns the part of `text` that precedes a trailing separator and `key`, if `text` ends that way and the part is not
+/// empty.
 fn before<'a>(text: &'a str, key: &str, divider: char) -> Option<&'a str> {
     let before = text.strip_suffix(key)?.strip_suffix(divider)?;
     (!before.is_empty()).then_some(before)
 }
 
-/// Whether a listener's key is none that Ottla has, but another one of Kafka's, or a plugin's own. What looks like a
-/// key that it has is not among them: a mistyped `ssl.client.auth` must not go unnoticed.
+/// Whether a per-listener key is one that Ottla ignores, such as an unsupported Kafka key or a plugin's key. A key that
+/// resembles a supported key is not ignored, so that a mistyped `ssl.client.auth` does not go unnoticed.
 pub(super) fn is_without_effect(key: &str) -> bool {
     key.starts_with(PREFIX) && listener_def(key).is_none() && nearest(key).is_none()
 }

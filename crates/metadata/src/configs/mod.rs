@@ -1,7 +1,7 @@
 //! The table of configuration keys: names, types, defaults and bounds.
 //!
 //! One table ([`TOPIC_CONFIGS`], [`GROUP_CONFIGS`], [`NODE_CONFIGS`]) serves validation ([`validate`]),
-//! typed lookup ([`TopicSettings`], [`GroupOverrides`], [`NodeDefaults`]), DescribeConfigs ([`describe`]) and the generated
+//! typed lookup ([`TopicSettings`], [`GroupTimingOverrides`], [`NodeDefaults`]), DescribeConfigs ([`describe`]) and the generated
 //! documentation ([`to_markdown`]).
 //!
 //! Where a topic's key is set in several places, the nearest wins: the topic itself, then this
@@ -43,11 +43,11 @@ pub use connection_limits::{BrokerConnectionLimits, ListenerConnectionLimits, ad
 pub use def::list_items;
 pub use def::{BrokerSynonym, ConfigDef, ConfigError, ConfigType, HIDDEN, UpdateMode, ValidValues};
 pub use describe::{ConfigSynonym, DescribedConfig, describe, effective_value};
-pub use different_defaults::{DIFFERENT_DEFAULTS, DifferentDefault};
+pub use different_defaults::{DIFFERENT_DEFAULTS, KafkaDefaultDifference};
 pub use disk_reserve::disk_reserve;
 pub use follower_cache::follower_cache_bytes;
 pub use group_table::GROUP_CONFIGS;
-pub use group_times::GroupOverrides;
+pub use group_times::GroupTimingOverrides;
 pub use ignored_keys::IGNORED_CONFIGS;
 pub use internal_topics::may_delete_internal_topics;
 pub use listener_keys::{key_of_variable, listener_prefix};

@@ -3,8 +3,8 @@
 use super::resolve::{NodeDefaults, node_setting};
 use crate::ClusterImage;
 
-/// `replica.alter.log.dirs.io.max.bytes.per.second`: bytes a second over all replicas that move on the node, at
-/// this image.
+/// The node's `replica.alter.log.dirs.io.max.bytes.per.second` in this metadata image: the combined rate limit of all
+/// its log directory moves.
 pub fn move_bytes_per_second(image: &ClusterImage, node: &NodeDefaults) -> u64 {
     node_setting(image, node, "replica.alter.log.dirs.io.max.bytes.per.second")
 }

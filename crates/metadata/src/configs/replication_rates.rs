@@ -30,12 +30,13 @@ impl ThrottleSide {
 /// A broker's replication throttles, in bytes per second across all partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicationRates {
-    /// `leader.replication.throttled.rate`: sent to listed replicas.
+    /// `leader.replication.throttled.rate`: the limit on bytes sent for replicas that the topic lists as throttled.
     pub leader: u64,
-    /// `follower.replication.throttled.rate`: received by listed replicas.
+    /// `follower.replication.throttled.rate`: the limit on bytes received by replicas that the topic lists as
+    /// throttled.
     pub follower: u64,
-    /// `ottla.replica.recovery.max.bytes.per.second`: applies to new replicas that are not listed, separately for
-    /// sending and receiving.
+    /// `ottla.replica.recovery.max.bytes.per.second`: the limit for new replicas that the topic does not list as
+    /// throttled. It applies separately to sending and receiving.
     pub recovery: u64,
 }
 

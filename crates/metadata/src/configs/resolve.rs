@@ -80,7 +80,7 @@ pub enum ConfigSource {
 pub(crate) struct SourcedValue {
     pub(crate) source: ConfigSource,
     pub(crate) key: &'static str,
-    /// The value, converted to the unit of the requested key.
+    /// The value, converted to the unit of measure (such as milliseconds) of the requested configuration key.
     pub(crate) value: String,
 }
 

@@ -19,7 +19,7 @@ const CLEANUP_POLICY: &str = "cleanup.policy";
 const MIN_COMPACTION_LAG: &str = "min.compaction.lag.ms";
 const MAX_COMPACTION_LAG: &str = "max.compaction.lag.ms";
 
-/// `cleanup.policy`. With neither, everything is kept.
+/// A topic's `cleanup.policy`. If neither `delete` nor `compact` is set, all records are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CleanupPolicy {
     /// Old segments are deleted by age and size.
@@ -33,7 +33,7 @@ pub struct CleanupPolicy {
 pub enum TopicCompression {
     /// Keep the compression that the producer used.
     Producer,
-    /// Always this codec.
+    /// Always store batches with this compression codec.
     Fixed(Compression),
 }
 
@@ -45,7 +45,8 @@ pub struct TopicSettings {
     pub cleanup_policy: CleanupPolicy,
     /// `compression.type`.
     pub compression: TopicCompression,
-    /// `compression.gzip.level` or the like, of the codec of `compression`; `None`: the codec's own default.
+    /// The configured level of the codec in `compression`, such as `compression.gzip.level`. `None` selects the codec's
+    /// default.
     pub compression_level: Option<i32>,
     /// `delete.retention.ms`.
     pub delete_retention: Duration,
@@ -53,7 +54,7 @@ pub struct TopicSettings {
     pub file_delete_delay: Duration,
     /// `flush.messages`. With 1, a record is durable only after fdatasync.
     pub flush_messages: u64,
-    /// `flush.ms`; `None`: never by time.
+    /// `flush.ms`. `None` disables time-based flushing.
     pub flush_interval: Option<Duration>,
     /// `index.interval.bytes`.
     pub index_interval_bytes: u32,
@@ -176,9 +177,9 @@ impl TopicSettings {
 /// The partition's effective `min.insync.replicas`: the topic's value, capped at the partition's replication factor
 /// (the smaller one during a reassignment).
 ///
-/// It must be the same on every node for the same image, because it determines which replicas are eligible to lead
-/// (KIP-966). If the leader and the controller disagreed, the controller could elect a replica that lacks acknowledged
-/// records.
+/// The effective `min.insync.replicas` must be the same on every node for the same metadata image, because it
+/// determines which replicas are eligible to lead (KIP-966). If the leader and the controller disagreed, the controller
+/// could elect a replica that lacks acknowledged records.
 pub fn min_insync_replicas(
     image: &ClusterImage,
     topic: &TopicName,
@@ -271,7 +272,7 @@ impl TopicConfigLookup<'_> {
         Duration::from_millis(u64::try_from(self.number(key)).unwrap_or(0))
     }
 
-    /// A duration for which −1 and `Long.MAX_VALUE` mean that there is no limit.
+    /// Reads a duration setting. Returns `None` for −1 and `Long.MAX_VALUE`, which mean that there is no limit.
     fn limit(&self, key: &'static str) -> Option<Duration> {
         u64::try_from(self.number(key))
             .ok()

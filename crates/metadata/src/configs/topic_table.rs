@@ -3,7 +3,7 @@
 
 use super::def::{BrokerSynonym, ConfigDef, ConfigType, UpdateMode, ValidValues};
 
-/// A topic's key.
+/// Defines a topic configuration key.
 const fn topic(
     name: &'static str,
     kind: ConfigType,

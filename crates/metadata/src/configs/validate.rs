@@ -124,7 +124,7 @@ pub fn config_kind(scope: ConfigScope, key: &str) -> Result<ConfigType, ConfigEr
 
 /// The known key most similar to `key`, if any is similar enough.
 pub(super) fn nearest(key: &str, table: &[ConfigDef]) -> Option<String> {
-    /// Below this, a suggestion would be a guess.
+    /// The minimum similarity between an unknown key and a known key for the known key to be suggested.
     const MIN_SIMILARITY: f64 = 0.8;
     let key: String = key.chars().take(100).collect();
     table

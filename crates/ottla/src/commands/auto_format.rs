@@ -13,16 +13,16 @@ use protocol::{ClusterId, DirectoryId};
 use storage::format::{kafka_directory, meta_properties};
 
 use super::{first_users, format, initial_quorum::InitialQuorum};
-use crate::config::{AutoFormat, NodeConfig};
+use crate::config::{AutoFormatSettings, NodeConfig};
 
-/// The cluster id of controllers that are given none. They must agree on one before they can talk. The Apache image has the
-/// same default.
+/// The cluster id that controllers use if none is configured. It is fixed because controllers must agree on a cluster
+/// id before they can communicate. The Apache Kafka container image has the same default.
 const DEFAULT_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 
 const METADATA_LOG: &str = "__cluster_metadata-0";
 
-/// Formats what is needed, and makes the node check the cluster id that it was given.
-pub(super) fn run(node: &mut NodeConfig, settings: &AutoFormat) -> anyhow::Result<()> {
+/// Formats the controller's directory if it is empty, and makes the node verify its configured cluster id.
+pub(super) fn run(node: &mut NodeConfig, settings: &AutoFormatSettings) -> anyhow::Result<()> {
     let given = settings.cluster_id.as_deref().map(ClusterId::new).transpose()?;
     if let Some(broker) = &mut node.broker {
         broker.cluster_id.clone_from(&given);
@@ -90,7 +90,8 @@ pub(super) fn run(node: &mut NodeConfig, settings: &AutoFormat) -> anyhow::Resul
     Ok(())
 }
 
-/// Allows only hidden files such as `.gitkeep`, and what a file system or an interrupted format leaves.
+/// Fails unless the directory is empty, apart from hidden files such as `.gitkeep`, `lost+found`, and files left by an
+/// interrupted format.
 fn ensure_empty(dir: &Path) -> anyhow::Result<()> {
     const ALLOWED: [&str; 6] = [
         ".",
@@ -134,9 +135,9 @@ mod tests {
             ("log.dirs", root.join("logs").display().to_string()),
             ("metadata.log.dir", root.join("metadata").display().to_string()),
         ]);
-        let settings = AutoFormat {
+        let settings = AutoFormatSettings {
             cluster_id: cluster_id.map(str::to_owned),
-            ..AutoFormat::default()
+            ..AutoFormatSettings::default()
         };
         run(&mut NodeConfig::from_properties(layers.resolve()?)?, &settings)
     }

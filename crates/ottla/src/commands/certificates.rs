@@ -116,7 +116,7 @@ impl CertificatesArgs {
     }
 }
 
-/// Makes an authority in a folder that has none.
+/// Creates a certificate authority (CA) in a directory that has none.
 pub(super) fn create_authority(dir: &Path, name: &str, days: u32) -> anyhow::Result<CertificateAuthority> {
     let key = dir.join(AUTHORITY_KEY);
     ensure!(

@@ -4,71 +4,72 @@ use std::{path::PathBuf, process::ExitCode};
 
 use anyhow::Context;
 use cli::{error_message, printable::print_line};
-use metadata::configs::{DIFFERENT_DEFAULTS, DifferentDefault};
+use metadata::configs::{DIFFERENT_DEFAULTS, KafkaDefaultDifference};
 use protocol::ClusterId;
 use serde::Serialize;
 use storage::format::meta_properties;
 use transport::{NodeSecurity, ServerTls};
 
 use super::format;
-use crate::config::{self, ConfigLayers, Ignored, NodeConfig, Properties};
+use crate::config::{self, ConfigLayers, IgnoredConfigEntry, NodeConfig, Properties};
 
 /// Work with a node's configuration file.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Config {
     #[command(subcommand)]
-    action: Action,
+    action: ConfigSubcommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Action {
+enum ConfigSubcommand {
     /// Report which keys are applied, ignored or rejected, and which defaults differ from Kafka's.
     ///
-    /// It reads the environment as `ottla server` does, and starts and writes nothing. Exit code 1: something is rejected.
+    /// The check reads environment variables as `ottla server` does. It does not start the node or write any file. The
+    /// exit code is 1 if any part of the configuration is rejected.
     #[command(after_help = "Example:\n  ottla config check server.properties")]
-    Check(Check),
+    Check(ConfigCheckArgs),
 }
 
 #[derive(Debug, clap::Args)]
-struct Check {
+struct ConfigCheckArgs {
     /// The node's properties file. Without it, only the environment is read.
     file: Option<PathBuf>,
     /// Override a key of the file.
     #[arg(long = "set", visible_alias = "override", value_name = "KEY=VALUE")]
     settings: Vec<String>,
     /// The output format.
-    #[arg(long, value_enum, default_value_t = Output::Table)]
-    output: Output,
+    #[arg(long, value_enum, default_value_t = ConfigCheckOutputFormat::Table)]
+    output: ConfigCheckOutputFormat,
 }
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
-enum Output {
-    /// For people.
+enum ConfigCheckOutputFormat {
+    /// A human-readable table.
     Table,
-    /// For scripts.
+    /// JSON, for scripts.
     Json,
 }
 
 #[derive(Debug, Default, Serialize)]
-struct Report {
-    applied: Vec<Applied>,
-    ignored: Vec<Ignored>,
+struct ConfigCheckReport {
+    applied: Vec<AppliedConfigEntry>,
+    ignored: Vec<IgnoredConfigEntry>,
     /// The defaults that apply to this node and differ from Kafka's.
-    different_defaults: Vec<Difference>,
+    different_defaults: Vec<KafkaDefaultDifferenceEntry>,
     notices: Vec<String>,
     rejected: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
-struct Applied {
+struct AppliedConfigEntry {
     key: String,
-    /// Secrets, and values from config providers, are hidden.
+    /// The key's value. Secrets, and values from config providers, are hidden.
     value: String,
     source: String,
 }
 
 #[derive(Debug, Serialize)]
-struct Difference {
+struct KafkaDefaultDifferenceEntry {
     key: &'static str,
     kafka: &'static str,
     ottla: &'static str,
@@ -76,11 +77,11 @@ struct Difference {
 
 impl Config {
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
-        let Action::Check(check) = self.action;
-        let report = Report::of(config::layers(check.file.as_deref(), &check.settings));
+        let ConfigSubcommand::Check(check) = self.action;
+        let report = ConfigCheckReport::of(config::layers(check.file.as_deref(), &check.settings));
         match check.output {
-            Output::Table => report.print(),
-            Output::Json => {
+            ConfigCheckOutputFormat::Table => report.print(),
+            ConfigCheckOutputFormat::Json => {
                 for line in serde_json::to_string_pretty(&report)?.lines() {
                     print_line!("{line}");
                 }
@@ -94,7 +95,7 @@ impl Config {
     }
 }
 
-impl Report {
+impl ConfigCheckReport {
     fn of(layers: anyhow::Result<ConfigLayers>) -> Self {
         let (properties, mut errors) = match layers {
             Ok(layers) => layers.evaluate(),
@@ -117,7 +118,7 @@ impl Report {
             .values
             .iter()
             .filter(|(key, _)| !properties.has_no_effect(key));
-        let applied = applied.map(|(key, value)| Applied {
+        let applied = applied.map(|(key, value)| AppliedConfigEntry {
             key: key.clone(),
             value: if properties.provided.contains(key) {
                 metadata::configs::HIDDEN
@@ -128,9 +129,11 @@ impl Report {
             source: properties.sources.get(key).unwrap_or("derived").to_owned(),
         });
         let without_effect = properties.without_effect.iter();
-        let without_effect = without_effect.map(|key| Ignored::new(key, "it has no effect in Ottla"));
+        let without_effect =
+            without_effect.map(|key| IgnoredConfigEntry::new(key, "it has no effect in Ottla"));
         let variables = properties.strange_variables.iter();
-        let variables = variables.map(|name| Ignored::new(name, "it matches no configuration key"));
+        let variables =
+            variables.map(|name| IgnoredConfigEntry::new(name, "it matches no configuration key"));
         let differences = DIFFERENT_DEFAULTS
             .iter()
             .filter(|default| !properties.values.contains_key(default.key));
@@ -141,14 +144,20 @@ impl Report {
                 .chain(variables)
                 .collect(),
             different_defaults: differences
-                .map(|&DifferentDefault { key, kafka, ottla }| Difference { key, kafka, ottla })
+                .map(
+                    |&KafkaDefaultDifference { key, kafka, ottla }| KafkaDefaultDifferenceEntry {
+                        key,
+                        kafka,
+                        ottla,
+                    },
+                )
                 .collect(),
             notices: properties.notices.clone(),
             rejected: Vec::new(),
         }
     }
 
-    /// Reads the node's directories and key stores. Returns what would stop it.
+    /// Checks the node's directories and key stores. Returns the errors that would prevent the node from starting.
     fn check_node(&mut self, node: &NodeConfig) -> Vec<anyhow::Error> {
         let mut errors = Vec::new();
         let auto_format = node.properties.auto_format.as_ref();
@@ -229,7 +238,7 @@ fn section(title: &str, lines: impl ExactSizeIterator<Item = String>) {
 mod tests {
     use super::*;
 
-    fn report(dir: &std::path::Path, more: &[&str]) -> Report {
+    fn report(dir: &std::path::Path, more: &[&str]) -> ConfigCheckReport {
         let log_dirs = format!("log.dirs={}", dir.display());
         let sound = [
             "process.roles=broker",
@@ -242,7 +251,7 @@ mod tests {
             .chain(more)
             .map(|&setting| setting.to_owned())
             .collect();
-        Report::of(ConfigLayers::default().with_settings(&settings))
+        ConfigCheckReport::of(ConfigLayers::default().with_settings(&settings))
     }
 
     #[test]

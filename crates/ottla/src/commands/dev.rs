@@ -32,7 +32,7 @@ impl DevArgs {
         let above = |distance: u16| {
             self.port.checked_add(distance).with_context(|| {
                 format!(
-                    "port {} leaves no room for the internal port {distance} above it",
+                    "port {} is too high: the internal port, which is {distance} higher, would exceed 65535",
                     self.port
                 )
             })

@@ -9,8 +9,8 @@ use std::{
 
 use storage::dump::{DumpOptions, dump_segment};
 
-/// Print segment files: `.log`, `.index`, `.timeindex`, `.txnindex` and `.snapshot`. Exit code 1 where something
-/// in them is not as it should be.
+/// Print segment files: `.log`, `.index`, `.timeindex`, `.txnindex` and `.snapshot`. The exit code is 1 if a file is
+/// damaged or inconsistent.
 #[derive(Debug, clap::Args)]
 pub(crate) struct DumpLogArgs {
     /// The segment or index files to print.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, bail, ensure};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clap::builder::{StringValueParser, TypedValueParser};
-use controller::first_credentials::FirstCredentials;
+use controller::first_credentials::InitialScramCredentials;
 use security::Secret;
 use security::scram::{ITERATIONS, ScramCredential, ScramMechanism};
 
@@ -41,7 +41,7 @@ impl InitialScramUsers {
 
 impl InitialScramUsers {
     /// The credentials to store for the controllers, or `None` if no user is given. Errors never contain secrets.
-    pub(super) fn credentials(&self) -> anyhow::Result<Option<FirstCredentials>> {
+    pub(super) fn credentials(&self) -> anyhow::Result<Option<InitialScramCredentials>> {
         let arguments = self.add_scram.iter().map(Secret::expose);
         let users: Vec<_> = arguments.map(first_user).collect::<anyhow::Result<_>>()?;
         for (i, user) in users.iter().enumerate() {
@@ -57,14 +57,14 @@ impl InitialScramUsers {
         let credentials = users
             .iter()
             .map(|user| (user.name.as_str(), user.mechanism, &user.credential));
-        Ok((!users.is_empty()).then(|| FirstCredentials::new(credentials)))
+        Ok((!users.is_empty()).then(|| InitialScramCredentials::new(credentials)))
     }
 }
 
 /// The credentials of the users that a container's variables define, or `None` if there are none.
 pub(super) fn credentials_of(
     users: &[crate::config::InitialUser],
-) -> anyhow::Result<Option<FirstCredentials>> {
+) -> anyhow::Result<Option<InitialScramCredentials>> {
     let mut credentials = Vec::new();
     for user in users {
         let mechanism = passwords::mechanism(&user.mechanism)?;
@@ -74,7 +74,7 @@ pub(super) fn credentials_of(
     let credentials = credentials
         .iter()
         .map(|(name, mechanism, credential)| (*name, *mechanism, credential));
-    Ok((!users.is_empty()).then(|| FirstCredentials::new(credentials)))
+    Ok((!users.is_empty()).then(|| InitialScramCredentials::new(credentials)))
 }
 
 /// Reports that `--add-scram` was ignored for a directory that was formatted before. This is not an error, because
@@ -139,7 +139,8 @@ fn first_user(argument: &str) -> anyhow::Result<InitialScramUser> {
     })
 }
 
-/// `key=value,key="value, with commas"`; `None` where it is not of that form, or names a key twice.
+/// Parses a list such as `key=value,key="value, with commas"`. Returns `None` if the text is malformed or has a
+/// duplicate key.
 fn parse(text: &str) -> Option<BTreeMap<String, String>> {
     let mut settings = BTreeMap::new();
     let mut rest = text;

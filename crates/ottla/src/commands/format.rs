@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::{Context, ensure};
 use cli::printable::{eprint_line, print_line};
-use controller::first_credentials::FirstCredentials;
+use controller::first_credentials::InitialScramCredentials;
 use protocol::{ClusterId, DirectoryId};
 use storage::format::meta_properties;
 
@@ -156,7 +156,7 @@ impl FormatArgs {
 pub(super) fn prepare_controller(
     dir: &Path,
     quorum: &InitialQuorum,
-    credentials: Option<&FirstCredentials>,
+    credentials: Option<&InitialScramCredentials>,
 ) -> anyhow::Result<()> {
     let stored = credentials.map_or(Ok(()), |credentials| credentials.store(dir));
     stored

@@ -26,8 +26,8 @@ use cli::printable::{eprint_line, print_line};
 
 /// Format the directories of all controllers of a new cluster, once.
 ///
-/// Nothing is formatted once any controller has run, because a blank directory then means lost data, and its controller
-/// must refuse to start. Exit code 0 means that every formatted controller may start.
+/// Nothing is formatted once any controller has run, because an empty directory then means that data was lost, and its
+/// controller must not start. Exit code 0 means that every formatted controller may start.
 #[derive(Debug, clap::Args)]
 pub(crate) struct FormatQuorumArgs {
     /// Every controller's node id and its directory, such as `101=/controllers/101`.
@@ -115,7 +115,7 @@ enum DirectoryState {
 /// The action to take.
 #[derive(Debug, PartialEq, Eq)]
 enum FormatPlan {
-    /// No controller has run yet. Format the blank directories, with the cluster id of the formatted ones if there are
+    /// No controller has run yet. Format the empty directories, with the cluster id of the formatted ones if there are
     /// any.
     Format(Option<ClusterId>),
     /// The cluster has run, so nothing may be formatted.
@@ -172,8 +172,8 @@ impl FormatQuorumArgs {
             FormatPlan::Leave => {
                 for (seat, _) in blank {
                     eprint_line!(
-                        "ottla: {seat} is blank, but this cluster has run before, so its data was lost. \
-                         It stays unformatted, and its controller will refuse to start"
+                        "ottla: {seat} is empty, but this cluster has run before, so its data was lost. It stays \
+                         unformatted, and its controller will refuse to start"
                     );
                 }
                 print_line!("the controllers are already formatted; nothing was formatted");

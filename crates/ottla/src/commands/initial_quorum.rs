@@ -12,14 +12,14 @@ use crate::config::NodeConfig;
 /// The length of a directory id as Kafka prints it.
 const DIRECTORY_ID_LENGTH: usize = 22;
 
-/// The quorum that a blank controller may bootstrap.
+/// The quorum that a newly formatted controller may bootstrap.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum InitialQuorum {
-    /// The one in `controller.quorum.voters` or `controller.quorum.bootstrap.servers`.
+    /// The quorum listed in `controller.quorum.voters` or `controller.quorum.bootstrap.servers`.
     Configured,
     /// These voters, with their `host:port`.
     Voters(Vec<(BrokerId, String)>),
-    /// None. It waits to be added to an existing quorum.
+    /// The controller bootstraps no quorum, and waits to be added to an existing one.
     Joins,
 }
 
@@ -67,7 +67,8 @@ impl InitialQuorum {
     }
 }
 
-/// Drops the directory ids. A disk that is formatted again with its predecessor's id would vote without its log.
+/// Parses the list of initial controllers and ignores its directory ids. A disk that was reformatted with its
+/// predecessor's directory id could otherwise vote without its metadata log.
 fn parse(list: &str) -> anyhow::Result<Vec<(BrokerId, String)>> {
     let mut voters: Vec<(BrokerId, String)> = Vec::new();
     for entry in list_items(list) {

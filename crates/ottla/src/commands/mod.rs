@@ -71,8 +71,8 @@ pub(crate) enum Command {
     Cluster(admin::ClusterArgs),
     /// Diagnose problems with a cluster or the connection to it, and suggest fixes.
     ///
-    /// Exit code 0: no problem was found. 1: there is a problem. 2: none was found, but not everything could be
-    /// checked.
+    /// The exit code is 0 if no problem was found, 1 if there is a problem, and 2 if no problem was found but some
+    /// checks could not run.
     #[command(after_help = "Example:\n  ottla doctor --bootstrap-server broker-1:9092")]
     Doctor(admin::DoctorArgs),
     /// Watch health, nodes, topics and consumer groups in the terminal.

@@ -52,7 +52,7 @@ impl RecoverQuorumArgs {
             .worker_threads(1)
             .enable_all()
             .build()
-            .context("cannot start the runtime")?
+            .context("cannot start the tokio runtime")?
             .block_on(self.recover(node))
     }
 

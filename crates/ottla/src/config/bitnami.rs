@@ -90,16 +90,16 @@ pub(super) fn without_generated_jaas_file(
 
 /// The values of Bitnami's own variables, by name without `KAFKA_`.
 #[derive(Clone, Debug)]
-pub(super) struct Bitnami {
+pub(super) struct BitnamiVariables {
     variables: BTreeMap<String, Secret>,
     /// Whether `KAFKA_OPTS` names a JAAS file, which then defines the users.
     has_jaas_option: bool,
 }
 
 /// A user name and password.
-type Login<'a> = (&'a str, &'a str);
+type UsernameAndPassword<'a> = (&'a str, &'a str);
 
-impl Bitnami {
+impl BitnamiVariables {
     /// Reads Bitnami's variables, if the environment was written for Bitnami's Kafka image.
     pub(super) fn detect(
         variables: &EnvironmentVariables,
@@ -336,14 +336,14 @@ impl Bitnami {
         Ok(users.collect())
     }
 
-    fn login(&self, role: &str, default_user: &'static str) -> Login<'_> {
+    fn login(&self, role: &str, default_user: &'static str) -> UsernameAndPassword<'_> {
         (
             self.get(&format!("{role}_USER")).unwrap_or(default_user),
             self.get(&format!("{role}_PASSWORD")).unwrap_or(DEFAULT_PASSWORD),
         )
     }
 
-    fn clients(&self) -> anyhow::Result<Vec<Login<'_>>> {
+    fn clients(&self) -> anyhow::Result<Vec<UsernameAndPassword<'_>>> {
         let list = |name, older, default| -> Vec<&str> {
             let text = self.get(name).or_else(|| self.get(older)).unwrap_or(default);
             text.split([',', ';', ' '])
@@ -371,7 +371,11 @@ fn mechanisms(draft: &ConfigDraft, prefix: &str) -> Vec<String> {
 }
 
 /// The JAAS entry with which a node logs in as `own` and, for PLAIN, accepts `users`.
-fn jaas_entry(mechanism: &str, own: Option<Login<'_>>, users: &[Login<'_>]) -> Option<String> {
+fn jaas_entry(
+    mechanism: &str,
+    own: Option<UsernameAndPassword<'_>>,
+    users: &[UsernameAndPassword<'_>],
+) -> Option<String> {
     let (module, users) = match mechanism {
         "PLAIN" => ("plain.PlainLoginModule", users),
         scram if scram.starts_with("SCRAM-") => ("scram.ScramLoginModule", &[][..]),

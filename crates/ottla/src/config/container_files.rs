@@ -19,10 +19,10 @@ const MOUNTED_PROPERTIES: [&str; 3] = [
 ];
 
 /// A default log directory, with the mount points that make it a volume.
-type Volume = (&'static str, &'static [&'static str]);
+type DefaultLogDirVolume = (&'static str, &'static [&'static str]);
 
-const CONFLUENT: Volume = ("/var/lib/kafka/data", &["/var/lib/kafka/data", "/var/lib/kafka"]);
-const BITNAMI: Volume = (
+const CONFLUENT: DefaultLogDirVolume = ("/var/lib/kafka/data", &["/var/lib/kafka/data", "/var/lib/kafka"]);
+const BITNAMI: DefaultLogDirVolume = (
     "/bitnami/kafka/data",
     &["/bitnami/kafka/data", "/bitnami/kafka", "/bitnami"],
 );
@@ -78,14 +78,15 @@ impl ContainerFiles {
         Ok(text)
     }
 
-    /// The properties file that the set-up has mounted, if any.
+    /// The properties file that is mounted into the container, if any.
     pub(super) fn mounted_properties(&self) -> Option<PathBuf> {
         let found = MOUNTED_PROPERTIES.into_iter().find(|path| self.exists(path));
         found.map(|path| self.path(path))
     }
 
-    /// The log directory of a set-up that names none. Existing data decides first and a mounted volume second, because
-    /// variables are often copied between images, and records outside a volume are lost with the container.
+    /// Chooses the log directory for a container that configures none. A directory with existing data is preferred, and
+    /// then a mounted volume, because variables are often copied between images, and records outside a volume are lost
+    /// with the container.
     pub(super) fn default_log_dir(&self, is_bitnami: bool) -> &'static str {
         let volumes = if is_bitnami {
             [BITNAMI, CONFLUENT]
@@ -100,7 +101,7 @@ impl ContainerFiles {
             .collect();
         let mut all = mounted.iter().copied().chain(volumes.map(|(dir, _)| dir));
         all.find(|dir| self.exists(&format!("{dir}/meta.properties")))
-            .or(mounted.first().copied())
+            .or_else(|| mounted.first().copied())
             .unwrap_or(volumes[0].0)
     }
 }

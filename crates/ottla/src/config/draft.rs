@@ -4,18 +4,18 @@ use std::collections::BTreeMap;
 
 use metadata::configs::list_items;
 
-use super::properties::Sources;
+use super::properties::ConfigKeySources;
 
-/// Keys that can still be translated and completed with defaults.
+/// A node's configuration before validation, while keys can still be translated and defaults added.
 #[derive(Default)]
-pub(super) struct Draft {
+pub(super) struct ConfigDraft {
     pub(super) values: BTreeMap<String, String>,
-    pub(super) sources: Sources,
+    pub(super) sources: ConfigKeySources,
     /// What the operator should know about how the keys were interpreted.
     pub(super) notices: Vec<String>,
 }
 
-impl Draft {
+impl ConfigDraft {
     /// The value, unless it is missing or empty.
     pub(super) fn get(&self, key: &str) -> Option<&str> {
         self.values
@@ -61,7 +61,7 @@ impl Draft {
     /// The name of the listener on which brokers reach each other.
     pub(super) fn inter_broker_listener(&self) -> String {
         let named = self.get("inter.broker.listener.name");
-        let named = named.or(self.get("security.inter.broker.protocol"));
+        let named = named.or_else(|| self.get("security.inter.broker.protocol"));
         named.unwrap_or("INTERNAL").to_ascii_uppercase()
     }
 

@@ -202,8 +202,8 @@ fn loopback_port(reader: &ConfigReader<'_>, first: &HostPort) -> anyhow::Result<
     };
     client.checked_add(INTERNAL_PORT_DISTANCE).filter(is_free).with_context(|| {
         format!(
-            "port {client} leaves no room for an internal port {INTERNAL_PORT_DISTANCE} above it on 127.0.0.1: name the \
-             listener for nodes in {NAME_KEY}"
+            "no internal port is available {INTERNAL_PORT_DISTANCE} above port {client} on 127.0.0.1: set \
+             {NAME_KEY} to the listener for traffic between nodes"
         )
     })
 }

@@ -55,7 +55,7 @@ pub(super) fn apply(properties: &mut Properties, jvm_options: &str) -> anyhow::R
     Ok(())
 }
 
-/// The SASL listeners with each mechanism that they may use and that has no `sasl.jaas.config`.
+/// Returns each pair of a SASL listener and a mechanism that it may use for which `sasl.jaas.config` is not set.
 fn unset_logins(reader: &ConfigReader<'_>) -> anyhow::Result<BTreeSet<(String, String)>> {
     let protocols = ProtocolMap::parse(
         reader

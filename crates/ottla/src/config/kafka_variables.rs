@@ -7,9 +7,9 @@ use cli::providers;
 use metadata::configs::{ConfigScope, config_kind, is_known_but_absent};
 
 use super::{
-    bitnami::{self, Bitnami},
+    bitnami::{self, BitnamiVariables},
     container_files::ContainerFiles,
-    properties::Ignored,
+    properties::IgnoredConfigEntry,
     unknown_keys,
 };
 
@@ -42,12 +42,12 @@ pub(super) type EnvironmentVariables = BTreeMap<String, String>;
 pub(super) struct KafkaVariables {
     /// Each key's value, and the variable that set it.
     pub(super) keys: BTreeMap<String, (String, String)>,
-    pub(super) ignored: Vec<Ignored>,
+    pub(super) ignored: Vec<IgnoredConfigEntry>,
     pub(super) cluster_id: Option<String>,
     /// The voters of a new quorum, as for `ottla format --initial-controllers`.
     pub(super) initial_controllers: Option<String>,
     /// Present if the set-up was written for Bitnami's image.
-    pub(super) bitnami: Option<Bitnami>,
+    pub(super) bitnami: Option<BitnamiVariables>,
     pub(super) files: ContainerFiles,
 }
 
@@ -57,7 +57,7 @@ impl KafkaVariables {
         let mut read = Self {
             cluster_id: CLUSTER_ID_VARIABLES.into_iter().find_map(get),
             initial_controllers: get(INITIAL_CONTROLLERS_VARIABLE),
-            bitnami: Bitnami::detect(variables, &files)?,
+            bitnami: BitnamiVariables::detect(variables, &files)?,
             files,
             ..Self::default()
         };
@@ -84,7 +84,7 @@ impl KafkaVariables {
                 read.files.read(&path).context(variable)?
             } else {
                 // The images read these files only if a listener needs them. A store that does then fails to open.
-                read.ignored.push(Ignored::new(
+                read.ignored.push(IgnoredConfigEntry::new(
                     variable,
                     format!("it names no file in {SECRETS_DIR}"),
                 ));
@@ -144,7 +144,7 @@ impl KafkaVariables {
             Some(known) => format!("it matches no configuration key; did you mean {known}?"),
             None => "it matches no configuration key".to_owned(),
         };
-        self.ignored.push(Ignored::new(variable, reason));
+        self.ignored.push(IgnoredConfigEntry::new(variable, reason));
         Ok(())
     }
 }

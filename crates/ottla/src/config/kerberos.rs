@@ -23,20 +23,29 @@ pub(super) struct KerberosDefaults {
 }
 
 impl KerberosDefaults {
-    /// Reads them where a JVM would. The file is optional, because a broker does not contact the KDC.
+    /// Reads the Kerberos defaults from the configuration file that a JVM would use. The file is optional, because a
+    /// broker does not contact the KDC.
     pub(super) fn from_environment() -> Self {
         let variable = |name: &str| std::env::var(name).ok();
         let mut properties = system_properties(&jvm_options(variable));
         let path = properties
             .remove("java.security.krb5.conf")
             .or_else(|| variable("KRB5_CONFIG"));
-        let text = std::fs::read_to_string(path.as_deref().unwrap_or("/etc/krb5.conf"));
-        let file = Self::parse(&text.unwrap_or_default());
+        // `KRB5_CONFIG` may list several files, of which the first takes precedence.
+        let texts = path.as_deref().unwrap_or("/etc/krb5.conf").split(':').map(|file| {
+            std::fs::read_to_string(file).unwrap_or_else(|error| {
+                if path.is_some() {
+                    tracing::warn!(file, %error, "cannot read the Kerberos configuration; its default_realm is not used");
+                }
+                String::new()
+            })
+        });
+        let file = Self::parse(&texts.collect::<Vec<_>>().join("\n"));
         let realm = properties.remove("java.security.krb5.realm").or(file.realm);
         Self { realm, ..file }
     }
 
-    /// Reads the section `[libdefaults]`. The first value of a key counts.
+    /// Parses the `[libdefaults]` section of `krb5.conf`. If a key is repeated, its first value is used.
     fn parse(text: &str) -> Self {
         let value = |key: &str| {
             let mut section = "";

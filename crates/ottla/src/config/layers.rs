@@ -20,8 +20,8 @@ use metadata::{
 use security::Secret;
 
 use super::{
-    AutoFormat, Ignored, Properties, defaults, draft::ConfigDraft, kafka_variables::KafkaVariables,
-    unapplied, unknown_keys,
+    AutoFormatSettings, IgnoredConfigEntry, Properties, defaults, draft::ConfigDraft,
+    kafka_variables::KafkaVariables, unapplied, unknown_keys,
 };
 use cli::providers;
 
@@ -63,7 +63,7 @@ impl ConfigLayers {
         let malformed = || format!("{} is not a properties file", path.display());
         ensure!(
             bytes.len() as u64 <= MAX_FILE_BYTES,
-            "{}: it is larger than 16 MiB",
+            "{}: the file is larger than 16 MiB",
             malformed()
         );
         let text = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
@@ -233,7 +233,7 @@ impl ConfigLayers {
             bitnami.add_tls(draft, &container.files)?;
             users = bitnami.add_users(draft, &container.files)?;
         }
-        properties.auto_format = (is_single_node || container.is_some()).then(|| AutoFormat {
+        properties.auto_format = (is_single_node || container.is_some()).then(|| AutoFormatSettings {
             cluster_id: container.and_then(|container| container.cluster_id.clone()),
             is_single_node,
             initial_controllers: container.and_then(|container| container.initial_controllers.clone()),
@@ -254,7 +254,7 @@ fn add(properties: &mut Properties, key: String, mut value: String) -> Result<()
         Ok(()) => {}
         Err(error @ ConfigError::UnknownKey { .. }) => {
             let reason = unknown_keys::reason_to_ignore(&key).ok_or(error)?;
-            properties.ignored.push(Ignored::new(&key, reason));
+            properties.ignored.push(IgnoredConfigEntry::new(&key, reason));
             return Ok(());
         }
         // What a provider supplies may be a secret.

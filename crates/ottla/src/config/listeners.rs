@@ -30,13 +30,13 @@ pub(crate) fn parse_list(key: &str, text: &str) -> anyhow::Result<Vec<Listener>>
     Ok(listeners)
 }
 
-/// How each listener protects its connections.
+/// The security protocol of each listener (`listener.security.protocol.map`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ProtocolMap(BTreeMap<String, SecurityProtocol>);
 
 impl ProtocolMap {
-    /// Reads `listener.security.protocol.map`. Names that no listener has mean nothing, as in the map that Kafka
-    /// ships.
+    /// Parses `listener.security.protocol.map`. Entries for listeners that do not exist are ignored, because Kafka's
+    /// default map has such entries too.
     pub(crate) fn parse(text: &str) -> anyhow::Result<Self> {
         const KEY: &str = "listener.security.protocol.map";
         let entries = text.split(',').map(str::trim).filter(|entry| !entry.is_empty());

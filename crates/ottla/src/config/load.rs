@@ -29,7 +29,7 @@ pub(crate) fn layers(file: Option<&Path>, settings: &[String]) -> anyhow::Result
     layers_in(file, settings, &environment(), ContainerFiles::of_process())
 }
 
-/// Whether the environment forbids a blank controller to bootstrap a quorum.
+/// Whether the environment variables forbid a controller that has no metadata log to bootstrap a new quorum.
 pub(crate) fn no_initial_controllers() -> anyhow::Result<bool> {
     Ok(flag(&environment(), JOINS)?.unwrap_or(false))
 }

@@ -27,4 +27,4 @@ mod unknown_keys;
 pub(crate) use layers::ConfigLayers;
 pub(crate) use load::{layers, load, no_initial_controllers};
 pub(crate) use node::{ControllerSettings, NodeConfig};
-pub(crate) use properties::{AutoFormat, Ignored, InitialUser, Properties};
+pub(crate) use properties::{AutoFormatSettings, IgnoredConfigEntry, InitialUser, Properties};

@@ -6,7 +6,7 @@ use anyhow::{Context, bail, ensure};
 use broker::config::SecurityProtocol;
 use protocol::BrokerId;
 use security::jaas::LoginModule;
-use security::node::{NodeListenerSettings, NodeLogin, NodeMechanism, NodeSecuritySettings};
+use security::node::{NodeListenerSettings, NodeLogin, NodeSaslMechanism, NodeSecuritySettings};
 use security::tls::{ClientAuth, TlsMigrationStage};
 
 use super::inter_broker::{self, INTERNAL, NAME_KEY, PROTOCOL_KEY};
@@ -184,11 +184,11 @@ fn login(
     is_standalone: bool,
 ) -> anyhow::Result<NodeLogin> {
     let name = reader.or_default(mechanism_key)?;
-    let Some(mechanism) = NodeMechanism::from_name(name.trim()) else {
+    let Some(mechanism) = NodeSaslMechanism::from_name(name.trim()) else {
         if is_standalone {
             return Ok(NodeLogin::generate());
         }
-        let all = NodeMechanism::ALL.map(NodeMechanism::name).join(", ");
+        let all = NodeSaslMechanism::ALL.map(NodeSaslMechanism::name).join(", ");
         bail!(
             "{mechanism_key}={name}: nodes cannot log in to each other with this mechanism; set it to one of {all}"
         );

@@ -11,23 +11,23 @@ pub(crate) struct Properties {
     pub(crate) values: BTreeMap<String, String>,
     /// Passwords and keys, which are passed only to the code that needs them.
     pub(crate) secrets: BTreeMap<String, Secret>,
-    pub(crate) sources: Sources,
+    pub(crate) sources: ConfigKeySources,
     /// The keys whose values came from a config provider, and so may be secret.
     pub(crate) provided: BTreeSet<String>,
-    /// Keys of Kafka's that have no effect here.
+    /// Kafka configuration keys that are set but have no effect in Ottla.
     pub(crate) without_effect: Vec<String>,
     /// `OTTLA_` environment variables that match no key.
     pub(crate) strange_variables: Vec<String>,
     /// Keys of other software, and `KAFKA_` variables that match no key.
-    pub(crate) ignored: Vec<Ignored>,
+    pub(crate) ignored: Vec<IgnoredConfigEntry>,
     /// What the operator should know about how the keys were interpreted.
     pub(crate) notices: Vec<String>,
     /// Present if the node formats an empty directory by itself.
-    pub(crate) auto_format: Option<AutoFormat>,
+    pub(crate) auto_format: Option<AutoFormatSettings>,
 }
 
 impl Properties {
-    /// Whether a key is among those without effect, which may be followed by a reason.
+    /// Whether `key` is listed in `without_effect`, where each entry may be followed by a reason.
     pub(crate) fn has_no_effect(&self, key: &str) -> bool {
         self.without_effect
             .iter()
@@ -37,12 +37,12 @@ impl Properties {
 
 /// A key or variable that is ignored.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
-pub(crate) struct Ignored {
+pub(crate) struct IgnoredConfigEntry {
     pub(crate) name: String,
     pub(crate) reason: String,
 }
 
-impl Ignored {
+impl IgnoredConfigEntry {
     pub(crate) fn new(name: &str, reason: impl Into<String>) -> Self {
         Self {
             name: name.to_owned(),
@@ -53,7 +53,7 @@ impl Ignored {
 
 /// The arguments with which a node formats itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct AutoFormat {
+pub(crate) struct AutoFormatSettings {
     pub(crate) cluster_id: Option<String>,
     /// Whether the node is a cluster by itself, so that no other node needs to know its cluster id.
     pub(crate) is_single_node: bool,
@@ -70,11 +70,11 @@ pub(crate) struct InitialUser {
     pub(crate) password: Secret,
 }
 
-/// Where each key was set. Lookups ignore case and separators, because listeners' keys are respelled.
+/// Where each key was set. Lookups ignore case and separators, because the spelling of per-listener keys is normalized.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Sources(BTreeMap<String, String>);
+pub(crate) struct ConfigKeySources(BTreeMap<String, String>);
 
-impl Sources {
+impl ConfigKeySources {
     fn normalized(key: &str) -> String {
         key.replace(['_', '-'], ".").to_ascii_lowercase()
     }

@@ -8,7 +8,8 @@ use security::Secret;
 
 use super::Properties;
 
-/// Reads a node's keys, or a listener's keys. A listener's own values take precedence over the node's.
+/// Reads the configuration keys of a node or of one of its listeners. A listener's own values take precedence over the
+/// node's.
 pub(super) struct ConfigReader<'a> {
     properties: &'a Properties,
     /// The key prefixes to try, most specific first.
@@ -16,7 +17,7 @@ pub(super) struct ConfigReader<'a> {
 }
 
 impl<'a> ConfigReader<'a> {
-    /// Reads the node's keys.
+    /// Creates a reader for the node-wide configuration keys.
     pub(super) fn new(properties: &'a Properties) -> Self {
         let prefixes = vec![String::new()];
         Self { properties, prefixes }
@@ -75,7 +76,8 @@ impl<'a> ConfigReader<'a> {
         self.found(key).map(|(_, value)| value)
     }
 
-    /// Whether the nearest key is set to an empty value, which the other methods treat as not set.
+    /// Whether the most specific setting of the configuration key is an empty value, which the other methods treat as
+    /// not set.
     pub(super) fn is_blank(&self, key: &str) -> bool {
         let mut values = self
             .prefixes
@@ -108,7 +110,7 @@ impl<'a> ConfigReader<'a> {
         Ok(Duration::from_millis(self.number(key)?))
     }
 
-    /// A time for which −1 stands for "never".
+    /// Reads a duration in milliseconds, for which −1 means "never".
     pub(super) fn millis_or_never(&self, key: &str) -> anyhow::Result<Duration> {
         /// Longer than any process runs, but small enough to add to a clock without overflow.
         const NEVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);

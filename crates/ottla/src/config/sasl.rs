@@ -6,7 +6,7 @@ use anyhow::{Context, bail, ensure};
 use security::{
     Secret,
     jaas::LoginModule,
-    node::{NodeMechanism, listener_settings},
+    node::{NodeSaslMechanism, listener_settings},
     sasl::{OAuthBearerSettings, SaslMechanism, SaslSettings},
 };
 
@@ -45,7 +45,9 @@ pub(super) fn sasl(reader: &ConfigReader<'_>) -> anyhow::Result<SaslSettings> {
 /// Reads the SASL settings of `reader`'s listener as they apply to nodes, which log in only with passwords.
 pub(super) fn node_sasl(reader: &ConfigReader<'_>) -> anyhow::Result<SaslSettings> {
     let enabled = reader.list("sasl.enabled.mechanisms");
-    let mechanisms = enabled.iter().filter_map(|name| NodeMechanism::from_name(name));
+    let mechanisms = enabled
+        .iter()
+        .filter_map(|name| NodeSaslMechanism::from_name(name));
     let mechanisms: Vec<SaslMechanism> = mechanisms.map(SaslMechanism::from).collect();
     let users = mechanisms
         .contains(&SaslMechanism::Plain)
@@ -109,7 +111,10 @@ fn max_reauth(reader: &ConfigReader<'_>, mechanisms: &[SaslMechanism]) -> anyhow
 fn oauth(reader: &ConfigReader<'_>) -> anyhow::Result<OAuthBearerSettings> {
     let url = "sasl.oauthbearer.jwks.endpoint.url";
     let jwks_url = reader.text(url).with_context(|| {
-        format!("OAUTHBEARER needs {url}: without the identity provider's keys any token would pass")
+        format!(
+            "OAUTHBEARER needs {url}: token signatures cannot be verified without the identity provider's \
+         keys"
+        )
     })?;
     if !["file:", "https:"]
         .iter()

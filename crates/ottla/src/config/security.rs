@@ -12,13 +12,13 @@ use super::{listeners::Listener, reader::ConfigReader, sasl::sasl, tls};
 
 /// The Java class name of the Kafka authorizer whose rules Ottla implements.
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-/// Its predecessors from ZooKeeper mode, which apply the same rules.
+/// The class names of Kafka's ZooKeeper-mode authorizers, which apply the same rules as the standard authorizer.
 const OLDER_AUTHORIZERS: [&str; 2] = [
     "kafka.security.authorizer.AclAuthorizer",
     "kafka.security.auth.SimpleAclAuthorizer",
 ];
 
-/// One client port, with the keys that its protocol needs.
+/// Reads the configuration of one client listener, including the keys that its security protocol needs.
 pub(super) fn client_listener(
     reader: &ConfigReader<'_>,
     listener: Listener,

@@ -97,7 +97,8 @@ pub(super) fn complete(draft: &mut ConfigDraft) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Rejects a broker whose id suggests that its cluster has other brokers, unless the operator confirms that it has none.
+/// Rejects a broker whose id suggests that its cluster has other brokers, unless the operator sets
+/// `ottla.single.broker=true`.
 fn reject_further_broker(draft: &ConfigDraft) -> anyhow::Result<()> {
     let id = draft.get("node.id").and_then(|id| id.parse().ok()).unwrap_or(1);
     let confirmation = draft.get("ottla.single.broker").unwrap_or_default();
@@ -143,9 +144,9 @@ pub(super) fn add_controller(draft: &mut ConfigDraft, is_zookeeper_mode: bool) -
                 .checked_add(CONTROLLER_PORT_DISTANCE)
                 .unwrap_or_else(|| first - CONTROLLER_PORT_DISTANCE);
             let is_free = |port: &u16| listeners.iter().all(|listener| listener.address.port != *port);
-            let port = (start..=u16::MAX)
-                .find(is_free)
-                .context("listeners leaves no port for a controller")?;
+            let port = (start..=u16::MAX).find(is_free).context(
+                "no port is available for the controller listener next to the ports in `listeners`",
+            )?;
             // In ZooKeeper mode, CONTROLLER is a usual name for `control.plane.listener.name`.
             let name = if own.is_some() {
                 "OTTLA_CONTROLLER"

@@ -17,7 +17,7 @@ use super::{Properties, reader::ConfigReader};
 
 const PROTOCOLS: &str = "ssl.enabled.protocols";
 const CIPHER_SUITES: &str = "ssl.cipher.suites";
-/// The other protocol names that Java knows.
+/// The obsolete SSL and TLS protocol names that Java accepts and Ottla does not support.
 const OBSOLETE_PROTOCOLS: [&str; 5] = ["SSLv2Hello", "SSLv2", "SSLv3", "TLSv1", "TLSv1.1"];
 
 /// Reads the TLS settings of `reader`'s listener. `own` reads only the keys set for that listener.
@@ -86,7 +86,7 @@ fn versions(reader: &ConfigReader<'_>) -> anyhow::Result<Vec<TlsVersion>> {
     Ok(versions)
 }
 
-/// The configured suites that are supported. Empty only if none are configured.
+/// The configured cipher suites that Ottla supports. The list is empty only if none are configured.
 fn cipher_suites(reader: &ConfigReader<'_>, versions: &[TlsVersion]) -> anyhow::Result<Vec<String>> {
     let supported: Vec<String> = versions.iter().copied().flat_map(cipher_suite_names).collect();
     let (usable, others): (Vec<_>, Vec<_>) = reader
@@ -137,8 +137,8 @@ fn key_store(reader: &ConfigReader<'_>) -> anyhow::Result<KeyStore> {
         }),
         (Some(_), _) => bail!("set either ssl.keystore.location or ssl.keystore.key, not both"),
         (None, _) => bail!(
-            "this needs a key and its certificate: set ssl.keystore.location to a JKS, PKCS12 or PEM file, or \
-             ssl.keystore.key and ssl.keystore.certificate.chain"
+            "TLS needs a private key and its certificate: set ssl.keystore.location to a JKS, PKCS12 or PEM file, \
+             or ssl.keystore.key and ssl.keystore.certificate.chain"
         ),
     }
 }
@@ -159,7 +159,8 @@ fn trust_store(reader: &ConfigReader<'_>) -> anyhow::Result<Option<TrustStore>> 
     }
 }
 
-/// A store's format is detected from its content, so the type only has to be one that a file can have.
+/// Checks that a key store or trust store type is one of the file-based types. The actual format is detected from the
+/// file's content.
 fn check_type(reader: &ConfigReader<'_>, key: &str) -> anyhow::Result<()> {
     let given = reader.or_default(key)?;
     ensure!(

@@ -10,7 +10,8 @@ use security::sasl::SaslMechanism;
 const LISTENER_PREFIX: &str = "listener.name.";
 const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 
-/// Keys that name a Java class which decides who a client is, with those of Kafka's own classes that Ottla behaves like.
+/// The keys that name a Java authentication plugin class, each with the built-in Kafka classes whose behavior Ottla
+/// implements.
 const PLUGINS: [(&str, &[&str]); 4] = [
     ("principal.builder.class", &["DefaultKafkaPrincipalBuilder"]),
     (
@@ -30,7 +31,8 @@ const PLUGINS: [(&str, &[&str]); 4] = [
 
 type ConfigValues = BTreeMap<String, String>;
 
-/// Rejects a plugin that Ottla cannot load. Without it, clients would be authenticated by other rules than the operator's.
+/// Rejects a configured Java authentication plugin, which Ottla cannot load. Ignoring it would authenticate clients by
+/// different rules than the operator intended.
 pub(super) fn reject_plugins(values: &ConfigValues) -> anyhow::Result<()> {
     for (key, class) in values {
         let class = class.trim();
@@ -48,7 +50,7 @@ pub(super) fn reject_plugins(values: &ConfigValues) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The names that begin the items of a list such as `A://host:1,B://host:2` or `A:SSL,B:SSL`, in upper case.
+/// Returns the listener names, in upper case, from a list such as `A://host:1,B://host:2` or `A:SSL,B:SSL`.
 fn names_in(values: &ConfigValues, key: &str) -> BTreeSet<String> {
     let list = values
         .get(key)
@@ -65,8 +67,9 @@ fn names_in(values: &ConfigValues, key: &str) -> BTreeSet<String> {
         .collect()
 }
 
-/// The key as it is read, if it belongs to a listener and is spelled differently. A variable of the environment cannot tell `.`,
-/// `-` and `_` apart, so `LISTENER_NAME_OUT_PLAIN_…` may be listener `OUT_PLAIN`, or mechanism PLAIN of listener `OUT`.
+/// Returns the canonical spelling of a per-listener key, if it differs from the given spelling. Environment variable
+/// names cannot distinguish `.`, `-` and `_`, so `LISTENER_NAME_OUT_PLAIN_…` may mean listener `OUT_PLAIN`, or
+/// mechanism PLAIN of listener `OUT`.
 fn respelled(key: &str, listeners: &BTreeSet<String>) -> Option<String> {
     let loose = |text: &str| text.replace(['.', '-'], "_").to_ascii_lowercase();
     // The longest name first, for listeners such as `SASL` and `SASL_SSL`.
@@ -87,7 +90,7 @@ fn respelled(key: &str, listeners: &BTreeSet<String>) -> Option<String> {
         .then(|| format!("{prefix}{}", &key[prefix.len()..]))
 }
 
-/// Gives each listener's keys the spelling under which they are read. Returns the keys that belong to no listener.
+/// Normalizes the spelling of each listener's keys. Returns the per-listener keys that match no configured listener.
 pub(super) fn match_listener_keys(values: &mut ConfigValues, overrides: &ConfigValues) -> Vec<String> {
     let lists = [
         "listeners",
@@ -116,7 +119,8 @@ pub(super) fn match_listener_keys(values: &mut ConfigValues, overrides: &ConfigV
     unmatched
 }
 
-/// Rejects a listener that would be PLAINTEXT only because the protocol map misses it, on a node that is meant to be protected.
+/// Rejects a listener that would default to PLAINTEXT because it is missing from `listener.security.protocol.map`, on a
+/// node that is meant to be secured.
 pub(super) fn reject_unmapped_listeners(values: &ConfigValues) -> anyhow::Result<()> {
     let (mapped, listeners) = (names_in(values, PROTOCOL_MAP), names_in(values, "listeners"));
     let mut internal = names_in(values, "controller.listener.names");

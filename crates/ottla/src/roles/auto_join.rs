@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use broker::config::ControllerVoter;
 use broker::control_plane::controller_client::{ControllerClient, ControllerError, ControllerLocator};
 use broker::control_plane::identity::NodeIdentity;
-use broker::control_plane::session::ImageStore;
+use broker::control_plane::session::MetadataImageStore;
 use controller::ControllerHandle;
 use protocol::{
     ErrorCode,
@@ -20,8 +20,8 @@ const ADD_VOTER_TIMEOUT: Duration = Duration::from_secs(60);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Retries until this controller is a voter. `address` is its advertised address, and `known` helps find the active
-/// controller.
+/// Asks the active controller to add this controller to the quorum, and retries until it is a voter. `address` is its
+/// advertised address, and `known` helps find the active controller.
 pub(super) fn join(
     handle: &ControllerHandle,
     address: String,
@@ -39,7 +39,7 @@ pub(super) fn join(
             Some(own.cluster_id.clone()),
         );
         let locator = ControllerLocator::new(Arc::new(identity.dialing(own.dialer.clone())), known);
-        let controllers = ControllerClient::new(locator, ImageStore::new());
+        let controllers = ControllerClient::new(locator, MetadataImageStore::new());
         while !voters.borrow().iter().any(is_own) {
             let request = AddVoterRequest {
                 address: address.clone(),
@@ -94,6 +94,7 @@ async fn remove_predecessor(controllers: &ControllerClient, node_id: i32, own: &
         directory_id: other.directory_id,
     };
     if let Err(error) = controllers.remove_voter(request, deadline).await {
-        tracing::warn!(%error, "the voter with this node id and another directory id remains in the quorum");
+        tracing::warn!(%error, "failed to remove the old voter that has this node id but another directory id; it \
+         remains in the quorum");
     }
 }

@@ -67,9 +67,9 @@ pub(super) async fn start(
             .map(|controller| controller.address.to_string())
             .collect(),
         formatting: match node.properties.auto_format {
-            None => controller::Formatting::Manual,
-            Some(_) if address.ip().is_loopback() => controller::Formatting::AutomaticOnLoopback,
-            Some(_) => controller::Formatting::Automatic,
+            None => controller::StorageFormatMode::Manual,
+            Some(_) if address.ip().is_loopback() => controller::StorageFormatMode::AutomaticOnLoopback,
+            Some(_) => controller::StorageFormatMode::Automatic,
         },
         address: settings.advertised.to_string(),
         session_timeout: Duration::from_millis(number("broker.session.timeout.ms")?),

@@ -3,10 +3,12 @@
 //! Linux doubles the table when it is full. In a process with threads, whoever opens or accepts then waits for an RCU grace
 //! period: each time, a burst of connections holds up a worker and its clients for tens of milliseconds. The table never shrinks.
 
-/// The largest table to reserve, which takes one MiB of kernel memory.
+/// The maximum number of entries to preallocate in the file descriptor table. A table of this size takes 1 MiB of
+/// kernel memory.
 const LIMIT: u64 = 1 << 17;
 
-/// Makes room for `limit` descriptors, by opening the last of them for a moment. Before the first thread it does not wait.
+/// Grows the kernel's file descriptor table to `limit` entries by briefly opening the highest descriptor. Call it
+/// before starting any thread, because growing the table of a multi-threaded process blocks.
 pub(super) fn reserve(limit: Option<u64>) {
     let last = limit.unwrap_or(LIMIT).clamp(1, LIMIT) - 1;
     if let Err(error) = rustix::io::fcntl_dupfd_cloexec(std::io::stderr(), last as i32) {

@@ -47,11 +47,11 @@ pub(crate) fn run(node: NodeConfig) -> anyhow::Result<ExitCode> {
         .enable_all()
         .thread_name("ottla-worker")
         .build()
-        .context("cannot start the runtime")?
+        .context("cannot start the tokio runtime")?
         .block_on(serve(node))
 }
 
-/// How many partitions a node should have descriptors for without a warning.
+/// The number of partitions that a node's open file limit should allow. A lower limit causes a warning.
 const EXPECTED_PARTITIONS: usize = 1000;
 
 async fn serve(node: NodeConfig) -> anyhow::Result<ExitCode> {

@@ -14,8 +14,9 @@ use tokio_util::sync::CancellationToken;
 /// The delay before the first warning, and between warnings. An election takes less time than this.
 const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Watches the active controller until `stop` or until this controller ends. The controller may supply a more specific
-/// reason than a missing majority. `configured` lists the voters in the configuration.
+/// Logs warnings while there is no active controller, until `stop` is cancelled or this controller ends. The warning
+/// reports a missing majority, unless the controller supplies a more specific reason. `configured` lists the voters in
+/// the configuration.
 pub(super) fn watch(
     controller: &ControllerHandle,
     configured: Vec<ControllerVoter>,

@@ -3,7 +3,8 @@
 use broker::lifecycle::Broker;
 use cli::printable::eprint_line;
 
-/// Prints the line once the broker serves clients. It bypasses `OTTLA_LOG`, because programs depend on it.
+/// Prints the "Ottla is ready" line once the broker serves clients. The line bypasses the `OTTLA_LOG` filter, because
+/// other programs wait for it.
 pub(super) fn print_when_ready(broker: &Broker, node_id: i32) {
     let mut status = broker.status();
     tokio::spawn(async move {

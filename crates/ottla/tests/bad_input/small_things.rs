@@ -34,10 +34,7 @@ fn requests_of_many_small_things() {
         let message = element.repeat(REQUEST / element.len());
         let response = call(scene.client(), &format!("/ottla.v1.{method}"), &message);
         assert!(response.contains("grpc-status: 8"), "{row}: {response}");
-        assert!(
-            response.contains("too%20many%20small%20things"),
-            "{row}: {response}"
-        );
+        assert!(response.contains("too%20many%20elements"), "{row}: {response}");
         scene.after(&row, "RESOURCE_EXHAUSTED");
         let added = scene.node.peak_memory().unwrap_or(0).saturating_sub(before);
         assert!(added < ADDED, "{row}: {} MiB more", added / MIB);

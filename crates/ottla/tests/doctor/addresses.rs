@@ -33,8 +33,7 @@ fn wrong_advertised_addresses() {
                   connection is refused."
             ),
             &format!(
-                "advertised-address: Broker 3 advertises localhost:{port}, which is this machine: broker 1 \
-                  answers there."
+                "advertised-address: Broker 3 advertises localhost:{port}, which is this machine: the address belongs to broker 1."
             ),
         ],
     );

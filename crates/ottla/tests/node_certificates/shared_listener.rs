@@ -7,7 +7,7 @@ use std::time::Instant;
 use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest};
 use protocol::grpc::v1::{ProbeRequest, node_client::NodeClient};
 use security::Secret;
-use security::node::{NodeLogin, NodeMechanism};
+use security::node::{NodeLogin, NodeSaslMechanism};
 use security::scram::ScramMechanism;
 use transport::{CertificateAuthority, CertificateSubject};
 
@@ -15,7 +15,7 @@ use super::*;
 use harness::server_node::client;
 
 const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-const SCRAM: NodeMechanism = NodeMechanism::Scram(ScramMechanism::Sha256);
+const SCRAM: NodeSaslMechanism = NodeSaslMechanism::Scram(ScramMechanism::Sha256);
 
 /// Nodes 1 to n. A broker has the single listener `ALL`, and a controller has `CONTROLLER`.
 struct SharedCluster {
@@ -182,7 +182,7 @@ fn probe(dialer: &Dialer, port: u16) -> Code {
     runtime.unwrap().block_on(call)
 }
 
-fn logging_in(dialer: &Dialer, mechanism: NodeMechanism, user: &str, password: &str) -> Dialer {
+fn logging_in(dialer: &Dialer, mechanism: NodeSaslMechanism, user: &str, password: &str) -> Dialer {
     dialer.clone().with_login(NodeLogin {
         mechanism,
         user: user.to_owned(),
@@ -279,7 +279,7 @@ fn nodes_with_their_own_scram_users_bootstrap_and_restart() {
             Code::Unavailable
         );
         assert_eq!(
-            probe(&logging_in(dialer, NodeMechanism::Plain, "n2", "p2"), port),
+            probe(&logging_in(dialer, NodeSaslMechanism::Plain, "n2", "p2"), port),
             Code::Unavailable
         );
         assert_eq!(
@@ -317,7 +317,7 @@ fn nodes_log_in_with_plain() {
     for port in [cluster.nodes[0].2, cluster.nodes[1].1] {
         assert_eq!(probe(&plain, port), Code::Unauthenticated);
         assert_eq!(
-            probe(&logging_in(&plain, NodeMechanism::Plain, "n", "a"), port),
+            probe(&logging_in(&plain, NodeSaslMechanism::Plain, "n", "a"), port),
             Code::Unavailable
         );
         assert!(

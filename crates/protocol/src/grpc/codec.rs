@@ -9,7 +9,7 @@ use tonic::Status;
 use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder};
 use tonic_prost::{ProstDecoder, ProstEncoder};
 
-use super::footprint::{BoundedMessage, footprint};
+use super::footprint::{DecodedSizeEstimate, footprint};
 
 /// The memory limit for the decoded elements of a `Records` request, in addition to the request's own bytes. It is
 /// twelve times the maximum message size of 4 MiB, and more than a produce request with the maximum number of records
@@ -18,7 +18,7 @@ pub const RECORDS_MEMORY: usize = 48 << 20;
 /// The memory limit for `Admin` requests: enough for the offsets of 100,000 partitions, or as many topic names.
 pub const ADMIN_MEMORY: usize = 8 << 20;
 
-/// Encodes `T`, decodes `U`.
+/// A gRPC codec that encodes `T`, and decodes `U` within a memory limit.
 #[derive(Debug)]
 pub struct BoundedCodec<T, U> {
     types: PhantomData<(T, U)>,
@@ -33,7 +33,7 @@ impl<T, U> Default for BoundedCodec<T, U> {
 impl<T, U> Codec for BoundedCodec<T, U>
 where
     T: Message + Send + 'static,
-    U: Message + Default + BoundedMessage + Send + 'static,
+    U: Message + Default + DecodedSizeEstimate + Send + 'static,
 {
     type Encode = T;
     type Decode = U;
@@ -57,7 +57,7 @@ pub struct BoundedDecoder<U> {
     decoder: ProstDecoder<U>,
 }
 
-impl<U: Message + Default + BoundedMessage> Decoder for BoundedDecoder<U> {
+impl<U: Message + Default + DecodedSizeEstimate> Decoder for BoundedDecoder<U> {
     type Item = U;
     type Error = Status;
 

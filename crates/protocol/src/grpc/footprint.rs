@@ -5,7 +5,7 @@
 //! nothing.
 
 /// A message whose decoded size can be estimated. The build script implements it for every message.
-pub trait BoundedMessage {
+pub trait DecodedSizeEstimate {
     /// The memory limit for the message's elements, in bytes. `None` for messages that come from cluster nodes.
     const BOUND: Option<usize>;
     /// The fields that are repeated or contain repeated fields.
@@ -21,7 +21,7 @@ pub struct MessageField {
     pub element: usize,
     /// Whether the field is packed, so that one occurrence may hold many numbers.
     pub packed: bool,
-    /// The parts of the field's message type.
+    /// The repeated fields and nested messages within this field's message type.
     pub parts: &'static [Self],
 }
 
@@ -117,7 +117,7 @@ mod tests {
     };
 
     /// The memory that a decoded message's elements actually use.
-    trait Taken: Message + Default + BoundedMessage + std::fmt::Debug {
+    trait Taken: Message + Default + DecodedSizeEstimate + std::fmt::Debug {
         fn taken(&self) -> usize;
     }
 
@@ -162,7 +162,7 @@ mod tests {
         }
     }
 
-    fn told<M: BoundedMessage>(bytes: &[u8]) -> usize {
+    fn told<M: DecodedSizeEstimate>(bytes: &[u8]) -> usize {
         footprint(bytes, M::PARTS)
     }
 

@@ -25,7 +25,7 @@ pub(super) fn check(api: &RequestSchema, version: i16, body: &[u8]) -> Result<us
     Ok(walker.at())
 }
 
-/// The properties of the request's version that determine how fields are read.
+/// The properties of the request's API version that determine how its fields are decoded.
 #[derive(Clone, Copy)]
 struct FlexibleVersionContext {
     version: i16,
@@ -36,7 +36,7 @@ struct FlexibleVersionContext {
 pub(super) struct RequestCursor<'a> {
     bytes: &'a [u8],
     at: usize,
-    /// The remaining element budget.
+    /// How many more array elements the request may contain.
     budget: usize,
 }
 

@@ -60,7 +60,7 @@ pub enum RequestValidationError {
         /// The position at which the limit was exceeded.
         at: usize,
     },
-    /// A tagged field that later versions define and this one does not.
+    /// A tagged field is present that only later versions of the API define.
     #[error("byte {at}: tag {tag} is not valid in this version")]
     Tag {
         /// The position of the tag.
@@ -69,7 +69,7 @@ pub enum RequestValidationError {
         tag: u32,
     },
     /// A known tagged field whose contents do not match its declared size.
-    #[error("byte {at}: tag {tag} says {size} bytes, its field takes {taken}")]
+    #[error("byte {at}: tag {tag} declares {size} bytes, but its field has {taken}")]
     TagSize {
         /// The position of the field's contents.
         at: usize,

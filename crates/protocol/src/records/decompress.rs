@@ -50,7 +50,7 @@ impl DecompressionLimits {
 
 /// The payload of the [`io::Error`] that reports that the size limit was exceeded.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("more than {limit} bytes decompressed")]
+#[error("the batch decompresses to more than {limit} bytes")]
 pub(super) struct DecompressionLimitExceeded {
     pub(super) limit: u64,
 }

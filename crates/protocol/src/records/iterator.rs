@@ -14,9 +14,9 @@ use crate::batch::{BatchHeader, HeaderField, get_varint, put_varint};
 /// The required order of a batch's offset deltas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetDeltaOrder {
-    /// 0, 1, 2, … as a producer writes them.
+    /// The offset deltas are 0, 1, 2, …, as a producer writes them.
     Contiguous,
-    /// Ascending, as compaction leaves them.
+    /// The offset deltas ascend but may have gaps, as after compaction.
     Ascending,
 }
 
@@ -58,7 +58,7 @@ pub enum RecordIteratorError {
         /// The limit in bytes.
         limit: u64,
     },
-    /// A record exceeds the walk's size limit.
+    /// A record exceeds the iterator's record size limit.
     #[error("a record exceeds {limit} bytes")]
     RecordTooLarge {
         /// The limit in bytes.
@@ -73,7 +73,8 @@ impl From<MalformedRecordReason> for RecordIteratorError {
 }
 
 impl From<io::Error> for RecordIteratorError {
-    /// The input is in memory, so an I/O error comes from either the codec or the size limit.
+    /// Converts an I/O error. The input is in memory, so the error comes from either the compression codec or the size
+    /// limit.
     fn from(error: io::Error) -> Self {
         match error.get_ref().and_then(|inner| inner.downcast_ref()) {
             Some(&DecompressionLimitExceeded { limit }) => Self::TooMuchOutput { limit },
@@ -102,7 +103,7 @@ impl RecordByteRange {
         Self::new(self.start as u64 + prefix, self.len as u64)
     }
 
-    /// Slices this range from `record`, which must be the record that the span came from.
+    /// Slices this range from `record`, which must be the record that the range came from.
     ///
     /// # Panics
     /// When `record` is too short, such as when the walk does not keep records.
@@ -144,7 +145,7 @@ impl RecordView {
         self.header_count as usize
     }
 
-    /// The record's headers, in order. `record` must be the bytes that the walk kept for this record.
+    /// The record's headers, in order. `record` must be the bytes that the iterator returned for this record.
     pub fn headers<'a>(&self, record: &'a [u8]) -> Vec<HeaderField<'a>> {
         let mut rest = self.headers.of(record);
         // The walk has validated the framing; on invalid bytes, the remaining headers would be omitted. Only a value's
@@ -163,13 +164,13 @@ impl RecordView {
             .collect()
     }
 
-    /// The keys of the record's headers. `record` must be the bytes that the walk kept for this record.
+    /// The keys of the record's headers. `record` must be the bytes that the iterator returned for this record.
     pub fn header_keys<'a>(&self, record: &'a [u8]) -> Vec<&'a [u8]> {
         self.headers(record).into_iter().map(|(key, _)| key).collect()
     }
 }
 
-/// Appends `record`, as kept by a walk, with a new timestamp delta. Only that delta and the length change. Returns
+/// Appends the encoded `record` with a new timestamp delta. Only that delta and the length prefix change. Returns
 /// `None` if the bytes are not a record.
 #[must_use]
 pub fn put_with_timestamp_delta(out: &mut Vec<u8>, record: &[u8], delta: i64) -> Option<()> {
@@ -196,7 +197,7 @@ pub struct RecordIterator<R> {
     /// The number of records read, which is the index of the next or the invalid record.
     index: i32,
     previous_delta: i32,
-    /// The bytes of the last record read, if the walk keeps records.
+    /// The bytes of the last record read, if the iterator was created to retain them.
     kept: Option<Vec<u8>>,
     /// The maximum record size in bytes.
     record_limit: u64,
@@ -231,7 +232,7 @@ impl<R: BufRead> RecordIterator<R> {
         }
     }
 
-    /// Makes the walk reject a record larger than `bytes` before buffering its contents.
+    /// Makes the iterator reject a record larger than `bytes` before buffering its contents.
     #[must_use]
     pub fn with_records_of(self, bytes: u64) -> Self {
         Self {
@@ -240,7 +241,8 @@ impl<R: BufRead> RecordIterator<R> {
         }
     }
 
-    /// The bytes of the last record read, including its length prefix. Empty if the walk does not keep records.
+    /// The bytes of the last record read, including its length prefix. Empty unless the iterator was created to retain
+    /// them.
     pub fn record(&self) -> &[u8] {
         self.kept.as_deref().unwrap_or_default()
     }

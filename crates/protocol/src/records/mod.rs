@@ -20,4 +20,4 @@ pub use iterator::{
 };
 pub use plain::{is_plain, open_odd};
 pub use recompress::{CompressionTarget, RecompressError, recompress};
-pub use timestamp_search::{SearchError, first_at_or_after, largest_timestamp};
+pub use timestamp_search::{TimestampSearchError, first_at_or_after, largest_timestamp};

@@ -26,7 +26,7 @@ pub fn is_plain(compression: Compression, records: &[u8]) -> bool {
 /// truncated.
 fn is_plain_lz4(frame: &[u8]) -> Option<bool> {
     const MAGIC: [u8; 4] = 0x184D_2204_u32.to_le_bytes();
-    /// Version 1, independent blocks, no dictionary, no reserved bit.
+    /// The expected LZ4 frame descriptor flags: version 1, independent blocks, no dictionary and no reserved bit.
     const FLAGS: u8 = 0b0110_0000;
     const FLAGS_MASK: u8 = 0b1110_0011;
     const BLOCK_CHECKSUM: u8 = 0b0001_0000;
@@ -52,7 +52,8 @@ fn is_plain_lz4(frame: &[u8]) -> Option<bool> {
     }
 }
 
-/// Decompresses records that are not plain, like the most lenient standard client.
+/// Decompresses records whose compression framing only some Kafka clients can read. It accepts whatever the most
+/// lenient standard client accepts.
 pub fn open_odd<'a>(
     compression: Compression,
     records: &'a [u8],

@@ -40,7 +40,7 @@ pub(super) fn is_one_stream(bytes: &[u8]) -> bool {
     rest.is_empty() && bytes[MAGIC.len()..HEADER_LEN - 4] >= VERSION.to_be_bytes()[..]
 }
 
-/// Reads either form, block by block.
+/// Decompresses Snappy data block by block, in either the raw or the xerial-framed format.
 pub(super) struct SnappyReader<B> {
     bytes: B,
     /// The position of the first block that is not decompressed yet.
@@ -119,7 +119,7 @@ impl<B: AsRef<[u8]>> Read for SnappyReader<B> {
     }
 }
 
-/// Writes the framed form, which every client reads.
+/// Compresses data into the xerial-framed Snappy format, which every Kafka client reads.
 pub(super) struct SnappyWriter<W: Write> {
     inner: W,
     encoder: snap::raw::Encoder,

@@ -11,7 +11,7 @@ use crate::{
 
 /// Why a batch of the log could not be searched.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SearchError {
+pub enum TimestampSearchError {
     /// The header cannot be read.
     #[error(transparent)]
     Batch(#[from] BatchError),
@@ -23,7 +23,7 @@ pub enum SearchError {
         /// The way in which the records are malformed.
         what: MalformedRecordReason,
     },
-    /// The batch decompresses to more than is ever accepted.
+    /// The batch's decompressed size exceeds the largest size that a broker ever accepts.
     #[error("the batch decompresses to more than {limit} bytes")]
     OpensTooLarge {
         /// The limit in bytes.
@@ -40,7 +40,7 @@ pub fn first_at_or_after(
     batch: &[u8],
     timestamp: i64,
     from: Offset,
-) -> Result<Option<(i64, Offset)>, SearchError> {
+) -> Result<Option<(i64, Offset)>, TimestampSearchError> {
     let header = BatchHeader::parse(batch)?;
     if header.max_timestamp < timestamp || header.last_offset() < from {
         return Ok(None);
@@ -56,7 +56,7 @@ pub fn first_at_or_after(
 
 /// The largest timestamp (ms since 1970) among the records at or after offset `from`, or `None` if there are none.
 /// `batch` is as for [`first_at_or_after`].
-pub fn largest_timestamp(batch: &[u8], from: Offset) -> Result<Option<i64>, SearchError> {
+pub fn largest_timestamp(batch: &[u8], from: Offset) -> Result<Option<i64>, TimestampSearchError> {
     let header = BatchHeader::parse(batch)?;
     let mut largest = None;
     visit::<()>(batch, &header, |at, offset| {
@@ -73,7 +73,7 @@ fn visit<T>(
     batch: &[u8],
     header: &BatchHeader,
     each: impl FnMut(i64, Offset) -> ControlFlow<T>,
-) -> Result<Option<T>, SearchError> {
+) -> Result<Option<T>, TimestampSearchError> {
     let records = &batch[batch::HEADER_LEN..header.size];
     match header.compression()? {
         Compression::None => visit_opened(records, header, each),
@@ -89,7 +89,7 @@ fn visit_opened<T>(
     records: impl BufRead,
     header: &BatchHeader,
     mut each: impl FnMut(i64, Offset) -> ControlFlow<T>,
-) -> Result<Option<T>, SearchError> {
+) -> Result<Option<T>, TimestampSearchError> {
     let mut walk = RecordIterator::new(records, header, OffsetDeltaOrder::Ascending);
     loop {
         match walk.next_record() {
@@ -109,11 +109,11 @@ fn visit_opened<T>(
     }
 }
 
-fn of_walk(error: RecordIteratorError, index: i32) -> SearchError {
+fn of_walk(error: RecordIteratorError, index: i32) -> TimestampSearchError {
     match error {
-        RecordIteratorError::Malformed(what) => SearchError::Malformed { index, what },
+        RecordIteratorError::Malformed(what) => TimestampSearchError::Malformed { index, what },
         RecordIteratorError::TooMuchOutput { limit } | RecordIteratorError::RecordTooLarge { limit } => {
-            SearchError::OpensTooLarge { limit }
+            TimestampSearchError::OpensTooLarge { limit }
         }
     }
 }

@@ -10,7 +10,7 @@ use storage::{DirectorySpace, DirectoryStatus, FullDisk, ReplicaSize};
 use tokio::sync::watch;
 
 use super::{HostedReplica, ReplicaManager};
-use crate::{AssignError, DirectoryChannel, PartitionReadError};
+use crate::{DirectoryAssignmentError, DirectoryChannel, PartitionReadError};
 
 /// The delay between attempts to report a replica's log directory to the controller.
 const REPORT_RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -25,12 +25,12 @@ pub struct LogDirectory {
     /// Details of the full disk, if the directory has no space for produced records.
     pub full: Option<FullDisk>,
     /// The logs in the directory. Empty if it is offline.
-    pub logs: Vec<LogInDirectory>,
+    pub logs: Vec<ReplicaLogDescription>,
 }
 
 /// One log in a directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LogInDirectory {
+pub struct ReplicaLogDescription {
     /// The partition.
     pub partition: TopicPartition,
     /// The topic's name.
@@ -85,7 +85,7 @@ impl ReplicaManager {
     }
 
     fn with_lags(&self, found: DirectoryStatus) -> LogDirectory {
-        let logs = found.replicas.into_iter().map(|log| LogInDirectory {
+        let logs = found.replicas.into_iter().map(|log| ReplicaLogDescription {
             offset_lag: self.lag_of(&log),
             partition: log.partition,
             topic: log.topic,
@@ -118,8 +118,8 @@ impl ReplicaManager {
         self.shared.logs.full_directories()
     }
 
-    /// Takes the replicas in offline log directories offline. The other followers report to their leaders whether they
-    /// have disk space.
+    /// Takes offline the replicas whose log directory is offline. The remaining follower replicas report to their
+    /// leaders whether they have disk space.
     pub(super) fn on_directory_change(&self) {
         for partition in self.partitions() {
             if partition.log().has_failed() {
@@ -155,7 +155,7 @@ impl ReplicaManager {
             // finished.
             let lies_in = || manager.upgrade()?.shared.logs.directory_of(tp);
             while let Some(directory) = lies_in()
-                && let Err(AssignError::Unknown) = channel.assign(tp, directory).await
+                && let Err(DirectoryAssignmentError::Unknown) = channel.assign(tp, directory).await
             {
                 tokio::select! {
                     () = stop.cancelled() => break,

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use protocol::{Offset, TopicPartition};
-use storage::{CleanupBounds, hints::HighWatermarkHintStore};
+use storage::{CleanupBounds, hints::PersistentHighWatermarkCache};
 use tokio::sync::Notify;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
@@ -17,7 +17,7 @@ use crate::{metric_names, partition::ReplicaCounts, sweep::TICK};
 /// The number of ticks between two saves of the high watermarks.
 const TICKS_PER_SAVE: u32 = 10;
 
-/// A series of ticks in which each replica is processed once.
+/// One pass of periodic maintenance: a series of ticks that together process each replica once.
 #[derive(Debug, Default)]
 struct MaintenancePass {
     waiting: Vec<TopicPartition>,
@@ -25,8 +25,8 @@ struct MaintenancePass {
     share: usize,
 }
 
-/// Ticks the manager's replicas until the manager is dropped or stopped. When a log directory fails, its replicas are
-/// taken offline immediately.
+/// Runs periodic maintenance on the manager's replicas until the manager is dropped or stopped. When a log directory
+/// fails, its replicas are taken offline immediately.
 pub(super) async fn run_maintenance(
     manager: Weak<ReplicaManager>,
     directory_changed: Arc<Notify>,
@@ -70,7 +70,8 @@ impl ReplicaManager {
         self.partition(tp).ok()?.cleanup_bounds()
     }
 
-    /// Ticks the replicas that have a retry pending, and a share of those that this round has not processed yet.
+    /// Runs one maintenance tick, for the replicas that have a retry pending and for a share of those that the current
+    /// pass has not processed yet.
     fn tick(&self, round: &mut MaintenancePass) {
         if round.waiting.is_empty() {
             round.waiting.extend(self.partitions.read().keys());
@@ -134,9 +135,10 @@ impl ReplicaManager {
     }
 }
 
-/// Writes high-watermark hints. Losing them only delays a restarted broker slightly, so errors are only logged.
+/// Saves high watermarks to their on-disk store. Losing them only delays a restarted broker slightly, so errors are
+/// only logged.
 pub(super) fn write_hints(
-    store: Option<&HighWatermarkHintStore>,
+    store: Option<&PersistentHighWatermarkCache>,
     changes: Vec<(TopicPartition, Offset)>,
     flush: bool,
 ) {

@@ -22,7 +22,7 @@ use super::{HostedReplica, ReplicaManager};
 use crate::{Partition, throttles::bytes_per_second};
 use task::LogDirMoveTask;
 
-/// How long reconciliation waits for a replica that a move has paused.
+/// How long applying a metadata image waits for a replica that a log directory move has paused.
 const HELD_MAX: Duration = Duration::from_millis(500);
 
 /// The log directory moves on one broker.
@@ -43,13 +43,14 @@ struct RunningLogDirMove {
     task: JoinHandle<()>,
 }
 
-/// The signals between a move's task and the code that stops it.
+/// The signals between the task of a log directory move and the code that stops it.
 #[derive(Clone, Debug, Default)]
 struct LogDirMoveSignals {
     /// Cancels the move. The task stops at the next point at which one directory has all records and the metadata names
     /// that directory.
     cancel: CancellationToken,
-    /// The replica's data is no longer needed, so the task stops without waiting for the controller's response.
+    /// Signals that the replica's data is no longer needed, so the task stops without waiting for the controller's
+    /// response.
     abandon: CancellationToken,
     /// Set when the task has ended.
     ended: CancellationToken,
@@ -77,10 +78,10 @@ impl LogDirMoves {
 }
 
 impl ReplicaManager {
-    /// Moves this broker's replica of a partition to the log directory at the absolute path `path`. A move to another
-    /// directory is redirected. If the replica is already in `path`, a move away from it is cancelled. Returns
-    /// `REQUEST_TIMED_OUT` if the earlier move has not stopped by `until`, which can happen while it waits for the
-    /// controller.
+    /// Moves this broker's replica of a partition to the log directory at the absolute path `path`. A move to a
+    /// different directory that is already in progress is redirected to `path`, or cancelled if the replica is already
+    /// in `path`. Returns `REQUEST_TIMED_OUT` if the earlier move has not stopped by `until`, which can happen while it
+    /// waits for the controller.
     ///
     /// Returns as soon as the move has started. DescribeLogDirs shows its progress. If the replica is not on this
     /// broker, the directory is remembered for when it is created, and the result is `REPLICA_NOT_AVAILABLE`, as in

@@ -33,13 +33,13 @@ use crate::{
 /// The number of partitions that are reconciled concurrently.
 const CONCURRENCY: usize = 64;
 
-/// The broker epoch and lease under which the last image was applied.
+/// The broker epoch and the leadership lease under which the last metadata image was applied.
 #[derive(Debug, Default)]
 pub(super) struct LastAppliedImage {
     /// The broker epoch under which the last image was applied.
     epoch: Option<BrokerEpoch>,
-    /// The lease under which it was applied. If that lease ended midway, some replicas did not take their assigned
-    /// role.
+    /// The leadership lease under which the last metadata image was applied. If that lease ended midway, some replicas
+    /// did not take their assigned role.
     lease: Option<LeadershipLease>,
 }
 
@@ -48,13 +48,14 @@ impl ReplicaManager {
     /// An image without that registration is only stored. Returns when every replica has its role and configuration, or
     /// has them queued because a log directory move has paused it. A slow disk makes this slow.
     ///
-    /// The broker may resign its leaderships before this returns ([`ReplicaManager::resign_all`]). From then on, this
-    /// image makes no replica a leader.
+    /// The broker may resign its leaderships before this returns ([`ReplicaManager::resign_all`]). After that, applying
+    /// this metadata image no longer makes any replica a leader.
     pub async fn apply_image(&self, older: &ClusterImage, newer: Arc<ClusterImage>, my_epoch: BrokerEpoch) {
         self.apply_image_under(self.lease(), older, newer, my_epoch).await;
     }
 
-    /// Like [`ReplicaManager::apply_image`], for an image that was received earlier, under `lease`.
+    /// Like [`ReplicaManager::apply_image`], for a metadata image that was received earlier, while the leadership lease
+    /// `lease` was current.
     pub async fn apply_image_under(
         &self,
         lease: LeadershipLease,

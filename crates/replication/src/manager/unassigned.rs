@@ -10,28 +10,31 @@ use storage::{LogManager, StorageError, StrayReason};
 use super::{HostedReplica, ReplicaManager};
 use crate::replica_removal::{LocalReplicaCopy, ReplicaRemovalDecision, decide_copy, is_superseded};
 
-/// Keeps a log that predates a recovery with an empty log as a stray. Blocking.
+/// Keeps a superseded log on disk as a stray replica. A log is superseded if its partition was later recovered with an
+/// empty log. Blocking.
 pub(super) fn keep_superseded(logs: &LogManager, tp: TopicPartition) -> Result<(), StorageError> {
-    tracing::warn!(%tp, "the partition was recovered with an empty log; keeping the old records as a stray");
+    tracing::warn!(%tp, "the partition was recovered with an empty log by `ottla partitions recover`; keeping the \
+     old log on disk as a stray replica");
     logs.mark_superseded(tp)
 }
 
 impl ReplicaManager {
     /// Sets the replicas that an earlier state of the current metadata log assigned to this broker, each with the log
-    /// directory that recorded it. Call it before the first image. Other logs that are found at startup count as
-    /// strays.
+    /// directory that recorded it. Call it before the first metadata image is applied. Other logs that are found at
+    /// startup count as strays.
     pub fn set_earlier_assignment(&self, replicas: HashSet<(DirectoryId, TopicPartition)>) {
         *self.earlier_assignment.lock() = replicas;
     }
 
-    /// Whether the broker's open log of the partition predates a recovery with an empty log.
+    /// Whether the broker's open log of the partition is superseded: the partition has since been recovered with an
+    /// empty log.
     pub(super) fn has_superseded_log(&self, tp: TopicPartition, image: &ClusterImage) -> bool {
         let reset = image.log_resets.get(&tp).copied();
         reset.is_some() && is_superseded(reset, self.shared.logs.get(tp).and_then(|log| log.latest_epoch()))
     }
 
-    /// Stops a replica that an earlier image of this run assigned to the broker, if `image` does not assign it or
-    /// supersedes its log.
+    /// Stops a replica that an earlier metadata image assigned to this broker process, if `image` no longer assigns it
+    /// or has reset the partition to an empty log.
     pub(super) async fn stop_replica(&self, tp: TopicPartition, image: &ClusterImage) {
         let Some(hosted) = self.partitions.write().remove(&tp) else {
             return;
@@ -48,7 +51,8 @@ impl ReplicaManager {
         self.release_log(tp, image, true).await;
     }
 
-    /// Handles the logs that were found at the start and that the first image does not assign to this broker.
+    /// Deletes, or keeps as strays, the logs that were found at startup and that the first metadata image does not
+    /// assign to this broker.
     pub(super) async fn release_unassigned_logs(&self, image: &ClusterImage) {
         let earlier = std::mem::take(&mut *self.earlier_assignment.lock());
         let found = self.shared.logs.names().into_iter().map(|(tp, _)| tp);
@@ -90,18 +94,25 @@ impl ReplicaManager {
                 tracing::info!(%tp, "the replica was reassigned; it is kept until the other replicas are in sync");
                 logs.mark_reassigned(tp)
             } else {
-                tracing::warn!(%tp, "the metadata does not assign this replica to the broker; keeping it as a stray");
+                tracing::warn!(%tp, "the metadata does not assign this replica to the broker; keeping it on disk \
+                 as a stray replica");
                 logs.mark_stray(tp)
             }
         });
         match released.await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::error!(%tp, %error, "an unassigned replica could not be renamed"),
-            Err(busy) => tracing::error!(%tp, %busy, "an unassigned replica could not be renamed"),
+            Ok(Err(error)) => {
+                tracing::error!(%tp, %error, "cannot rename the directory of a replica that is no longer \
+             assigned to this broker");
+            }
+            Err(busy) => {
+                tracing::error!(%tp, %busy, "cannot rename the directory of a replica that is no longer \
+             assigned to this broker");
+            }
         }
     }
 
-    /// Removes the strays that `image` allows to be removed.
+    /// Removes the stray replicas that are no longer needed according to the metadata `image`.
     pub(super) async fn remove_obsolete_strays(&self, image: &ClusterImage) {
         let mut deleted_topics = BTreeSet::<TopicId>::new();
         let mut moved = Vec::new();

@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use protocol::{LeaderEpoch, Offset};
-use storage::{AppendError, AppendOrigin, AppendOutcome, LeaderAppend, TransactionError, TransactionPermit};
+use storage::{
+    AppendError, AppendOrigin, AppendOutcome, LeaderAppend, TransactionBeginPermission, TransactionError,
+};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::{DeferredActions, Partition, tail::TailEntry};
+use super::{DeferredActions, Partition, tail::TailCacheEntry};
 use crate::{
     PartitionAppendError, PartitionState, RoleError,
     disk::FollowUpJob,
@@ -31,7 +33,7 @@ pub enum Acks {
 
 /// A request to append produced records.
 #[derive(Clone, Debug)]
-pub struct ProduceAppend {
+pub struct ProduceAppendRequest {
     /// Complete batches, already validated against the topic's configuration.
     pub batches: Bytes,
     /// The acknowledgement level.
@@ -44,13 +46,13 @@ pub struct ProduceAppend {
 
 /// A handle for waiting on a queued append.
 #[derive(Debug)]
-pub struct AppendTicket {
+pub struct PendingAppendHandle {
     appended: oneshot::Receiver<Result<AppendResult, PartitionAppendError>>,
     done: oneshot::Receiver<Result<AppendResult, PartitionAppendError>>,
     not_queued: Option<PartitionAppendError>,
 }
 
-impl AppendTicket {
+impl PendingAppendHandle {
     /// Returns the error if the append was rejected before it was queued. The waiting methods return the same error.
     pub fn not_queued(&self) -> Option<PartitionAppendError> {
         self.not_queued
@@ -74,13 +76,13 @@ impl AppendTicket {
     }
 }
 
-/// The sending side of an [`AppendTicket`].
-struct AppendTicketSenders {
+/// The sending side of an [`PendingAppendHandle`].
+struct PendingAppendSenders {
     appended: AppendResultSender,
     done: AppendResultSender,
 }
 
-impl AppendTicketSenders {
+impl PendingAppendSenders {
     fn reject(self, why: PartitionAppendError) {
         ReadyResponse::new(self.appended, Err(why)).send();
         ReadyResponse::new(self.done, Err(why)).send();
@@ -110,15 +112,15 @@ impl Partition {
 
     /// Queues an append and returns immediately. Appends run in call order. A transactional batch is accepted only if
     /// its transaction is open in this partition. See [`Partition::append_from`].
-    pub fn append(&self, request: ProduceAppend) -> AppendTicket {
-        self.append_from(AppendOrigin::Client(TransactionPermit::Inside), request)
+    pub fn append(&self, request: ProduceAppendRequest) -> PendingAppendHandle {
+        self.append_from(AppendOrigin::Client(TransactionBeginPermission::Inside), request)
     }
 
     /// Like [`Partition::append`], but `origin` says who sends the batches and thereby how they are validated.
-    pub fn append_from(&self, origin: AppendOrigin, request: ProduceAppend) -> AppendTicket {
+    pub fn append_from(&self, origin: AppendOrigin, request: ProduceAppendRequest) -> PendingAppendHandle {
         let (appended_reply, appended) = oneshot::channel();
         let (done_reply, done) = oneshot::channel();
-        let senders = AppendTicketSenders {
+        let senders = PendingAppendSenders {
             appended: appended_reply,
             done: done_reply,
         };
@@ -146,19 +148,19 @@ impl Partition {
             senders.reject(why);
             why
         });
-        AppendTicket {
+        PendingAppendHandle {
             appended,
             done,
             not_queued,
         }
     }
 
-    /// Appends the records. Runs on the strand.
+    /// Appends the records. Runs on the partition's serial executor.
     fn append_now(
         &self,
         origin: AppendOrigin,
-        request: ProduceAppend,
-        senders: AppendTicketSenders,
+        request: ProduceAppendRequest,
+        senders: PendingAppendSenders,
         after: &mut DeferredActions,
     ) {
         let admitted = admit(&self.core.lock().state, request.acks, request.leader_epoch);
@@ -183,7 +185,7 @@ impl Partition {
                 after.flush = info.flush_due;
                 metrics::counter!(metric_names::BYTES_IN).increment(info.bytes);
                 piece = batches.filter(|_| self.has_followers()).and_then(|batches| {
-                    TailEntry::placed(&batches, info.first_offset, info.next_offset, epoch)
+                    TailCacheEntry::placed(&batches, info.first_offset, info.next_offset, epoch)
                 });
                 (info.first_offset, info.next_offset, info.log_append_time)
             }
@@ -260,9 +262,10 @@ fn map_transaction_error(error: &TransactionError) -> PartitionAppendError {
     }
 }
 
-impl super::PartitionCore {
-    /// Makes an `acks=all` request wait for the high watermark, unless the response is already known. A duplicate may
-    /// be committed already. If the ISR is below the minimum, the wait could be unbounded, so the request fails.
+impl super::PartitionMutableState {
+    /// Makes an `acks=all` request wait for the high watermark. The request completes immediately if it is a duplicate
+    /// that is already committed. It fails immediately if the ISR is below `min.insync.replicas`, because the wait
+    /// could be unbounded.
     fn wait_committed(
         &mut self,
         until: Offset,

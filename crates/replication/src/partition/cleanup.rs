@@ -7,9 +7,11 @@ use super::{DeferredActions, Partition};
 use crate::{LeaderState, PartitionEffects, Role};
 
 impl Partition {
-    /// How far retention and compaction may go; `None` if the storage has failed.
+    /// Returns the offsets up to which retention and compaction may remove records, or `None` if the replica's storage
+    /// has failed.
     ///
-    /// The cleaner asks before and after each cleaning, so this also passes its progress on to the other replicas.
+    /// The log cleaner calls this before and after each compaction, so it also publishes this replica's compaction
+    /// progress to the other replicas.
     pub fn cleanup_bounds(&self) -> Option<CleanupBounds> {
         let mut after = DeferredActions::default();
         let bounds = {
@@ -49,7 +51,7 @@ impl Partition {
         self.run_deferred(after);
     }
 
-    /// Applies the removal bounds that the leader of `epoch` has sent.
+    /// Applies the bounds for removing tombstones and transaction markers that the leader of `epoch` has sent.
     pub fn on_leader_removal_bounds(&self, epoch: LeaderEpoch, bounds: TombstoneRemovalBounds) {
         let mut core = self.core.lock();
         if core.state.check_follows(epoch).is_ok() {
@@ -57,8 +59,9 @@ impl Partition {
         }
     }
 
-    /// Queues the deletion of the records below `offset`, a follower's log start, which spares that follower a full
-    /// copy. Nothing is deleted unless this replica still leads in `epoch` and its own retention settings allow it.
+    /// Queues a retention check for the records below `offset`, which is a follower's log start offset. If the leader
+    /// can delete them too, that follower need not copy the whole log again. Nothing is deleted unless this replica
+    /// still leads in `epoch` and its own retention settings allow it.
     pub(super) fn check_retention(&self, epoch: LeaderEpoch, offset: Offset) {
         let partition = self.this();
         // If the queue is full, the follower's next fetch asks again.
@@ -68,7 +71,7 @@ impl Partition {
         });
     }
 
-    /// Applies retention below `offset`. Runs on the strand.
+    /// Applies retention below `offset`. Runs on the partition's serial executor.
     fn check_retention_now(&self, epoch: LeaderEpoch, offset: Offset) {
         let high_watermark = {
             let core = self.core.lock();
@@ -80,7 +83,7 @@ impl Partition {
         if offset <= high_watermark
             && let Err(error) = self.shared.logs.delete_if_expired(&self.log(), offset)
         {
-            tracing::warn!(topic = %self.topic, partition = %self.tp.partition, %error, %offset, "cannot move the log start");
+            tracing::warn!(topic = %self.topic, partition = %self.tp.partition, %error, %offset, "retention cannot advance the log start offset");
             self.storage_failed_if_dead();
         }
         let mut after = DeferredActions {

@@ -4,18 +4,18 @@
 use protocol::Offset;
 use tokio::sync::oneshot;
 
-use super::{DeferredActions, Partition, PartitionCore};
-use crate::listeners::ChangeKind;
+use super::{DeferredActions, Partition, PartitionMutableState};
+use crate::listeners::ProgressChangeKind;
 use crate::{EventContext, PartitionEffects, PartitionReadError, RoleError};
 
 /// A DeleteRecords request that waits until every live replica's log start offset has reached `up_to`.
 #[derive(Debug)]
-pub(super) struct PendingDeletion {
+pub(super) struct PendingDeleteRecords {
     up_to: Offset,
     reply: oneshot::Sender<Result<(), RoleError>>,
 }
 
-impl PartitionCore {
+impl PartitionMutableState {
     /// Completes the requests whose records every live replica has deleted.
     pub(super) fn release_deletions(&mut self, facts: &EventContext<'_>) {
         // Drop the requests that have timed out.
@@ -39,8 +39,9 @@ impl PartitionCore {
     }
 }
 
-/// Completes the requests. Sending only wakes a task, so this is safe under the core's lock.
-fn response(deletions: Vec<PendingDeletion>, outcome: Result<(), RoleError>) {
+/// Completes the DeleteRecords requests. Sending a response only wakes a task, so this is safe under the partition's
+/// state lock.
+fn response(deletions: Vec<PendingDeleteRecords>, outcome: Result<(), RoleError>) {
     for deletion in deletions {
         // The request may just have timed out.
         let _ = deletion.reply.send(outcome);
@@ -54,11 +55,12 @@ impl Partition {
         let partition = self.this();
         let deleted = self.strand.run(move || partition.delete_now(up_to)).await;
         let log_start = deleted.map_err(|_| PartitionReadError::Busy)??;
-        self.listeners.notify(self.tp, ChangeKind::Log);
+        self.listeners.notify(self.tp, ProgressChangeKind::Log);
         Ok(log_start)
     }
 
-    /// Runs on the strand, so that the role cannot change between reading the high watermark and deleting.
+    /// Deletes the records. Runs on the partition's serial executor, so that the role cannot change between reading the
+    /// high watermark and deleting.
     fn delete_now(&self, up_to: Option<Offset>) -> Result<Offset, PartitionReadError> {
         let high_watermark = self.core.lock().state.settled_high_watermark(None)?;
         let log = self.log.load();
@@ -86,7 +88,7 @@ impl Partition {
         {
             let mut core = self.core.lock();
             core.state.check_append(None)?;
-            core.deletions.push(PendingDeletion { up_to, reply });
+            core.deletions.push(PendingDeleteRecords { up_to, reply });
             // The followers may have deleted the records already.
             core.event(self, &mut after, |_, _| PartitionEffects::default());
         }

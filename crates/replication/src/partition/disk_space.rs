@@ -5,7 +5,7 @@ use storage::FullDisk;
 
 use super::Partition;
 use crate::LeaderState;
-use crate::listeners::ChangeKind;
+use crate::listeners::ProgressChangeKind;
 
 /// A full disk that prevents producing. A retry may succeed at any time, on this leader or another.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -13,7 +13,7 @@ pub enum DiskFullError {
     /// The leader's own disk is full.
     #[error("{0}")]
     Here(FullDisk),
-    /// The disk of a follower that `min.insync.replicas` requires is full.
+    /// A follower's disk is full, and without that follower the ISR would be smaller than `min.insync.replicas`.
     #[error(
         "the disk of broker {0} is full, and without it fewer replicas are in sync than min.insync.replicas"
     )]
@@ -39,6 +39,6 @@ impl Partition {
     /// Notifies the listeners that the disk has become full or has space again, so that a follower reports it to its
     /// leader.
     pub(crate) fn room_changed(&self) {
-        self.listeners.notify(self.tp, ChangeKind::Log);
+        self.listeners.notify(self.tp, ProgressChangeKind::Log);
     }
 }

@@ -5,8 +5,8 @@ use storage::ReadRequest;
 
 use super::{DeferredActions, LogEpochs, Partition, read_guard::LogTruncated};
 use crate::{
-    FollowerFetch, FollowerFetchDecision, FollowerFetchError, FollowerStatus, LeaderOffsets,
-    PartitionEffects, PartitionReadError, ReplicaRead, RoleError,
+    BatchesForFollower, FollowerFetch, FollowerFetchDecision, FollowerFetchError, FollowerStatus,
+    LeaderOffsets, PartitionEffects, PartitionReadError, RoleError,
 };
 
 impl Partition {
@@ -85,7 +85,7 @@ impl Partition {
         from: Offset,
         max_bytes: usize,
         epoch: LeaderEpoch,
-    ) -> Result<ReplicaRead, ErrorCode> {
+    ) -> Result<BatchesForFollower, ErrorCode> {
         let (upper, high_watermark, log_start, tail, read_guard) = {
             let core = self.core.lock();
             core.state.check_append(Some(epoch)).map_err(RoleError::code)?;
@@ -94,7 +94,7 @@ impl Partition {
             let high_watermark = core.state.high_watermark();
             (view.end, high_watermark, view.start, tail, self.read_guard())
         };
-        let nothing = ReplicaRead {
+        let nothing = BatchesForFollower {
             batches: bytes::Bytes::new(),
             base: from,
             next: from,
@@ -108,7 +108,7 @@ impl Partition {
             return Ok(nothing);
         }
         if let Some(found) = tail {
-            return Ok(ReplicaRead {
+            return Ok(BatchesForFollower {
                 next: found.next,
                 batches: found.into_bytes(),
                 ..nothing
@@ -124,7 +124,7 @@ impl Partition {
             Err(_busy) => Err(PartitionReadError::Busy.code()),
             Ok(Err(LogTruncated)) => Ok(nothing),
             Ok(Ok(Err(error))) => Err(self.map_read_error(from, &error, false).code()),
-            Ok(Ok(Ok(outcome))) => Ok(ReplicaRead {
+            Ok(Ok(Ok(outcome))) => Ok(BatchesForFollower {
                 base: outcome.first.unwrap_or(from),
                 next: outcome.next_offset,
                 batches: outcome.bytes,

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use protocol::{BrokerId, LeaderEpoch, Offset};
 use storage::{
-    AbortedTransaction, CommittedRead, Log, ReadRequest, Records, StorageError, TimestampedOffset,
+    AbortedTransaction, Log, ReadCommittedResult, ReadRequest, Records, StorageError, TimestampedOffset,
     TransferMode,
 };
 
@@ -84,7 +84,7 @@ impl<R> FetchedRecords<R> {
     }
 }
 
-/// A validated read, with the guard that detects a truncation.
+/// A read that has passed validation, with a guard that detects whether the log is truncated before the read completes.
 struct ValidatedRead {
     read: ReadRequest,
     isolation: FetchIsolation,
@@ -115,7 +115,7 @@ impl Partition {
     pub async fn read(&self, request: ClientReadRequest) -> Result<FetchedRecords, PartitionReadError> {
         let (mut found, allowed) = self.allow(request)?;
         if let Some(allowed) = allowed {
-            let CommittedRead { read, aborted } = self.read_disk(allowed).await?;
+            let ReadCommittedResult { read, aborted } = self.read_disk(allowed).await?;
             (found.records, found.aborted) = (read.bytes, aborted);
         }
         Ok(found)
@@ -134,7 +134,7 @@ impl Partition {
             (found.records, found.aborted, next) = match self.read_cache(&allowed, transfer).await {
                 Some(cached) => cached,
                 None => {
-                    let CommittedRead { read, aborted } = self.read_disk(allowed).await?;
+                    let ReadCommittedResult { read, aborted } = self.read_disk(allowed).await?;
                     (Records::Memory(read.bytes), aborted, read.next_offset)
                 }
             };
@@ -142,7 +142,8 @@ impl Partition {
         Ok((found, next))
     }
 
-    /// Validates a read. Returns the response without records and, if there are records, the read that gets them.
+    /// Validates a client's read request. Returns the response with only its offsets filled in and, if records are
+    /// available, the validated read with which to fetch them.
     fn allow(
         &self,
         request: ClientReadRequest,
@@ -209,7 +210,7 @@ impl Partition {
         Some((records, aborted, next))
     }
 
-    async fn read_disk(&self, allowed: ValidatedRead) -> Result<CommittedRead, PartitionReadError> {
+    async fn read_disk(&self, allowed: ValidatedRead) -> Result<ReadCommittedResult, PartitionReadError> {
         let ValidatedRead {
             read,
             isolation,
@@ -218,7 +219,7 @@ impl Partition {
         } = allowed;
         let reading = self.read_guarded(read_guard, move |log| match isolation {
             FetchIsolation::ReadCommitted => log.read_committed(read),
-            FetchIsolation::ReadUncommitted => log.read(read).map(|read| CommittedRead {
+            FetchIsolation::ReadUncommitted => log.read(read).map(|read| ReadCommittedResult {
                 read,
                 aborted: Vec::new(),
             }),
@@ -262,8 +263,9 @@ impl Partition {
         }
     }
 
-    /// Returns where the log diverges from a history that has the last epoch `requested` and ends at `from`. Call it under
-    /// the core's lock, so that the result matches the role that was checked.
+    /// Returns the point at which this log diverges from a client's history, which ends at offset `from` with leader
+    /// epoch `requested`. Call it under the partition's state lock, so that the result matches the role that was
+    /// checked.
     fn diverges(&self, requested: LeaderEpoch, from: Offset) -> Option<EpochEndOffset> {
         let (epoch, end_offset) = self.log.load().end_offset_for_epoch(requested)?;
         (epoch < requested || end_offset < from).then_some(EpochEndOffset { epoch, end_offset })

@@ -6,12 +6,13 @@
 
 use std::sync::Arc;
 
-use storage::{CachedRead, Log, ReadRequest};
+use storage::{Log, PreparedLogRead, ReadRequest};
 
 use super::Partition;
 use crate::disk::DiskQueueFull;
 
-/// The log and its generation at the time when a read was validated.
+/// Detects whether a log was truncated after a read was validated. It holds the log and its generation (truncation
+/// counter) at that time.
 #[derive(Debug)]
 pub(super) struct TruncationGuard {
     log: Arc<Log>,
@@ -20,7 +21,7 @@ pub(super) struct TruncationGuard {
 
 impl TruncationGuard {
     /// Starts a page cache read, unless the log has been truncated. The returned read detects later truncations itself.
-    pub(super) fn cached_read(&self, request: ReadRequest) -> Option<CachedRead> {
+    pub(super) fn cached_read(&self, request: ReadRequest) -> Option<PreparedLogRead> {
         let read = self.log.cached_read(request)?;
         (self.log.generation() == self.generation).then_some(read)
     }
@@ -31,8 +32,8 @@ impl TruncationGuard {
 pub(super) struct LogTruncated;
 
 impl Partition {
-    /// Returns a guard for a read. Take it under the core's lock, together with the offsets that validate the read. The
-    /// records below those offsets stay the same until the log's generation changes.
+    /// Returns a guard that detects a truncation during a read. Take it under the partition's state lock, together with
+    /// the offsets that validate the read. The records below those offsets stay the same until the log is truncated.
     pub(super) fn read_guard(&self) -> TruncationGuard {
         let log = self.log.load_full();
         let generation = log.generation();
@@ -82,7 +83,7 @@ mod tests {
     use crate::shared::SharedReplicaContext;
     use crate::{
         Acks, AlterIsr, AlteredPartition, ClientReadRequest, FetchIsolation, FollowerFetch, IsrChannel,
-        IsrError, LogPosition, PartitionReadError, ProduceAppend, RoleError,
+        IsrError, LogPosition, PartitionReadError, ProduceAppendRequest, RoleError,
     };
 
     const ME: BrokerId = BrokerId(1);
@@ -175,7 +176,7 @@ mod tests {
             let replica = Self::new();
             replica.elect(ME, 0).await;
             for text in [b"a", b"b"] {
-                let append = replica.partition.append(ProduceAppend {
+                let append = replica.partition.append(ProduceAppendRequest {
                     batches: value(text, 0, 0),
                     acks: Acks::Leader,
                     leader_epoch: None,

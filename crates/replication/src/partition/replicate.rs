@@ -93,7 +93,7 @@ impl Partition {
         Ok(())
     }
 
-    /// Appends the leader's batches. Runs on the strand.
+    /// Appends the leader's batches. Runs on the partition's serial executor.
     fn append_sent(
         &self,
         epoch: LeaderEpoch,
@@ -153,7 +153,7 @@ impl Partition {
         let lacks_room = self.core.lock().room.is_lacking() || log.full_disk().is_some();
         // Frees the active segment too. If that fails, the next retention check tries again.
         if lacks_room && let Err(error) = log.delete_expired(None, target) {
-            tracing::warn!(topic = %self.topic, partition = %self.tp.partition, %error, "cannot free the segments below the log start");
+            tracing::warn!(topic = %self.topic, partition = %self.tp.partition, %error, "cannot delete the segments below the log start offset");
         }
         Ok(())
     }
@@ -271,8 +271,8 @@ impl Partition {
     }
 
     /// Takes the replica offline after the leader of `leader_epoch` responded with
-    /// [`crate::FollowerFetchError::IncompleteLog`]. The controller then removes it from the ELR, and only after that
-    /// is it marked as stray and copied again.
+    /// [`crate::FollowerFetchError::IncompleteLog`]. The controller then removes it from the eligible leader replicas
+    /// (ELR). Only after that is its log marked as stray and replicated again from scratch.
     pub async fn leave_elr(&self, leader_epoch: LeaderEpoch) -> Result<LogPosition, ReplicationError> {
         let partition = self.this();
         let left = self
@@ -287,7 +287,8 @@ impl Partition {
                     topic = %partition.topic,
                     partition = %partition.tp.partition,
                     log_start = %position.log_start,
-                    "this replica lacks the start of the leader's log: it leaves the ELR and is then copied again"
+                    "this replica lacks the first records of the leader's log; it will leave the ELR and then be \
+                     replicated again from scratch"
                 );
                 partition.storage_failed();
                 Ok(position)
@@ -296,7 +297,8 @@ impl Partition {
         left.map_err(|_| ReplicationError::Busy)?
     }
 
-    /// Checks that the log still has the last epoch and end offset that the leader validated. Runs on the strand.
+    /// Checks that the log still has the last epoch and end offset that the leader validated. Runs on the partition's
+    /// serial executor.
     fn check_position(&self, validated: LogPosition) -> Result<(), ReplicationError> {
         let core = self.core.lock();
         let now = core.position(&self.log.load());
@@ -307,7 +309,8 @@ impl Partition {
         }
     }
 
-    /// Truncates to the offset that `target` computes from the log's end and start offsets. Runs on the strand.
+    /// Truncates to the offset that `target` computes from the log's end and start offsets. Runs on the partition's
+    /// serial executor.
     fn cut(
         &self,
         leader_epoch: LeaderEpoch,
@@ -332,7 +335,8 @@ impl Partition {
                 log_start = %start,
                 log_end = %end,
                 %target,
-                "this replica cannot be completed from the leader's log: deleting it and copying it again"
+                "truncation cannot make this replica match the leader's log; deleting its records and replicating \
+                 them again from scratch"
             );
             return self.restart(target.min(start));
         }
@@ -355,8 +359,8 @@ impl Partition {
         self.change_log(at, |log| log.truncate_fully_and_start_at(at))
     }
 
-    /// Runs `change`, which truncates the log to `end`. The core's view is shortened first, so that no decision uses
-    /// offsets that are being removed, and is refreshed afterwards.
+    /// Runs `change`, which truncates the log to `end`. The cached log offsets are lowered first, so that no decision
+    /// uses offsets that are being removed, and are refreshed afterwards.
     fn change_log(
         &self,
         end: Offset,
@@ -396,8 +400,9 @@ fn lacks_room(error: &AppendError) -> bool {
     matches!(error, AppendError::Storage(error) if error.is_exhaustion())
 }
 
-/// Checks that no batch has a later epoch than the leader that sent it. A deposed leader that is already a follower
-/// could otherwise pass on the new leader's records, after records that the new leader does not have.
+/// Checks that no batch has a later leader epoch than the leader that sent it. Otherwise a former leader that now
+/// follows a new leader could forward the new leader's records, and this replica would append them after records that
+/// the new leader does not have.
 fn check_epochs(batches: &[u8], leader_epoch: LeaderEpoch) -> Result<(), ReplicationError> {
     let mut rest = batches;
     while !rest.is_empty() {

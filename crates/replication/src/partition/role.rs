@@ -19,7 +19,8 @@ use crate::{
 pub(crate) struct RoleAssignment {
     pub(crate) registration: Arc<PartitionRegistration>,
     pub(crate) my_epoch: BrokerEpoch,
-    /// The lease under which the broker received this assignment.
+    /// The leadership lease under which the broker received this assignment. The replica may lead only while that lease
+    /// is current.
     pub(crate) lease: LeadershipLease,
     pub(crate) min_isr: usize,
     pub(crate) log_config: LogConfig,
@@ -35,7 +36,7 @@ impl Partition {
             .await
     }
 
-    /// Applies the assignment. Runs on the strand.
+    /// Applies the role and configuration. Runs on the partition's serial executor.
     fn apply_assignment(&self, role_assignment: &RoleAssignment) {
         if *self.log.load().config() != role_assignment.log_config {
             self.log.load().set_config(role_assignment.log_config.clone());
@@ -92,7 +93,8 @@ impl Partition {
     /// send batches of earlier epochs.
     fn forget_empty_epochs(&self) {
         if let Err(error) = self.log.load().truncate_to(self.log.load().log_end_offset()) {
-            tracing::error!(topic = %self.topic, partition = %self.tp.partition, %error, "cannot remove empty leader epochs before becoming a follower");
+            tracing::error!(topic = %self.topic, partition = %self.tp.partition, %error, "cannot remove leader epochs without records from the leader \
+             epoch cache before becoming a follower");
             self.storage_failed_if_dead();
         }
     }
@@ -123,7 +125,8 @@ impl Partition {
         matches!(self.core.lock().state.role(), Role::Resigned(_))
     }
 
-    /// Waits for the queued log work, and starts no more until the guard is dropped.
+    /// Pauses the replica's log operations. Waits for the queued ones, and starts no more until the returned guard is
+    /// dropped.
     pub(crate) async fn hold(&self) -> Result<SerialExecutorPause, DiskQueueFull> {
         self.strand.hold().await
     }

@@ -2,7 +2,7 @@
 
 use protocol::{BrokerId, LeaderEpoch, Offset, TopicName, TopicPartition};
 
-use super::{Partition, PartitionCore};
+use super::{Partition, PartitionMutableState};
 use crate::Role;
 
 /// A consistent snapshot of a replica's offsets.
@@ -70,7 +70,7 @@ pub(crate) struct ReplicaCounts {
     pub(crate) offline: usize,
 }
 
-impl PartitionCore {
+impl PartitionMutableState {
     fn count_in(&self, counts: &mut ReplicaCounts) {
         counts.offline += usize::from(matches!(self.state.role(), Role::Failed));
         let Ok(leader) = self.state.leader() else {
@@ -91,7 +91,7 @@ impl Partition {
         self.core.lock().count_in(counts);
     }
 
-    /// Returns the high watermark if it has changed since the last call.
+    /// Returns the high watermark to persist, if it has changed since the last call.
     pub(crate) fn take_hint(&self) -> Option<Offset> {
         let mut core = self.core.lock();
         let high_watermark = core.state.high_watermark();

@@ -13,20 +13,20 @@ use bytes::Bytes;
 use protocol::batch::{BatchHeader, placed_prefix};
 use protocol::{LeaderEpoch, Offset};
 
-/// The maximum total size of all tail caches on a broker.
+/// The maximum total size of a broker's tail caches, which hold each led partition's newest batches.
 const BROKER_BYTES_MAX: usize = 16 << 20;
 /// The maximum size of one partition's tail cache. Followers that keep up lag by less than this.
 const PARTITION_BYTES_MAX: usize = 4 << 20;
 /// The memory that an entry uses in addition to its batches.
 const PIECE_OVERHEAD: usize = 128;
 
-/// Tracks the total size of a broker's tail caches.
+/// Tracks the total size of a broker's tail caches, which hold each led partition's newest batches.
 #[derive(Debug, Default)]
-pub(crate) struct TailBudget {
+pub(crate) struct TailCacheMemoryBudget {
     taken: AtomicUsize,
 }
 
-impl TailBudget {
+impl TailCacheMemoryBudget {
     fn take(&self, bytes: usize) -> bool {
         self.taken
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |taken| {
@@ -42,14 +42,14 @@ impl TailBudget {
 
 /// The batches of one append.
 #[derive(Clone, Debug)]
-pub(super) struct TailEntry {
+pub(super) struct TailCacheEntry {
     base: Offset,
     next: Offset,
     batches: usize,
     bytes: Bytes,
 }
 
-impl TailEntry {
+impl TailCacheEntry {
     /// Copies the batches that were appended at `base..next` in `epoch`, and sets the offsets and the epoch that the
     /// log assigned. Returns `None` if the batches do not fill that range exactly.
     pub(super) fn placed(bytes: &[u8], base: Offset, next: Offset, epoch: LeaderEpoch) -> Option<Self> {
@@ -78,13 +78,13 @@ impl TailEntry {
 
 /// The batches that a lookup in the tail cache found.
 #[derive(Debug)]
-pub(super) struct TailHit {
+pub(super) struct TailCacheHit {
     /// The offset after the last batch.
     pub(super) next: Offset,
     pieces: Vec<Bytes>,
 }
 
-impl TailHit {
+impl TailCacheHit {
     /// Returns the concatenated batches. The batches of a single append are not copied.
     pub(super) fn into_bytes(mut self) -> Bytes {
         match self.pieces.pop() {
@@ -101,14 +101,14 @@ impl TailHit {
 /// A cache of one partition's newest batches, oldest first.
 #[derive(Debug)]
 pub(super) struct TailCache {
-    pieces: VecDeque<TailEntry>,
+    pieces: VecDeque<TailCacheEntry>,
     /// The bytes that the entries have reserved from the budget.
     taken: usize,
-    budget: Arc<TailBudget>,
+    budget: Arc<TailCacheMemoryBudget>,
 }
 
 impl TailCache {
-    pub(super) fn new(budget: &Arc<TailBudget>) -> Self {
+    pub(super) fn new(budget: &Arc<TailCacheMemoryBudget>) -> Self {
         Self {
             pieces: VecDeque::new(),
             taken: 0,
@@ -118,7 +118,7 @@ impl TailCache {
 
     /// Caches newly appended batches, and evicts older entries to make space. Batches that do not fit are not cached,
     /// and followers read them from the log.
-    pub(super) fn push(&mut self, piece: TailEntry) {
+    pub(super) fn push(&mut self, piece: TailCacheEntry) {
         let cost = piece.cost();
         if self.pieces.back().is_some_and(|last| last.next != piece.base) {
             self.clear();
@@ -152,11 +152,12 @@ impl TailCache {
         self.pieces = VecDeque::new();
     }
 
-    /// Returns whole appends that start exactly at `from`, up to `max_bytes`. A first append of one batch is returned
-    /// even if it is larger.
-    pub(super) fn find(&self, from: Offset, max_bytes: usize) -> Option<TailHit> {
+    /// Returns the cached batches that start exactly at `from`, up to `max_bytes`. The batches of one append are
+    /// returned together or not at all. If the first append is a single batch, it is returned even if it exceeds
+    /// `max_bytes`.
+    pub(super) fn find(&self, from: Offset, max_bytes: usize) -> Option<TailCacheHit> {
         let at = self.pieces.binary_search_by_key(&from, |piece| piece.base).ok()?;
-        let mut found = TailHit {
+        let mut found = TailCacheHit {
             next: from,
             pieces: Vec::new(),
         };
@@ -199,10 +200,10 @@ mod tests {
     const EPOCH: LeaderEpoch = LeaderEpoch(7);
 
     /// Two batches of one append: three records.
-    fn piece(base: i64, value: &[u8]) -> TailEntry {
+    fn piece(base: i64, value: &[u8]) -> TailCacheEntry {
         let mut bytes = BatchBuilder::default().build_records(&[(None, Some(value)), (None, None)]);
         bytes.extend_from_slice(&BatchBuilder::default().build_records(&[(None, Some(value))]));
-        TailEntry::placed(&bytes, Offset(base), Offset(base + 3), EPOCH).expect("three offsets")
+        TailCacheEntry::placed(&bytes, Offset(base), Offset(base + 3), EPOCH).expect("three offsets")
     }
 
     fn tail() -> TailCache {
@@ -218,7 +219,7 @@ mod tests {
         let offsets: Vec<_> = headers.iter().map(|h| (h.base_offset, h.last_offset())).collect();
         assert_eq!(offsets, [(Offset(40), Offset(41)), (Offset(42), Offset(42))]);
         assert!(headers.iter().all(|header| header.leader_epoch == EPOCH));
-        let other = TailEntry::placed(&bytes, Offset(40), Offset(44), EPOCH);
+        let other = TailCacheEntry::placed(&bytes, Offset(40), Offset(44), EPOCH);
         assert!(other.is_none(), "not the offsets that were appended");
     }
 
@@ -250,7 +251,7 @@ mod tests {
     fn a_batch_larger_than_asked_for_is_found() {
         let mut tail = tail();
         let bytes = BatchBuilder::default().build_records(&[(None, Some(b"v"))]);
-        tail.push(TailEntry::placed(&bytes, Offset(5), Offset(6), EPOCH).expect("one offset"));
+        tail.push(TailCacheEntry::placed(&bytes, Offset(5), Offset(6), EPOCH).expect("one offset"));
         let found = tail.find(Offset(5), 1).expect("it is there");
         assert_eq!((found.next, found.into_bytes().len()), (Offset(6), bytes.len()));
     }
@@ -273,7 +274,7 @@ mod tests {
 
     #[test]
     fn room_is_bounded_and_given_back() {
-        let budget = Arc::new(TailBudget::default());
+        let budget = Arc::new(TailCacheMemoryBudget::default());
         let large = vec![0; 700 << 10];
         let mut tails: Vec<_> = (0..5).map(|_| TailCache::new(&budget)).collect();
         for tail in &mut tails {

@@ -60,15 +60,15 @@ impl Partition {
         })
     }
 
-    /// Counts bytes that were read for a follower that is catching up against the throttle.
+    /// Charges the throttle for bytes that were read for a follower that is catching up.
     pub(crate) fn sent(&self, follower: BrokerId, bytes: u64) {
         if let Some(rate) = self.sending_rate(follower) {
             self.shared.throttles.copied(ThrottleSide::Leader, rate, bytes);
         }
     }
 
-    /// Returns how long this replica must wait before it accepts more records while it is catching up. No producer
-    /// waits for an out-of-sync replica, so it also pauses instead of using the disk reserve.
+    /// Returns how long this replica must wait before it accepts more records while it is catching up. It also pauses
+    /// when only the reserved disk space is left, because no producer waits for an out-of-sync replica.
     pub(crate) fn receive_delay(&self) -> Duration {
         if self.log.load().full_disk().is_some() && !self.core.lock().state.is_in_sync_follower() {
             return WAIT_MAX;

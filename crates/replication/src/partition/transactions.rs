@@ -6,7 +6,7 @@ use protocol::{
 };
 use storage::{AppendOrigin, OpenTransaction, ProducerEntry, TransactionVerification};
 
-use super::{Acks, AppendTicket, Partition, ProduceAppend};
+use super::{Acks, Partition, PendingAppendHandle, ProduceAppendRequest};
 use crate::{PartitionAppendError, RoleError};
 
 /// A coordinator's request to write a commit or abort marker.
@@ -25,10 +25,10 @@ pub struct EndTransaction {
 }
 
 impl Partition {
-    /// Checks a producer's transaction before one of its transactional batches is appended. On [`TransactionVerification::Ask`], the
-    /// caller asks the coordinator to verify the partition (V1) or to add it to the transaction (V2), and then appends
-    /// the batch with the guard. The guard is valid only in the current leader epoch. An outdated producer epoch is
-    /// rejected immediately.
+    /// Checks a producer's transaction before one of its transactional batches is appended. On
+    /// [`TransactionVerification::Ask`], the caller asks the coordinator to verify the partition (V1) or to add it to
+    /// the transaction (V2), and then appends the batch with the returned verification guard. The guard is valid only
+    /// in the current leader epoch. An outdated producer epoch is rejected immediately.
     pub fn join_transaction(
         &self,
         producer_id: ProducerId,
@@ -47,11 +47,11 @@ impl Partition {
     ///
     /// [`PartitionAppendError::CoordinatorFenced`] and [`PartitionAppendError::InvalidProducerEpoch`] mean that the coordinator no
     /// longer owns the transaction. All other errors can be retried on the current leader.
-    pub fn end_transaction(&self, end: EndTransaction) -> AppendTicket {
+    pub fn end_transaction(&self, end: EndTransaction) -> PendingAppendHandle {
         let marker = end
             .marker
             .batch(end.producer_id, end.producer_epoch, end.timestamp);
-        let append = ProduceAppend {
+        let append = ProduceAppendRequest {
             batches: marker.into(),
             acks: Acks::All,
             leader_epoch: None,

@@ -272,8 +272,8 @@ impl LeaderState {
         self.propose_shrink(facts)
     }
 
-    /// Returns the members to remove from the ISR: all that lag, and as many without disk space as
-    /// `min.insync.replicas` can spare.
+    /// Returns the members to remove from the ISR: all that lag, and those with a full disk as long as
+    /// `min.insync.replicas` members remain.
     fn leaving(&self, facts: &EventContext<'_>) -> Vec<BrokerId> {
         let followers = self.isr.committed().iter().copied().filter(|id| *id != self.me);
         let (mut leaving, staying): (Vec<_>, Vec<_>) = followers.partition(|id| {
@@ -325,8 +325,8 @@ impl LeaderState {
         }
     }
 
-    /// Handles the outcome of an attempt to apply `change`. A response about another leadership is ignored, because the
-    /// metadata delivers it.
+    /// Handles the outcome of proposing the ISR `change` to the controller. A response for another leader epoch is
+    /// ignored, because that state arrives through the metadata.
     pub(super) fn altered(
         &mut self,
         change: &AlterIsr,
@@ -422,8 +422,8 @@ impl LeaderState {
         self.min_isr.min(self.replicas.len()).max(1)
     }
 
-    /// Returns an ISR member that has no disk space and that `min.insync.replicas` requires. New appends would wait for
-    /// it.
+    /// Returns an ISR member whose disk is full and that is needed to satisfy `min.insync.replicas`. New appends would
+    /// wait for that member.
     pub fn member_without_room(&self) -> Option<BrokerId> {
         let members = self.isr.committed();
         if members.len() > self.effective_min_isr() {
@@ -440,10 +440,12 @@ impl LeaderState {
     }
 }
 
-/// Whether all of a follower's records are below the leader's log start, in an epoch that the leader has forgotten.
+/// Whether a follower's log cannot be checked for divergence: it ends exactly at the leader's log start offset, in a
+/// leader epoch that is no longer in the leader's epoch cache.
 ///
-/// The lookup then says that the epoch ends at the log start, wherever it really ended. The follower may have records of
-/// it that were never committed, and would serve them if it were elected before it has followed the log start.
+/// The epoch lookup then reports that the epoch ends at the log start offset, wherever it really ended. The follower
+/// may have uncommitted records from that epoch, and would serve them if it were elected before advancing its own log
+/// start offset.
 fn cannot_be_compared(position: LogPosition, log_start: Offset, epochs: &dyn EpochLookup) -> bool {
     let Some(last_epoch) = position.last_epoch.filter(|_| position.log_end == log_start) else {
         return false;
@@ -455,10 +457,11 @@ fn cannot_be_compared(position: LogPosition, log_start: Offset, epochs: &dyn Epo
     !continues && !is_remembered
 }
 
-/// Whether a follower's records may need markers or tombstones that the leader has removed.
+/// Whether a follower's log ends in the range from which the leader may have removed transaction markers or tombstones,
+/// so that the follower could never receive them.
 ///
-/// A replica that was assigned all along has compacted past `removed_below`, so its log ends later. One that ends
-/// earlier is a stale copy, or was being rebuilt from another leader, which had compacted less than this one.
+/// A replica that has been assigned continuously has compacted past `removed_below`, so its log ends after that offset.
+/// A log that ends earlier is a stale copy, or was being rebuilt from an earlier leader that had compacted less.
 fn ends_in_removed_range(position: LogPosition, log_start: Offset, removed_below: Offset) -> bool {
     log_start < position.log_end && position.log_end < removed_below
 }

@@ -17,9 +17,9 @@ struct CatchUpSample {
 /// The leader's record of one follower's progress. It is reset with each leader epoch and each broker epoch, because
 /// earlier acknowledgements say nothing about the current log and disk.
 ///
-/// Acknowledgements are streamed, many per round trip, so none of them may reach the log end offset at the time of the
-/// previous one. A mark is therefore kept until it is reached, instead of being replaced by each message. Lag is then
-/// accurate to one round trip, however frequent the acknowledgements are.
+/// Acknowledgements are streamed, many per round trip, so an acknowledgement may never reach the log end offset that
+/// the leader had at the previous one. Each catch-up sample is therefore kept until the follower reaches it, instead of
+/// being replaced on every message. Lag is then accurate to one round trip, however frequent the acknowledgements are.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FollowerProgress {
     broker_epoch: Option<BrokerEpoch>,
@@ -92,7 +92,8 @@ impl FollowerProgress {
         self.compaction = progress;
     }
 
-    /// The follower's last report, which may be about records that it has not acknowledged.
+    /// Returns the compaction progress that the follower last reported. It may cover records that the follower has not
+    /// acknowledged yet.
     pub(super) fn compaction(&self) -> CompactionProgress {
         self.compaction
     }
@@ -107,7 +108,8 @@ impl FollowerProgress {
         self.condition.is_none_or(|condition| condition.can_leave_elr)
     }
 
-    /// Returns the follower's last known log start offset, or `None` if its release does not report changes of it.
+    /// Returns the follower's last known log start offset, or `None` if the follower runs an older release that does
+    /// not report changes to that offset.
     pub(super) fn reported_log_start(&self) -> Option<Offset> {
         match self.condition {
             Some(condition) if !condition.tells_log_start => None,

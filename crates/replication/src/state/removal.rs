@@ -9,7 +9,8 @@ use storage::{CompactionProgress, TombstoneRemovalBounds};
 use super::{EventContext, LogView, PartitionEffects, PartitionState, Role};
 
 impl PartitionState {
-    /// This replica's cleaner has made progress, or its log was replaced by a copy that is less compacted.
+    /// Handles a change in this replica's compaction progress: the log cleaner has advanced, or the log was replaced by
+    /// a less compacted copy.
     pub fn on_compaction_progress(
         &mut self,
         progress: CompactionProgress,
@@ -19,8 +20,8 @@ impl PartitionState {
         self.on_log_progress(facts)
     }
 
-    /// A follower reports its compaction, before the fetch that comes with it. The report counts only up to the
-    /// log end that the follower has acknowledged.
+    /// Handles a follower's report of its compaction progress. Call it before the fetch that carries the report. The
+    /// report counts only up to the log end offset that the follower has acknowledged.
     pub fn on_follower_compaction(
         &mut self,
         from: BrokerId,
@@ -36,7 +37,8 @@ impl PartitionState {
         self.on_log_progress(facts)
     }
 
-    /// A follower has received its current leader's bounds.
+    /// Handles the bounds for removing tombstones and transaction markers that a follower has received from its current
+    /// leader.
     pub fn on_leader_removal_bounds(&mut self, bounds: TombstoneRemovalBounds) {
         if matches!(self.role, Role::Follower(_)) {
             self.set_removal_bounds(bounds.removable_below, bounds.wanted);
@@ -44,7 +46,7 @@ impl PartitionState {
         }
     }
 
-    /// Takes over the [`TombstoneRemovalBounds::removed_below`] that was stored with the log before a restart.
+    /// Restores the [`TombstoneRemovalBounds::removed_below`] offset that was stored with the log before a restart.
     pub fn restore_removed_below(&mut self, offset: Offset) {
         self.removal.removed_below = self.removal.removed_below.max(offset);
     }
@@ -60,7 +62,7 @@ impl PartitionState {
         self.removal
     }
 
-    /// Recomputes a leader's bounds. Returns whether they have changed.
+    /// Recomputes a leader's bounds for removing tombstones and transaction markers. Returns whether they have changed.
     pub(super) fn update_removal_bounds(&mut self) -> bool {
         let Role::Leader(leader) = &self.role else {
             return false;
@@ -76,12 +78,14 @@ impl PartitionState {
         self.removal != before
     }
 
-    /// Blocks removal until the bounds are computed or received again.
+    /// Blocks the removal of tombstones and transaction markers until the removal bounds are computed or received
+    /// again.
     pub(super) fn clear_removal_bounds(&mut self) {
         self.set_removal_bounds(Offset::ZERO, Offset::ZERO);
     }
 
-    /// Records above the end of the truncated log are dirty when they are written again.
+    /// Lowers the compaction progress to the end of the truncated log, because records that are written above it again
+    /// are not compacted. Also clears the tombstone removal bounds.
     pub(super) fn truncate_compaction(&mut self, log: LogView) {
         self.compaction = capped(self.compaction, log.end);
         self.clear_removal_bounds();

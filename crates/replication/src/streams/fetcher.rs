@@ -9,11 +9,14 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::follower_stream::{LaneAssignmentSequence, LaneChange, LaneCommand, LaneContext, LaneTask};
-use super::link::LeaderLink;
+use super::follower_stream::{
+    FollowerStreamCommand, FollowerStreamContext, FollowerStreamTask, StreamAssignmentSerialNumber,
+    StreamSwitchRequest,
+};
+use super::link::LeaderConnector;
 use super::lost_leaders::DisconnectedLeaders;
 use super::ports::{FollowerPartitions, LocalBroker};
-use super::stream_state::ReplicationLane;
+use super::stream_state::ReplicationStreamKind;
 use crate::exchange::{FollowerSnapshot, ReplicaFetcher};
 
 /// The follower side of replication. It keeps one connection to each leader, with one stream for in-sync replicas and
@@ -34,53 +37,54 @@ struct FetcherManagerInner {
     partitions: Arc<dyn FollowerPartitions>,
     runtime: Handle,
     stop: CancellationToken,
-    places: Mutex<LaneAssignments>,
+    places: Mutex<PartitionStreamAssignments>,
     lost: DisconnectedLeaders,
 }
 
 #[derive(Default)]
-struct LaneAssignments {
-    leaders: HashMap<BrokerId, LeaderLanes>,
-    partitions: HashMap<TopicPartition, LaneAssignment>,
+struct PartitionStreamAssignments {
+    leaders: HashMap<BrokerId, PerLeaderCommandQueues>,
+    partitions: HashMap<TopicPartition, PartitionStreamAssignment>,
     serial: u64,
 }
 
-/// The command queues of the two lanes to one leader. They are unbounded, because only role changes in the metadata
-/// fill them, and the tasks that drain them never wait for a disk.
-struct LeaderLanes {
-    in_sync: mpsc::UnboundedSender<LaneCommand>,
-    catching_up: mpsc::UnboundedSender<LaneCommand>,
+/// The command queues of the two lanes (the in-sync and the catch-up replication stream) to one leader. They are
+/// unbounded, because only role changes in the metadata fill them, and the tasks that drain them never wait for a disk.
+struct PerLeaderCommandQueues {
+    in_sync: mpsc::UnboundedSender<FollowerStreamCommand>,
+    catching_up: mpsc::UnboundedSender<FollowerStreamCommand>,
 }
 
 #[derive(Clone, Copy)]
-struct LaneAssignment {
+struct PartitionStreamAssignment {
     leader: BrokerId,
     leader_epoch: LeaderEpoch,
     /// Whether the metadata has the replica in the ISR.
     in_sync: bool,
-    lane: ReplicationLane,
-    serial: LaneAssignmentSequence,
+    lane: ReplicationStreamKind,
+    serial: StreamAssignmentSerialNumber,
 }
 
-impl LaneAssignment {
+impl PartitionStreamAssignment {
     fn new(following: FollowerSnapshot, old: Option<Self>) -> Self {
         let FollowerSnapshot {
             leader, leader_epoch, ..
         } = following;
         // A replica that has reached the high watermark moves to the in-sync lane before it joins the ISR.
-        let ahead = old
-            .is_some_and(|old| old.lane == ReplicationLane::InSync && !old.in_sync && old.leader == leader);
+        let ahead = old.is_some_and(|old| {
+            old.lane == ReplicationStreamKind::InSync && !old.in_sync && old.leader == leader
+        });
         let lane = if following.in_sync || ahead {
-            ReplicationLane::InSync
+            ReplicationStreamKind::InSync
         } else {
-            ReplicationLane::CatchingUp
+            ReplicationStreamKind::CatchingUp
         };
         Self {
             leader,
             leader_epoch,
             in_sync: following.in_sync,
             lane,
-            serial: LaneAssignmentSequence(0),
+            serial: StreamAssignmentSerialNumber(0),
         }
     }
 
@@ -111,7 +115,7 @@ impl FetcherManager {
         }
     }
 
-    /// Returns a live view of the leaders whose streams have just broken.
+    /// Returns a shared, continuously updated set of the leaders whose replication streams have just broken.
     pub fn lost_leaders(&self) -> DisconnectedLeaders {
         self.shared.lost.clone()
     }
@@ -127,16 +131,19 @@ impl ReplicaFetcher for FetcherManager {
         let shared = &self.shared;
         let mut places = shared.places.lock();
         let old = places.partitions.get(&partition).copied();
-        let new = following.map(|following| LaneAssignment::new(following, old));
+        let new = following.map(|following| PartitionStreamAssignment::new(following, old));
         if let (Some(old), Some(new)) = (old, new)
             && old.same_as(&new)
         {
             let in_sync = new.in_sync;
             places
                 .partitions
-                .insert(partition, LaneAssignment { in_sync, ..old });
+                .insert(partition, PartitionStreamAssignment { in_sync, ..old });
             if let Some(lanes) = places.leaders.get(&old.leader) {
-                lanes.send(old.lane, LaneCommand::SetMoving(partition, new.lane != old.lane));
+                lanes.send(
+                    old.lane,
+                    FollowerStreamCommand::SetMoving(partition, new.lane != old.lane),
+                );
             }
             return;
         }
@@ -145,7 +152,7 @@ impl ReplicaFetcher for FetcherManager {
             && new.is_none_or(|new| (new.leader, new.lane) != (old.leader, old.lane))
             && let Some(lanes) = places.leaders.get(&old.leader)
         {
-            lanes.send(old.lane, LaneCommand::Unassign(partition));
+            lanes.send(old.lane, FollowerStreamCommand::Unassign(partition));
         }
         if let Some(place) = new {
             FetcherManagerInner::assign(shared, &mut places, partition, place);
@@ -156,12 +163,12 @@ impl ReplicaFetcher for FetcherManager {
 impl FetcherManagerInner {
     fn assign(
         shared: &Arc<Self>,
-        places: &mut LaneAssignments,
+        places: &mut PartitionStreamAssignments,
         partition: TopicPartition,
-        mut place: LaneAssignment,
+        mut place: PartitionStreamAssignment,
     ) {
         places.serial += 1;
-        place.serial = LaneAssignmentSequence(places.serial);
+        place.serial = StreamAssignmentSerialNumber(places.serial);
         places.partitions.insert(partition, place);
         let lanes = places
             .leaders
@@ -169,7 +176,7 @@ impl FetcherManagerInner {
             .or_insert_with(|| Self::open(shared, place.leader));
         lanes.send(
             place.lane,
-            LaneCommand::Assign {
+            FollowerStreamCommand::Assign {
                 partition,
                 leader_epoch: place.leader_epoch,
                 serial: place.serial,
@@ -177,16 +184,16 @@ impl FetcherManagerInner {
         );
     }
 
-    fn open(shared: &Arc<Self>, leader: BrokerId) -> LeaderLanes {
-        let link = Arc::new(LeaderLink::new(
+    fn open(shared: &Arc<Self>, leader: BrokerId) -> PerLeaderCommandQueues {
+        let link = Arc::new(LeaderConnector::new(
             leader,
             shared.local.dialer(),
             shared.lost.clone(),
         ));
-        let lane = |lane: ReplicationLane| {
+        let lane = |lane: ReplicationStreamKind| {
             let (commands, queue) = mpsc::unbounded_channel();
             let weak = Arc::downgrade(shared);
-            let task = LaneTask::new(LaneContext {
+            let task = FollowerStreamTask::new(FollowerStreamContext {
                 lane,
                 link: Arc::clone(&link),
                 local: Arc::clone(&shared.local),
@@ -196,13 +203,13 @@ impl FetcherManagerInner {
             shared.runtime.spawn(task.run(queue, shared.stop.clone()));
             commands
         };
-        LeaderLanes {
-            in_sync: lane(ReplicationLane::InSync),
-            catching_up: lane(ReplicationLane::CatchingUp),
+        PerLeaderCommandQueues {
+            in_sync: lane(ReplicationStreamKind::InSync),
+            catching_up: lane(ReplicationStreamKind::CatchingUp),
         }
     }
 
-    fn on_move(weak: &Weak<Self>, moved: LaneChange, from: ReplicationLane) {
+    fn on_move(weak: &Weak<Self>, moved: StreamSwitchRequest, from: ReplicationStreamKind) {
         let Some(shared) = weak.upgrade() else {
             return;
         };
@@ -216,17 +223,17 @@ impl FetcherManagerInner {
                 &shared,
                 &mut places,
                 moved.partition,
-                LaneAssignment { lane, ..place },
+                PartitionStreamAssignment { lane, ..place },
             );
         }
     }
 }
 
-impl LeaderLanes {
-    fn send(&self, lane: ReplicationLane, command: LaneCommand) {
+impl PerLeaderCommandQueues {
+    fn send(&self, lane: ReplicationStreamKind, command: FollowerStreamCommand) {
         let commands = match lane {
-            ReplicationLane::InSync => &self.in_sync,
-            ReplicationLane::CatchingUp => &self.catching_up,
+            ReplicationStreamKind::InSync => &self.in_sync,
+            ReplicationStreamKind::CatchingUp => &self.catching_up,
         };
         // This fails only after the lanes have been stopped.
         let _ = commands.send(command);

@@ -17,59 +17,62 @@ use tonic::Status;
 use super::changed_partitions::ChangedPartitions;
 use super::grpc::{self, LeaderMessages};
 use super::in_flight::InFlightFutures;
-use super::link::{LeaderChannel, LeaderLink};
+use super::link::{LeaderChannel, LeaderConnector};
 use super::ports::{FollowerPartitions, LocalBroker, SubscriptionGuard};
-use super::stream_state::{FollowerStream, LogOperation, ReplicationLane, StreamMessage};
+use super::stream_state::{FollowerStream, LogOperation, ReplicationStreamKind, StreamMessage};
 use super::timer::DeadlineTimer;
 use super::wire::{PartitionUpdate, partition_to_wire};
 use super::{HEARTBEAT, IDLE_TIMEOUT};
 use crate::MonotonicTime;
 
-/// The maximum bytes of batches that a lane holds, plus one batch. Each limit fits in a stream's HTTP/2 window, and
-/// both together fit in the connection's.
+/// The maximum bytes of batches that a follower buffers for the in-sync stream and, below, for the catch-up stream. One
+/// batch may exceed it. Each limit fits in a stream's HTTP/2 window, and both together fit in the connection's window.
 const IN_SYNC_WINDOW_BYTES: u64 = 8 << 20;
 const CATCHING_UP_WINDOW_BYTES: u64 = 4 << 20;
 /// The capacity of the message channel between the task and the connection.
 const CHANNEL_MESSAGES: usize = 4;
 const RECONNECT_MIN: Duration = Duration::from_millis(20);
 const RECONNECT_MAX: Duration = Duration::from_secs(1);
-/// Every this many consecutive connection failures, one is logged as a warning.
+/// The number of consecutive connection failures per logged warning.
 const QUIET_FAILURES: u32 = 5;
 
-/// A sequence number that distinguishes successive assignments of one partition to a lane.
+/// A sequence number that distinguishes successive assignments of one partition to a replication stream (the in-sync or
+/// the catch-up stream).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct LaneAssignmentSequence(pub(super) u64);
+pub(super) struct StreamAssignmentSerialNumber(pub(super) u64);
 
-/// A command to a lane's task. Commands are processed in order.
+/// A command to the task that runs one replication stream to a leader. Commands are processed in order.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum LaneCommand {
+pub(super) enum FollowerStreamCommand {
     /// Follow the partition in this epoch.
     Assign {
         partition: TopicPartition,
         leader_epoch: LeaderEpoch,
-        serial: LaneAssignmentSequence,
+        serial: StreamAssignmentSerialNumber,
     },
-    /// Stop following the partition on this lane.
+    /// Stop following the partition on this replication stream.
     Unassign(TopicPartition),
-    /// Whether the partition is to move to the other lane, as soon as that discards no batch in transit.
+    /// Sets whether the partition should switch between the in-sync and the catch-up replication stream. It switches as
+    /// soon as no batch in transit would be discarded.
     SetMoving(TopicPartition, bool),
 }
 
-/// A lane's request to move a partition to the other lane.
+/// A request to switch a partition between the in-sync and the catch-up replication stream.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct LaneChange {
+pub(super) struct StreamSwitchRequest {
     pub(super) partition: TopicPartition,
-    pub(super) serial: LaneAssignmentSequence,
+    pub(super) serial: StreamAssignmentSerialNumber,
 }
 
-/// The dependencies of a lane's task.
-pub(super) struct LaneContext {
-    pub(super) lane: ReplicationLane,
-    pub(super) link: Arc<LeaderLink>,
+/// The dependencies of the task that runs one replication stream to a leader.
+pub(super) struct FollowerStreamContext {
+    pub(super) lane: ReplicationStreamKind,
+    pub(super) link: Arc<LeaderConnector>,
     pub(super) local: Arc<dyn LocalBroker>,
     pub(super) partitions: Arc<dyn FollowerPartitions>,
-    /// Called when a partition must move to the other lane, after this lane has released it.
-    pub(super) on_move: Box<dyn Fn(LaneChange) + Send + Sync>,
+    /// Called when a partition must switch between the in-sync and the catch-up replication stream, after this stream
+    /// has released it.
+    pub(super) on_move: Box<dyn Fn(StreamSwitchRequest) + Send + Sync>,
 }
 
 /// The result of a completed log operation.
@@ -94,9 +97,9 @@ struct LeaderConnection {
     epoch: BrokerEpoch,
 }
 
-/// The connection state of a lane's stream.
+/// The connection state of a follower's replication stream.
 enum StreamState {
-    /// There is nothing to follow.
+    /// No partition is assigned to the stream, so it is not connected.
     Idle,
     Down {
         retry_at: Instant,
@@ -105,9 +108,9 @@ enum StreamState {
     Up(Box<LeaderConnection>),
 }
 
-/// An event that wakes the lane's task.
-enum LaneEvent {
-    Command(LaneCommand),
+/// An event that wakes the task of a follower's replication stream.
+enum FollowerStreamEvent {
+    Command(FollowerStreamCommand),
     CompletedWork(CompletedLogOperation),
     ChangedPartitions,
     Timer,
@@ -116,25 +119,25 @@ enum LaneEvent {
     RoomToSend,
 }
 
-/// The task of one lane.
-pub(super) struct LaneTask {
-    context: LaneContext,
+/// The task that runs a lane: a follower's in-sync or catch-up replication stream to one leader.
+pub(super) struct FollowerStreamTask {
+    context: FollowerStreamContext,
     state: FollowerStream,
     stream: StreamState,
     began: Instant,
     moved: Arc<ChangedPartitions>,
-    assigned: HashMap<TopicPartition, (LaneAssignmentSequence, Option<SubscriptionGuard>)>,
+    assigned: HashMap<TopicPartition, (StreamAssignmentSerialNumber, Option<SubscriptionGuard>)>,
     in_flight: InFlightFutures<CompletedLogOperation>,
     failures: u32,
     /// Whether the outbound channel is full.
     full: bool,
 }
 
-impl LaneTask {
-    pub(super) fn new(context: LaneContext) -> Self {
+impl FollowerStreamTask {
+    pub(super) fn new(context: FollowerStreamContext) -> Self {
         let window = match context.lane {
-            ReplicationLane::InSync => IN_SYNC_WINDOW_BYTES,
-            ReplicationLane::CatchingUp => CATCHING_UP_WINDOW_BYTES,
+            ReplicationStreamKind::InSync => IN_SYNC_WINDOW_BYTES,
+            ReplicationStreamKind::CatchingUp => CATCHING_UP_WINDOW_BYTES,
         };
         let began = Instant::now();
         Self {
@@ -153,7 +156,7 @@ impl LaneTask {
     /// Runs until the command channel is closed or `stop` is cancelled.
     pub(super) async fn run(
         mut self,
-        mut commands: mpsc::UnboundedReceiver<LaneCommand>,
+        mut commands: mpsc::UnboundedReceiver<FollowerStreamCommand>,
         stop: CancellationToken,
     ) {
         let mut timer = DeadlineTimer::default();
@@ -165,18 +168,18 @@ impl LaneTask {
             let event = tokio::select! {
                 () = &mut stopped => return,
                 command = commands.recv() => match command {
-                    Some(command) => LaneEvent::Command(command),
+                    Some(command) => FollowerStreamEvent::Command(command),
                     None => return,
                 },
-                done = self.in_flight.next() => LaneEvent::CompletedWork(done),
-                () = self.moved.wait() => LaneEvent::ChangedPartitions,
+                done = self.in_flight.next() => FollowerStreamEvent::CompletedWork(done),
+                () = self.moved.wait() => FollowerStreamEvent::ChangedPartitions,
                 event = next_event(&mut self.stream, self.full) => event,
-                () = timer.no_later_than(deadline) => LaneEvent::Timer,
+                () = timer.no_later_than(deadline) => FollowerStreamEvent::Timer,
             };
             self.take(event);
             // Drain the queued commands, so that they go into the same message to the leader.
             while let Ok(command) = commands.try_recv() {
-                self.take(LaneEvent::Command(command));
+                self.take(FollowerStreamEvent::Command(command));
             }
         }
     }
@@ -189,10 +192,10 @@ impl LaneTask {
         self.began + Duration::from_millis(at.0)
     }
 
-    fn take(&mut self, event: LaneEvent) {
+    fn take(&mut self, event: FollowerStreamEvent) {
         let now = self.now();
         match event {
-            LaneEvent::Command(LaneCommand::Assign {
+            FollowerStreamEvent::Command(FollowerStreamCommand::Assign {
                 partition,
                 leader_epoch,
                 serial,
@@ -211,14 +214,14 @@ impl LaneTask {
                     *retry_at = (*retry_at).min(Instant::now() + RECONNECT_MIN);
                 }
             }
-            LaneEvent::Command(LaneCommand::Unassign(partition)) => {
+            FollowerStreamEvent::Command(FollowerStreamCommand::Unassign(partition)) => {
                 self.assigned.remove(&partition);
                 self.state.unassign(partition);
             }
-            LaneEvent::Command(LaneCommand::SetMoving(partition, is_moving)) => {
+            FollowerStreamEvent::Command(FollowerStreamCommand::SetMoving(partition, is_moving)) => {
                 self.state.set_moving(partition, is_moving, now);
             }
-            LaneEvent::CompletedWork(CompletedLogOperation::Appended {
+            FollowerStreamEvent::CompletedWork(CompletedLogOperation::Appended {
                 partition,
                 generation,
                 bytes,
@@ -226,26 +229,28 @@ impl LaneTask {
             }) => self
                 .state
                 .on_appended(partition, generation, bytes, appended, now),
-            LaneEvent::CompletedWork(CompletedLogOperation::Repaired { partition, repaired }) => {
+            FollowerStreamEvent::CompletedWork(CompletedLogOperation::Repaired { partition, repaired }) => {
                 self.state.on_repaired(partition, repaired, now);
             }
-            LaneEvent::ChangedPartitions => {
+            FollowerStreamEvent::ChangedPartitions => {
                 for partition in self.moved.take() {
                     self.state.on_progress(partition);
                 }
             }
-            LaneEvent::Timer => {}
-            LaneEvent::Opened(Ok(connection)) => {
+            FollowerStreamEvent::Timer => {}
+            FollowerStreamEvent::Opened(Ok(connection)) => {
                 self.state.connected(now);
                 self.context.link.found();
                 self.full = false;
                 self.stream = StreamState::Up(connection);
             }
-            LaneEvent::Opened(Err(status)) => self.down(&status),
-            LaneEvent::Message(Ok(Some(message))) => self.on_message(message, now),
-            LaneEvent::Message(Ok(None)) => self.down(&Status::unavailable("the leader ended the stream")),
-            LaneEvent::Message(Err(status)) => self.down(&status),
-            LaneEvent::RoomToSend => self.full = false,
+            FollowerStreamEvent::Opened(Err(status)) => self.down(&status),
+            FollowerStreamEvent::Message(Ok(Some(message))) => self.on_message(message, now),
+            FollowerStreamEvent::Message(Ok(None)) => {
+                self.down(&Status::unavailable("the leader ended the stream"));
+            }
+            FollowerStreamEvent::Message(Err(status)) => self.down(&status),
+            FollowerStreamEvent::RoomToSend => self.full = false,
         }
         self.state.on_tick(now);
     }
@@ -267,7 +272,8 @@ impl LaneTask {
         }
     }
 
-    /// Carries out what the state machine requests: log operations, lane changes, connecting and sending.
+    /// Carries out what the state machine requests: log operations, switching partitions to the other stream,
+    /// connecting and sending.
     fn advance(&mut self) {
         let now = self.now();
         while let Some(work) = self.state.take_work() {
@@ -275,7 +281,7 @@ impl LaneTask {
         }
         for partition in self.state.take_moves() {
             if let Some((serial, _)) = self.assigned.remove(&partition) {
-                (self.context.on_move)(LaneChange { partition, serial });
+                (self.context.on_move)(StreamSwitchRequest { partition, serial });
             }
         }
         if self.state.is_empty() {
@@ -308,7 +314,9 @@ impl LaneTask {
                     .epoch()
                     .is_some_and(|epoch| epoch != connection.epoch)
                 {
-                    self.down(&Status::aborted("this broker has registered again"));
+                    self.down(&Status::aborted(
+                        "this broker has registered again with a new broker epoch",
+                    ));
                 } else {
                     self.send_messages(now);
                 }
@@ -369,7 +377,7 @@ impl LaneTask {
         let link = Arc::clone(&self.context.link);
         let epoch = self.context.local.epoch();
         let hello = self.context.local.hello(self.context.link.leader());
-        let catching_up = self.context.lane == ReplicationLane::CatchingUp;
+        let catching_up = self.context.lane == ReplicationStreamKind::CatchingUp;
         Box::pin(async move {
             let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
             let epoch = epoch.ok_or_else(|| Status::unavailable("this broker is not registered yet"))?;
@@ -384,9 +392,12 @@ impl LaneTask {
                 }),
                 ..Default::default()
             };
-            outbound
-                .try_send(first)
-                .map_err(|_| Status::internal("the hello did not fit an empty channel"))?;
+            outbound.try_send(first).map_err(|_| {
+                Status::internal(
+                    "cannot queue the handshake message, although the outbound channel \
+                 is empty",
+                )
+            })?;
             let began = Instant::now();
             let mut opening = std::pin::pin!(grpc::replicate(
                 channel.channel.clone(),
@@ -406,7 +417,7 @@ impl LaneTask {
                 {
                     link.discard(&channel);
                     return Err(Status::deadline_exceeded(
-                        "timed out waiting for the leader's response to the hello",
+                        "timed out waiting for the leader's response to the handshake (hello)",
                     ));
                 }
                 // Keeps the leader from ending the stream. If the queue is full, earlier ones do that.
@@ -447,18 +458,18 @@ impl LaneTask {
 }
 
 /// Waits for the next event of the stream itself. It is cancel-safe: no event is consumed unless it is returned.
-async fn next_event(stream: &mut StreamState, full: bool) -> LaneEvent {
+async fn next_event(stream: &mut StreamState, full: bool) -> FollowerStreamEvent {
     match stream {
         StreamState::Idle => std::future::pending().await,
         StreamState::Down { retry_at } => {
             sleep_until(*retry_at).await;
-            LaneEvent::Timer
+            FollowerStreamEvent::Timer
         }
-        StreamState::Opening(opening) => LaneEvent::Opened(opening.await),
+        StreamState::Opening(opening) => FollowerStreamEvent::Opened(opening.await),
         StreamState::Up(connection) => tokio::select! {
-            message = connection.inbound.message() => LaneEvent::Message(message),
+            message = connection.inbound.message() => FollowerStreamEvent::Message(message),
             // A closed channel also resolves this. The end of the stream is reported by `inbound`.
-            _ = connection.outbound.reserve(), if full => LaneEvent::RoomToSend,
+            _ = connection.outbound.reserve(), if full => FollowerStreamEvent::RoomToSend,
         },
     }
 }
@@ -469,7 +480,7 @@ fn to_wire(message: StreamMessage) -> FollowerMessage {
         fetches: message
             .fetches
             .into_iter()
-            .map(super::wire::SessionFetch::to_wire)
+            .map(super::wire::PartitionFetchInSession::to_wire)
             .collect(),
         credit: message.credit,
         stop: message.stop.into_iter().map(partition_to_wire).collect(),

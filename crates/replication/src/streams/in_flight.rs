@@ -5,8 +5,8 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 
 /// A [`FuturesUnordered`] that avoids needless yields. The plain type yields to the runtime whenever it has polled all
-/// of its futures, and tokio then wakes a second worker. With one append at a time, that happens for every append. This
-/// set always contains one pending future that is never polled again.
+/// of its futures, and tokio then wakes a second worker. With one append at a time, that happens for every append. To
+/// prevent it, this set always contains one extra pending future that is never polled again.
 pub(super) struct InFlightFutures<T>(FuturesUnordered<BoxFuture<'static, T>>);
 
 impl<T: Send + 'static> InFlightFutures<T> {

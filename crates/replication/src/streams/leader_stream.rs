@@ -21,9 +21,11 @@ use super::outbox::FollowerOutbox;
 use super::ports::{LeaderPartitions, LocalBroker, SubscriptionGuard};
 use super::stream_state::{FollowerReadRequest, LeaderAction, LeaderPartitionLookup, LeaderStream};
 use super::timer::DeadlineTimer;
-use super::wire::{PartitionUpdate, SessionFetch, WireError, partition_from_wire};
+use super::wire::{PartitionFetchInSession, PartitionUpdate, WireError, partition_from_wire};
 use super::{HEARTBEAT, IDLE_TIMEOUT};
-use crate::exchange::{FollowerFetch, FollowerFetchDecision, FollowerStatus, LeaderOffsets, ReplicaRead};
+use crate::exchange::{
+    BatchesForFollower, FollowerFetch, FollowerFetchDecision, FollowerStatus, LeaderOffsets,
+};
 
 /// The task starts no more reads while this many bytes wait to be sent.
 const OUTBOX_BYTES: usize = 2 << 20;
@@ -34,7 +36,8 @@ const OUTBOX_UPDATES: usize = 1 << 17;
 const READS_MAX: usize = 8;
 /// The capacity of the message channel between the task and the connection.
 const CHANNEL_MESSAGES: usize = 2;
-/// The leader's timeout for a silent follower. The follower times out first, so this only cleans up.
+/// How long the leader waits for a message from a follower before it closes the stream. The follower's own timeout is
+/// shorter, so this one only cleans up abandoned streams.
 const FOLLOWER_IDLE_TIMEOUT: Duration = IDLE_TIMEOUT.saturating_mul(2);
 
 /// The gRPC service that serves replication streams to followers.
@@ -65,7 +68,7 @@ impl LeaderService {
         }
     }
 
-    /// Validates the hello in a stream's first message, and returns the follower that it identifies.
+    /// Validates the hello (handshake) in a stream's first message, and returns the follower that it identifies.
     fn accept_hello(&self, first: &FollowerMessage) -> Result<FollowerIdentity, Status> {
         let hello = first.hello.as_ref().ok_or_else(|| {
             Status::invalid_argument("the first message of a replication stream must be a hello")
@@ -73,7 +76,7 @@ impl LeaderService {
         let node = hello
             .hello
             .as_ref()
-            .ok_or_else(|| Status::invalid_argument("the hello does not identify a node"))?;
+            .ok_or_else(|| Status::invalid_argument("the handshake (hello) does not identify a node"))?;
         self.local.check(node)?;
         let follower = FollowerIdentity {
             id: BrokerId(node.node_id),
@@ -94,7 +97,7 @@ struct FollowerIdentity {
     epoch: BrokerEpoch,
     tells_log_start: bool,
     can_leave_elr: bool,
-    /// Whether this stream is the follower's lane for replicas that are catching up.
+    /// Whether this is the follower's stream for replicas that are catching up, rather than for in-sync replicas.
     catching_up: bool,
 }
 
@@ -127,8 +130,15 @@ impl Replication for LeaderService {
         let mut inbound = request.into_inner();
         let first = timeout(IDLE_TIMEOUT, inbound.message())
             .await
-            .map_err(|_| Status::deadline_exceeded("timed out waiting for the follower's hello"))??
-            .ok_or_else(|| Status::invalid_argument("the stream ended before its hello"))?;
+            .map_err(|_| {
+                Status::deadline_exceeded("timed out waiting for the follower's handshake (hello)")
+            })??
+            .ok_or_else(|| {
+                Status::invalid_argument(
+                    "the replication stream ended before the follower's handshake \
+             (hello)",
+                )
+            })?;
         let follower = self.accept_hello(&first)?;
         let (outbound, messages) = mpsc::channel(CHANNEL_MESSAGES);
         let view = FollowerPartitionView {
@@ -219,7 +229,7 @@ impl LeaderPartitionLookup for FollowerPartitionView {
     }
 }
 
-type ReadOutcome = (FollowerReadRequest, Result<ReplicaRead, ErrorCode>);
+type ReadOutcome = (FollowerReadRequest, Result<BatchesForFollower, ErrorCode>);
 
 struct LeaderStreamTask {
     view: FollowerPartitionView,
@@ -310,7 +320,7 @@ impl LeaderStreamTask {
         }
         self.state.on_credit(message.credit);
         for fetch in &message.fetches {
-            let fetch = SessionFetch::from_wire(fetch).map_err(malformed)?;
+            let fetch = PartitionFetchInSession::from_wire(fetch).map_err(malformed)?;
             let update = self.state.on_fetch(&fetch, &self.view);
             self.enqueue(update);
             self.subscribe(fetch.partition);
@@ -323,8 +333,8 @@ impl LeaderStreamTask {
         Ok(())
     }
 
-    /// Subscribes to a new session's partition before the state machine first reads its offsets, so that no change is
-    /// missed.
+    /// Subscribes to changes of a partition that the follower has just begun to fetch on this stream. It is called
+    /// before the state machine first reads the partition's offsets, so that no change is missed.
     fn subscribe(&mut self, partition: TopicPartition) {
         if self.state.contains(partition) && !self.subscriptions.contains_key(&partition) {
             let listener = Arc::clone(&self.moved);
@@ -343,7 +353,7 @@ impl LeaderStreamTask {
         }
     }
 
-    fn take_read(&mut self, order: &FollowerReadRequest, outcome: Result<ReplicaRead, ErrorCode>) {
+    fn take_read(&mut self, order: &FollowerReadRequest, outcome: Result<BatchesForFollower, ErrorCode>) {
         if let (Ok(read), true) = (&outcome, self.view.follower.catching_up) {
             let bytes = read.batches.len() as u64;
             self.view

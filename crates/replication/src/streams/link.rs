@@ -16,8 +16,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A channel to one address of the leader.
 ///
-/// It has no HTTP/2 keep-alive, because on a slow link the response to a ping waits behind megabytes of batches.
-/// The lanes watch `last_read` instead, and [discard](Link::discard) a channel that is silent.
+/// It has no HTTP/2 keep-alive, because on a slow link the response to a ping waits behind megabytes of batches. The
+/// replication streams watch `last_read` instead, and [discard](Link::discard) a channel that receives nothing.
 #[derive(Debug)]
 pub(super) struct LeaderChannel {
     address: String,
@@ -27,7 +27,7 @@ pub(super) struct LeaderChannel {
 
 /// The reason why a leader cannot be connected to.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum LinkError {
+pub(super) enum LeaderConnectError {
     /// The metadata does not know the broker.
     #[error("broker {0} is not registered")]
     NotRegistered(BrokerId),
@@ -43,14 +43,14 @@ pub(super) enum LinkError {
 
 /// The connection to one leader, at the address that the metadata gives.
 #[derive(Debug)]
-pub(super) struct LeaderLink {
+pub(super) struct LeaderConnector {
     leader: BrokerId,
     dialer: Dialer,
     lost: DisconnectedLeaders,
     channel: Mutex<Option<Arc<LeaderChannel>>>,
 }
 
-impl LeaderLink {
+impl LeaderConnector {
     pub(super) fn new(leader: BrokerId, dialer: Dialer, lost: DisconnectedLeaders) -> Self {
         Self {
             leader,
@@ -74,7 +74,8 @@ impl LeaderLink {
         self.lost.lost(self.leader);
     }
 
-    /// Makes the next stream use a new connection, unless the other lane has replaced `silent` already.
+    /// Discards the unresponsive channel `silent`, so that the next stream uses a new connection. Does nothing if the
+    /// other stream to this leader has already replaced it.
     pub(super) fn discard(&self, silent: &Arc<LeaderChannel>) {
         self.channel
             .lock()
@@ -82,18 +83,18 @@ impl LeaderLink {
     }
 
     /// Returns the channel to the leader. A new one is created if there is none or the address has changed.
-    pub(super) fn channel(&self, image: &ClusterImage) -> Result<Arc<LeaderChannel>, LinkError> {
+    pub(super) fn channel(&self, image: &ClusterImage) -> Result<Arc<LeaderChannel>, LeaderConnectError> {
         let address = image
             .brokers
             .get(&self.leader)
             .map(|broker| broker.internal_address.clone())
-            .ok_or(LinkError::NotRegistered(self.leader))?;
+            .ok_or(LeaderConnectError::NotRegistered(self.leader))?;
         let mut cached = self.channel.lock();
         if let Some(known) = cached.as_ref().filter(|known| known.address == address) {
             return Ok(Arc::clone(known));
         }
         let channel =
-            open(&self.dialer, &address).map_err(|source| LinkError::Address { address, source })?;
+            open(&self.dialer, &address).map_err(|source| LeaderConnectError::Address { address, source })?;
         Ok(Arc::clone(cached.insert(Arc::new(channel))))
     }
 }

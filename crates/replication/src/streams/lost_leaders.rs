@@ -10,8 +10,9 @@ use parking_lot::Mutex;
 use protocol::BrokerId;
 use tokio::time::Instant;
 
-/// How long a leader counts as lost after its stream breaks. An election after a crash takes tens of milliseconds. A
-/// leader that is only unreachable stays the leader, so requests must not keep waiting for it.
+/// How long a leader is presumed to have crashed after its replication stream breaks. An election after a crash takes
+/// tens of milliseconds. A leader that is only unreachable stays the leader, so requests must not keep waiting for an
+/// election.
 pub const LOST_FOR: Duration = Duration::from_millis(300);
 
 /// The leaders whose streams are broken, and when each broke. Clones share the same state.
@@ -19,7 +20,8 @@ pub const LOST_FOR: Duration = Duration::from_millis(300);
 pub struct DisconnectedLeaders(Arc<Mutex<HashMap<BrokerId, Instant>>>);
 
 impl DisconnectedLeaders {
-    /// Returns the time until which `leader` counts as lost, or `None` if it does not.
+    /// Returns the time until which `leader` is presumed to have crashed because its stream broke, or `None` if it is
+    /// not.
     pub fn lost_until(&self, leader: BrokerId) -> Option<Instant> {
         let until = *self.0.lock().get(&leader)? + LOST_FOR;
         (until > Instant::now()).then_some(until)

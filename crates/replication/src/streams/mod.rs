@@ -38,7 +38,8 @@ pub const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The HTTP/2 flow-control window of one stream, in bytes, for both ends. The follower's credit limits a stream, so the
 /// window must not be the tighter limit.
 pub const STREAM_WINDOW_BYTES: u32 = 8 << 20;
-/// HTTP/2 flow-control window of one connection, in bytes, for both ends: both lanes fit in it.
+/// The HTTP/2 flow-control window of one connection, in bytes, for both ends. The windows of the in-sync and the
+/// catch-up stream both fit in it.
 pub const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 /// The largest HTTP/2 frame that a follower accepts, in bytes. A batch of the default `max.message.bytes` fits in one.
 pub const FRAME_BYTES: u32 = 2 << 20;

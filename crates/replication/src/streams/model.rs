@@ -4,9 +4,9 @@ use bytes::Bytes;
 use protocol::batch::{BatchBuilder, BatchHeader, BatchIterator};
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 
-use super::stream_state::{FollowerReadRequest, LogRepair, LogRepairJob};
+use super::stream_state::{FollowerReadRequest, FollowerTruncation, FollowerTruncationJob};
 use crate::exchange::{
-    FollowerFetch, FollowerFetchDecision, FollowerSnapshot, LeaderOffsets, LogPosition, ReplicaRead,
+    BatchesForFollower, FollowerFetch, FollowerFetchDecision, FollowerSnapshot, LeaderOffsets, LogPosition,
 };
 
 /// A record: the epoch it was appended in and a value that no other record has.
@@ -38,10 +38,11 @@ pub(crate) struct PartitionModel {
     pub(crate) durable: usize,
     pub(crate) follower_high_watermark: usize,
     pub(crate) appends_rejected: usize,
-    /// Whether the follower's disk was full at the last append, and what the leader was told about it.
+    /// Whether the follower's disk was full at the last append. The next field is the status that was reported to the
+    /// leader.
     pub(crate) lacks_room: bool,
     pub(crate) told_to_lack_room: bool,
-    /// Whether the leader's throttle, or the follower's, currently pauses replication.
+    /// Whether the leader's throttle currently pauses replication. The next field is the follower's throttle.
     pub(crate) leader_throttles: bool,
     pub(crate) follower_throttles: bool,
 }
@@ -66,7 +67,7 @@ impl PartitionModel {
         }
     }
 
-    /// Returns the follower's view of the partition.
+    /// Returns a snapshot of the simulated follower's state, with `leader` as its leader.
     pub(crate) fn following(&self, leader: BrokerId) -> FollowerSnapshot {
         FollowerSnapshot {
             leader,
@@ -78,7 +79,7 @@ impl PartitionModel {
         }
     }
 
-    /// Returns the leader's view of the partition.
+    /// Returns the simulated leader's epoch and offsets.
     pub(crate) fn positions(&self) -> LeaderOffsets {
         LeaderOffsets {
             leader_epoch: self.epoch,
@@ -126,7 +127,7 @@ impl PartitionModel {
         self.leader.push((self.epoch, value));
     }
 
-    /// The metadata reaches the follower.
+    /// Simulates a metadata update on the follower, which learns the current leader epoch.
     pub(crate) fn on_message(&mut self) {
         self.follower_epoch = self.epoch;
         self.lacks_room = false;
@@ -148,7 +149,7 @@ impl PartitionModel {
     }
 
     /// Performs a validated read.
-    pub(crate) fn read(&self, order: &FollowerReadRequest, validated: ReadGuard) -> ReplicaRead {
+    pub(crate) fn read(&self, order: &FollowerReadRequest, validated: ReadGuard) -> BatchesForFollower {
         let from = order.from.get() as usize;
         let is_same = validated.generation == self.generation || self.is_careless;
         let upper = if is_same {
@@ -173,7 +174,7 @@ impl PartitionModel {
             bytes.extend_from_slice(&batch);
             next += 1;
         }
-        ReplicaRead {
+        BatchesForFollower {
             batches: bytes.into(),
             base: order.from,
             next: Offset(next as i64),
@@ -201,7 +202,7 @@ impl PartitionModel {
         true
     }
 
-    fn truncate(&mut self, work: &LogRepairJob, epoch: Option<LeaderEpoch>, end: Offset) -> bool {
+    fn truncate(&mut self, work: &FollowerTruncationJob, epoch: Option<LeaderEpoch>, end: Offset) -> bool {
         let LogPosition {
             last_epoch, log_end, ..
         } = self.position();
@@ -230,11 +231,11 @@ impl PartitionModel {
         true
     }
 
-    pub(crate) fn repair(&mut self, work: &LogRepairJob) -> bool {
+    pub(crate) fn repair(&mut self, work: &FollowerTruncationJob) -> bool {
         match work.repair {
-            LogRepair::Truncate { epoch, end_offset } => self.truncate(work, epoch, end_offset),
-            LogRepair::Restart { log_start } => self.restart(work.leader_epoch, log_start),
-            LogRepair::LeaveElr => unreachable!("the model has no ELR"),
+            FollowerTruncation::Truncate { epoch, end_offset } => self.truncate(work, epoch, end_offset),
+            FollowerTruncation::Restart { log_start } => self.restart(work.leader_epoch, log_start),
+            FollowerTruncation::LeaveElr => unreachable!("the model has no ELR"),
         }
     }
 

@@ -12,9 +12,9 @@ use super::wire::{PartitionUpdate, PartitionUpdateBody};
 const MESSAGE_BYTES: usize = 1 << 20;
 /// The maximum number of partition updates in one message.
 const MESSAGE_UPDATES: usize = 4_096;
-/// How long updates without batches wait for a message to share. Every commit advances the high watermark, and no
-/// producer waits for a follower to learn it. Sent immediately, such updates would be every third message. Consumers
-/// that fetch from a follower see records up to this much later.
+/// How long an update without batches is delayed, so that it can share a message with later updates. Every commit
+/// advances the high watermark, and no producer waits for a follower to learn it. If sent immediately, such updates
+/// would make up a third of all messages. Consumers that fetch from a follower see records up to this much later.
 const LINGER: Duration = Duration::from_millis(5);
 
 /// The queue of messages to one follower. Updates are sent in the order in which they were added.
@@ -23,7 +23,8 @@ pub(super) struct FollowerOutbox {
     messages: VecDeque<(LeaderMessage, usize)>,
     bytes: usize,
     update_count: usize,
-    /// Set only while the queue is not empty and all its updates carry only offsets.
+    /// The time until which sending is delayed. Set only while the queue is not empty and all its updates carry only
+    /// offsets.
     lingers_until: Option<Instant>,
 }
 

@@ -13,9 +13,11 @@ use storage::CompactionProgress;
 use tonic::Status;
 use transport::Dialer;
 
-use super::stream_state::{FollowerAppendJob, FollowerPartitionLookup, FollowerReadRequest, LogRepairJob};
+use super::stream_state::{
+    FollowerAppendJob, FollowerPartitionLookup, FollowerReadRequest, FollowerTruncationJob,
+};
 use crate::exchange::{
-    FollowerFetch, FollowerFetchDecision, FollowerStatus, LeaderOffsets, ProgressListener, ReplicaRead,
+    BatchesForFollower, FollowerFetch, FollowerFetchDecision, FollowerStatus, LeaderOffsets, ProgressListener,
 };
 
 /// Ends a subscription when it is dropped.
@@ -23,7 +25,7 @@ pub type SubscriptionGuard = Box<dyn Any + Send + Sync>;
 
 /// This broker's identity, for the stream handshake.
 pub trait LocalBroker: Send + Sync {
-    /// Returns the hello to send to broker `expected`.
+    /// Returns the hello (handshake message) to send to broker `expected`.
     fn hello(&self, expected: BrokerId) -> InternalHello;
 
     /// Validates a peer's hello. It must have the same cluster id and protocol version, and be addressed to this node.
@@ -81,16 +83,17 @@ pub trait LeaderPartitions: Send + Sync {
         Duration::ZERO
     }
 
-    /// Returns how many of a stream's `partitions` partitions one heartbeat applies to.
+    /// Returns how many of a stream's `partitions` have their last fetch repeated on each heartbeat. The partitions
+    /// take turns.
     fn share_of_heartbeat(&self, partitions: usize) -> usize {
         partitions
     }
 
-    /// Counts bytes that were read for a follower that is catching up against the throttle.
+    /// Charges the throttle for bytes that were read for a follower that is catching up.
     fn sent(&self, _follower: BrokerId, _partition: TopicPartition, _bytes: u64) {}
 
     /// Reads batches for a follower. Dropping the future abandons the read.
-    fn read(&self, order: FollowerReadRequest) -> BoxFuture<'static, Result<ReplicaRead, ErrorCode>>;
+    fn read(&self, order: FollowerReadRequest) -> BoxFuture<'static, Result<BatchesForFollower, ErrorCode>>;
 
     /// Subscribes the listener to every change of the partition that followers need to know.
     fn subscribe(
@@ -110,7 +113,7 @@ pub trait FollowerPartitions: FollowerPartitionLookup + Send + Sync {
     fn append(&self, append: FollowerAppendJob) -> BoxFuture<'static, bool>;
 
     /// Truncates or restarts the log. The future must be polled, and reports whether that succeeded.
-    fn repair(&self, work: LogRepairJob) -> BoxFuture<'static, bool>;
+    fn repair(&self, work: FollowerTruncationJob) -> BoxFuture<'static, bool>;
 
     /// Subscribes the listener to every change of the partition.
     fn subscribe(

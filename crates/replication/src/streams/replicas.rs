@@ -11,11 +11,12 @@ use storage::CompactionProgress;
 
 use super::ports::{FollowerPartitions, LeaderPartitions, SubscriptionGuard};
 use super::stream_state::{
-    FollowerAppendJob, FollowerPartitionLookup, FollowerReadRequest, LogRepair, LogRepairJob,
+    FollowerAppendJob, FollowerPartitionLookup, FollowerReadRequest, FollowerTruncation,
+    FollowerTruncationJob,
 };
 use crate::{
-    FollowerFetch, FollowerFetchDecision, FollowerFetchError, FollowerSnapshot, FollowerStatus,
-    LeaderOffsets, ProgressListener, ReplicaManager, ReplicaRead, RoleError,
+    BatchesForFollower, FollowerFetch, FollowerFetchDecision, FollowerFetchError, FollowerSnapshot,
+    FollowerStatus, LeaderOffsets, ProgressListener, ReplicaManager, RoleError,
 };
 
 impl LeaderPartitions for ReplicaManager {
@@ -82,7 +83,7 @@ impl LeaderPartitions for ReplicaManager {
         }
     }
 
-    fn read(&self, order: FollowerReadRequest) -> BoxFuture<'static, Result<ReplicaRead, ErrorCode>> {
+    fn read(&self, order: FollowerReadRequest) -> BoxFuture<'static, Result<BatchesForFollower, ErrorCode>> {
         let replica = self.partition(order.partition);
         Box::pin(async move {
             replica?
@@ -142,20 +143,22 @@ impl FollowerPartitions for ReplicaManager {
         })
     }
 
-    fn repair(&self, work: LogRepairJob) -> BoxFuture<'static, bool> {
+    fn repair(&self, work: FollowerTruncationJob) -> BoxFuture<'static, bool> {
         let Ok(replica) = self.partition(work.partition) else {
             return Box::pin(ready(false));
         };
         Box::pin(async move {
             let outcome = match work.repair {
-                LogRepair::Truncate { epoch, end_offset } => {
+                FollowerTruncation::Truncate { epoch, end_offset } => {
                     let diverged = (epoch, end_offset);
                     replica
                         .truncate_for(work.leader_epoch, work.validated, diverged)
                         .await
                 }
-                LogRepair::Restart { log_start } => replica.restart_at(work.leader_epoch, log_start).await,
-                LogRepair::LeaveElr => replica.leave_elr(work.leader_epoch).await,
+                FollowerTruncation::Restart { log_start } => {
+                    replica.restart_at(work.leader_epoch, log_start).await
+                }
+                FollowerTruncation::LeaveElr => replica.leave_elr(work.leader_epoch).await,
             };
             if let Err(error) = &outcome {
                 tracing::debug!(partition = %work.partition, %error, "cannot repair the log to match the leader");

@@ -26,6 +26,6 @@ mod work;
 pub use follower::FollowerStream;
 pub use leader::{FollowerReadRequest, LeaderAction, LeaderPartitionLookup, LeaderStream};
 pub use work::{
-    FollowerAppendJob, FollowerPartitionLookup, LogOperation, LogRepair, LogRepairJob, ReplicationLane,
-    StreamMessage,
+    FollowerAppendJob, FollowerPartitionLookup, FollowerTruncation, FollowerTruncationJob, LogOperation,
+    ReplicationStreamKind, StreamMessage,
 };

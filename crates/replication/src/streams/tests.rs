@@ -25,14 +25,16 @@ use tonic::transport::server::TcpIncoming;
 use tonic::{Code, Status};
 
 use super::model::PartitionModel;
-use super::stream_state::{FollowerAppendJob, FollowerPartitionLookup, FollowerReadRequest, LogRepairJob};
+use super::stream_state::{
+    FollowerAppendJob, FollowerPartitionLookup, FollowerReadRequest, FollowerTruncationJob,
+};
 use super::{
     FetcherManager, FollowerPartitions, IDLE_TIMEOUT, LeaderPartitions, LeaderService, LocalBroker,
     SubscriptionGuard, replication_server,
 };
 use crate::exchange::{
-    FollowerFetch, FollowerFetchDecision, FollowerSnapshot, FollowerStatus, LeaderOffsets, ProgressListener,
-    ReplicaFetcher, ReplicaRead,
+    BatchesForFollower, FollowerFetch, FollowerFetchDecision, FollowerSnapshot, FollowerStatus,
+    LeaderOffsets, ProgressListener, ReplicaFetcher,
 };
 
 const LEADER: BrokerId = BrokerId(1);
@@ -151,7 +153,7 @@ impl LeaderPartitions for Partitions {
         Ok(model.positions())
     }
 
-    fn read(&self, order: FollowerReadRequest) -> BoxFuture<'static, Result<ReplicaRead, ErrorCode>> {
+    fn read(&self, order: FollowerReadRequest) -> BoxFuture<'static, Result<BatchesForFollower, ErrorCode>> {
         let models = self.models.lock();
         let model = &models[&order.partition];
         let read = model
@@ -194,7 +196,7 @@ impl FollowerPartitions for Partitions {
         async move { appended }.boxed()
     }
 
-    fn repair(&self, work: LogRepairJob) -> BoxFuture<'static, bool> {
+    fn repair(&self, work: FollowerTruncationJob) -> BoxFuture<'static, bool> {
         let repaired = self.with(work.partition, |model| model.repair(&work));
         async move { repaired }.boxed()
     }

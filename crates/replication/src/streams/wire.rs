@@ -8,12 +8,13 @@ use storage::{CompactionProgress, TombstoneRemovalBounds};
 
 use crate::exchange::{FollowerFetch, LogPosition};
 
-/// A follower's fetch for one partition, within one session.
+/// A follower's fetch for one partition. It opens the partition's replication session on the stream, or acknowledges
+/// records in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SessionFetch {
+pub struct PartitionFetchInSession {
     /// The partition.
     pub partition: TopicPartition,
-    /// The session's generation. A higher one opens a new session.
+    /// The number that identifies the partition's replication session. A higher number opens a new session.
     pub generation: StreamGeneration,
     /// The follower's epoch and log position, which the fetch acknowledges.
     pub fetch: FollowerFetch,
@@ -25,12 +26,12 @@ pub struct SessionFetch {
     pub compaction: CompactionProgress,
 }
 
-/// A leader's message about one partition, within one session.
+/// A leader's message to a follower about one partition, within that partition's replication session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionUpdate {
     /// The partition.
     pub partition: TopicPartition,
-    /// The session's generation. A follower drops updates of any other generation.
+    /// The number that identifies the partition's replication session. A follower drops updates with any other number.
     pub generation: StreamGeneration,
     /// The leader epoch in which the update was sent.
     pub leader_epoch: LeaderEpoch,
@@ -65,7 +66,7 @@ pub enum PartitionUpdateBody {
         /// That epoch's end offset on the leader, or zero if there is no epoch.
         end_offset: Offset,
     },
-    /// The leader has closed the session with this error.
+    /// The leader has closed the partition's replication session with this error.
     Closed(ErrorCode),
 }
 
@@ -86,11 +87,11 @@ pub enum WireError {
     /// A position whose offsets contradict each other.
     #[error("durable offset {durable} or log start offset {log_start} exceeds the log end offset {log_end}")]
     LogPosition {
-        /// The claimed durable offset.
+        /// The durable (flushed) offset that the message reported.
         durable: i64,
-        /// The claimed log start.
+        /// The log start offset that the message reported.
         log_start: i64,
-        /// The claimed log end.
+        /// The log end offset that the message reported.
         log_end: i64,
     },
 }
@@ -125,7 +126,7 @@ fn leader_epoch_from(value: i32) -> Result<LeaderEpoch, WireError> {
     })
 }
 
-impl SessionFetch {
+impl PartitionFetchInSession {
     /// Validates and converts a protobuf message.
     pub fn from_wire(message: &v1::PartitionFetch) -> Result<Self, WireError> {
         let (end, durable, start) = (
@@ -341,7 +342,7 @@ mod tests {
             end in 0..1000_i64, durable in 0..1000_i64, start in 0..1000_i64, lacks_room: bool, paused: bool,
             compacted_to in 0..i64::MAX, wanted in 0..i64::MAX,
         ) {
-            let fetch = SessionFetch {
+            let fetch = PartitionFetchInSession {
                 partition,
                 generation: StreamGeneration(generation),
                 fetch: FollowerFetch {
@@ -357,7 +358,7 @@ mod tests {
                 paused,
                 compaction: CompactionProgress { compacted_to: Offset(compacted_to), wanted: Offset(wanted) },
             };
-            let read = SessionFetch::from_wire(&fetch.to_wire());
+            let read = PartitionFetchInSession::from_wire(&fetch.to_wire());
             if durable > end || start > end {
                 prop_assert!(read.is_err(), "a contradiction was believed");
             } else {
@@ -369,7 +370,10 @@ mod tests {
     #[test]
     fn malformed_messages_are_rejected() {
         let fetch = v1::PartitionFetch::default();
-        assert_eq!(SessionFetch::from_wire(&fetch), Err(WireError::TopicId(0)));
+        assert_eq!(
+            PartitionFetchInSession::from_wire(&fetch),
+            Err(WireError::TopicId(0))
+        );
         let update = v1::PartitionData {
             topic_id: vec![0; 16].into(),
             high_watermark: -1,

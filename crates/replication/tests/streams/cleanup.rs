@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::batch::{BatchBuilder, BatchIterator};
 use protocol::{Offset, TopicPartition};
-use replication::{Acks, FollowerStatus, Partition, ProduceAppend};
+use replication::{Acks, FollowerStatus, Partition, ProduceAppendRequest};
 use storage::ReadRequest;
 
 use crate::network::{ALL, Node, THREE, all_in_sync, assert_same, catch_up, start, stop};
@@ -12,7 +12,7 @@ use crate::support::{Cluster, ONE, TWO, append, eventually, produce, soon};
 
 async fn put(leader: &Partition, key: &str, value: Option<&str>) {
     let record = (Some(key.as_bytes()), value.map(str::as_bytes));
-    let append = ProduceAppend {
+    let append = ProduceAppendRequest {
         batches: BatchBuilder::default().build_records(&[record]).into(),
         ..produce(&["unused"], Acks::All)
     };

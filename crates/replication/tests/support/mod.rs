@@ -22,7 +22,7 @@ use protocol::{
 };
 use replication::{
     Acks, AlterIsr, AlteredPartition, AppendResult, ClientReadRequest, FetchIsolation, FollowerFetch,
-    FollowerFetchDecision, IsrChannel, IsrError, Partition, PartitionAppendError, ProduceAppend,
+    FollowerFetchDecision, IsrChannel, IsrError, Partition, PartitionAppendError, ProduceAppendRequest,
     ReplicaManager, ReplicaManagerConfig,
 };
 use storage::{LogManager, LogManagerConfig};
@@ -252,7 +252,7 @@ impl Broker {
         let log_dirs = (1..=disks).map(|disk| dir.path().join(format!("disk-{disk}")));
         let config = LogManagerConfig::new(log_dirs.collect(), id);
         let (logs, _) = LogManager::open(config, "boot").expect("the log directory opens");
-        let hints = storage::hints::HighWatermarkHintStore::open(&dir.path().join("hints")).ok();
+        let hints = storage::hints::PersistentHighWatermarkCache::open(&dir.path().join("hints")).ok();
         let config = ReplicaManagerConfig {
             broker_id: id,
             lag_max: LAG_MAX,
@@ -320,8 +320,8 @@ pub(crate) fn batch(values: &[&str]) -> Bytes {
     BatchBuilder::default().build_records(&records).into()
 }
 
-pub(crate) fn produce(values: &[&str], acks: Acks) -> ProduceAppend {
-    ProduceAppend {
+pub(crate) fn produce(values: &[&str], acks: Acks) -> ProduceAppendRequest {
+    ProduceAppendRequest {
         batches: batch(values),
         acks,
         leader_epoch: None,

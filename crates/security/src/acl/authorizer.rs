@@ -135,8 +135,8 @@ impl Authorizer {
 
     /// Whether `client` may perform `operation` on at least one possible resource of this type.
     ///
-    /// An ALLOW counts unless a DENY covers its whole pattern. If resources without ACLs are open to everyone, only a
-    /// wildcard DENY makes the result `false`.
+    /// An ALLOW rule counts unless a DENY rule covers its whole resource pattern. If resources without ACLs are open to
+    /// everyone, only a wildcard DENY makes the result `false`.
     pub fn allows_some(
         &self,
         acls: &AclSet,

@@ -24,7 +24,7 @@ pub struct AclBinding {
     pub permission: Permission,
 }
 
-/// An ACL that would never match, or that no other tool could remove.
+/// Why an ACL is invalid: it would never match, or no other tool could remove it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidBinding {
     /// The resource name is empty.

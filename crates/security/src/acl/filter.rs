@@ -22,7 +22,7 @@ pub struct AclFilter {
     pub pattern: PatternFilter,
     /// The resource's name.
     pub resource_name: Option<String>,
-    /// The principal's text.
+    /// The principal as text, such as `User:alice`.
     pub principal: Option<String>,
     /// The host, exactly as written in the ACL.
     pub host: Option<String>,
@@ -33,7 +33,7 @@ pub struct AclFilter {
 }
 
 impl AclFilter {
-    /// Every ACL.
+    /// The filter that matches every ACL.
     pub const ALL: Self = Self {
         resource_type: None,
         pattern: PatternFilter::Any,

@@ -12,7 +12,7 @@ pub use filter::{AclFilter, PatternFilter};
 pub use set::{AclEntry, AclSet};
 pub use vocabulary::{Operation, PatternType, Permission, ResourceType};
 
-/// The only resource of [`ResourceType::Cluster`].
+/// The name of the only resource of type [`ResourceType::Cluster`].
 pub const CLUSTER: &str = "kafka-cluster";
 /// The wildcard resource name. In a literal pattern it matches every resource of the type.
 pub const ANY_NAME: &str = "*";

@@ -23,7 +23,7 @@ pub(super) struct ResourceTypeAcls {
     pub(super) prefixed: OrdMap<String, AclsByPrincipal>,
 }
 
-/// ACLs on one pattern, by principal. There is at least one.
+/// The ACLs of one resource pattern, by principal. The map is never empty.
 pub(super) type AclsByPrincipal = OrdMap<Principal, OrdSet<AclEntry>>;
 
 /// An ACL's host, operation and permission.
@@ -79,7 +79,7 @@ impl HostPattern {
     }
 }
 
-/// An address as a number, with its width.
+/// Returns an IP address as an integer, together with its width in bits.
 fn bits_of(address: IpAddr) -> (u128, u32) {
     match address {
         IpAddr::V4(address) => (u32::from(address).into(), 32),
@@ -105,7 +105,7 @@ impl AclSet {
         self.len
     }
 
-    /// Whether there is none.
+    /// Whether the set has no ACLs.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -161,7 +161,7 @@ impl AclSet {
         true
     }
 
-    /// Whether exactly this ACL is there.
+    /// Whether the set contains exactly this ACL.
     pub fn contains(&self, acl: &AclBinding) -> bool {
         let rules = self.by_type.get(&acl.resource_type).and_then(|of_type| {
             let patterns = match acl.pattern_type {
@@ -199,7 +199,7 @@ impl AclSet {
         })
     }
 
-    /// The rules of every pattern that matches a resource, with the pattern.
+    /// Returns every ACL pattern that matches a resource, together with its rules.
     pub(super) fn about<'a>(
         &'a self,
         resource_type: ResourceType,

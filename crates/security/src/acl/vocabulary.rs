@@ -101,11 +101,11 @@ words! {
         DescribeConfigs = 10 "DESCRIBE_CONFIGS",
         /// Changing the resource's configuration.
         AlterConfigs = 11 "ALTER_CONFIGS",
-        /// Writing idempotently, wherever writing is allowed.
+        /// Producing idempotently. Write permission on the topic is still required.
         IdempotentWrite = 12 "IDEMPOTENT_WRITE",
-        /// Making delegation tokens.
+        /// Creating delegation tokens.
         CreateTokens = 13 "CREATE_TOKENS",
-        /// Seeing delegation tokens.
+        /// Describing delegation tokens.
         DescribeTokens = 14 "DESCRIBE_TOKENS",
         /// Taking part in two-phase commit.
         TwoPhaseCommit = 15 "TWO_PHASE_COMMIT",

@@ -71,7 +71,8 @@ impl JaasFile {
         self.0.get(name).map(Vec::as_slice)
     }
 
-    /// The modules for a listener: those of `listener.KafkaServer` with the name in lower case, or else of `KafkaServer`.
+    /// Returns the login modules for a listener. They come from the section `<listener>.KafkaServer`, with the
+    /// listener's name in lower case, or else from `KafkaServer`.
     pub fn server_section(&self, listener: &str) -> Option<&[LoginModule]> {
         self.section(&format!("{}.KafkaServer", listener.to_ascii_lowercase()))
             .or_else(|| self.section("KafkaServer"))
@@ -99,7 +100,7 @@ pub fn module_for(section: &[LoginModule], mechanism: &str) -> Option<LoginModul
     })
 }
 
-/// `None` if the value names a property that is not set.
+/// Replaces each `${name}` in a value with that system property. Returns `None` if a property is not set.
 fn expand(value: &str, properties: &BTreeMap<String, String>) -> Option<String> {
     let (mut expanded, mut rest) = (String::new(), value);
     while let Some((before, after)) = rest.split_once("${")

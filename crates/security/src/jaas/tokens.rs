@@ -14,7 +14,8 @@ pub(super) enum JaasToken {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum JaasSyntax {
-    /// `sasl.jaas.config`, where an unquoted value may contain braces and comment markers.
+    /// The syntax of a `sasl.jaas.config` value, in which an unquoted option value may contain braces and comment
+    /// markers.
     Value,
     File,
 }
@@ -100,7 +101,8 @@ impl<'a> JaasTokenizer<'a> {
         word.to_owned()
     }
 
-    /// Reads to the closing quote. A backslash takes the next character as it is, or as Java's escape.
+    /// Reads up to the closing quote. A backslash starts a Java escape sequence, or else makes the next character
+    /// literal.
     fn quoted(&mut self, quote: char) -> Result<String, InvalidJaas> {
         let (mut value, mut rest) = (String::new(), self.rest[1..].chars());
         loop {

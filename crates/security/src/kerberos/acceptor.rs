@@ -98,12 +98,16 @@ fn decrypt_ticket(
     check_encryption_type(encryption_type)?;
     let keys = keytab.keys(&request.service, encryption_type, version);
     if keys.is_empty() {
+        // Hand-made keytabs often have a guessed key version, so try the newest key, as Java does.
+        let newest = keytab.newest_key(&request.service, encryption_type);
+        let plaintext = newest.and_then(|key| key.decrypt(KeyUsage::Ticket, request.ticket.ciphertext));
         let service = request.service.to_string();
-        return Err(KerberosError::NoKey {
+        let plaintext = plaintext.ok_or(KerberosError::NoKey {
             service,
             encryption_type,
             version,
-        });
+        })?;
+        return TicketContents::parse(&plaintext);
     }
     let plaintext = keys
         .iter()

@@ -2,21 +2,21 @@
 
 use subtle::ConstantTimeEq;
 
+use super::KerberosError;
 use super::crypto::{KerberosKey, KeyUsage};
 use super::messages::{ACCEPTOR_SEQUENCE_NUMBER, Authenticator, TicketContents};
-use super::{KerberosError, KerberosName};
 
 const SENT_BY_ACCEPTOR: u8 = 1;
 const SEALED: u8 = 2;
 const ACCEPTOR_SUBKEY: u8 = 4;
-/// The only layer offered. Kafka's protocol never wraps requests.
+/// The SASL security layer "none", which is the only one that the broker offers. Kafka's protocol never wraps requests.
 const NO_SECURITY_LAYER: u8 = 1;
 const MAX_WRAP_BYTES: usize = 4096;
 
-/// A client whose ticket was accepted. It is logged in once [`SecurityContext::finish`] succeeds.
+/// The GSS-API security context of a client whose Kerberos ticket was accepted. The client is logged in once
+/// [`SecurityContext::finish`] succeeds.
 #[derive(Clone, Debug)]
 pub struct SecurityContext {
-    client: KerberosName,
     user: String,
     key: KerberosKey,
     /// [`ACCEPTOR_SUBKEY`] if the broker chose the key, or else 0.
@@ -29,7 +29,6 @@ impl SecurityContext {
     pub(super) fn new(ticket: TicketContents, authenticator: Authenticator<'_>, user: String) -> Self {
         let key = authenticator.subkey.as_ref().unwrap_or(&ticket.session_key);
         let mut context = Self {
-            client: ticket.client,
             user,
             key: key.clone(),
             key_flag: 0,
@@ -47,12 +46,13 @@ impl SecurityContext {
         context
     }
 
-    /// The token that authenticates the broker, if the client asked for one. It precedes the offer.
+    /// Takes the token that authenticates the broker, if the client asked for mutual authentication. It is sent before
+    /// the offer of SASL security layers.
     pub fn take_mutual_response(&mut self) -> Option<Vec<u8>> {
         self.mutual_response.take()
     }
 
-    /// The token that offers the security layers.
+    /// Builds the token in which the broker offers its SASL security layers to the client.
     pub fn offer(&self) -> Vec<u8> {
         let flags = SENT_BY_ACCEPTOR | self.key_flag;
         wrap(
@@ -64,27 +64,19 @@ impl SecurityContext {
         )
     }
 
-    /// Verifies the client's response to the offer, and returns its user name.
+    /// Verifies the client's response to the offer of SASL security layers, and returns the client's user name.
     pub fn finish(self, token: &[u8]) -> Result<String, KerberosError> {
         let payload = self.verify_wrap(token)?;
         // The three bytes after the layer are a buffer size, which has no meaning without a layer.
-        let Some(([NO_SECURITY_LAYER, ..], id)) = payload.split_first_chunk::<4>() else {
+        // An authorization id may follow. Like Kafka, ignore it: kafka-python and aiokafka send the service's name there.
+        if !matches!(payload[..], [NO_SECURITY_LAYER, _, _, _, ..]) {
             return Err(KerberosError::SecurityLayer);
-        };
-        let client = self.client.to_string();
-        let own_names = ["", &client, &self.client.components.join("/"), &self.user];
-        if !own_names.iter().any(|name| name.as_bytes() == id) {
-            let authorization_id = String::from_utf8_lossy(id).into_owned();
-            return Err(KerberosError::AuthorizationId {
-                client,
-                authorization_id,
-            });
         }
         Ok(self.user)
     }
 
-    /// Returns the payload. The sequence number is not compared: a context has only this one token, and Go clients send
-    /// a constant.
+    /// Verifies a GSS-API wrap token and returns its payload. The sequence number is not checked: a context receives
+    /// only this one wrap token, and Go clients send a constant.
     fn verify_wrap(&self, token: &[u8]) -> Result<Vec<u8>, KerberosError> {
         let malformed = || KerberosError::Malformed("security layer response");
         let (&(mut header), body) = token.split_first_chunk::<16>().ok_or_else(malformed)?;

@@ -196,8 +196,8 @@ fn random_bytes(length: usize) -> Vec<u8> {
     bytes
 }
 
-/// Stretches a label to one block (RFC 3961, section 5.1): copies, each rotated 13 bits further, are added in ones'
-/// complement.
+/// Expands a key derivation label to one cipher block with the n-fold function (RFC 3961, section 5.1). Copies of the
+/// label, each rotated 13 bits further, are added in ones' complement.
 fn n_fold(label: [u8; 5]) -> Block {
     let label = label.iter().fold(0, |sum, &byte| sum << 8 | u64::from(byte));
     let copies = (0..BLOCK).flat_map(|copy| {

@@ -2,7 +2,7 @@
 
 use super::crypto::encryption_type_name;
 
-/// Why a Kerberos login failed. Names are quoted, because a client chooses some of them.
+/// Why a Kerberos login failed. The messages put principal names in quotes, because a client chooses some of them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "each message describes its variant")]
 pub enum KerberosError {
@@ -41,11 +41,11 @@ pub enum KerberosError {
         "the ticket of {0:?} passed through realms that the KDC did not check; configure [capaths] on the KDC"
     )]
     UncheckedTransit(String),
-    #[error("the authenticator names another client than the ticket of {0:?}")]
+    #[error("the client name in the authenticator differs from that in the ticket of {0:?}")]
     OtherClient(String),
     #[error("the clock of {client:?} differs from the broker's by {seconds} s; synchronize the clocks")]
     ClockSkew { client: String, seconds: u64 },
-    #[error("the authenticator of {0:?} was used before")]
+    #[error("the authenticator of {0:?} was already used, so it is rejected as a replay")]
     Replay(String),
     #[error("no rule of sasl.kerberos.principal.to.local.rules maps {0:?} to a name without / and @")]
     NoLocalName(String),
@@ -53,9 +53,4 @@ pub enum KerberosError {
         "the client asks for a SASL security layer; use the quality of protection \"auth\", and SASL_SSL to encrypt"
     )]
     SecurityLayer,
-    #[error("{client:?} may not act as {authorization_id:?}; remove the client's authorization id")]
-    AuthorizationId {
-        client: String,
-        authorization_id: String,
-    },
 }

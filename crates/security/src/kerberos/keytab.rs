@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::crypto::{KerberosKey, encryption_type_name};
 use super::{KerberosName, ServicePrincipal};
 
-/// The long-term keys of services.
+/// A parsed keytab file, which holds the long-term keys of Kerberos services.
 #[derive(Clone, Debug)]
 pub struct Keytab(Vec<KeytabEntry>);
 
@@ -14,35 +14,35 @@ struct KeytabEntry {
     principal: KerberosName,
     version: u32,
     encryption_type: i64,
-    /// `None` for a weak or unknown encryption type.
+    /// The entry's key, or `None` if its encryption type is weak or unknown.
     key: Option<KerberosKey>,
 }
 
 /// Why a keytab cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidKeytab {
-    /// Another kind of file.
-    #[error("it is not a keytab of format 0x0502; create one with kadmin's ktadd or with ktpass")]
+    /// The file is not a keytab of the supported format.
+    #[error("the file is not a keytab of format 0x0502; create one with kadmin's ktadd or with ktpass")]
     Format,
     /// An incomplete or malformed entry at this offset.
     #[error("the entry at byte {0} is damaged; export the keytab again")]
     Damaged(usize),
     /// No entry for the service.
-    #[error("it has no key for {service}, only for [{found}]; correct the principal option")]
+    #[error("the keytab has no key for {service}, only for [{found}]; correct the principal option")]
     NoPrincipal {
         /// The configured principal.
         service: String,
         /// The keytab's principals.
         found: String,
     },
-    /// Only unusable entries for the service.
+    /// The service's entries all have weak or unsupported encryption types.
     #[error(
-        "its keys for {service} have only weak or unsupported encryption types ({found}); export AES keys"
+        "the keytab's keys for {service} have only weak or unsupported encryption types ({found}); export AES keys"
     )]
     WeakKeys {
         /// The configured principal.
         service: String,
-        /// The encryption types of its entries.
+        /// The encryption types of the service's entries.
         found: String,
     },
 }
@@ -71,7 +71,7 @@ impl Keytab {
         Ok(Self(entries))
     }
 
-    /// Checks that some ticket for the service could be accepted.
+    /// Checks that the keytab has at least one usable key for the service.
     pub fn check_serves(&self, service: &ServicePrincipal) -> Result<(), InvalidKeytab> {
         let own = || self.0.iter().filter(|entry| service.matches(&entry.principal));
         let list = |names: BTreeSet<String>| Vec::from_iter(names).join(", ");
@@ -92,8 +92,8 @@ impl Keytab {
         })
     }
 
-    /// The keys that may have encrypted a ticket. An entry of version 0 stands for any version, and old entries store
-    /// only a version's low byte.
+    /// The keys that may have encrypted a ticket. An entry with key version 0 matches any key version, and old-format
+    /// entries store only the low byte of the key version.
     pub(super) fn keys(
         &self,
         service: &KerberosName,
@@ -109,6 +109,18 @@ impl Keytab {
             .filter(fits)
             .filter_map(|entry| entry.key.as_ref())
             .collect()
+    }
+
+    /// The service's key of this type with the highest key version.
+    pub(super) fn newest_key(&self, service: &KerberosName, encryption_type: i64) -> Option<&KerberosKey> {
+        let fits =
+            |entry: &&KeytabEntry| (&entry.principal, entry.encryption_type) == (service, encryption_type);
+        self.0
+            .iter()
+            .filter(fits)
+            .max_by_key(|entry| entry.version)?
+            .key
+            .as_ref()
     }
 }
 

@@ -6,9 +6,10 @@ use super::{KerberosError, KerberosName};
 
 /// The object identifier of the Kerberos 5 mechanism, 1.2.840.113554.1.2.2.
 const MECHANISM: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x02";
-/// Twice the largest token that Active Directory issues.
+/// The maximum size of a client's token: twice the largest token that Active Directory issues.
 const MAX_TOKEN_BYTES: usize = 128 << 10;
-/// These two limits keep the names in log messages short.
+/// The maximum number of components in a principal name. Together with the string length limit, it keeps the names in
+/// log messages short.
 const MAX_NAME_COMPONENTS: usize = 8;
 const MAX_STRING_BYTES: usize = 512;
 /// The type of the authenticator's checksum that carries GSS-API's flags (RFC 4121, section 4.1.1).
@@ -37,7 +38,7 @@ pub struct TicketContents {
     pub(super) session_key: KerberosKey,
     pub(super) start: i64,
     pub(super) end: i64,
-    /// A postdated ticket that the KDC has not validated yet.
+    /// Whether this is a postdated ticket that the KDC has not validated yet.
     pub(super) is_invalid: bool,
     pub(super) has_unchecked_transit: bool,
 }
@@ -48,7 +49,7 @@ pub struct Authenticator<'a> {
     pub(super) client: KerberosName,
     /// Seconds since the Unix epoch.
     pub(super) time: i64,
-    /// The time as it was sent, which the response repeats.
+    /// The timestamp exactly as the client encoded it. The broker's `KRB_AP_REP` response echoes it.
     time_text: &'a [u8],
     pub(super) microseconds: u32,
     pub(super) subkey: Option<KerberosKey>,
@@ -121,7 +122,9 @@ impl<'a> Authenticator<'a> {
                 client: name(&fields, 1, 2)?,
                 time: time(&fields, 5)?,
                 time_text: fields.content(5, der::GENERALIZED_TIME)?,
-                microseconds: u32::try_from(fields.integer(4)?).ok()?,
+                microseconds: u32::try_from(fields.integer(4)?)
+                    .ok()
+                    .filter(|&part| part < 1_000_000)?,
                 subkey: None,
                 // Some clients encode large numbers as negative ones.
                 sequence_number: fields.optional(7, DerFields::integer)?.unwrap_or(0) as u32,
@@ -155,7 +158,8 @@ impl<'a> Authenticator<'a> {
     }
 }
 
-/// The sequence number that a response announces. It need not be random, because the response's subkey is.
+/// The initial sequence number in the broker's `KRB_AP_REP` response. It need not be random, because the response's
+/// subkey is random.
 pub(super) const ACCEPTOR_SEQUENCE_NUMBER: u32 = 1;
 
 /// Frames a message as a GSS-API context token.
@@ -164,7 +168,8 @@ pub(super) fn context_token(id: [u8; 2], message: &[u8]) -> Vec<u8> {
     der::element(der::APPLICATION, &[&mechanism[..], &id, message].concat())
 }
 
-/// Encodes a type in field 0 and bytes in another field, the shape of keys, checksums and ciphertexts.
+/// Encodes a DER SEQUENCE with a type number in field 0 and bytes in another field. Kerberos keys, checksums and
+/// ciphertexts all have this structure.
 pub(super) fn typed_bytes(kind: u32, field: u8, bytes: &[u8]) -> Vec<u8> {
     der::sequence(&[
         (0, der::integer(kind)),

@@ -8,11 +8,11 @@ use crate::principal::{expand_groups, has_named_groups};
 const RULE_SYNTAX: &str =
     r"(?-u)\ARULE:\[(\d+):(?u:([^\]]*)\](?:\(([^)]*)\))?(?:s/([^/]*)/([^/]*)/(g)?)?)/?([LU])?\z";
 
-/// An ordered list of rules. The first one that matches applies.
+/// The ordered rules that map Kerberos principals to user names. The first rule that matches applies.
 #[derive(Clone, Debug)]
 pub struct LocalNameRules {
     texts: Vec<String>,
-    /// `None` stands for `DEFAULT`.
+    /// The rules, in order. A `None` entry is the `DEFAULT` rule.
     rules: Vec<Option<LocalNameRule>>,
     default_realm: Option<String>,
 }
@@ -88,7 +88,9 @@ impl LocalNameRule {
         let syntax = Regex::new(RULE_SYNTAX).expect("a valid pattern");
         let groups = syntax.captures(text).ok_or(expected)?;
         let group = |number| groups.get(number).map(|group| group.as_str());
-        let compile = |pattern: &str| Regex::new(pattern).map_err(|error| error.to_string());
+        let compile = |pattern: &str| {
+            Regex::new(&crate::java_regex::expand_quotations(pattern)).map_err(|error| error.to_string())
+        };
         let components: usize = groups[1].parse().map_err(|_| expected)?;
         if format(&groups[2], |index| (index <= components).then_some("")).is_none() {
             return Err(format!("the format may refer only to $0 to ${components}"));
@@ -119,7 +121,8 @@ impl LocalNameRule {
         })
     }
 
-    /// `parts` are the realm and the components.
+    /// Applies the rule to a principal, whose realm and name components are `parts`. Returns the user name, or `None`
+    /// if the rule does not match.
     fn apply(&self, parts: &[&str]) -> Option<String> {
         if parts.len() - 1 != self.components {
             return None;
@@ -136,7 +139,8 @@ impl LocalNameRule {
     }
 }
 
-/// Replaces each `$N` with a part. Returns `None` if a `$` refers to none.
+/// Expands a rule's format string, replacing each `$N` with part N of the principal. Returns `None` if a `$` refers to
+/// no part.
 fn format<'a>(template: &str, part: impl Fn(usize) -> Option<&'a str>) -> Option<String> {
     let mut pieces = template.split('$');
     let mut text = pieces.next()?.to_owned();

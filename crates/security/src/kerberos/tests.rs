@@ -249,7 +249,14 @@ fn each_defect_of_a_ticket_or_authenticator_is_named() {
             },
             "des3-cbc-sha1 is weak",
         ),
-        (TestLogin { version: 3, ..VALID }, "key of version 3"),
+        (
+            TestLogin {
+                version: 3,
+                service_key: 1,
+                ..VALID
+            },
+            "key of version 3",
+        ),
         (
             TestLogin {
                 service_key: 1,
@@ -385,14 +392,18 @@ fn mutual_authentication_repeats_the_time_and_changes_the_key() {
 }
 
 #[test]
-fn the_client_must_choose_no_layer_and_act_as_itself() {
+fn a_keytab_with_the_right_key_under_another_version_works() {
+    assert!(accept_once(&TestLogin { version: 3, ..VALID }).is_ok());
+}
+
+#[test]
+fn the_client_must_choose_no_layer_and_its_authorization_id_is_ignored() {
     let context = accept_once(&VALID).expect("valid");
     let finish = |token: &[u8]| context.clone().finish(token);
-    for id in ["alice", "alice/app", "alice/app@HOME"] {
-        assert!(finish(&choice(&[&[1, 0, 0, 0], id.as_bytes()].concat())).is_ok());
+    for id in ["", "alice/app@HOME", "admin", "kafka@broker"] {
+        let user = finish(&choice(&[&[1, 0, 0, 0], id.as_bytes()].concat()));
+        assert_eq!(user.as_deref(), Ok("alice"), "{id}");
     }
-    let other = finish(&choice(b"\x01\0\0\0admin"));
-    assert!(matches!(other, Err(KerberosError::AuthorizationId { .. })));
     for payload in [&[4, 0, 0, 0][..], &[0, 0, 0, 0], &[1]] {
         assert_eq!(finish(&choice(payload)), Err(KerberosError::SecurityLayer));
     }

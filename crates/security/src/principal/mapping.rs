@@ -35,10 +35,10 @@ pub enum InvalidMapping {
         "invalid rule at {0:?}: expected DEFAULT, or RULE:PATTERN/REPLACEMENT/ optionally followed by L or U, with commas between rules"
     )]
     Shape(String),
-    /// A pattern that does not compile. Unlike Java's, ours have neither look-around nor back-references.
+    /// A pattern is not a valid regular expression. Unlike in Java, look-around and back-references are not supported.
     #[error("the pattern {pattern:?} is not a valid regular expression: {why}")]
     Pattern {
-        /// The replacement as configured.
+        /// The pattern as configured.
         pattern: String,
         /// The regular expression compiler's error message.
         why: String,
@@ -106,11 +106,14 @@ impl MappingRule {
             Some(b'U') => (CaseConversion::Upper, &rest[1..]),
             _ => (CaseConversion::AsTheyAre, rest),
         };
-        let compiled =
-            Regex::new(&format!(r"\A(?:{pattern})\z")).map_err(|error| InvalidMapping::Pattern {
-                pattern: pattern.to_owned(),
-                why: error.to_string(),
-            })?;
+        let compiled = Regex::new(&format!(
+            r"\A(?:{})\z",
+            crate::java_regex::expand_quotations(pattern)
+        ))
+        .map_err(|error| InvalidMapping::Pattern {
+            pattern: pattern.to_owned(),
+            why: error.to_string(),
+        })?;
         if !has_named_groups(&compiled, replacement) {
             let replacement = replacement.to_owned();
             return Err(InvalidMapping::UnknownGroup { replacement });

@@ -26,7 +26,7 @@ impl Principal {
     /// The ACL wildcard. It matches every principal, including `User:ANONYMOUS`.
     pub const EVERYBODY: &'static str = "User:*";
 
-    /// The user of this name.
+    /// Returns the principal `User:<name>`.
     pub fn user(name: &str) -> Self {
         Self(format!("{}:{name}", Self::USER).into())
     }

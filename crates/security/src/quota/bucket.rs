@@ -4,7 +4,8 @@ use std::time::{Duration, Instant};
 
 use super::windows::{WINDOW, WINDOWS};
 
-/// A client's remaining mutation budget. A large mutation may overdraw it, even if the bucket was full.
+/// A token bucket for a client's controller mutation quota (partitions created or deleted). A large mutation may
+/// overdraw it, even if the bucket was full.
 #[derive(Clone, Copy, Debug)]
 pub struct MutationTokenBucket {
     /// The remaining tokens. The value is negative while the bucket is overdrawn.
@@ -52,7 +53,7 @@ impl MutationTokenBucket {
     }
 }
 
-/// The bucket's capacity: the quota of all windows together.
+/// The bucket's capacity: the amount that the rate allows over all quota windows together.
 fn limit(rate: f64) -> f64 {
     rate * (WINDOW * WINDOWS).as_secs_f64()
 }

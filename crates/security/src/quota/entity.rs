@@ -60,7 +60,7 @@ impl QuotaKey {
         }
     }
 
-    /// The key of this name.
+    /// Returns the quota key with this name.
     pub fn from_text(text: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|key| key.as_str() == text)
     }
@@ -75,7 +75,7 @@ pub type QuotaSet = OrdMap<QuotaEntity, OrdMap<QuotaKey, f64>>;
 /// Why a quota is invalid.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum InvalidQuota {
-    /// Neither a user nor a client id nor an address.
+    /// The entity has no user, client id or IP address.
     #[error("the entity is empty: it needs a user, a client-id or an ip")]
     Nobody,
     /// An IP address is combined with a user or client id.
@@ -84,21 +84,22 @@ pub enum InvalidQuota {
     /// The entity's name is not an IP address.
     #[error("{0:?} is not an IP address")]
     NotAnAddress(String),
-    /// Connections are limited by address, everything else by user and client id.
-    #[error("{0} is not a quota of this kind of entity")]
+    /// The quota key does not apply to this kind of entity. Connection rates are set per IP address, and all other
+    /// quotas per user or client id.
+    #[error("the quota {0} does not apply to this type of entity")]
     Key(&'static str),
     /// A byte or connection rate is not an integer.
     #[error("{key}={value} is not a whole number")]
     Fraction {
-        /// The quota.
+        /// The name of the quota key.
         key: &'static str,
         /// The rejected value.
         value: f64,
     },
     /// The value is not a positive, finite number.
-    #[error("{key}={value} is not above 0")]
+    #[error("{key}={value} must be greater than 0")]
     Value {
-        /// The quota.
+        /// The name of the quota key.
         key: &'static str,
         /// The rejected value.
         value: f64,

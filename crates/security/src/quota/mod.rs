@@ -9,5 +9,5 @@ mod windows;
 pub use bucket::MutationTokenBucket;
 pub use entity::{InvalidQuota, QuotaEntity, QuotaEntityName, QuotaKey, QuotaSet};
 pub use limit::{EffectiveQuota, QuotaScope, connection_rate, limit};
-pub use usage::{QuotaUsage, ThrottleMode};
+pub use usage::{QuotaUsage, ThrottleDecision};
 pub use windows::{RateWindows, WINDOW, WINDOWS};

@@ -10,21 +10,21 @@ use super::windows::{RateWindows, WINDOW, WINDOWS};
 
 /// The maximum throttle time for the request time quota: one window.
 const LONGEST_FOR_TIME: Duration = WINDOW;
-/// The burst allowed to an idle client: the quota of all complete windows.
+/// The burst allowed to an idle client, expressed as time at its quota rate: the length of all complete quota windows.
 const AT_ONCE: Duration = Duration::from_secs(WINDOWS as u64 - 1);
 /// Idle entries are evicted when the entry count has doubled since the last eviction and is at least this large.
 const FEW: usize = 1000;
 
 /// Whether a request is served now or must be retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ThrottleMode {
+pub enum ThrottleDecision {
     /// Serve it now, then throttle the client for this long.
     Now(Duration),
     /// The client must retry after this long.
     Later(Duration),
 }
 
-impl ThrottleMode {
+impl ThrottleDecision {
     /// The throttle time.
     pub fn wait(self) -> Duration {
         match self {
@@ -71,18 +71,18 @@ impl QuotaUsage {
         limit: &EffectiveQuota,
         amount: f64,
         now: Instant,
-    ) -> ThrottleMode {
+    ) -> ThrottleDecision {
         self.make_room(now);
         let windows = self.rates.entry((key, limit.sharers.clone())).or_default();
         let first = windows.used(now) <= 0.0;
         windows.note(amount, now);
         let wait = windows.wait(limit.rate, now);
         if first || wait.is_zero() {
-            return ThrottleMode::Now(wait);
+            return ThrottleDecision::Now(wait);
         }
         windows.note(-amount, now);
         // By then all current usage has expired.
-        ThrottleMode::Later(wait.min(WINDOW * WINDOWS))
+        ThrottleDecision::Later(wait.min(WINDOW * WINDOWS))
     }
 
     /// The amount that a client may still use in one burst.
@@ -153,17 +153,17 @@ mod tests {
             let now = now + Duration::from_secs(after);
             usage.charge_or_hold(QuotaKey::ConsumerByteRate, &alice, amount, now)
         };
-        assert_eq!(fetch(60.0, 0), ThrottleMode::Now(Duration::ZERO));
-        assert_eq!(fetch(60.0, 0), ThrottleMode::Later(Duration::from_secs(2)));
+        assert_eq!(fetch(60.0, 0), ThrottleDecision::Now(Duration::ZERO));
+        assert_eq!(fetch(60.0, 0), ThrottleDecision::Later(Duration::from_secs(2)));
         assert_eq!(
             fetch(40.0, 0),
-            ThrottleMode::Now(Duration::ZERO),
+            ThrottleDecision::Now(Duration::ZERO),
             "what was held back does not count"
         );
-        assert_eq!(fetch(1e9, 5), ThrottleMode::Later(Duration::from_secs(11)));
+        assert_eq!(fetch(1e9, 5), ThrottleDecision::Later(Duration::from_secs(11)));
         assert_eq!(
             fetch(200.0, 16),
-            ThrottleMode::Now(Duration::from_secs(10)),
+            ThrottleDecision::Now(Duration::from_secs(10)),
             "it would never come otherwise"
         );
         let left = |usage: &mut QuotaUsage, after| {

@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// `quota.window.num`.
+/// The number of windows over which usage is measured (`quota.window.num`).
 pub const WINDOWS: u32 = 11;
-/// `quota.window.size.seconds`.
+/// The length of one window (`quota.window.size.seconds`).
 pub const WINDOW: Duration = Duration::from_secs(1);
 
 /// The maximum throttle time.

@@ -10,7 +10,7 @@ pub(super) const REJECTION: &[u8] = br#"{"status":"invalid_token"}"#;
 /// The client's acknowledgement of a rejection.
 pub(super) const FAILURE_ACK: &[u8] = b"\x01";
 
-/// `n,[a=authzid],\x01auth=Bearer token\x01…\x01`.
+/// A client's initial OAUTHBEARER message (RFC 7628): `n,[a=authzid],\x01auth=Bearer token\x01…\x01`.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct BearerMessage {
     /// The authorization id, or empty if the client sent none.

@@ -20,7 +20,7 @@ pub enum CredentialLookup {
         /// The SCRAM mechanism.
         mechanism: ScramMechanism,
     },
-    /// Whether this is the user's password.
+    /// Check whether this is the user's password.
     Password {
         /// The user name.
         user: String,
@@ -40,14 +40,14 @@ pub enum CredentialLookupResult {
     Credential {
         /// The user's credential, or a decoy if the user does not exist.
         credential: ScramCredential,
-        /// Printable ASCII without commas, never used before.
+        /// The server's nonce: printable ASCII without commas, never used before.
         nonce: String,
     },
     /// The result of [`CredentialLookup::Password`].
     Password(PasswordCheck),
     /// The result of [`CredentialLookup::Token`].
     Token(Result<Token, TokenError>),
-    /// To [`CredentialLookup::Ticket`].
+    /// The result of [`CredentialLookup::Ticket`].
     Ticket(Result<Box<SecurityContext>, KerberosError>),
 }
 

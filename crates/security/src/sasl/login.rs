@@ -17,12 +17,13 @@ pub enum LoginRequest<'a> {
     Versions(ApiVersionsSupport),
     /// SaslHandshake.
     Handshake {
-        /// 0: the mechanism's messages follow as they are; 1: in SaslAuthenticate requests.
+        /// The SaslHandshake version. With version 0, the SASL tokens follow without Kafka request headers. With
+        /// version 1, they are wrapped in SaslAuthenticate requests.
         version: i16,
         /// The requested mechanism.
         mechanism: &'a str,
     },
-    /// A message of the mechanism.
+    /// A SASL token: one message of the mechanism's exchange.
     Token(&'a [u8]),
     /// Any other request.
     Other,
@@ -33,7 +34,7 @@ pub enum LoginRequest<'a> {
 pub enum ApiVersionsSupport {
     /// The version is supported.
     Known,
-    /// The response lists the supported versions, and the client retries.
+    /// The version is not supported. The response lists the supported versions, and the client retries.
     Unknown,
 }
 
@@ -57,11 +58,11 @@ pub enum LoginAction {
     Say(Vec<u8>),
     /// Perform this lookup and pass the result to [`LoginStateMachine::learn`].
     Ask(CredentialLookup),
-    /// The last message of the mechanism: the client is logged in.
+    /// The client is authenticated. Send the mechanism's final message.
     Done {
         /// The authenticated principal.
         principal: Principal,
-        /// May be empty.
+        /// The mechanism's final message to the client, which may be empty.
         last: Vec<u8>,
         /// The session lifetime, after which the client must re-authenticate.
         lifetime: Option<Duration>,
@@ -128,8 +129,8 @@ impl LoginStateMachine {
         }
     }
 
-    /// Starts re-authentication if it is allowed. It is not if sessions never expire, or too soon after the previous
-    /// one.
+    /// Starts re-authentication if it is allowed. It is not allowed if sessions never expire, or if the previous
+    /// re-authentication was too recent.
     pub fn may_begin_again(&mut self, now: Instant) -> bool {
         let Some(session) = &mut self.session else {
             return false;

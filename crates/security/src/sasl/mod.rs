@@ -20,4 +20,4 @@ pub use login::{
 pub use plain::PlainMessage;
 pub use reason::LoginFailureReason;
 pub use settings::{OAuthBearerSettings, SaslMechanism, SaslSettings};
-pub use token::{InvalidKeys, KeySet, Token, TokenError, verify as verify_token};
+pub use token::{InvalidJwksError, KeySet, Token, TokenError, verify as verify_token};

@@ -3,10 +3,10 @@
 use super::LoginFailureReason;
 use crate::Secret;
 
-/// `[authzid]\0user\0password`.
+/// A client's SASL/PLAIN message (RFC 4616): `[authzid]\0user\0password`.
 #[derive(Debug, PartialEq, Eq)]
 pub struct PlainMessage {
-    /// The claimed user name.
+    /// The user name that the client sent, which is not authenticated yet.
     pub user: String,
     /// The password to verify.
     pub password: Secret,

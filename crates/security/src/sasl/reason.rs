@@ -14,34 +14,34 @@ pub enum LoginFailureReason {
     /// The request is not allowed at this stage of authentication.
     #[error("{0}")]
     OutOfTurn(&'static str),
-    /// The listener does not have the mechanism.
+    /// The requested mechanism is not enabled on the listener.
     #[error("mechanism {0:?} is not among sasl.enabled.mechanisms")]
     Mechanism(String),
     /// The authorization id differs from the authenticated user.
     #[error("the authorization id differs from the user name")]
     OtherUser,
-    /// PLAIN.
+    /// A PLAIN login had a wrong password or an unknown user.
     #[error("wrong password for user {user:?}, or no such user")]
     Password {
-        /// The claimed user name.
+        /// The user name that the client tried to log in with.
         user: String,
     },
-    /// SCRAM.
+    /// A SCRAM exchange failed.
     #[error("{why}{}", .user.as_ref().map(|user| format!(" (user {user:?})")).unwrap_or_default())]
     Scram {
-        /// The claimed user name, if the client sent one.
+        /// The user name that the client tried to log in with, if it sent one.
         user: Option<String>,
         /// The SCRAM error.
         why: ScramError,
     },
-    /// OAUTHBEARER.
+    /// An OAUTHBEARER token was rejected.
     #[error("token refused: {0}")]
     Token(TokenError),
-    /// GSSAPI.
+    /// A GSSAPI (Kerberos) authentication failed.
     #[error("Kerberos: {0}")]
     Kerberos(#[from] KerberosError),
     /// Re-authentication must use the same mechanism.
-    #[error("a connection of {0} cannot change its SASL mechanism")]
+    #[error("principal {0} cannot change its SASL mechanism when it re-authenticates")]
     OtherMechanism(Principal),
     /// Re-authentication must yield the same principal.
     #[error("re-authentication cannot change the principal from {0} to {1}")]

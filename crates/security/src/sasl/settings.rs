@@ -15,7 +15,7 @@ use crate::scram::{self, ScramCredentials, ScramMechanism};
 pub enum SaslMechanism {
     /// The user name and password in clear text, intended for encrypted connections.
     Plain,
-    /// A proof of the password.
+    /// SCRAM: the client proves that it knows the password without sending it.
     Scram(ScramMechanism),
     /// A signed token of an identity provider.
     OAuthBearer,
@@ -43,7 +43,7 @@ impl SaslMechanism {
         }
     }
 
-    /// Whether its users have passwords.
+    /// Whether the mechanism authenticates users by password.
     pub const fn uses_password(self) -> bool {
         matches!(self, Self::Plain | Self::Scram(_))
     }
@@ -59,15 +59,17 @@ impl SaslMechanism {
 pub struct SaslSettings {
     /// `sasl.enabled.mechanisms`, in their order.
     pub mechanisms: Vec<SaslMechanism>,
-    /// The users of `plain.sasl.jaas.config`. Where it is not set, PLAIN checks against the cluster's SCRAM credentials.
+    /// The users and passwords in `plain.sasl.jaas.config`. If it is not set, PLAIN logins are checked against the
+    /// cluster's SCRAM credentials.
     pub plain_users: Option<BTreeMap<String, Secret>>,
     /// The token validation settings. Present if OAUTHBEARER is enabled.
     pub oauth: Option<OAuthBearerSettings>,
-    /// Present if GSSAPI is enabled.
+    /// The Kerberos settings. Present if GSSAPI is enabled.
     pub kerberos: Option<KerberosSettings>,
     /// `sasl.server.max.receive.size`: the largest message of a client that has not logged in.
     pub max_receive_bytes: usize,
-    /// `connections.max.reauth.ms`; `None`: a login holds as long as its connection.
+    /// The session lifetime (`connections.max.reauth.ms`). With `None`, a login stays valid for as long as its
+    /// connection.
     pub max_reauth: Option<Duration>,
     /// `connection.failed.authentication.delay.ms`: the delay before the response to a failed authentication.
     pub failure_delay: Duration,
@@ -76,13 +78,15 @@ pub struct SaslSettings {
 /// How tokens are validated (`sasl.oauthbearer.*`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OAuthBearerSettings {
-    /// `sasl.oauthbearer.jwks.endpoint.url`: `file:` or `https:`, where the provider's keys are.
+    /// The `file:` or `https:` URL of the identity provider's signing keys (`sasl.oauthbearer.jwks.endpoint.url`).
     pub jwks_url: String,
     /// `sasl.oauthbearer.jwks.endpoint.refresh.ms`.
     pub jwks_refresh: Duration,
-    /// `sasl.oauthbearer.expected.issuer`; `None` only where `allow.unverified.issuer` says so.
+    /// The required token issuer (`sasl.oauthbearer.expected.issuer`). It is `None` only if `allow.unverified.issuer`
+    /// is enabled.
     pub issuer: Option<String>,
-    /// `sasl.oauthbearer.expected.audience`; `None` only where `allow.unverified.audience` says so.
+    /// The accepted token audiences (`sasl.oauthbearer.expected.audience`). It is `None` only if
+    /// `allow.unverified.audience` is enabled.
     pub audience: Option<Vec<String>>,
     /// `sasl.oauthbearer.sub.claim.name`.
     pub subject_claim: String,

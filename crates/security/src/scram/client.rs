@@ -18,7 +18,7 @@ pub struct ScramClient {
     nonce: String,
 }
 
-/// A client that has proved its password, and now wants the server to do the same.
+/// A SCRAM client that has computed its proof and waits for the server-final message, which authenticates the server.
 pub struct ScramClientAwaitingServerFinal {
     message: String,
     signature: Vec<u8>,
@@ -31,7 +31,7 @@ impl std::fmt::Debug for ScramClientAwaitingServerFinal {
 }
 
 impl ScramClient {
-    /// `nonce`: printable ASCII without commas, never used before.
+    /// Creates a SCRAM client. `nonce` must be printable ASCII without commas, and never used before.
     pub fn new(mechanism: ScramMechanism, user: &str, password: Secret, nonce: &str) -> Self {
         Self {
             mechanism,

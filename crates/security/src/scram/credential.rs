@@ -16,7 +16,7 @@ pub enum ScramMechanism {
 }
 
 impl ScramMechanism {
-    /// Both.
+    /// Both SCRAM mechanisms.
     pub const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
 
     /// The mechanism's code in the Kafka protocol and in the metadata log.
@@ -24,7 +24,7 @@ impl ScramMechanism {
         self as i8
     }
 
-    /// The mechanism of this number.
+    /// Returns the mechanism with this Kafka protocol code.
     pub fn from_code(code: i8) -> Option<Self> {
         Self::ALL.into_iter().find(|mechanism| mechanism.code() == code)
     }
@@ -43,11 +43,11 @@ impl ScramMechanism {
 pub struct ScramCredential {
     /// The random salt that was generated when the password was set.
     pub salt: Vec<u8>,
-    /// The hash of the key that a client proves to have.
+    /// SCRAM's StoredKey: the hash of the client key, against which a client's proof is verified.
     pub stored_key: Vec<u8>,
     /// The key with which the server proves its identity to the client.
     pub server_key: Vec<u8>,
-    /// How often the password was hashed.
+    /// The number of hash iterations with which the password was salted.
     pub iterations: u32,
 }
 

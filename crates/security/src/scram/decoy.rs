@@ -8,9 +8,9 @@ const LETTERS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
 const SALT_LEN: usize = 26;
 
 impl ScramCredential {
-    /// Creates a credential that matches no password. `model` is a stored credential, and should be the same on every
-    /// call. The fake salt resembles its salt and, like a real one, is the same on every broker and after every
-    /// restart.
+    /// Creates a decoy credential for an unknown user, which matches no password. `model` is a stored credential to
+    /// imitate, and should be the same on every call. The decoy's salt resembles the model's and, like a real salt, is
+    /// the same on every broker and after every restart.
     pub fn decoy(mechanism: ScramMechanism, user: &str, model: Option<&Self>) -> Self {
         let secret = model.map_or(&b""[..], |model| &model.server_key);
         let mut salt = Vec::new();

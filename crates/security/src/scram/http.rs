@@ -12,7 +12,8 @@ use super::message::{decode, encode};
 pub const AUTHENTICATION_INFO: &str = "authentication-info";
 /// The header in which a rejection lists `sasl.enabled.mechanisms`. Brokers without SCRAM over HTTP do not send it.
 pub const MECHANISMS: &str = "ottla-sasl-mechanisms";
-/// Bounds what a server stores for a client that has not logged in.
+/// The size limit for the parameters of a SCRAM HTTP header. It bounds the memory that a server uses for an
+/// unauthenticated client.
 const MAX_BYTES: usize = 2048;
 
 /// The parameters of one header.

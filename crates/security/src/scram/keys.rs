@@ -28,7 +28,7 @@ impl ScramMechanism {
         }
     }
 
-    /// The length of its keys in bytes.
+    /// The length of this mechanism's keys in bytes.
     pub fn key_len(self) -> usize {
         self.digest().output_len()
     }

@@ -18,8 +18,8 @@ pub fn credential_for(all: &ScramCredentials, user: &str, mechanism: ScramMechan
     ScramCredential::decoy(mechanism, user, model)
 }
 
-/// Whether this is the user's password; where the user has a credential for each mechanism, whether it is that of
-/// SCRAM-SHA-256. Takes as long for a user who does not exist.
+/// Whether `password` is the user's password. If the user has credentials for both mechanisms, the SCRAM-SHA-256 one is
+/// checked. The check takes the same time for a user who does not exist.
 pub fn is_password(all: &ScramCredentials, user: &str, password: &str) -> bool {
     let has = |mechanism: &ScramMechanism| all.contains_key(&(user.to_owned(), *mechanism));
     let of_first = || all.get_min().map(|((_, mechanism), _)| *mechanism);

@@ -20,40 +20,40 @@ pub enum ScramError {
     /// The nonce is not that of this exchange.
     #[error("the client's nonce belongs to another exchange")]
     Nonce,
-    /// The password is another one, or there is no such user.
+    /// The client's proof is invalid: the password is wrong, or the user does not exist.
     #[error("wrong password, or no such user")]
     Proof,
     /// The server does not know the password.
     #[error("the server did not prove that it knows the password")]
     Server,
-    /// More, or fewer, messages than an exchange has.
+    /// A message arrived that the exchange does not expect, such as one after its end.
     #[error("unexpected message after the end of the exchange")]
     Over,
 }
 
-/// `n,[a=authzid],n=user,r=nonce`.
+/// SCRAM's client-first message: `n,[a=authzid],n=user,r=nonce`.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ClientFirst<'a> {
     /// The GS2 header, including its trailing comma.
     pub(super) gs2_header: &'a str,
-    /// The message without the proof, which is part of the signed data.
+    /// The message without its GS2 header (client-first-message-bare), which is part of the signed data.
     pub(super) bare: &'a str,
     pub(super) user: String,
     pub(super) nonce: &'a str,
 }
 
-/// `c=binding,r=nonce,p=proof`.
+/// SCRAM's client-final message: `c=binding,r=nonce,p=proof`.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ClientFinal<'a> {
     /// The message without the proof, which is part of the signed data.
     pub(super) without_proof: &'a str,
-    /// Still encoded.
+    /// The channel binding attribute, still Base64-encoded.
     pub(super) binding: &'a str,
     pub(super) nonce: &'a str,
     pub(super) proof: Vec<u8>,
 }
 
-/// `r=nonce,s=salt,i=iterations`.
+/// SCRAM's server-first message: `r=nonce,s=salt,i=iterations`.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ServerFirst<'a> {
     pub(super) nonce: &'a str,

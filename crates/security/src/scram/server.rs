@@ -53,7 +53,7 @@ impl ScramServer {
         })
     }
 
-    /// The claimed user name.
+    /// The user name that the client sent, which is not authenticated yet.
     pub fn user(&self) -> &str {
         &self.user
     }
@@ -81,7 +81,7 @@ impl ScramChallenge {
         self.server_first.as_bytes()
     }
 
-    /// The claimed user name. It is authenticated once [`prove`](Self::prove) succeeds.
+    /// The user name that the client sent. It is authenticated once [`prove`](Self::prove) succeeds.
     pub fn user(&self) -> &str {
         &self.requested.user
     }

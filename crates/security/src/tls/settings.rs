@@ -45,7 +45,7 @@ pub struct StorePasswords {
 pub struct ClientTlsSettings {
     /// The key and certificates to present on request.
     pub keys: Option<KeyStore>,
-    /// The certificates that the server's must chain to.
+    /// The trusted certificates, to which the server's certificate must chain.
     pub trust: TrustStore,
     /// The passwords of both stores.
     pub passwords: StorePasswords,
@@ -53,10 +53,10 @@ pub struct ClientTlsSettings {
     pub verify_host_name: bool,
 }
 
-/// Whether clients show a certificate (`ssl.client.auth`).
+/// Whether clients must present a certificate (`ssl.client.auth`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ClientAuth {
-    /// They are not asked for one.
+    /// Clients are not asked for a certificate.
     #[default]
     None,
     /// A certificate is optional, but an invalid one is rejected.
@@ -98,7 +98,7 @@ pub struct TlsSettings {
     pub passwords: StorePasswords,
     /// Whether connections to other nodes verify the host name. False if `ssl.endpoint.identification.algorithm` is empty.
     pub verify_host_name: bool,
-    /// Whether clients show a certificate.
+    /// Whether clients must present a certificate.
     pub client_auth: ClientAuth,
     /// `ssl.enabled.protocols`.
     pub versions: Vec<TlsVersion>,
@@ -113,9 +113,10 @@ pub struct TlsSettings {
 /// The ways in which a renewed certificate may differ from the previous one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CertificateRenewalPolicy {
-    /// `ssl.allow.dn.changes`: its distinguished name.
+    /// Whether the renewed certificate may have a different distinguished name (`ssl.allow.dn.changes`).
     pub may_change_name: bool,
-    /// `ssl.allow.san.changes`: it may lack alternative names.
+    /// Whether the renewed certificate may omit subject alternative names of the previous one
+    /// (`ssl.allow.san.changes`).
     pub may_drop_names: bool,
 }
 

@@ -13,7 +13,8 @@ use axum::response::{IntoResponse, Response};
 
 use super::origin::{KnownHosts, is_own_origin, split_authority};
 
-/// Rejects a request to a gRPC method that no gRPC client would send.
+/// Rejects a request to a gRPC method if it does not look like a gRPC client's, for example a cross-site request from a
+/// browser.
 pub(super) async fn require_grpc(request: Request, next: Next) -> Response {
     match check_grpc(&request) {
         Ok(()) => next.run(request).await,
@@ -38,7 +39,8 @@ fn check_grpc<B>(request: &http::Request<B>) -> Result<(), (StatusCode, &'static
     Ok(())
 }
 
-/// Withholds a page's text from other sites. A health check keeps its status, because some monitors look like browsers.
+/// Middleware that withholds the response body from cross-site browser requests. A health check still returns its
+/// status code, because some monitors look like browsers.
 pub(super) async fn guard_page(request: Request, next: Next) -> Response {
     let mut response = if !is_from_other_site(&request) {
         next.run(request).await

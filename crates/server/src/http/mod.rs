@@ -14,7 +14,7 @@ use axum::middleware::from_fn;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 pub use prometheus::label_value;
-pub use prometheus::{MetricsCollector, MetricsPage, TransientSeries, recorder, run_maintenance};
+pub use prometheus::{MetricsCollector, MetricsPage, RemovableMetricSeries, recorder, run_maintenance};
 
 /// The media type of Prometheus' text format.
 const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// The host names that browsers may use for this broker, in addition to those of their own machine.
+/// The host names under which browsers may reach this broker, in addition to loopback names such as `localhost`.
 #[derive(Clone, Debug, Default)]
 pub struct KnownHosts(Arc<BTreeSet<String>>);
 

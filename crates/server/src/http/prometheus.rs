@@ -16,7 +16,7 @@ const SECONDS: [f64; 18] = [
 /// How often recorded samples are folded into their histograms; until then each takes memory.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A recorder for this process; the binary installs it once, before anything records.
+/// Builds the Prometheus metrics recorder. The binary installs it once, before any metric is recorded.
 pub fn recorder() -> PrometheusRecorder {
     super::process::note_start();
     PrometheusBuilder::new()
@@ -32,17 +32,17 @@ pub struct MetricsPage {
     collectors: Vec<Arc<dyn MetricsCollector>>,
 }
 
-/// A source of series that name topics or groups, called at each scrape. Such series must not go to the recorder, which
-/// every caller may read.
+/// A source of metric series whose labels contain topic or group names, called at each scrape. Such series must not go
+/// to the global recorder, because every caller may read its series.
 pub trait MetricsCollector: std::fmt::Debug + Send + Sync + 'static {
     /// Returns complete metric families in Prometheus' text format, ending with a newline.
     fn collect(&self) -> String;
 }
 
-/// Transient series in Prometheus' text format. They bypass the recorder, which never forgets a series. Clones share
-/// the state.
+/// Metric series that can disappear again, in Prometheus' text format. They bypass the recorder, which never removes a
+/// series. Clones share the state.
 #[derive(Clone, Debug, Default)]
-pub struct TransientSeries(Arc<RwLock<Arc<str>>>);
+pub struct RemovableMetricSeries(Arc<RwLock<Arc<str>>>);
 
 impl From<PrometheusHandle> for MetricsPage {
     fn from(recorder: PrometheusHandle) -> Self {
@@ -60,7 +60,8 @@ impl MetricsPage {
         self
     }
 
-    /// The page in Prometheus' text format. The collectors' series are included only `with_names`.
+    /// Renders the page in Prometheus' text format. The collectors' series, which name topics and groups, are included
+    /// only if `with_names` is true.
     pub(super) fn render(&self, with_names: bool) -> String {
         let mut page = self.recorder.render();
         if self.collectors.is_empty() {
@@ -80,7 +81,7 @@ impl MetricsPage {
     }
 }
 
-impl TransientSeries {
+impl RemovableMetricSeries {
     /// Replaces the series. `families` must be complete metric families and end with a newline.
     pub fn show(&self, families: &str) {
         *self.0.write() = Arc::from(families);
@@ -92,7 +93,7 @@ impl TransientSeries {
     }
 }
 
-impl MetricsCollector for TransientSeries {
+impl MetricsCollector for RemovableMetricSeries {
     fn collect(&self) -> String {
         self.text().to_string()
     }
@@ -126,7 +127,7 @@ mod tests {
     fn series_come_and_go_behind_what_is_recorded() {
         let recorder = recorder();
         metrics::with_local_recorder(&recorder, || metrics::counter!("recorded_total").increment(3));
-        let passing = TransientSeries::default();
+        let passing = RemovableMetricSeries::default();
         let page = MetricsPage::from(recorder.handle()).with(passing.clone());
         let recorded = page.render(true);
         assert!(recorded.contains("recorded_total 3"), "{recorded}");

@@ -13,13 +13,13 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::gate::{ConnectionPermit, ConnectionRejection};
-use super::overflow::Overflow;
-use super::peer_policy::Denial;
+use super::overflow::OverLimitConnections;
+use super::peer_policy::NodeAccessDenial;
 use super::{ClientServices, DRAIN, ListenerServices, Peer};
 
 /// Why a connection may not use the client services.
 #[derive(Clone, Debug, thiserror::Error)]
-pub(super) enum NotAClient {
+pub(super) enum ClientAdmissionError {
     #[error(
         "this port serves only the cluster's nodes. Connect to a client listener, or, for the inter-broker listener, set \
          ottla.inter.broker.listener.clients=true"
@@ -30,12 +30,13 @@ pub(super) enum NotAClient {
     #[error("the broker is shutting down")]
     Stopping,
     #[error(transparent)]
-    Denied(Denial),
+    Denied(NodeAccessDenial),
 }
 
-/// The connection limit slot that a connection holds until it closes or is identified as a node's.
+/// A connection's place under the client connection limits or in the overflow reserve. It is held until the connection
+/// closes or is identified as coming from a cluster node.
 #[derive(Debug)]
-enum Slot {
+enum ConnectionLimitSlot {
     Client {
         _place: ConnectionPermit,
         _open: TaskTrackerToken,
@@ -45,25 +46,26 @@ enum Slot {
     },
 }
 
-/// One connection's admission.
+/// The admission state of one connection: whether it counts against the client connection limits or belongs to a
+/// cluster node.
 #[derive(Debug)]
-pub(super) struct Admission {
-    slot: Mutex<Option<Slot>>,
-    rejection: Option<NotAClient>,
+pub(super) struct ConnectionAdmission {
+    slot: Mutex<Option<ConnectionLimitSlot>>,
+    rejection: Option<ClientAdmissionError>,
     is_node: CancellationToken,
     paced: OnceCell<()>,
 }
 
-impl Admission {
-    /// Admits a connection. It must be closed when the returned future completes. Fails only on a port without node
-    /// services.
+impl ConnectionAdmission {
+    /// Admits a connection, and returns a future that completes when the connection must be closed. Admission can fail
+    /// only on a port that does not also serve cluster nodes.
     pub(super) fn new(
         services: &ListenerServices,
-        overflow: &Overflow,
+        overflow: &OverLimitConnections,
         address: IpAddr,
-    ) -> Result<(Arc<Self>, impl Future<Output = ()> + use<>), NotAClient> {
+    ) -> Result<(Arc<Self>, impl Future<Output = ()> + use<>), ClientAdmissionError> {
         let (slot, rejection, expiry): (_, _, BoxFuture<'static, ()>) = match &services.clients {
-            None => (None, Some(NotAClient::NodesOnly), pending().boxed()),
+            None => (None, Some(ClientAdmissionError::NodesOnly), pending().boxed()),
             Some(clients) => match client_slot(clients, address) {
                 Ok(slot) => {
                     let stopped = clients.stop.clone().cancelled_owned();
@@ -71,9 +73,9 @@ impl Admission {
                 }
                 Err(rejection) if services.nodes.is_none() => return Err(rejection),
                 Err(rejection) => {
-                    let (_waiting, evicted) = overflow.enter(address);
+                    let (waiting, evicted) = overflow.enter(address);
                     (
-                        Some(Slot::Overflow { _waiting }),
+                        Some(ConnectionLimitSlot::Overflow { _waiting: waiting }),
                         Some(rejection),
                         evicted.boxed(),
                     )
@@ -100,17 +102,17 @@ impl Admission {
         &self,
         services: &'a ListenerServices,
         peer: &Peer,
-    ) -> Result<&'a ClientServices, NotAClient> {
+    ) -> Result<&'a ClientServices, ClientAdmissionError> {
         if let Some(rejection) = &self.rejection {
             return Err(rejection.clone());
         }
-        let clients = services.clients.as_ref().ok_or(NotAClient::NodesOnly)?;
+        let clients = services.clients.as_ref().ok_or(ClientAdmissionError::NodesOnly)?;
         if services
             .nodes
             .as_ref()
             .is_some_and(|nodes| nodes.policy.lacks_tls(peer))
         {
-            return Err(NotAClient::Denied(Denial::NoTls));
+            return Err(ClientAdmissionError::Denied(NodeAccessDenial::NoTls));
         }
         // With node certificates, the handshake accepts a missing certificate, and one that maps to no principal.
         let is_anonymous = peer.principal == security::Principal::anonymous();
@@ -119,12 +121,13 @@ impl Admission {
             .as_ref()
             .is_some_and(|nodes| nodes.policy.listener.has_node_certificate());
         if has_node_certificate && clients.requires_certificate && is_anonymous {
-            return Err(NotAClient::Denied(Denial::NoCertificate));
+            return Err(ClientAdmissionError::Denied(NodeAccessDenial::NoCertificate));
         }
         Ok(clients)
     }
 
-    /// Applies `max.connection.creation.rate` to a client of a shared port, where a slower accept would delay nodes.
+    /// Delays a client to enforce `max.connection.creation.rate` on a port that also serves cluster nodes. Slowing down
+    /// the accept loop there would delay the nodes too.
     pub(super) async fn pace(&self, services: &ListenerServices) {
         if let (Some(clients), Some(_)) = (&services.clients, &services.nodes) {
             let wait = async || match clients.gate.pace() {
@@ -135,7 +138,7 @@ impl Admission {
         }
     }
 
-    /// Releases the connection from all client limits.
+    /// Marks the connection as belonging to a cluster node, which exempts it from all client limits.
     pub(super) fn become_node(&self) {
         if !self.is_node() {
             self.is_node.cancel();
@@ -147,12 +150,12 @@ impl Admission {
         self.is_node.is_cancelled()
     }
 
-    /// Completes once the connection is a node's.
+    /// Completes once the connection is identified as coming from a cluster node.
     pub(super) async fn recognized_as_node(&self) {
         self.is_node.cancelled().await;
     }
 
-    /// Completes when the port disconnects its clients, if this connection counts as one.
+    /// Completes when the port disconnects its clients, if this is a client connection.
     pub(super) async fn clients_stopped(&self, services: &ListenerServices) {
         if let (Some(clients), None) = (&services.clients, &self.rejection) {
             clients.stop.cancelled().await;
@@ -160,16 +163,22 @@ impl Admission {
                 return;
             }
         }
-        pending().await
+        pending::<()>().await;
     }
 }
 
-fn client_slot(clients: &ClientServices, address: IpAddr) -> Result<Slot, NotAClient> {
+fn client_slot(
+    clients: &ClientServices,
+    address: IpAddr,
+) -> Result<ConnectionLimitSlot, ClientAdmissionError> {
     // Taken first, so that a shutdown that finds no open connection admits none later.
-    let _open = clients.connections.token();
+    let open = clients.connections.token();
     if clients.stop.is_cancelled() {
-        return Err(NotAClient::Stopping);
+        return Err(ClientAdmissionError::Stopping);
     }
-    let _place = clients.gate.admit(address).map_err(NotAClient::Limit)?;
-    Ok(Slot::Client { _place, _open })
+    let place = clients.gate.admit(address).map_err(ClientAdmissionError::Limit)?;
+    Ok(ConnectionLimitSlot::Client {
+        _place: place,
+        _open: open,
+    })
 }

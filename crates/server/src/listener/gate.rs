@@ -40,16 +40,17 @@ impl Default for ConnectionLimits {
 }
 
 /// Provides the current metadata image, which holds the connection limits that were set at runtime.
-pub trait ImageSource: std::fmt::Debug + Send + Sync + 'static {
+pub trait MetadataImageSource: std::fmt::Debug + Send + Sync + 'static {
     /// The latest image.
     fn current(&self) -> Arc<ClusterImage>;
 }
 
-/// The way back from a limit that keeps out the administrator who would raise it.
+/// Advice that is appended to rejection messages. It explains how to correct a dynamic connection limit that locks out
+/// the administrator.
 const RUNTIME_LIMIT_ADVICE: &str = "if this limit was set at runtime and keeps administrators out, restart one broker with \
      `--set ottla.dynamic.connection.limits.enable=false` and correct it through that broker";
 
-impl ImageSource for watch::Receiver<Arc<ClusterImage>> {
+impl MetadataImageSource for watch::Receiver<Arc<ClusterImage>> {
     fn current(&self) -> Arc<ClusterImage> {
         Arc::clone(&self.borrow())
     }
@@ -58,7 +59,7 @@ impl ImageSource for watch::Receiver<Arc<ClusterImage>> {
 /// Why a connection is closed as soon as it was accepted.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub(super) enum ConnectionRejection {
-    #[error("max.connections={0} are open; {RUNTIME_LIMIT_ADVICE}")]
+    #[error("the broker has reached max.connections={0}; {RUNTIME_LIMIT_ADVICE}")]
     Total(usize),
     #[error("this address has reached max.connections.per.ip={0}; {RUNTIME_LIMIT_ADVICE}")]
     PerAddress(usize),
@@ -81,8 +82,9 @@ const ADDRESSES: usize = 10_000;
 pub struct ConnectionLimiter {
     limits: ConnectionLimits,
     /// The source of dynamically configured limits.
-    live: Option<(Arc<dyn ImageSource>, NodeDefaults)>,
-    /// The process's file descriptor limit, and the broker whose logs have priority.
+    live: Option<(Arc<dyn MetadataImageSource>, NodeDefaults)>,
+    /// The process's file descriptor limit, and this broker's id. Descriptors are reserved for the broker's logs before
+    /// connections may use any.
     descriptors: Option<(u64, BrokerId)>,
     open: Arc<Mutex<ConnectionCounts>>,
     listener: Arc<ListenerLimitState>,
@@ -121,7 +123,7 @@ pub(super) struct ConnectionPermit {
 }
 
 impl ConnectionLimiter {
-    /// No connections yet.
+    /// Creates a limiter with no open connections.
     pub fn new(limits: ConnectionLimits) -> Self {
         Self {
             limits,
@@ -132,7 +134,7 @@ impl ConnectionLimiter {
         }
     }
 
-    /// Returns a gate that shares these limits and adds those of one listener.
+    /// Returns a limiter that shares these broker-wide limits and adds those of one listener.
     #[must_use]
     pub fn of_listener(&self, name: &str) -> Self {
         let counts = self
@@ -150,7 +152,7 @@ impl ConnectionLimiter {
 
     /// Takes the connection limits from the cluster's dynamic configuration.
     #[must_use]
-    pub fn following(self, images: impl ImageSource, node: NodeDefaults) -> Self {
+    pub fn following(self, images: impl MetadataImageSource, node: NodeDefaults) -> Self {
         Self {
             live: Some((Arc::new(images), node)),
             ..self
@@ -166,7 +168,7 @@ impl ConnectionLimiter {
         }
     }
 
-    /// How many connections there are descriptors for.
+    /// The number of connections that the available file descriptors allow.
     fn room(&self) -> usize {
         let (Some((limit, broker)), Some((images, _))) = (self.descriptors, &self.live) else {
             return usize::MAX;
@@ -206,7 +208,7 @@ impl ConnectionLimiter {
         wait(&mut self.open.lock().recent, everywhere).max(here)
     }
 
-    /// The quota of an address (`connection_creation_rate`), where it has one.
+    /// The `connection_creation_rate` quota of an address, if it has one.
     fn rate_of(&self, address: IpAddr) -> Option<f64> {
         let (images, node) = self.live.as_ref()?;
         address_connection_rate(&images.current(), node, &address.to_string())
@@ -297,7 +299,7 @@ mod tests {
         }
     }
 
-    impl ImageSource for Images {
+    impl MetadataImageSource for Images {
         fn current(&self) -> Arc<ClusterImage> {
             Arc::clone(&self.0.lock())
         }

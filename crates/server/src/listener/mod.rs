@@ -33,7 +33,7 @@ use tokio_util::task::TaskTracker;
 use tracing::{debug, warn};
 
 pub use bind::{BindError, bind};
-pub use gate::{ConnectionLimiter, ConnectionLimits, ImageSource};
+pub use gate::{ConnectionLimiter, ConnectionLimits, MetadataImageSource};
 pub use peer::Peer;
 pub use peer_policy::{PeerPolicy, warn_of_exposure};
 pub use routing::HELLO_HEADER;
@@ -41,10 +41,10 @@ pub use sniffed::{MaybeTlsStream, RewoundStream, SniffedStream};
 pub use tls::{TlsMode, keep_certificate};
 pub use web::Http2Windows;
 
-use admission::{Admission, NotAClient};
+use admission::{ClientAdmissionError, ConnectionAdmission};
 use node_login::LoginError;
-use overflow::Overflow;
-use peer_policy::Denial;
+use overflow::OverLimitConnections;
+use peer_policy::NodeAccessDenial;
 use routing::ConnectionRouter;
 use sniff::DetectedProtocol;
 
@@ -60,14 +60,14 @@ const PLAINTEXT_ON_TLS: &str = "closed the connection of a PLAINTEXT client on a
 
 /// Serves connections that speak Kafka's protocol.
 pub trait KafkaService: Send + Sync + 'static {
-    /// Serves one connection to its end; after `stop` it takes no further request.
+    /// Serves one connection until it closes. After `stop`, no further request is accepted.
     fn serve(&self, stream: SniffedStream, peer: Peer, stop: CancellationToken) -> BoxFuture<'static, ()>;
 }
 
 /// The services that a listener provides.
 #[derive(Debug)]
 pub struct ListenerServices {
-    /// Whether it has TLS.
+    /// Whether the listener uses TLS.
     pub tls: TlsMode,
     /// The services for clients, if the port has any.
     pub clients: Option<ClientServices>,
@@ -77,9 +77,9 @@ pub struct ListenerServices {
 
 /// A port's services for clients.
 pub struct ClientServices {
-    /// HTTP/1, HTTP/2 and gRPC.
+    /// The router for HTTP/1, HTTP/2 and gRPC requests.
     pub web: Router,
-    /// Kafka's protocol.
+    /// The service for Kafka protocol connections.
     pub kafka: Arc<dyn KafkaService>,
     /// The connection limits.
     pub gate: ConnectionLimiter,
@@ -94,7 +94,7 @@ pub struct ClientServices {
 /// A port's services for the cluster's nodes.
 #[derive(Debug)]
 pub struct NodeServices {
-    /// gRPC, health checks and metrics.
+    /// The router for gRPC, health check and metrics requests.
     pub web: Router,
     /// The peers that may call these services.
     pub policy: PeerPolicy,
@@ -121,7 +121,7 @@ impl std::fmt::Debug for ClientServices {
 pub async fn serve(listener: TcpListener, services: ListenerServices, stop: CancellationToken) {
     let port = Arc::new(ListenerState {
         services,
-        overflow: Overflow::default(),
+        overflow: OverLimitConnections::default(),
         stop: stop.clone(),
         cut: CancellationToken::new(),
         rejections: LogRateLimiter::new(),
@@ -177,7 +177,7 @@ pub async fn serve(listener: TcpListener, services: ListenerServices, stop: Canc
 
 struct ListenerState {
     services: ListenerServices,
-    overflow: Overflow,
+    overflow: OverLimitConnections,
     stop: CancellationToken,
     /// Cancelled when the drain timeout has expired.
     cut: CancellationToken,
@@ -191,7 +191,7 @@ struct ListenerState {
 
 impl ListenerState {
     async fn connection(self: Arc<Self>, stream: TcpStream, address: SocketAddr) {
-        match Admission::new(&self.services, &self.overflow, address.ip()) {
+        match ConnectionAdmission::new(&self.services, &self.overflow, address.ip()) {
             Ok((admission, expired)) => tokio::select! {
                 () = self.serve_admitted(stream, address, admission) => {}
                 () = expired => {}
@@ -204,7 +204,7 @@ impl ListenerState {
         self: &Arc<Self>,
         stream: TcpStream,
         address: SocketAddr,
-        admission: Arc<Admission>,
+        admission: Arc<ConnectionAdmission>,
     ) {
         if let Err(error) = stream.set_nodelay(true) {
             debug!(peer = %address, %error, "connection broke");
@@ -248,7 +248,7 @@ impl ListenerState {
         web::serve_connection(stream, router, self).await;
     }
 
-    async fn serve_kafka(&self, stream: SniffedStream, peer: Peer, admission: &Admission) {
+    async fn serve_kafka(&self, stream: SniffedStream, peer: Peer, admission: &ConnectionAdmission) {
         match admission.client(&self.services, &peer) {
             Ok(clients) => {
                 admission.pace(&self.services).await;
@@ -259,10 +259,10 @@ impl ListenerState {
         }
     }
 
-    fn log_rejected_client(&self, peer: SocketAddr, reason: &NotAClient) {
+    fn log_rejected_client(&self, peer: SocketAddr, reason: &ClientAdmissionError) {
         match reason {
-            NotAClient::Stopping => {}
-            NotAClient::Denied(Denial::NoTls) => self.should_log(peer, PLAINTEXT_ON_TLS),
+            ClientAdmissionError::Stopping => {}
+            ClientAdmissionError::Denied(NodeAccessDenial::NoTls) => self.should_log(peer, PLAINTEXT_ON_TLS),
             refused => {
                 if let Some(turn) = self.rejections.may_log() {
                     warn!(%peer, %refused, "connection refused{turn}");
@@ -274,9 +274,10 @@ impl ListenerState {
     /// `connections.max.idle.ms`.
     fn idle(&self) -> Duration {
         let clients = self.services.clients.as_ref();
-        clients.map_or(ConnectionLimits::default().idle, |clients| {
-            clients.gate.limits().idle
-        })
+        clients.map_or_else(
+            || ConnectionLimits::default().idle,
+            |clients| clients.gate.limits().idle,
+        )
     }
 
     /// Detects a connection's protocol, after the TLS handshake if there is one. Returns `None` if the connection
@@ -356,7 +357,7 @@ impl Drop for ConnectionGaugeGuard {
     }
 }
 
-/// Reads until the protocol is known. `None` where the connection ended before.
+/// Reads the connection's first bytes until its protocol is known. Returns `None` if the connection closes first.
 async fn read_first<S: AsyncRead + Unpin>(mut stream: S) -> Option<(DetectedProtocol, RewoundStream<S>)> {
     let mut first = BytesMut::with_capacity(sniff::ENOUGH);
     loop {

@@ -4,15 +4,15 @@ use std::io;
 use std::sync::Arc;
 
 use security::Principal;
-use security::node::{NodeMechanism, NodeUsers, nonce};
+use security::node::{NodeSaslMechanism, NodeUsers, nonce};
 use security::sasl::PlainMessage;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use transport::node_login::{MAGIC, Reply, read_message};
 
-use super::peer_policy::Denial;
+use super::peer_policy::NodeAccessDenial;
 use super::{Peer, PeerPolicy};
 
-/// The response to wrong credentials. Only the log has the reason.
+/// The error message for a login with wrong credentials. The detailed reason is only logged.
 const WRONG_CREDENTIALS: &str = "the user or the password is wrong: check username and password in the listener's \
                                  sasl.jaas.config, and that the user exists";
 
@@ -28,7 +28,8 @@ pub(super) enum LoginError {
     Credentials(String),
 }
 
-/// Runs the exchange. Returns the principal, or `None` if the listener does not use SASL.
+/// Runs the server side of another node's SASL login. Returns the principal, or `None` if the listener does not use
+/// SASL.
 pub(super) async fn accept(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     policy: &PeerPolicy,
@@ -40,13 +41,15 @@ pub(super) async fn accept(
         Reply::NoSasl.write(stream).await?;
         return Ok(None);
     };
-    let known = str::from_utf8(&mechanism).ok().and_then(NodeMechanism::from_name);
+    let known = str::from_utf8(&mechanism)
+        .ok()
+        .and_then(NodeSaslMechanism::from_name);
     let result = match known {
-        _ if policy.lacks_tls(peer) => Err(LoginError::Mismatch(Denial::NoTls.to_string())),
+        _ if policy.lacks_tls(peer) => Err(LoginError::Mismatch(NodeAccessDenial::NoTls.to_string())),
         Some(mechanism) if users.supports(mechanism) => exchange(stream, policy, users, mechanism).await,
         _ => Err(LoginError::Mismatch(format!(
             "{} is not among the listener's sasl.enabled.mechanisms",
-            known.map_or("the mechanism", NodeMechanism::name)
+            known.map_or("the mechanism", NodeSaslMechanism::name)
         ))),
     };
     let error = match result {
@@ -67,18 +70,18 @@ pub(super) async fn accept(
     Err(error)
 }
 
-/// Returns the authenticated user and the mechanism's final message.
+/// Runs the SASL exchange, and returns the authenticated user and the mechanism's final message.
 async fn exchange(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     policy: &PeerPolicy,
     users: &Arc<NodeUsers>,
-    mechanism: NodeMechanism,
+    mechanism: NodeSaslMechanism,
 ) -> Result<(String, Vec<u8>), LoginError> {
     Reply::Challenge(Vec::new()).write(stream).await?;
     let message = read_message(stream).await?;
     let users = Arc::clone(users);
     match mechanism {
-        NodeMechanism::Plain => {
+        NodeSaslMechanism::Plain => {
             let PlainMessage { user, password } = PlainMessage::read(&message).map_err(wrong)?;
             let name = user.clone();
             if users.is_own_password(&user, &password)
@@ -92,7 +95,7 @@ async fn exchange(
                 "wrong password for user {user:?}, or no such user"
             )))
         }
-        NodeMechanism::Scram(mechanism) => {
+        NodeSaslMechanism::Scram(mechanism) => {
             let cluster = policy.cluster_users();
             let challenge = move || users.challenge(&cluster, mechanism, &message, &nonce());
             let challenge = tokio::task::spawn_blocking(challenge)

@@ -10,17 +10,21 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// The size of the reserve. It fits into the file descriptors that clients cannot use.
+/// The maximum number of connections that may wait in the overflow reserve. They use file descriptors that are not
+/// available to clients.
 const CAPACITY: usize = 48;
-/// How long a connection may stay in the reserve.
+/// How long a connection above the client limits may wait to be identified as a cluster node's.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The waiting connections, oldest first. A cancelled token marks one that has left.
+/// The connections above the client limits that wait to be identified as cluster nodes, oldest first. A cancelled token
+/// marks a connection that no longer waits.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Overflow(Arc<Mutex<Vec<(IpAddr, CancellationToken)>>>);
+pub(super) struct OverLimitConnections(Arc<Mutex<Vec<(IpAddr, CancellationToken)>>>);
 
-impl Overflow {
-    /// Adds a connection. It leaves when the guard is dropped, and must be closed when the future completes.
+impl OverLimitConnections {
+    /// Adds a connection to the overflow reserve, the few slots for connections above the listener's limit. The
+    /// connection leaves the reserve when the returned guard is dropped, and must be closed when the returned future
+    /// completes.
     pub(super) fn enter(&self, address: IpAddr) -> (DropGuard, impl Future<Output = ()> + use<>) {
         let mut waiting = self.0.lock();
         waiting.retain(|(_, evicted)| !evicted.is_cancelled());
@@ -53,7 +57,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_flood_evicts_its_own_oldest_connections() {
-        let overflow = Overflow::default();
+        let overflow = OverLimitConnections::default();
         let (_node, node_evicted) = overflow.enter([10, 0, 0, 1].into());
         let flood: Vec<_> = (0..2 * CAPACITY)
             .map(|_| overflow.enter([10, 0, 0, 2].into()))

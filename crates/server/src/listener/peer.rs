@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use security::Principal;
-use transport::{Certificate, VerifiedMembership};
+use transport::{Certificate, PeerCertificateIdentity};
 
 /// The remote end of a connection. A SASL login has its own principal, which is not stored here.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,7 +13,7 @@ pub struct Peer {
     /// The certificate's principal, or `User:ANONYMOUS` if the peer presented none.
     pub principal: Principal,
     /// Whether the peer has proved that it belongs to the cluster.
-    pub membership: VerifiedMembership,
+    pub membership: PeerCertificateIdentity,
 }
 
 impl Peer {
@@ -21,7 +21,7 @@ impl Peer {
     pub(super) fn has_certificate(&self) -> bool {
         matches!(
             self.membership,
-            VerifiedMembership::Guest | VerifiedMembership::Node(_)
+            PeerCertificateIdentity::Guest | PeerCertificateIdentity::Node(_)
         )
     }
 
@@ -30,11 +30,11 @@ impl Peer {
         Self {
             address,
             principal: Principal::anonymous(),
-            membership: VerifiedMembership::Plain,
+            membership: PeerCertificateIdentity::Plain,
         }
     }
 
-    /// A peer with TLS, and the certificate that it showed.
+    /// Creates a peer for a TLS connection, from the certificate that it presented.
     pub(super) fn with_tls(
         address: SocketAddr,
         certificate: Option<&Certificate>,
@@ -43,7 +43,7 @@ impl Peer {
         Self {
             address,
             principal,
-            membership: VerifiedMembership::of(certificate),
+            membership: PeerCertificateIdentity::of(certificate),
         }
     }
 }

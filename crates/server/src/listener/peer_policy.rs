@@ -24,9 +24,9 @@ use security::scram::ScramCredentials;
 use security::{Principal, Secret};
 use tokio::sync::Semaphore;
 use tonic::Status;
-use transport::{NodeAuthentication, NodeListener, VerifiedMembership};
+use transport::{NodeAuthentication, NodeListener, PeerCertificateIdentity};
 
-use super::{ImageSource, Peer};
+use super::{MetadataImageSource, Peer};
 use crate::login_failures::LoginFailures;
 
 /// The access rules of a listener's node services.
@@ -34,7 +34,7 @@ use crate::login_failures::LoginFailures;
 pub struct PeerPolicy {
     pub(super) listener: NodeListener,
     authorizer: Option<Arc<Authorizer>>,
-    images: Option<Box<dyn ImageSource>>,
+    images: Option<Box<dyn MetadataImageSource>>,
     /// The SCRAM users that are accepted during startup, and the offset that the metadata image must reach before its
     /// users replace them.
     startup_users: (ScramCredentials, Option<Offset>),
@@ -96,7 +96,7 @@ impl PeerPolicy {
 
     /// Takes users and ACLs from the cluster's metadata.
     #[must_use]
-    pub fn following(mut self, images: impl ImageSource) -> Self {
+    pub fn following(mut self, images: impl MetadataImageSource) -> Self {
         self.images = Some(Box::new(images));
         self
     }
@@ -114,7 +114,7 @@ impl PeerPolicy {
         match (&self.listener.authentication, peer.membership) {
             (
                 NodeAuthentication::NodeCertificate | NodeAuthentication::NodeOrClientCertificate,
-                VerifiedMembership::Node(_),
+                PeerCertificateIdentity::Node(_),
             ) => return Ok(()),
             (NodeAuthentication::NodeCertificate, _) => return Err(NodeAccessDenial::NoNodeCertificate),
             _ => {}
@@ -146,7 +146,7 @@ impl PeerPolicy {
 
     /// Whether this is a plaintext connection to a TLS listener. Such connections are accepted only for health checks.
     pub(super) fn lacks_tls(&self, peer: &Peer) -> bool {
-        self.listener.tls.is_some() && peer.membership == VerifiedMembership::Plain
+        self.listener.tls.is_some() && peer.membership == PeerCertificateIdentity::Plain
     }
 
     fn has_cluster_action(&self, principal: &Principal, address: SocketAddr) -> bool {
@@ -278,7 +278,7 @@ mod tests {
     #[derive(Debug)]
     struct Fixed(Arc<ClusterImage>);
 
-    impl ImageSource for Fixed {
+    impl MetadataImageSource for Fixed {
         fn current(&self) -> Arc<ClusterImage> {
             Arc::clone(&self.0)
         }
@@ -296,7 +296,7 @@ mod tests {
         PeerPolicy::new(listener, authorizer.map(Arc::new))
     }
 
-    fn peer(membership: VerifiedMembership, user: &str) -> Peer {
+    fn peer(membership: PeerCertificateIdentity, user: &str) -> Peer {
         Peer {
             address: ([10, 0, 0, 1], 1).into(),
             principal: Principal::user(user),
@@ -307,8 +307,8 @@ mod tests {
     #[test]
     fn certificates_decide_who_is_a_node() {
         use NodeAuthentication as By;
-        use VerifiedMembership::{Guest, NoCertificate, Plain};
-        let node = VerifiedMembership::Node(BrokerId(1));
+        use PeerCertificateIdentity::{Guest, NoCertificate, Plain};
+        let node = PeerCertificateIdentity::Node(BrokerId(1));
         for (authentication, membership, user, is_node) in [
             (By::None, Plain, "ANONYMOUS", true),
             (By::Migrating, Plain, "ANONYMOUS", true),
@@ -343,7 +343,7 @@ mod tests {
         };
         let users = NodeUsers::new(listener_settings(Vec::new(), None, Duration::ZERO), [own]);
         let sasl = NodeAuthentication::Sasl(Arc::new(users));
-        let peer = peer(VerifiedMembership::Guest, "admin");
+        let peer = peer(PeerCertificateIdentity::Guest, "admin");
         let nodes = |without_acl, has_metadata: bool| {
             let mut image = ClusterImage::default();
             image.cluster_id = has_metadata.then(|| ClusterId::new("test").expect("valid"));

@@ -18,10 +18,10 @@ use hyper_util::service::TowerToHyperService;
 use security::Principal;
 use tonic::Status;
 use tracing::warn;
-use transport::VerifiedMembership;
+use transport::PeerCertificateIdentity;
 
-use super::admission::{Admission, NotAClient};
-use super::peer_policy::Denial;
+use super::admission::{ClientAdmissionError, ConnectionAdmission};
+use super::peer_policy::NodeAccessDenial;
 use super::{Http2Windows, ListenerState, NodeServices, Peer};
 use crate::metric_names;
 
@@ -36,11 +36,12 @@ pub(super) struct ConnectionRouter {
     peer: Peer,
     /// The principal of the connection's node login.
     login: Option<Principal>,
-    pub(super) admission: Arc<Admission>,
-    /// The login with which the connection became a node's.
+    pub(super) admission: Arc<ConnectionAdmission>,
+    /// The SASL principal, if any, with which the connection was identified as coming from a cluster node. Unset until
+    /// then.
     node_login: OnceLock<Option<Principal>>,
     /// Counts the connection in a metric if a node uses it without TLS.
-    plain: OnceLock<PlainConnection>,
+    plain: OnceLock<PlaintextConnectionGaugeGuard>,
 }
 
 impl ConnectionRouter {
@@ -48,7 +49,7 @@ impl ConnectionRouter {
         port: Arc<ListenerState>,
         peer: Peer,
         login: Option<Principal>,
-        admission: Arc<Admission>,
+        admission: Arc<ConnectionAdmission>,
     ) -> Self {
         Self {
             port,
@@ -60,7 +61,8 @@ impl ConnectionRouter {
         }
     }
 
-    /// The windows are fixed before the first request, so every peer that may act as a node gets the larger ones.
+    /// Returns the connection's HTTP/2 flow-control windows. They are fixed before the first request, so every peer
+    /// that may act as a node gets the larger node windows.
     pub(super) fn windows(&self) -> Http2Windows {
         let nodes = self.port.services.nodes.as_ref();
         if nodes.is_some_and(|nodes| nodes.policy.check_node(&self.peer, self.login.as_ref()).is_ok()) {
@@ -70,13 +72,14 @@ impl ConnectionRouter {
         }
     }
 
-    /// Whether the connection is a node's whose principal has since lost ClusterAction.
+    /// Whether this is a cluster node's connection whose principal has since lost the ClusterAction permission.
     pub(super) fn is_revoked(&self) -> bool {
         let both = self.port.services.nodes.as_ref().zip(self.node_login.get());
         both.is_some_and(|(nodes, login)| nodes.policy.check_node(&self.peer, login.as_ref()).is_err())
     }
 
-    /// Handlers find the peer's address ([`ConnectInfo`]) and [`Principal`] in the request's extensions.
+    /// Routes one request. Handlers find the peer's address ([`ConnectInfo`]) and [`Principal`] in the request's
+    /// extensions.
     pub(super) async fn handle(&self, mut request: Request<Incoming>) -> Response<Body> {
         request.extensions_mut().insert(ConnectInfo(self.peer.address));
         request.extensions_mut().insert(self.peer.principal.clone());
@@ -120,8 +123,8 @@ impl ConnectionRouter {
         let allowed = if is_metrics {
             policy.authenticate(peer, login.as_ref()).map(drop)
         } else {
-            if peer.membership == VerifiedMembership::Plain {
-                self.plain.get_or_init(PlainConnection::new);
+            if peer.membership == PeerCertificateIdentity::Plain {
+                self.plain.get_or_init(PlaintextConnectionGaugeGuard::new);
             }
             policy.check_node(peer, login.as_ref())
         };
@@ -149,9 +152,9 @@ impl ConnectionRouter {
     }
 }
 
-fn rejection(reason: NotAClient, is_grpc: bool) -> Response<Body> {
+fn rejection(reason: ClientAdmissionError, is_grpc: bool) -> Response<Body> {
     match reason {
-        NotAClient::Denied(denial) => Denial::into_response(denial, is_grpc),
+        ClientAdmissionError::Denied(denial) => NodeAccessDenial::into_response(denial, is_grpc),
         reason if is_grpc => Status::unavailable(reason.to_string()).into_http(),
         reason => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
     }
@@ -165,7 +168,7 @@ fn is_node_request<B>(request: &Request<B>) -> bool {
         || !PUBLIC_SERVICES.iter().any(|name| method.starts_with(name))
 }
 
-/// Whether the request is for a page that both sets of services have.
+/// Whether the request is for `/livez`, `/readyz` or `/metrics`, which both the client and the node services provide.
 fn is_page<B>(request: &Request<B>) -> bool {
     ["/livez", "/readyz", "/metrics"].contains(&request.uri().path())
 }
@@ -175,18 +178,18 @@ fn is_grpc<B>(request: &Request<B>) -> bool {
     content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
 }
 
-/// Counts a connection while it lives.
+/// Counts a node's plaintext connection in a gauge until it is dropped.
 #[derive(Debug)]
-struct PlainConnection;
+struct PlaintextConnectionGaugeGuard;
 
-impl PlainConnection {
+impl PlaintextConnectionGaugeGuard {
     fn new() -> Self {
         metrics::gauge!(metric_names::PLAIN_NODE_CONNECTIONS).increment(1);
         Self
     }
 }
 
-impl Drop for PlainConnection {
+impl Drop for PlaintextConnectionGaugeGuard {
     fn drop(&mut self) {
         metrics::gauge!(metric_names::PLAIN_NODE_CONNECTIONS).decrement(1);
     }

@@ -9,14 +9,16 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 
-/// A stream with its first bytes put back.
+/// A stream that replays the bytes that were read for protocol detection before it continues with the underlying
+/// stream.
 #[derive(Debug)]
 pub struct RewoundStream<S> {
     first: Bytes,
     stream: S,
 }
 
-/// A client connection with its first bytes put back. With TLS, these are the first decrypted bytes.
+/// A client connection that replays the bytes that were read for protocol detection. With TLS, these are the first
+/// decrypted bytes.
 pub type SniffedStream = RewoundStream<MaybeTlsStream>;
 
 /// A connection with or without TLS.

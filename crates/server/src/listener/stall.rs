@@ -11,7 +11,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 /// How often the timeout is re-evaluated during a stall, because it may shrink.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// A period without progress.
+/// Measures how long an I/O operation has made no progress.
 #[derive(Debug, Default)]
 pub struct StallTimer {
     began: Option<Instant>,

@@ -45,8 +45,8 @@ impl TlsMode {
     }
 }
 
-/// Performs the handshake and identifies the peer. The certificate must map to a principal, unless the port
-/// `has_node_certificates`, whose only name may be a URI.
+/// Performs the TLS handshake and identifies the peer. Its certificate must map to a principal, unless
+/// `has_node_certificates` is set: a node certificate may have a URI as its only name.
 pub(super) async fn accept(
     tls: &ServerTls,
     has_node_certificates: bool,
@@ -102,7 +102,7 @@ pub async fn keep_certificate(listener: Arc<str>, tls: Arc<ServerTls>, stop: Can
         match &problem {
             Some(why) if is_due || problem != reported => {
                 told = now;
-                error!(%listener, %why, "peers will reject the certificate in use");
+                error!(%listener, %why, "peers will reject the TLS certificate that this listener is using");
             }
             None if is_due && left < EXPIRES_SOON => {
                 told = now;

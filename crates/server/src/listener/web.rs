@@ -24,7 +24,7 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// How often a node's connection is authorized again, because its streams never end.
 const REAUTHORIZE: Duration = Duration::from_secs(5);
-/// Largest HTTP/2 frame: whole batches in few frames.
+/// The maximum HTTP/2 frame size. It is large, so that a record batch needs few frames.
 const MAX_FRAME_BYTES: u32 = 1 << 20;
 
 /// HTTP/2 flow-control windows, in bytes, and the limit on concurrent streams.
@@ -34,7 +34,7 @@ pub struct Http2Windows {
     pub stream: u32,
     /// The flow-control window of the whole connection.
     pub connection: u32,
-    /// Streams that a connection may have open: requests at a time.
+    /// The maximum number of concurrent streams (requests) on a connection.
     pub streams: u32,
 }
 
@@ -56,8 +56,9 @@ impl Http2Windows {
 /// Serves one connection until the peer disconnects. No new request is accepted after the port stops, or, from a client,
 /// after its client services stop.
 ///
-/// A connection is closed if it sends no request within the idle timeout at most, or does not read its responses for that
-/// long. An HTTP/2 connection that has sent a request stays open while it responds to pings.
+/// A connection is closed if its first request does not arrive in time (at most the idle timeout), or if it does not
+/// read its responses for the idle timeout. An HTTP/2 connection that has sent a request stays open while it responds
+/// to pings.
 pub(super) async fn serve_connection<S>(stream: S, router: ConnectionRouter, port: &ListenerState)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,

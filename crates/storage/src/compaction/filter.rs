@@ -16,7 +16,7 @@ use super::removal::TombstoneRemovalBounds;
 use super::retained_offsets::RetainedOffsetSet;
 use super::transactions::MarkerType;
 
-/// Bytes that a rewritten batch may take.
+/// The maximum size of a rewritten batch, in bytes.
 const BATCH_MAX: usize = i32::MAX as usize;
 
 /// Why a batch cannot be cleaned. The log is left as it is.
@@ -36,7 +36,7 @@ pub enum FilterError {
 /// The filter settings for all batches of one compaction.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CompactionFilter<'a> {
-    /// The newest offsets of the keys.
+    /// The map from each key to its newest offset.
     pub(crate) map: &'a OffsetMap,
     pub(crate) survivors: &'a RetainedOffsetSet,
     /// The time, ms since 1970.
@@ -68,7 +68,7 @@ pub(crate) enum BatchDecision {
     Rewritten,
 }
 
-/// A batch, filtered.
+/// The result of applying the compaction filter to one batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FilteredBatch {
     pub(crate) disposition: BatchDecision,
@@ -76,7 +76,8 @@ pub(crate) struct FilteredBatch {
     pub(crate) records_kept: u64,
     /// Records that are not kept because they have no key.
     pub(crate) without_key: u64,
-    /// The delete horizon of the tombstones, or of the lone marker, that it still holds.
+    /// The delete horizon of the tombstones that the batch still holds, or of its transaction marker if the transaction
+    /// has no data left.
     pub(crate) horizon_ms: Option<i64>,
 }
 
@@ -91,7 +92,7 @@ struct RecordSummary {
 }
 
 impl CompactionFilter<'_> {
-    /// Whether each of the batch's records is known to have a newer one of its key.
+    /// Whether every record in the batch is known to be superseded by a newer record with the same key.
     pub(crate) fn is_superseded(&self, header: &BatchHeader) -> bool {
         !header.is_control()
             && header.record_count > 0
@@ -223,7 +224,7 @@ impl CompactionFilter<'_> {
     }
 }
 
-/// A walk over a stored batch's records and their bytes.
+/// An iterator over a stored batch's records and their raw bytes.
 pub(crate) enum StoredRecordIterator<'a> {
     InPlace(RecordIterator<&'a [u8]>),
     Decompressing(RecordIterator<io::BufReader<Box<dyn Read + Send + 'a>>>),
@@ -259,14 +260,14 @@ pub(crate) fn walk<'a>(
     })
 }
 
-/// How the transaction ended that a control batch belongs to; `None` for a batch without records.
+/// Returns the marker type (such as commit or abort) of a control batch, or `None` if the batch has no records.
 pub(crate) fn marker_of(batch: &[u8], header: &BatchHeader) -> Result<Option<MarkerType>, FilterError> {
     let mut walk = walk(batch, header)?;
     let record = walk.next_record()?;
     Ok(record.map(|(record, bytes)| MarkerType::of_key(record.key.map(|key| key.of(bytes)))))
 }
 
-/// Recovers a `WalkError` that the codec passed through as an I/O error.
+/// Extracts a record parsing error (`RecordIteratorError`) that the compression codec passed through as an I/O error.
 fn walk_error(error: io::Error) -> RecordIteratorError {
     match error
         .get_ref()
@@ -277,19 +278,19 @@ fn walk_error(error: io::Error) -> RecordIteratorError {
     }
 }
 
-/// The records that are kept, as a stream: memory holds one of them at a time.
+/// A reader that streams the retained records of a batch, holding only one in memory at a time.
 struct RetainedRecordsReader<'a> {
     filter: &'a CompactionFilter<'a>,
     header: &'a BatchHeader,
     walk: StoredRecordIterator<'a>,
-    /// The base timestamp that replaces the batch's.
+    /// The new base timestamp of the rewritten batch, if it changes.
     new_base: Option<i64>,
     pending: Vec<u8>,
     at: usize,
 }
 
 impl RetainedRecordsReader<'_> {
-    /// Puts the next record that is kept into `pending`; nothing where there is none.
+    /// Puts the next retained record into `pending`, or nothing if no record remains.
     fn advance(&mut self) -> Result<(), RecordIteratorError> {
         self.pending.clear();
         self.at = 0;

@@ -12,7 +12,7 @@ use protocol::Offset;
 
 /// Bytes of a slot: sixteen of hash, eight of offset, as in Kafka's `SkimpyOffsetMap`.
 const SLOT: usize = size_of::<OffsetMapSlot>();
-/// A map smaller than this is not worth a bound.
+/// The minimum number of slots in the map, regardless of the memory limit.
 const SLOTS_MIN: usize = 16;
 /// The number of keys whose slots are prefetched together. Fetching them one by one takes a fifth of the compaction
 /// time.
@@ -36,7 +36,7 @@ pub(crate) struct OffsetMap {
 #[derive(Debug)]
 pub(crate) struct OffsetMapBuilder {
     map: OffsetMap,
-    /// Keys that fit by the load factor.
+    /// The number of keys that the map can hold without exceeding its load factor.
     capacity: usize,
     /// Entries that are not inserted yet, oldest first. The map has capacity for all of them.
     pending: Vec<([u64; 2], Offset)>,
@@ -73,7 +73,7 @@ impl OffsetMapBuilder {
         self.map.len >= self.capacity
     }
 
-    /// Everything below `end` has been looked at.
+    /// Records that all records below `end` have been added to the map.
     pub(crate) fn covers_up_to(&mut self, end: Offset) {
         self.map.end = self.map.end.max(end);
     }

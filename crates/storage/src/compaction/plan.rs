@@ -8,7 +8,7 @@ use protocol::Offset;
 use super::removal::TombstoneRemovalBounds;
 use crate::{format::MAX_RELATIVE, log_config::LogConfig};
 
-/// Segments that are cleaned into one, at most: each has its file open while it is replaced.
+/// The maximum number of segments that are merged into one. Each holds an open file while it is replaced.
 const GROUP_MAX: usize = 64;
 
 /// The size, offsets and timestamps of a sealed segment, for planning a compaction.
@@ -21,20 +21,21 @@ pub(crate) struct SegmentInfo {
     pub(crate) index_size: u64,
     /// Largest timestamp, or when it was last written, ms since 1970.
     pub(crate) newest_ms: i64,
-    /// The first batch's timestamp, ms since 1970, where it has one and is asked for.
+    /// The first batch's timestamp in ms since 1970. `None` if the batch has none or the plan does not need it.
     pub(crate) first_ms: Option<i64>,
 }
 
-/// The bounds of a log, within which it may be cleaned.
+/// The offsets that limit which part of a log may be compacted.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CleanableBounds {
-    /// The log's generation, read before the rest.
+    /// The log's generation (truncation counter), read before the other fields.
     pub(crate) generation: u64,
     pub(crate) log_start: Offset,
     pub(crate) log_end: Offset,
     /// Base of the active segment.
     pub(crate) active: Offset,
-    /// The upper limit for cleaning. Records from here on are uncommitted, undecided or unsynced.
+    /// The offset below which the log may be compacted. Records from here on are not committed, belong to an undecided
+    /// transaction, or are not synced to disk.
     pub(crate) stable: Offset,
     /// The first dirty offset: the offset at which the last compaction ended.
     pub(crate) first_dirty: Option<Offset>,
@@ -48,7 +49,8 @@ impl CleanableBounds {
             .unwrap_or(self.log_start)
     }
 
-    /// Which of the sealed segments are dirty: their times count.
+    /// Returns the index range of the dirty sealed segments. Only their timestamps matter for the compaction lag
+    /// settings.
     pub(crate) fn dirty(&self, sealed: &[SegmentInfo]) -> Range<usize> {
         floor(sealed, self.first_dirty())..sealed.len()
     }
@@ -72,9 +74,9 @@ pub struct DirtyStats {
     pub cleanable_bytes: u64,
     /// Whether a dirty record is older than `max.compaction.lag.ms`.
     pub overdue: bool,
-    /// Which markers and tombstones the cleaning may remove.
+    /// The bounds that determine which transaction markers and tombstones this compaction may remove.
     pub(crate) removal: TombstoneRemovalBounds,
-    /// The removal of markers or tombstones needs this cleaning, here or on another replica.
+    /// Whether this compaction is needed so that this or another replica can remove transaction markers or tombstones.
     pub(crate) is_needed_for_removal: bool,
 }
 
@@ -89,7 +91,8 @@ impl DirtyStats {
         }
     }
 
-    /// Whether a cleaning is due, by `min.cleanable.dirty.ratio` and `max.compaction.lag.ms`, or for a removal.
+    /// Whether a compaction is due, because of `min.cleanable.dirty.ratio` or `max.compaction.lag.ms`, or to remove
+    /// transaction markers or tombstones.
     pub fn is_due(&self, config: &LogConfig) -> bool {
         self.is_needed_for_removal
             || self.cleanable_bytes > 0 && (self.overdue || self.ratio() > config.min_cleanable_dirty_ratio)
@@ -123,7 +126,7 @@ impl DirtyStats {
     }
 }
 
-/// Works out how dirty a log is. `sealed` are its segments but the active one, in order.
+/// Computes how dirty a log is. `sealed` holds all its segments except the active one, in order.
 pub(crate) fn assess(
     sealed: &[SegmentInfo],
     bounds: &CleanableBounds,
@@ -171,7 +174,7 @@ pub(crate) fn assess(
     }
 }
 
-/// The segment that holds `offset`, or the first.
+/// Returns the index of the segment that holds `offset`, or of the first segment if `offset` is below all of them.
 fn floor(sealed: &[SegmentInfo], offset: Offset) -> usize {
     sealed
         .partition_point(|segment| segment.base <= offset)

@@ -11,7 +11,7 @@ use protocol::Offset;
 pub struct CompactionProgress {
     /// The replica has applied every marker and tombstone below this offset to the records before it.
     pub compacted_to: Offset,
-    /// The replica holds expired markers or tombstones below this offset.
+    /// The offset below which the replica holds expired markers or tombstones that it wants to remove.
     pub wanted: Offset,
 }
 
@@ -27,7 +27,7 @@ pub struct TombstoneRemovalBounds {
 }
 
 impl TombstoneRemovalBounds {
-    /// For a log that has no other replica and never gets one.
+    /// The bounds for a log that never has another replica. They allow every removal.
     pub const UNREPLICATED: Self = Self {
         removable_below: Offset(i64::MAX),
         removed_below: Offset::ZERO,
@@ -40,17 +40,17 @@ impl TombstoneRemovalBounds {
     }
 }
 
-/// The markers and tombstones that a cleaning left for a later one.
+/// The transaction markers and tombstones that a compaction retained and that a later compaction must remove.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PendingTombstoneRemoval {
-    /// When the last of them expires, ms since 1970.
+    /// When the last of the retained markers and tombstones expires, in ms since 1970.
     pub(crate) due_ms: i64,
-    /// The offset after the last of them.
+    /// The offset after the last retained marker or tombstone.
     pub(crate) end: Offset,
 }
 
 impl PendingTombstoneRemoval {
-    /// Covers both `self` and `other`.
+    /// Combines two pending removals into one that covers both.
     pub(crate) fn merge(self, other: Option<Self>) -> Self {
         other.map_or(self, |other| Self {
             due_ms: self.due_ms.max(other.due_ms),

@@ -7,7 +7,8 @@ use protocol::Offset;
 
 const BUCKETS_MAX: u64 = 1 << 20;
 
-/// A set of offsets in bounded memory. In a long range neighbours share a bucket, which errs towards reading a batch.
+/// The offsets that compaction retains, stored in bounded memory. In a long range, neighbouring offsets share a bucket.
+/// An offset may then wrongly appear retained, which only causes its batch to be read.
 #[derive(Debug)]
 pub(crate) struct RetainedOffsetSet {
     known: Range<Offset>,
@@ -32,7 +33,7 @@ impl RetainedOffsetSet {
         survivors
     }
 
-    /// Whether it is certain that none of these offsets survives.
+    /// Whether it is certain that compaction retains none of these offsets.
     pub(crate) fn none_in(&self, offsets: Range<Offset>) -> bool {
         let ends = self
             .bucket(offsets.start)
@@ -40,7 +41,7 @@ impl RetainedOffsetSet {
         ends.is_some_and(|(first, last)| !self.buckets[first..=last].contains(&true))
     }
 
-    /// Whether it is certain that this offset is one of them.
+    /// Whether it is certain that compaction retains this offset.
     pub(crate) fn contains(&self, offset: Offset) -> bool {
         self.offsets_per_bucket == 1 && self.bucket(offset).is_some_and(|bucket| self.buckets[bucket])
     }

@@ -16,7 +16,7 @@ use crate::{
 struct BatchPositions(BTreeMap<i64, (u64, i64)>);
 
 impl BatchPositions {
-    /// The batches of the segment's log, up to the first damage.
+    /// Reads the batch positions from the segment's `.log` file, up to the first corrupt batch.
     fn beside(index: &Path, base: Offset) -> Result<Self, DumpError> {
         let path = super::log_beside(index, base);
         if !path.try_exists().map_err(StorageError::io("find", &path))? {

@@ -13,7 +13,7 @@ use super::*;
 use crate::format::{TransactionIndexEntry, producer_snapshot};
 use crate::log::{LeaderAppend, Log, OpenOptions};
 use crate::log_config::LogConfig;
-use crate::producers::{AppendOrigin, TransactionPermit};
+use crate::producers::{AppendOrigin, TransactionBeginPermission};
 
 const T0: i64 = 1_700_000_000_000;
 
@@ -52,7 +52,7 @@ fn closed_log(dir: &Path) {
             leader_epoch: LeaderEpoch(3),
             now_ms: T0,
             log_append_time: None,
-            origin: AppendOrigin::Client(TransactionPermit::Inside),
+            origin: AppendOrigin::Client(TransactionBeginPermission::Inside),
         })
         .expect("append");
     }
@@ -308,7 +308,7 @@ fn an_index_without_its_log_is_rejected() {
     for kind in ["index", "timeindex"] {
         let output = refused(&file(dir.path(), kind));
         assert!(
-            output.starts_with(&format!("{} is missing", log.display())),
+            output.starts_with(&format!("the segment {} ", log.display())) && output.ends_with("is missing"),
             "{output}"
         );
     }

@@ -26,13 +26,14 @@ use protocol::{Offset, PartitionIndex, TopicId, TopicName};
 
 use crate::fs::durable_file::{read_if_present, write_atomically};
 
-/// Offsets up to which every segment was flushed at the last checkpoint: recovery begins there.
+/// The checkpoint file with each log's recovery point: the offset up to which it was flushed, and at which recovery
+/// begins.
 pub const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
-/// First offsets that clients may read, where records were deleted or segments expired.
+/// The checkpoint file with the log start offsets of logs that DeleteRecords or retention has trimmed.
 pub const LOG_START_OFFSETS: &str = "log-start-offset-checkpoint";
 /// The checkpoint file with the first dirty offset of each compacted log.
 pub const CLEANER_OFFSETS: &str = "cleaner-offset-checkpoint";
-/// The topic ids of the partitions that the other files name.
+/// The checkpoint file with the topic ids of the partitions that the other checkpoint files list by name.
 pub const TOPIC_IDS: &str = "topic-id-checkpoint";
 
 /// The only version of the format, as in Kafka.
@@ -72,7 +73,7 @@ pub enum CheckpointError {
     Malformed {
         /// The file.
         path: PathBuf,
-        /// Counted from 1.
+        /// The line number, starting at 1.
         line: usize,
     },
 }

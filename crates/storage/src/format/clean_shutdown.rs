@@ -35,7 +35,7 @@ pub fn boot_id() -> String {
         .unwrap_or_default()
 }
 
-/// Whether `a` and `b` name the same run of the same kernel.
+/// Whether the boot ids `a` and `b` are known and equal, which means that the machine has not rebooted in between.
 pub fn same_boot(a: &str, b: &str) -> bool {
     !a.is_empty() && a == b
 }
@@ -52,8 +52,8 @@ pub fn write_marker(dir: &Path, marker: &CleanShutdown) -> io::Result<()> {
     store_checked(&dir.join(MARKER), &pairs)
 }
 
-/// Reads the marker of `dir` and removes it durably, before anything is written to the directory.
-/// A marker that is damaged or of an unknown version marks nothing.
+/// Reads the clean-shutdown marker of `dir` and removes it durably, before anything is written to the directory. A
+/// marker that is damaged or has an unknown version counts as an unclean shutdown.
 pub fn take_marker(dir: &Path) -> io::Result<Option<CleanShutdown>> {
     let path = dir.join(MARKER);
     let marker = read_if_present(&path)?.and_then(|bytes| {

@@ -64,9 +64,9 @@ impl EpochCache {
         self.latest().is_none_or(|latest| latest < epoch) && self.assign(epoch, base_offset)
     }
 
-    /// The largest epoch that is at most `requested`, and where it ends; `log_end` ends the latest. An
-    /// epoch older than all that are known ends where the first known one begins, as in Kafka.
-    /// `None`: no epoch is known.
+    /// Returns the largest epoch that is at most `requested`, and its end offset. The latest epoch ends at `log_end`.
+    /// An epoch older than all known ones ends where the first known one begins, as in Kafka. Returns `None` if no
+    /// epoch is known.
     pub fn end_offset(&self, requested: LeaderEpoch, log_end: Offset) -> Option<(LeaderEpoch, Offset)> {
         let after = self.entries.partition_point(|&(epoch, _)| epoch <= requested);
         let end = self.entries.get(after).map_or(log_end, |&(_, start)| start);
@@ -99,8 +99,8 @@ impl EpochCache {
         true
     }
 
-    /// [`Self::truncate_from_start`] for a log that ends at `log_end`. An emptied log keeps the epoch of its last
-    /// record: nothing else shows whether it is more recent than another replica's log.
+    /// Like [`Self::truncate_from_start`], for a log that ends at `log_end`. A log that has become empty keeps the
+    /// epoch of its last record, because nothing else shows whether it is more recent than another replica's log.
     pub fn follow_log_start(&mut self, log_start: Offset, log_end: Offset) -> bool {
         self.truncate_from_start(log_start.min(Offset(log_end.0 - 1)))
     }

@@ -22,7 +22,7 @@ const KAFKA_FILES: [&str; 4] = [
     "kafka_cleanshutdown",
 ];
 
-/// Files of which an Ottla broker of any release leaves at least one.
+/// Files that show that an Ottla broker has used a directory. Every release leaves at least one of them.
 const BROKER_FILES: [&str; 3] = [
     clean_shutdown::LAST_BOOT,
     clean_shutdown::MARKER,
@@ -42,8 +42,9 @@ pub struct KafkaDirectory {
     evidence: String,
 }
 
-/// Rejects Kafka's directory, and a missing directory that would be created inside one. A directory in which Ottla has run is
-/// accepted, because earlier releases ran in directories that Kafka's tool had formatted.
+/// Fails if the directory belongs to Apache Kafka, or does not exist and would be created inside one that does. A
+/// directory in which Ottla has run is accepted, because earlier releases ran in directories that Kafka's tool had
+/// formatted.
 pub fn check(dir: &Path) -> Result<(), KafkaDirectory> {
     let mut ancestors = dir.ancestors().map(|dir| {
         if dir.as_os_str().is_empty() {

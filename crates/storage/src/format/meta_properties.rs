@@ -16,7 +16,7 @@ use crate::fs::durable_file::{read_if_present, write_atomically};
 
 /// The file's name within a log directory.
 pub const FILE_NAME: &str = "meta.properties";
-/// The only version that this build reads and writes; Kafka's version of KRaft directories.
+/// The only `meta.properties` version that this build reads and writes. It is the one that Kafka uses in KRaft mode.
 const VERSION: &str = "1";
 
 /// The identity of a log directory.
@@ -53,7 +53,7 @@ pub enum MetaPropertiesError {
         /// The version in the file.
         version: String,
     },
-    /// A line is no `key=value`, or a required key is missing or has no valid value.
+    /// A line is not of the form `key=value`, or a required key is missing or has an invalid value.
     #[error("{} is malformed: {what}", path.display())]
     Malformed {
         /// The file.

@@ -53,12 +53,12 @@ pub enum SnapshotError {
         /// The computed checksum.
         actual: u32,
     },
-    /// An entry has a field that no writer produces.
+    /// An entry has an invalid field value.
     #[error("producer snapshot entry {0} is invalid")]
     Entry(usize),
 }
 
-/// One line of a snapshot file: one batch of one producer, or a producer without batches.
+/// One entry of a producer snapshot file: one batch of one producer, or a producer without batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotEntry {
     /// The producer id.
@@ -69,7 +69,7 @@ pub struct SnapshotEntry {
     pub last_sequence: i32,
     /// Offset of the batch's last record, −1 without a batch.
     pub last_offset: i64,
-    /// Offsets from the batch's first record to its last.
+    /// The batch's last offset minus its first offset.
     pub offset_delta: i32,
     /// The batch's max timestamp, or that of the last marker; ms since 1970, −1 for none.
     pub timestamp: i64,
@@ -79,7 +79,7 @@ pub struct SnapshotEntry {
     pub transaction_start: Option<Offset>,
 }
 
-/// Walks big-endian fields; the caller has checked the length.
+/// A cursor that reads big-endian fields. The caller has checked the length.
 struct FieldReader<'a>(&'a [u8]);
 
 impl FieldReader<'_> {

@@ -8,10 +8,11 @@ use std::{collections::BTreeMap, io, path::Path};
 
 use crate::fs::durable_file::write_atomically;
 
-/// The only version of the checked files.
+/// The only format version of properties files that have a checksum.
 const VERSION: &str = "1";
 
-/// The pairs of a properties text; `None` when a line is malformed or a key is there twice.
+/// Parses the text of a properties file into key-value pairs. Returns `None` if a line is malformed or a key is
+/// duplicated.
 pub(crate) fn parse(bytes: &[u8]) -> Option<BTreeMap<&str, &str>> {
     let mut pairs = BTreeMap::new();
     for line in str::from_utf8(bytes).ok()?.lines() {
@@ -34,7 +35,7 @@ pub(crate) fn render(pairs: &[(&str, String)]) -> String {
     })
 }
 
-/// Replaces the file at `path` by the checked text of `pairs`, durably.
+/// Durably replaces the file at `path` with `pairs`, preceded by a version line and followed by a checksum line.
 pub(crate) fn store_checked(path: &Path, pairs: &[(&str, String)]) -> io::Result<()> {
     let mut body = render(&[("version", VERSION.to_owned())]);
     body += &render(pairs);
@@ -43,7 +44,8 @@ pub(crate) fn store_checked(path: &Path, pairs: &[(&str, String)]) -> io::Result
     write_atomically(path, body.as_bytes())
 }
 
-/// Parses a checked file. Returns `None` if it is damaged or has an unknown version.
+/// Parses a properties file that has a version and a checksum. Returns `None` if it is damaged or has an unknown
+/// version.
 pub(crate) fn parse_checked(bytes: &[u8]) -> Option<BTreeMap<&str, &str>> {
     let text = str::from_utf8(bytes).ok()?;
     let (body, sum) = text.split_at(text.rfind("crc32c=")?);

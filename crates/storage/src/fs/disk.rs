@@ -56,7 +56,7 @@ pub(crate) fn open_for_write(path: &Path) -> Result<File, StorageError> {
         .map_err(StorageError::io("open", path))
 }
 
-/// Writes all of the slices at `position`, in as few system calls as may be.
+/// Writes all of the slices at `position`, in as few system calls as possible.
 pub(crate) fn write_at(
     file: &File,
     path: &Path,
@@ -206,8 +206,8 @@ pub(crate) fn write_again_if_present(path: &Path) -> Result<(), StorageError> {
     write_again(&file, path, 0..len)
 }
 
-/// Replaces a small file, if it exists, with a copy, so that the next sync writes all of it. Until then a power loss
-/// may lose both, so use it only for files that can be rebuilt.
+/// Replaces a small file, if it exists, with a copy of itself, so that the next sync writes all of it. Until then a
+/// power loss may lose both the original and the copy, so use it only for files that can be rebuilt.
 pub(crate) fn copy_again(path: &Path) -> Result<(), StorageError> {
     match durable_file::read_if_present(path).map_err(StorageError::io("read", path))? {
         Some(bytes) => replace(path, &bytes),
@@ -256,7 +256,7 @@ pub(crate) mod faults {
         range
     }
 
-    /// Runs `body` without anything being written again.
+    /// Runs `body` with the rewriting of unsynced file contents disabled.
     pub(crate) fn without_rewriting<T>(body: impl FnOnce() -> T) -> T {
         FORGETFUL.set(true);
         let result = body();
@@ -264,7 +264,7 @@ pub(crate) mod faults {
         result
     }
 
-    /// Which bytes the last "rewrite" was about.
+    /// Returns the byte range of the last "rewrite" operation.
     pub(crate) fn rewritten() -> Range<u64> {
         REWRITTEN.with_borrow(Clone::clone)
     }
@@ -273,7 +273,8 @@ pub(crate) mod faults {
         HOOK.with_borrow_mut(|hook| hook.as_mut().map_or(Ok(()), |hook| hook(operation, path)))
     }
 
-    /// Runs `body` with `hook` called before each operation of this thread; its error is the operation's.
+    /// Runs `body`, calling `hook` before each disk operation on this thread. If the hook returns an error, the
+    /// operation fails with it.
     pub(crate) fn with<T>(
         hook: impl FnMut(&'static str, &Path) -> io::Result<()> + 'static,
         body: impl FnOnce() -> T,

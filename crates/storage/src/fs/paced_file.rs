@@ -22,7 +22,7 @@ impl IncrementallySyncedFile {
         Self { file, unsynced: 0 }
     }
 
-    /// Makes all of it durable.
+    /// Makes the whole file durable.
     pub fn sync_all(&self) -> io::Result<()> {
         self.file.sync_all()
     }

@@ -6,7 +6,7 @@
 use std::fs::File;
 
 const FIRST_RELEASE: (u32, u32) = (5, 8);
-/// ext4, XFS and Btrfs, as `statfs(2)` names them.
+/// The file systems on which `syncfs` is reliable (ext4, XFS and Btrfs), by their `statfs(2)` magic numbers.
 const FILE_SYSTEMS: [u32; 3] = [0xEF53, 0x5846_5342, 0x9123_683E];
 
 /// Whether all that was written to the file system of `dir` is durable once `syncfs` has succeeded.

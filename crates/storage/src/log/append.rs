@@ -71,7 +71,7 @@ pub enum AppendOutcome {
         first_offset: Offset,
         /// Offset of its last record; acknowledge once the high watermark has passed it.
         last_offset: Offset,
-        /// The timestamp that was stamped on it then, if any was.
+        /// The LogAppendTime timestamp that was set on the batch when it was first appended, if any.
         log_append_time: Option<i64>,
     },
 }
@@ -202,7 +202,7 @@ fn parse(bytes: &[u8]) -> Result<Vec<PendingBatch>, AppendError> {
     Ok(batches)
 }
 
-/// A copy of the batches with the leader's time on them.
+/// Returns a copy of the batches with their timestamps set to the leader's LogAppendTime.
 fn stamped(bytes: &Bytes, batches: &mut [PendingBatch], time: i64) -> Result<Bytes, AppendError> {
     let mut copy = BytesMut::from(&bytes[..]);
     for batch in batches {
@@ -407,7 +407,8 @@ impl Log {
     }
 }
 
-/// Validates the batches against the producer state. Either one is a duplicate or all are new.
+/// Validates the batches against the producer state. The result is either that a batch is a duplicate, or that all
+/// batches are new.
 fn admit(
     producers: &ProducerState,
     batches: &[PendingBatch],

@@ -17,8 +17,8 @@ use super::{
     page_cache::read_if_cached,
     read::{CachedReadPosition, INDEX_SLACK},
     transactions::{aborted_in_memory, has_no_transactions},
-    verified::SegmentVersion,
-    window::{BatchSelection, ReadWindow},
+    verified::SegmentIdAndGeneration,
+    window::{BatchSelection, BatchSelectionLimits},
 };
 use crate::segment::Segment;
 
@@ -27,7 +27,8 @@ use crate::segment::Segment;
 const COPY_BYTES_MAX: usize = (1 << 20) + INDEX_SLACK;
 /// Smaller reads are cheaper to copy into the response than to send with a separate system call.
 const FILE_BYTES_MIN: usize = 64 << 10;
-/// The number of bytes whose copying costs as much as reading one batch header. Smaller batches are copied.
+/// The average batch size below which a read is copied instead of sent with zero-copy. Copying this many bytes costs as
+/// much as reading one batch header.
 const BYTES_PER_HEADER: u64 = 4 << 10;
 /// The number of headers read before the average batch size is checked.
 const HEADERS_MIN: u64 = 8;
@@ -44,7 +45,7 @@ pub enum TransferMode {
 
 /// A prepared read with a known start position and an estimated size.
 #[derive(Debug)]
-pub struct CachedRead {
+pub struct PreparedLogRead {
     log: Arc<Log>,
     request: ReadRequest,
     generation: u64,
@@ -53,11 +54,11 @@ pub struct CachedRead {
     segment: Arc<Segment>,
     /// The byte range from a batch at or before the requested offset to the segment's end.
     bytes: Range<u64>,
-    /// What [`Self::records`] returned last, and the offset after it.
+    /// A summary of the batches that [`Self::records`] last returned, and the offset after them.
     returned: Mutex<Option<(ReturnedBatchSummary, Offset)>>,
 }
 
-/// Enough of a read's batches to find out whether any belongs to a transaction.
+/// The information kept about a read's batches, to determine later whether any of them is transactional.
 #[derive(Debug)]
 enum ReturnedBatchSummary {
     Located { has_transactions: bool },
@@ -66,7 +67,7 @@ enum ReturnedBatchSummary {
 
 impl Log {
     /// Prepares a read that will not wait for the disk. Not blocking.
-    pub fn cached_read(self: &Arc<Self>, mut request: ReadRequest) -> Option<CachedRead> {
+    pub fn cached_read(self: &Arc<Self>, mut request: ReadRequest) -> Option<PreparedLogRead> {
         let generation = self.generation();
         let log_end = self.log_end_offset();
         request.upper = request.upper.min(log_end);
@@ -80,7 +81,7 @@ impl Log {
             .lock()
             .find(generation, segment.id(), request.from);
         let bytes = hint.or_else(|| segment.position_if_known(request.from))?..segment.size();
-        (!bytes.is_empty()).then(|| CachedRead {
+        (!bytes.is_empty()).then(|| PreparedLogRead {
             log: Arc::clone(self),
             request,
             generation,
@@ -93,7 +94,7 @@ impl Log {
     }
 }
 
-impl CachedRead {
+impl PreparedLogRead {
     /// The estimated size of the result in bytes.
     pub fn size(&self) -> usize {
         self.left().min(self.request.max_bytes)
@@ -203,7 +204,7 @@ impl CachedRead {
         }
         let mut buffer = vec![0; len];
         self.read(file, start, &mut buffer)?;
-        let window = ReadWindow {
+        let window = BatchSelectionLimits {
             request: &self.request,
             upper: self.request.upper,
             log_end: self.log_end,
@@ -251,8 +252,8 @@ impl CachedRead {
         (self.bytes.end - self.bytes.start) as usize
     }
 
-    fn version(&self) -> SegmentVersion {
-        SegmentVersion {
+    fn version(&self) -> SegmentIdAndGeneration {
+        SegmentIdAndGeneration {
             segment: self.segment.id(),
             generation: self.generation,
         }

@@ -35,14 +35,15 @@ use crate::fs::durable_file::read_if_present;
 /// The only version of the file.
 const VERSION: &str = "0";
 
-/// An offset that overrides directory checkpoints at or below `supersedes`.
+/// An offset in the per-log checkpoint file, which is stored next to the log's segments. It overrides the value in the
+/// log directory's shared checkpoint file if that value is at or below `supersedes`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct CheckpointOverride {
+struct CheckpointedOffsetOverride {
     offset: Offset,
     supersedes: Offset,
 }
 
-impl CheckpointOverride {
+impl CheckpointedOffsetOverride {
     fn against(self, checkpoint: Option<Offset>) -> Offset {
         checkpoint
             .filter(|&checkpoint| checkpoint > self.supersedes)
@@ -68,12 +69,12 @@ pub(super) struct CheckpointOffsets {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct CheckpointContent {
-    recovery_point: CheckpointOverride,
-    log_start: CheckpointOverride,
+struct RecoveryPointAndLogStart {
+    recovery_point: CheckpointedOffsetOverride,
+    log_start: CheckpointedOffsetOverride,
 }
 
-impl CheckpointContent {
+impl RecoveryPointAndLogStart {
     fn to_text(self) -> String {
         let mut text = format!("{VERSION}\n");
         for (name, told) in [
@@ -100,7 +101,7 @@ impl CheckpointContent {
                     .filter(|&offset| offset >= 0)
                     .map(Offset)
             };
-            let told = CheckpointOverride {
+            let told = CheckpointedOffsetOverride {
                 offset: offset()?,
                 supersedes: offset()?,
             };
@@ -114,10 +115,11 @@ impl CheckpointContent {
     }
 }
 
-/// A log's own checkpoint file and its cached contents.
+/// The per-log checkpoint file, which stores one log's recovery point and log start offset next to its segments, and
+/// the file's cached contents.
 #[derive(Debug)]
 pub(super) struct LogOffsetsCheckpoint {
-    content: Mutex<Option<CheckpointContent>>,
+    content: Mutex<Option<RecoveryPointAndLogStart>>,
     /// The recovery point in the last directory checkpoint, as far as it is still valid.
     checkpointed: Mutex<Option<Offset>>,
 }
@@ -128,10 +130,10 @@ impl LogOffsetsCheckpoint {
         let path = dir.join(OWN_CHECKPOINT_FILE);
         let text = read_if_present(&path).map_err(StorageError::io("read", &path))?;
         let mut checkpointed = options.recovery_point;
-        let content = text.map(|text| CheckpointContent::parse(&String::from_utf8_lossy(&text)));
+        let content = text.map(|text| RecoveryPointAndLogStart::parse(&String::from_utf8_lossy(&text)));
         match content {
             None => {}
-            Some(Some(CheckpointContent {
+            Some(Some(RecoveryPointAndLogStart {
                 recovery_point,
                 log_start,
             })) => {
@@ -139,7 +141,8 @@ impl LogOffsetsCheckpoint {
                 options.log_start_offset = log_start.against(Some(options.log_start_offset));
             }
             Some(None) => {
-                tracing::warn!(path = %path.display(), "cannot read the log's own checkpoint; scanning the whole log");
+                tracing::warn!(path = %path.display(), "cannot parse the partition's log-checkpoint file (recovery \
+                 point and log start offset); scanning the whole log");
                 options.recovery_point = None;
                 checkpointed = None;
             }
@@ -151,8 +154,8 @@ impl LogOffsetsCheckpoint {
         Ok((opened, options))
     }
 
-    /// Writes `bounds` for a newly opened, fully synced log if the file would otherwise override a directory checkpoint
-    /// with those values.
+    /// Updates the per-log checkpoint file of a newly opened, fully synced log. Writes `bounds` to it if its old
+    /// contents would otherwise override those values in the log directory's shared checkpoint files.
     pub(super) fn log_opened(
         &self,
         dir: &Path,
@@ -167,7 +170,7 @@ impl LogOffsetsCheckpoint {
         Ok(())
     }
 
-    /// The recovery point that recovery would use.
+    /// The recovery point that log recovery would use, given this file and the log directory's `checkpoint`.
     fn recovery_point_by(&self, checkpoint: Option<Offset>) -> Option<Offset> {
         match &*self.content.lock() {
             Some(content) => Some(content.recovery_point.against(checkpoint)),
@@ -175,15 +178,16 @@ impl LogOffsetsCheckpoint {
         }
     }
 
-    /// Whether recovery would know that all below `offset` is synced.
+    /// Whether the checkpointed recovery point is at or above `offset`, so that log recovery would treat all earlier
+    /// records as synced.
     pub(super) fn covers(&self, offset: Offset) -> bool {
         let checkpointed = *self.checkpointed.lock();
         self.recovery_point_by(checkpointed)
             .is_some_and(|told| told >= offset)
     }
 
-    /// Records a directory checkpoint's recovery point if `current` still holds. The check runs under the lock, so a
-    /// truncation cannot race with it.
+    /// Records the recovery point that is written to the log directory's checkpoint file, if the `current` check
+    /// confirms that it is still valid. The check runs under the lock, so a truncation cannot race with it.
     pub(super) fn note_checkpoint(&self, recovery_point: Offset, current: impl FnOnce() -> bool) {
         let mut checkpointed = self.checkpointed.lock();
         if current() {
@@ -197,7 +201,7 @@ impl LogOffsetsCheckpoint {
         *checkpointed = checkpointed.map(|offset| offset.min(end));
     }
 
-    /// Whether the file has an offset above those in `now`.
+    /// Whether the file's recovery point or log start offset is above the corresponding offset in `now`.
     pub(super) fn exceeds(&self, now: CheckpointOffsets) -> bool {
         self.content.lock().is_some_and(|content| {
             content.recovery_point.offset > now.recovery_point || content.log_start.offset > now.log_start
@@ -209,13 +213,14 @@ impl LogOffsetsCheckpoint {
         self.checkpointed.lock().is_none() && self.content.lock().is_none()
     }
 
-    /// Whether a directory checkpoint with `log_start` would be treated as stale.
+    /// Whether this file would override a log directory checkpoint whose log start offset is `log_start`.
     pub(super) fn hides_start(&self, log_start: Offset) -> bool {
         let content = self.content.lock();
         content.is_some_and(|content| content.log_start.against(Some(log_start)) != log_start)
     }
 
-    /// Durably records that the bounds of the log in `dir` change from `until_now` to `now`.
+    /// Durably records that the recovery point and log start offset of the log in `dir` change from `until_now` to
+    /// `now`.
     pub(super) fn notify(
         &self,
         dir: &Path,
@@ -224,13 +229,13 @@ impl LogOffsetsCheckpoint {
     ) -> Result<(), StorageError> {
         let mut content = self.content.lock();
         let earlier = *content;
-        let next = CheckpointContent {
-            recovery_point: CheckpointOverride::next(
+        let next = RecoveryPointAndLogStart {
+            recovery_point: CheckpointedOffsetOverride::next(
                 earlier.map(|earlier| earlier.recovery_point),
                 now.recovery_point,
                 until_now.recovery_point,
             ),
-            log_start: CheckpointOverride::next(
+            log_start: CheckpointedOffsetOverride::next(
                 earlier.map(|earlier| earlier.log_start),
                 now.log_start,
                 until_now.log_start,
@@ -248,8 +253,8 @@ impl LogOffsetsCheckpoint {
 mod tests {
     use super::*;
 
-    fn told(offset: i64, supersedes: i64) -> CheckpointOverride {
-        CheckpointOverride {
+    fn told(offset: i64, supersedes: i64) -> CheckpointedOffsetOverride {
+        CheckpointedOffsetOverride {
             offset: Offset(offset),
             supersedes: Offset(supersedes),
         }
@@ -299,14 +304,14 @@ mod tests {
 
     #[test]
     fn what_is_not_whole_tells_nothing() {
-        let whole = CheckpointContent {
+        let whole = RecoveryPointAndLogStart {
             recovery_point: told(60, 100),
             log_start: told(0, 0),
         };
         let text = whole.to_text();
-        assert_eq!(CheckpointContent::parse(&text), Some(whole));
+        assert_eq!(RecoveryPointAndLogStart::parse(&text), Some(whole));
         for cut in 0..text.len() {
-            assert_eq!(CheckpointContent::parse(&text[..cut]), None, "{cut}");
+            assert_eq!(RecoveryPointAndLogStart::parse(&text[..cut]), None, "{cut}");
         }
         for bad in [
             text.replace("60", "-1"),
@@ -315,7 +320,7 @@ mod tests {
             text.replacen('0', "1", 1),
             format!("{text}more\n"),
         ] {
-            assert_eq!(CheckpointContent::parse(&bad), None, "{bad}");
+            assert_eq!(RecoveryPointAndLogStart::parse(&bad), None, "{bad}");
         }
         let dir = tempfile::tempdir().expect("temp dir");
         std::fs::write(dir.path().join(OWN_CHECKPOINT_FILE), &text[..10]).expect("write");

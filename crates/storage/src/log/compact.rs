@@ -57,11 +57,11 @@ pub struct CompactionResources<'a> {
 pub struct CompactionStats {
     /// The new first dirty offset. Below it, each key has one record.
     pub cleaned_to: Offset,
-    /// Bytes read, for the map and for the copy.
+    /// The bytes that were read, both to build the key map and to rewrite the segments.
     pub bytes_read: u64,
     /// Bytes written.
     pub bytes_written: u64,
-    /// Records of the cleaned segments.
+    /// The number of records in the compacted segments before the compaction.
     pub records_read: u64,
     /// The number of records that were retained.
     pub records_kept: u64,
@@ -75,7 +75,8 @@ pub struct CompactionStats {
     pub segments_left: u64,
 }
 
-/// The reason why a compaction ended early. The log stays consistent, and groups that were swapped in remain.
+/// The reason why a compaction ended early. The log stays consistent, and segments that were already replaced stay
+/// compacted.
 #[derive(Debug, thiserror::Error)]
 pub enum CompactError {
     /// The compaction was stopped, or the log was truncated, trimmed, closed or failed meanwhile.
@@ -107,8 +108,8 @@ impl Log {
 
     /// Restores [`Log::first_dirty_offset`] from the checkpoint file after the log is opened.
     ///
-    /// A log that lost its end is treated as dirty from its start, because the records that it refetches up to `offset`
-    /// were never compacted here.
+    /// If the log now ends below the checkpointed `offset`, it is treated as dirty from its start, because the records
+    /// that it refetches up to `offset` were never compacted on this replica.
     pub fn restore_first_dirty_offset(&self, offset: Offset) {
         if offset <= self.log_end_offset() {
             self.first_dirty.restore(offset);
@@ -126,7 +127,8 @@ impl Log {
         }
     }
 
-    /// The highest [`TombstoneRemovalBounds::removed_below`] that a cleaning of this log was given. Not blocking.
+    /// The highest [`TombstoneRemovalBounds::removed_below`] that any compaction of this log has used. Markers and
+    /// tombstones below it may be missing. Not blocking.
     pub fn removed_below(&self) -> Offset {
         self.removals.removed_below()
     }
@@ -139,8 +141,8 @@ impl Log {
         Ok(())
     }
 
-    /// How dirty the log is. Nothing from `stable` on counts, the high watermark, and nothing from the last stable
-    /// offset on. `removal` limits which markers and tombstones the cleaning removes. `now_ms` is ms since 1970.
+    /// Computes how dirty the log is. Records at or above `stable` (the high watermark) or the last stable offset are
+    /// excluded. `removal` limits which markers and tombstones the compaction removes. `now_ms` is in ms since 1970.
     pub fn dirtiness(
         &self,
         stable: Offset,

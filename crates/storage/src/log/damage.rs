@@ -28,7 +28,7 @@ const VERIFIED_PER_BYTE: u64 = 16;
 
 /// The offset limits for a batch at which reading may resume.
 #[derive(Clone, Copy, Debug)]
-struct ResumeBatchCriteria {
+struct NextValidBatchOffsetBounds {
     /// The batch must not end before this offset.
     from: Offset,
     /// No batch of the segment begins before this offset.
@@ -37,7 +37,7 @@ struct ResumeBatchCriteria {
     end: Offset,
 }
 
-impl ResumeBatchCriteria {
+impl NextValidBatchOffsetBounds {
     fn is(self, header: &BatchHeader) -> bool {
         header.last_offset() >= self.from && self.may_be(header)
     }
@@ -51,19 +51,20 @@ impl ResumeBatchCriteria {
 /// Whether the data after a batch is consistent with it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum TrailingDataCheck {
-    /// A batch with later offsets follows, or the segment ends.
+    /// The data is consistent: a batch with later offsets follows, or the segment ends.
     Agrees,
-    /// An apparently earlier batch, so one of the two base offsets is corrupt.
+    /// A batch with earlier offsets follows, so one of the two base offsets is corrupt.
     Contradicts,
     /// No valid batch header follows.
     Damaged,
 }
 
-/// Limits checksum work, because a record value may contain many fake headers of large batches. The budget allows any
-/// single batch that fits the segment. If such a value exhausts it, later batches are still found.
+/// Limits the checksum work when searching for the next valid batch, because a record value may contain many fake
+/// headers of large batches. The budget always allows one batch as large as the segment. It grows with the bytes
+/// searched, so later batches are still found after such a value.
 #[derive(Clone, Copy, Debug)]
 struct ChecksumBudget {
-    /// Bytes of the segment.
+    /// The initial budget, which is the size of the segment in bytes.
     left: u64,
     /// The number of byte positions searched.
     searched: u64,
@@ -117,7 +118,7 @@ impl Log {
         for (i, segment) in segments.iter().enumerate().skip(at) {
             let (file, size) = (segment.file()?, segment.size());
             let bytes = SegmentBytes { file: &file, size };
-            let wanted = ResumeBatchCriteria {
+            let wanted = NextValidBatchOffsetBounds {
                 from,
                 base: segment.base(),
                 end: segments
@@ -158,7 +159,7 @@ impl Log {
 impl SegmentBytes<'_> {
     /// Scans from `begin`, a batch position from the index, and returns the base offset and position of the first
     /// matching batch.
-    fn first(&self, begin: u64, wanted: ResumeBatchCriteria) -> io::Result<Option<(Offset, u64)>> {
+    fn first(&self, begin: u64, wanted: NextValidBatchOffsetBounds) -> io::Result<Option<(Offset, u64)>> {
         // As in a normal read, ignore an incorrect index.
         let fits = |(header, _): (BatchHeader, u64)| header.base_offset <= wanted.from;
         let begin = if self.whole_at(begin)?.is_some_and(fits) {
@@ -192,7 +193,7 @@ impl SegmentBytes<'_> {
     fn search(
         &self,
         begin: u64,
-        wanted: ResumeBatchCriteria,
+        wanted: NextValidBatchOffsetBounds,
         budget: &mut ChecksumBudget,
     ) -> io::Result<Option<u64>> {
         let mut at = begin;
@@ -526,7 +527,7 @@ mod tests {
 
         let file = File::open(FileKind::Log.path(&log.dir(), Offset(0))).expect("open");
         let size = file.metadata().expect("metadata").len();
-        let wanted = ResumeBatchCriteria {
+        let wanted = NextValidBatchOffsetBounds {
             from: Offset(0),
             base: Offset(0),
             end: Offset(10),

@@ -10,7 +10,7 @@ use std::{
 
 use bytes::Bytes;
 
-use super::{Log, page_cache::read_if_cached, verified::SegmentVersion};
+use super::{Log, page_cache::read_if_cached, verified::SegmentIdAndGeneration};
 use crate::{scan::BatchScanner, segment::Segment};
 
 /// How much is verified at once after a page cache miss, rounded up to whole batches.
@@ -19,9 +19,9 @@ const VERIFY_BYTES: u64 = 1 << 20;
 /// A sequence of complete batches, in memory or in a file.
 #[derive(Clone, Debug)]
 pub enum Records {
-    /// Read already.
+    /// Batches that have been read into memory.
     Memory(Bytes),
-    /// Still in the page cache.
+    /// Batches in a segment file whose pages are in the page cache, for a zero-copy send.
     File(FileRange),
 }
 
@@ -43,14 +43,14 @@ impl Records {
 /// A verified byte range of a segment that has not been sent yet. It holds no file descriptor, so stalled clients
 /// cannot exhaust them.
 ///
-/// The response's length has already been sent when an operation here fails, so an error must close the connection.
+/// An error from any of its operations must close the connection, because the response's length has already been sent.
 #[derive(Clone, Debug)]
 pub struct FileRange {
     pub(super) log: Arc<Log>,
     pub(super) generation: u64,
     pub(super) segment: Arc<Segment>,
     pub(super) bytes: Range<u64>,
-    /// Whole batches whose cached pages are known to be sound. It starts at or before `bytes`.
+    /// The byte range of whole batches whose cached pages have verified checksums. It starts at or before `bytes`.
     pub(super) verified: Range<u64>,
 }
 
@@ -60,8 +60,9 @@ impl FileRange {
         (self.bytes.end - self.bytes.start) as usize
     }
 
-    /// Sends up to `max` bytes and returns how many. `None`: the file is closed or being cut, or its pages are gone or
-    /// not verified, and [`FileRange::read`] has to get them. Not blocking, unless the socket is.
+    /// Sends up to `max` bytes and returns how many. Returns `None` if the file is closed or being truncated, or if its
+    /// pages are evicted or unverified; the caller must then use [`FileRange::read`]. Does not block, unless the socket
+    /// does.
     pub fn send(&mut self, socket: BorrowedFd<'_>, max: usize) -> io::Result<Option<usize>> {
         let len = (self.verified.end.saturating_sub(self.bytes.start) as usize).min(max);
         if len == 0 && self.remaining().min(max) > 0 {
@@ -100,7 +101,7 @@ impl FileRange {
 
     /// Checks the batches from the one that is being sent up to the one that holds `until`.
     fn verify(&mut self, file: &File, until: u64) -> io::Result<()> {
-        let version = SegmentVersion {
+        let version = SegmentIdAndGeneration {
             segment: self.segment.id(),
             generation: self.generation,
         };

@@ -10,12 +10,12 @@ use crate::error::StorageError;
 use crate::format::LOSS_FILE;
 use crate::fs::disk;
 
-/// Marks the log in `dir`.
+/// Writes the data-loss marker file for the log in `dir`.
 pub(crate) fn note(dir: &Path) -> Result<(), StorageError> {
     disk::replace_durably(&dir.join(LOSS_FILE), b"records are gone that were on the disk\n")
 }
 
-/// Whether the log in `dir` has the marker.
+/// Whether the log in `dir` has a data-loss marker file.
 pub(super) fn is_noted(dir: &Path) -> Result<bool, StorageError> {
     let path = dir.join(LOSS_FILE);
     path.try_exists().map_err(StorageError::io("look for", &path))

@@ -34,8 +34,8 @@ pub struct OpenOptions {
     pub recovery_point: Option<Offset>,
     /// The log start offset of the last checkpoint.
     pub log_start_offset: Offset,
-    /// Whether the log has no directory checkpoints. Each roll then makes all earlier data durable, and the log records
-    /// that in its own checkpoint.
+    /// Whether this is a standalone log, which no log directory's checkpoint file lists. Each segment roll then makes
+    /// all earlier data durable, and records the new recovery point in the per-log checkpoint file.
     pub is_alone: bool,
     /// The log was closed properly: nothing is scanned.
     pub clean_shutdown: bool,
@@ -200,9 +200,9 @@ struct RecoveredLogState {
     producers: ProducerState,
     epochs: EpochCache,
     report: RecoveryReport,
-    /// There are batches, or cuts, that may not be synced.
+    /// Whether the log has appends or truncations that may not be synced.
     unsynced: bool,
-    /// Whether the last segment is synced regardless.
+    /// Whether the last segment is known to be synced, even if other data of the log may not be.
     active_synced: bool,
     /// Producer snapshots that may be unsynced. They can wait for the next flush.
     unsynced_snapshots: Vec<Offset>,
@@ -213,7 +213,7 @@ struct RecoveredLogState {
 }
 
 impl RecoveredLogState {
-    /// A new log, or one of which only the directory is left.
+    /// Creates the state of an empty log: a new one, or one whose directory has no segments left.
     fn empty(segments: SegmentList, options: OpenOptions) -> Self {
         let end = options.log_start_offset;
         Self {
@@ -417,9 +417,9 @@ fn open_segments(
     })
 }
 
-/// Removes the producer snapshots above the surviving synced data, except those just written. They may describe lost
-/// batches whose offsets will be reused. The flush that makes those offsets durable also syncs the removal, so they
-/// cannot reappear as valid. Returns the remaining snapshots.
+/// Removes the producer snapshots above the synced data that survived, except those that recovery has just written, and
+/// returns the remaining ones. The removed snapshots may describe lost batches whose offsets will be reused. The flush
+/// that makes those offsets durable also syncs the removal, so the snapshots cannot reappear as valid.
 fn forget_unsynced_snapshots(
     dir: &Path,
     synced: Offset,
@@ -437,8 +437,9 @@ fn forget_all_snapshots(dir: &Path) -> Result<(), StorageError> {
     producer_snapshot::remove_snapshots_above(dir, Offset(-1))
 }
 
-/// Removes the index files of the segment that ends at the recovery point, unless it is scanned. It may have been
-/// sealed after the last flush, so a power loss may have left its indexes in any state. They are rebuilt on demand.
+/// Removes the index files of the segment that ends at the recovery point, unless recovery scans that segment. It may
+/// have been sealed after the last flush, so a power loss may have left its indexes in any state. They are rebuilt on
+/// demand.
 fn forget_unsynced_indexes(below: &[Arc<Segment>], end: Offset, synced: Offset) -> Result<(), StorageError> {
     let Some(last) = below.last().filter(|_| end == synced) else {
         return Ok(());

@@ -14,7 +14,8 @@ use super::Log;
 /// The eviction step: the kernel's largest folio. A folio that is partly outside a range would never be evicted.
 const STEP_BYTES: u64 = 2 << 20;
 
-/// Fills `buffer` from `position` on, unless that would wait for the disk or the file system cannot tell.
+/// Fills `buffer` from `position` on if the data is in the page cache. It does not read if that would wait for the
+/// disk, or if the file system does not support non-blocking reads.
 pub(super) fn read_if_cached(file: &File, position: u64, buffer: &mut [u8]) -> Option<()> {
     let read = preadv2(
         file,
@@ -26,7 +27,8 @@ pub(super) fn read_if_cached(file: &File, position: u64, buffer: &mut [u8]) -> O
 }
 
 /// Drops the page that holds `position` from the page cache, and returns whether it is gone. The kernel keeps a page
-/// that is dirty, or that a socket refers to. A file system that cannot tell is never read by `sendfile`.
+/// that is dirty, or that a socket refers to. `sendfile` is never used on a file system that cannot report whether a
+/// page is cached.
 pub(crate) fn try_evict(file: &File, position: u64) -> bool {
     let start = position / STEP_BYTES * STEP_BYTES;
     // If the advice fails, the page stays and the read finds it.

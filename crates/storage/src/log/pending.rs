@@ -12,12 +12,12 @@ use super::Log;
 pub(crate) struct PendingLogMaintenance {
     /// See [`Log::flush_due`].
     pub(crate) is_flush_due: bool,
-    /// They are for [`Log::remove_deleted`], now or later.
+    /// Whether the log has deleted segments whose files [`Log::remove_deleted`] must remove, now or later.
     pub(crate) has_deleted_segments: bool,
 }
 
 impl Log {
-    /// Whether [`Log::pending_work`] may find any. Not blocking.
+    /// Whether the log may have deferred work, so that [`Log::pending_work`] is worth calling. Not blocking.
     pub(crate) fn has_pending_work(&self) -> bool {
         self.pending_work.load(Ordering::Acquire)
     }
@@ -26,7 +26,8 @@ impl Log {
         self.pending_work.store(true, Ordering::Release);
     }
 
-    /// Looks for work; the flag stays raised for as long as there is any, or time may bring it.
+    /// Returns the log's deferred work. The pending-work flag stays set while any work remains, or while a time-based
+    /// flush is still to come.
     pub(crate) fn pending_work(&self, now_ms: i64) -> PendingLogMaintenance {
         self.pending_work.swap(false, Ordering::AcqRel);
         let work = PendingLogMaintenance {

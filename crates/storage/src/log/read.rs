@@ -7,7 +7,7 @@ use protocol::{Offset, batch::BatchError};
 
 use super::{
     Log,
-    window::{BatchSelection, ReadWindow},
+    window::{BatchSelection, BatchSelectionLimits},
 };
 use crate::{
     error::StorageError,
@@ -43,7 +43,7 @@ pub struct ReadOutcome {
     pub bytes: Bytes,
     /// Base offset of the first batch, `None` when there is none.
     pub first: Option<Offset>,
-    /// The offset after the last batch; where there is none, the offset that was asked for.
+    /// The offset after the last batch, or the requested offset if no batch was read.
     pub next_offset: Offset,
 }
 
@@ -205,7 +205,7 @@ impl Log {
                 };
                 return Err(segment.corrupt(position, error));
             }
-            let window = ReadWindow {
+            let window = BatchSelectionLimits {
                 request,
                 upper,
                 log_end,

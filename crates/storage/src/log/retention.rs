@@ -74,10 +74,10 @@ impl Log {
         self.discard(&structure, gone)
     }
 
-    /// Deletes the oldest segments that `retention.ms` or `retention.bytes` no longer keeps, none that
-    /// reaches beyond `upper` (the high watermark). Returns how many. Does nothing unless
-    /// `cleanup.policy` contains `delete`, and nothing by time where `now_ms` is not known. If the log start has
-    /// reached the log end, the active segment is deleted whatever the limits are.
+    /// Deletes the oldest segments that exceed `retention.ms` or `retention.bytes`, and returns how many. A segment
+    /// that extends beyond `upper` (the high watermark) is kept. Does nothing unless `cleanup.policy` contains
+    /// `delete`, and skips time-based retention if `now_ms` is unknown. If the log start offset has reached the log end
+    /// offset, the active segment is deleted regardless of the limits.
     pub fn delete_expired(&self, now_ms: Option<i64>, upper: Offset) -> Result<usize, StorageError> {
         let structure = self.structure.lock();
         self.check_usable(&self.writer.lock())?;
@@ -118,8 +118,8 @@ impl Log {
         Ok(count)
     }
 
-    /// Moves the log's start to `offset` if retention keeps no record below it, even inside a segment. `offset` is
-    /// at most the high watermark.
+    /// Advances the log start offset to `offset`, even inside a segment, if retention has expired all records below it.
+    /// `offset` must not exceed the high watermark.
     pub(crate) fn delete_if_expired(&self, now_ms: Option<i64>, offset: Offset) -> Result<(), StorageError> {
         if offset > self.log_start_offset() && self.expired_below(now_ms, offset)? == offset {
             self.advance_log_start(offset)?;
@@ -140,7 +140,7 @@ impl Log {
         Ok(())
     }
 
-    /// The highest offset up to `upper` below which retention keeps no record.
+    /// The highest offset, at most `upper`, below which retention has expired all records.
     fn expired_below(&self, now_ms: Option<i64>, upper: Offset) -> Result<Offset, StorageError> {
         let config = self.config.load_full();
         let mut expired = self.log_start_offset().min(upper);
@@ -177,13 +177,14 @@ impl Log {
         Ok(expired)
     }
 
-    /// Removes the files of segments deleted `file.delete.delay.ms` ago, or all of them if the disk is full, and
-    /// returns the number of files. A [`LogManager`](crate::LogManager) calls this for its logs; the owner of any other
-    /// log must.
+    /// Removes the files of segments that were deleted at least `file.delete.delay.ms` ago, or all of them if the disk
+    /// is full, and returns the number of files. A [`LogManager`](crate::LogManager) calls this for its logs. The owner
+    /// of any other log must call it itself.
     pub fn remove_deleted(&self) -> usize {
         let some_left = !self.unlisted.lock().is_empty() && self.check_open().is_ok();
         if some_left && let Err(error) = self.discard(&self.structure.lock(), Vec::new()) {
-            tracing::warn!(log = %self.files.dir().display(), %error, "cannot rename deleted segments yet");
+            tracing::warn!(log = %self.files.dir().display(), %error, "cannot rename the files of deleted segments for removal; \
+             will retry");
         }
         let delay = match self.full_disk() {
             Some(_) => Duration::ZERO,
@@ -245,8 +246,9 @@ impl Log {
         Ok(expired)
     }
 
-    /// Advances the start to `offset` if that is higher, and unlists the segments entirely below it. The caller must
-    /// [`Self::discard`] them. Changes only memory; the caller also holds the structure lock.
+    /// Advances the log start offset to `offset` if that is higher, and removes the segments entirely below it from the
+    /// segment list. The caller must pass them to [`Self::discard`]. Changes only in-memory state. The caller holds the
+    /// writer and structure locks.
     fn lift_start(&self, writer: &mut LogWriterState, offset: Offset) -> SegmentList {
         // A segment may have been rolled after the start had reached its end, as on followers.
         if offset < self.log_start_offset() {
@@ -270,8 +272,8 @@ impl Log {
         gone.to_vec()
     }
 
-    /// Queues the files of unlisted segments, oldest first, for [`Log::remove_deleted`]. After an error, the next call
-    /// handles the rest.
+    /// Queues the files of segments that were removed from the segment list, oldest first, for [`Log::remove_deleted`].
+    /// After an error, the next call handles the rest.
     fn discard(&self, _structure: &MutexGuard<'_, ()>, gone: SegmentList) -> Result<(), StorageError> {
         let mut unlisted = self.unlisted.lock();
         unlisted.extend(gone);

@@ -11,9 +11,9 @@ use crate::format::{FileKind, MAX_RELATIVE};
 use crate::fs::disk;
 use crate::segment::Segment;
 
-/// Segments smaller than this get no space reserved: an idle partition costs one block.
+/// The segment size below which no disk space is preallocated, so that an idle partition uses only one block.
 const RESERVE_FROM: u64 = 64 * 1024;
-/// Space reserved at once: at least, at most.
+/// The minimum and the maximum number of bytes that are preallocated in one step.
 const RESERVE_STEP: (u64, u64) = (1 << 20, 32 << 20);
 
 impl Log {
@@ -155,8 +155,8 @@ impl Log {
     }
 
     /// Writes a producer snapshot at `offset`, which the next flush makes durable. A snapshot torn by a power loss
-    /// fails its checksum, and the previous one is used. One that replaces another is synced immediately, because it
-    /// may be the only record of deleted batches.
+    /// fails its checksum, and the previous one is used. A snapshot that overwrites an existing one is synced
+    /// immediately, because it may be the only record of the producers of deleted batches.
     pub(super) fn write_snapshot(
         &self,
         writer: &mut LogWriterState,

@@ -59,7 +59,8 @@ impl Log {
         }
     }
 
-    /// Whether a flush is due by `flush.messages` or `flush.ms`, or would let recovery begin later.
+    /// Whether a flush is due, because of `flush.messages` or `flush.ms`, or because it would advance the recovery
+    /// point.
     pub fn flush_due(&self, now_ms: i64) -> bool {
         let writer = self.writer.lock();
         let config = self.config.load();

@@ -14,16 +14,17 @@ use crate::format::SYNC_FAILURE_FILE;
 use crate::fs::disk;
 use crate::fs::durable_file::read_if_present;
 
-/// A sync has failed, and everything from this offset on may not be on the disk.
+/// The marker that a failed sync leaves. It holds the offset from which data may not be on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SyncFailure(Offset);
 
 impl SyncFailure {
-    /// Marks the log in `dir`, all of which was synced below `recovery_point` when a sync failed.
+    /// Writes the sync failure marker for the log in `dir`. Everything below `recovery_point` was synced before the
+    /// failure.
     pub(super) fn note(dir: &Path, recovery_point: Offset) {
         let path = dir.join(SYNC_FAILURE_FILE);
         if let Err(error) = disk::replace_durably(&path, format!("{recovery_point}\n").as_bytes()) {
-            tracing::warn!(log = %dir.display(), %error, "cannot record the failed sync on disk");
+            tracing::warn!(log = %dir.display(), %error, "cannot write the marker file that records a failed fsync");
         }
     }
 
@@ -38,7 +39,8 @@ impl SyncFailure {
         }))
     }
 
-    /// Adjusts `options` for the marker.
+    /// Adjusts the open `options` after a failed sync: the shutdown counts as unclean, and the recovery point is
+    /// lowered to the marker's offset.
     pub(super) fn correct(self, options: OpenOptions) -> OpenOptions {
         OpenOptions {
             clean_shutdown: false,

@@ -94,7 +94,8 @@ fn largest_in(segment: &Segment, log_start: Offset) -> Result<Option<i64>, Stora
     Ok(largest)
 }
 
-/// The first record of `segment` at or after both `log_start` and `timestamp`; `from` is where to begin.
+/// Returns the first record of `segment` whose offset is at least `log_start` and whose timestamp is at least
+/// `timestamp`. The search begins at `from`.
 fn search(
     segment: &Segment,
     from: Offset,

@@ -25,7 +25,7 @@ pub struct AbortedTransaction {
 
 /// The result of a `read_committed` read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CommittedRead {
+pub struct ReadCommittedResult {
     /// The batches, including those of aborted transactions.
     pub read: ReadOutcome,
     /// The aborted transactions that overlap the returned batches, ordered by first offset.
@@ -77,7 +77,7 @@ impl Log {
 
     /// Like [`Log::read`], but also returns the aborted transactions. `request.upper` must not exceed the last stable
     /// offset, because undecided transactions are not listed.
-    pub fn read_committed(&self, request: ReadRequest) -> Result<CommittedRead, StorageError> {
+    pub fn read_committed(&self, request: ReadRequest) -> Result<ReadCommittedResult, StorageError> {
         self.unless_crossed(|generation| {
             // Load the list before reading. If a segment is deleted later, the lookup below fails and the read is
             // retried.
@@ -94,20 +94,20 @@ impl Log {
                     None => segment.with_aborted(look),
                 }
             })?;
-            Ok(CommittedRead { read, aborted })
+            Ok(ReadCommittedResult { read, aborted })
         })
     }
 
-    /// Takes over the producer state of `current`, a log with the same batches that this one replaces. The copied
-    /// batches alone lack the state that invalidates verification guards, and the producers whose batches retention has
-    /// deleted.
+    /// Takes over the producer state of `current`, a log with the same batches that this one replaces. State rebuilt
+    /// from the copied batches would lack the offsets that invalidate transaction verification guards, and the
+    /// producers whose batches retention has deleted.
     pub fn adopt_producers(&self, current: &Self) {
         let producers = current.producers.lock().clone();
         *self.producers.lock() = producers;
     }
 }
 
-/// Whether it is certain that no transaction with a batch in `read` ends in `segment` or later.
+/// Whether every transaction with a batch in `read` is known to have ended before `segment`.
 fn is_decided_before(segment: &Segment, read: &ReadOutcome) -> bool {
     has_no_transactions(&read.bytes)
         || (segment.base() >= read.next_offset && segment.stable_at_base() >= Some(read.next_offset))
@@ -124,7 +124,7 @@ pub(super) fn has_no_transactions(mut batches: &[u8]) -> bool {
     batches.is_empty()
 }
 
-/// [`aborted_within`], where that needs no file.
+/// Like [`aborted_within`], but succeeds only if no file has to be read.
 pub(super) fn aborted_in_memory(
     segments: &SegmentList,
     from: Offset,
@@ -138,8 +138,8 @@ pub(super) fn aborted_in_memory(
     .ok()
 }
 
-/// The aborted transactions with a record in `from..until`. Their markers may come much later, so the search continues
-/// to an entry that shows that everything before `until` was decided.
+/// Returns the aborted transactions with a record in `from..until`. Their markers may come much later, so the
+/// transaction indexes are searched until an entry shows that all transactions before `until` had ended.
 fn aborted_within<E>(
     segments: &SegmentList,
     from: Offset,

@@ -138,8 +138,9 @@ impl Log {
         self.own_checkpoint.notify(&self.files.dir(), now, until_now)
     }
 
-    /// Publishes the truncated offsets. A reader that sees the next generation sees them, and files change only
-    /// afterwards. A reader that began in an older generation retries.
+    /// Publishes the log's lowered offsets and its next generation (truncation counter), before any file is changed. A
+    /// reader that sees the new generation also sees the new offsets. A reader that began in an older generation
+    /// retries.
     fn lower_end(&self, writer: &mut LogWriterState, end: Offset) {
         self.durable
             .store(self.durable_offset().min(end).0, Ordering::Release);

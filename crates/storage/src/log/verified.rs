@@ -11,33 +11,35 @@ use std::{
 use super::Log;
 use crate::segment::{Segment, SegmentId};
 
-/// How long bytes count as verified, at most.
+/// The maximum time for which a byte range counts as checksum-verified.
 const LIFETIME: Duration = Duration::from_secs(60);
-/// How long a run grows: it expires with its oldest byte.
+/// How long a range of checksum-verified log bytes may be extended with adjacent bytes. This is limited because the
+/// whole range expires with its oldest byte.
 const GROWS_FOR: Duration = Duration::from_secs(20);
 const RUNS_MAX: usize = 16;
 
-/// A segment between two truncations: a position in it always means the same byte.
+/// Identifies a segment and a log generation (truncation counter). Within one version, the bytes at a position never
+/// change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct SegmentVersion {
+pub(super) struct SegmentIdAndGeneration {
     pub(super) segment: SegmentId,
     pub(super) generation: u64,
 }
 
-/// Runs of whole batches, oldest first.
+/// A cache of the byte ranges of whole batches whose checksums were recently verified, oldest first.
 #[derive(Debug, Default)]
-pub(super) struct VerifiedRangeCache(Vec<VerifiedRange>);
+pub(super) struct ChecksumVerifiedRangeCache(Vec<ChecksumVerifiedRange>);
 
 #[derive(Debug)]
-struct VerifiedRange {
-    of: SegmentVersion,
+struct ChecksumVerifiedRange {
+    of: SegmentIdAndGeneration,
     bytes: Range<u64>,
     since: Instant,
 }
 
-impl VerifiedRangeCache {
-    fn note(&mut self, of: SegmentVersion, bytes: Range<u64>, now: Instant) {
-        let grows = |run: &&mut VerifiedRange| {
+impl ChecksumVerifiedRangeCache {
+    fn note(&mut self, of: SegmentIdAndGeneration, bytes: Range<u64>, now: Instant) {
+        let grows = |run: &&mut ChecksumVerifiedRange| {
             run.of == of
                 && (run.bytes.start..=run.bytes.end).contains(&bytes.start)
                 && now < run.since + GROWS_FOR
@@ -50,7 +52,7 @@ impl VerifiedRangeCache {
         if self.0.len() == RUNS_MAX {
             self.0.remove(0);
         }
-        self.0.push(VerifiedRange {
+        self.0.push(ChecksumVerifiedRange {
             of,
             bytes,
             since: now,
@@ -58,7 +60,7 @@ impl VerifiedRangeCache {
     }
 
     /// The first position from `position` on that is not verified.
-    pub(super) fn end(&self, of: SegmentVersion, mut position: u64, now: Instant) -> u64 {
+    pub(super) fn end(&self, of: SegmentIdAndGeneration, mut position: u64, now: Instant) -> u64 {
         let live = || {
             self.0
                 .iter()
@@ -70,16 +72,16 @@ impl VerifiedRangeCache {
         position
     }
 
-    pub(super) fn forget(&mut self, of: SegmentVersion) {
+    pub(super) fn forget(&mut self, of: SegmentIdAndGeneration) {
         self.0.retain(|run| run.of != of);
     }
 }
 
 impl Log {
-    /// These bytes of a segment were whole, sound batches in this generation.
+    /// Records that these bytes of a segment are whole batches with valid checksums in this log generation.
     pub(super) fn note_verified(&self, segment: &Segment, generation: u64, bytes: Range<u64>) {
         let segment = segment.id();
-        let of = SegmentVersion { segment, generation };
+        let of = SegmentIdAndGeneration { segment, generation };
         self.verified.lock().note(of, bytes, Instant::now());
     }
 }
@@ -89,8 +91,8 @@ mod tests {
     use super::*;
     use crate::segment::LogFiles;
 
-    fn segment() -> SegmentVersion {
-        SegmentVersion {
+    fn segment() -> SegmentIdAndGeneration {
+        SegmentIdAndGeneration {
             segment: LogFiles::new("log".into()).new_id(),
             generation: 0,
         }
@@ -98,7 +100,7 @@ mod tests {
 
     #[test]
     fn runs_join_up_to_a_gap_and_expire_with_their_oldest_byte() {
-        let (mut verified, of, began) = (VerifiedRangeCache::default(), segment(), Instant::now());
+        let (mut verified, of, began) = (ChecksumVerifiedRangeCache::default(), segment(), Instant::now());
         let later = began + GROWS_FOR;
         verified.note(of, 0..10, began);
         verified.note(of, 10..20, began + GROWS_FOR / 2);
@@ -107,12 +109,15 @@ mod tests {
         assert_eq!(verified.end(of, 5, later), 30);
         assert_eq!(verified.end(of, 15, began + LIFETIME), 15);
         assert_eq!(verified.end(of, 20, began + LIFETIME), 30);
-        assert_eq!(verified.end(SegmentVersion { generation: 1, ..of }, 5, later), 5);
+        assert_eq!(
+            verified.end(SegmentIdAndGeneration { generation: 1, ..of }, 5, later),
+            5
+        );
     }
 
     #[test]
     fn scattered_reads_take_bounded_memory() {
-        let (mut verified, of, now) = (VerifiedRangeCache::default(), segment(), Instant::now());
+        let (mut verified, of, now) = (ChecksumVerifiedRangeCache::default(), segment(), Instant::now());
         for start in (0..1000).step_by(2) {
             verified.note(of, start..start + 1, now);
         }

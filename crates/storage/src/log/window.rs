@@ -14,17 +14,17 @@ use protocol::{
 use super::ReadRequest;
 use crate::error::CorruptionKind;
 
-/// The context in which a buffer is validated.
+/// The offsets and limits against which the batches in a read buffer are selected and validated.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ReadWindow<'a> {
+pub(super) struct BatchSelectionLimits<'a> {
     pub(super) request: &'a ReadRequest,
-    /// Batches end before this offset.
+    /// The read's upper limit. Only batches that end before this offset are returned.
     pub(super) upper: Offset,
-    /// No batch that begins before this offset ends at or after it.
+    /// The log end offset. A batch that begins before it and does not end before it is corrupt.
     pub(super) log_end: Offset,
     /// The number of segment bytes from the buffer's start to the segment's end.
     pub(super) left: u64,
-    /// The buffer is known to begin with a batch, not after the wanted offset.
+    /// Whether the buffer is known to start at a batch boundary, at or before the requested offset.
     pub(super) trusted: bool,
 }
 
@@ -57,7 +57,7 @@ struct SelectedBatches {
     next: Offset,
 }
 
-impl ReadWindow<'_> {
+impl BatchSelectionLimits<'_> {
     /// Selects the batches to return. Batches before any damage are returned, and the next read reports the damage.
     pub(super) fn select(&self, buffer: &[u8]) -> BatchSelection {
         let mut taken = None;
@@ -163,7 +163,7 @@ impl ReadWindow<'_> {
         }
     }
 
-    /// A batch is cut off by the buffer's end, but not by the segment's.
+    /// Decides how to continue when the buffer ends in the middle of a batch that is complete in the segment.
     fn cut_off(
         &self,
         buffer: &[u8],
@@ -216,7 +216,7 @@ mod tests {
             max_bytes,
             min_one_batch: false,
         };
-        let window = ReadWindow {
+        let window = BatchSelectionLimits {
             request: &request,
             upper: Offset(upper),
             log_end: Offset(6),

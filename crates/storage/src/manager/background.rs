@@ -70,7 +70,7 @@ impl BackgroundThread {
         if let Some(thread) = thread.filter(|t| t.thread().id() != thread::current().id())
             && thread.join().is_err()
         {
-            tracing::error!("a background thread of the logs had panicked");
+            tracing::error!("a background log maintenance thread panicked");
         }
     }
 
@@ -129,8 +129,9 @@ pub struct CleanupBounds {
     pub high_watermark: Offset,
     /// Retention deletes nothing at or above it.
     pub delete_below: Offset,
-    /// Whether a follower's disk is full and gains space only when this log's start advances. The follower may hold the
-    /// high watermark inside a segment, so retention then also deletes part of a segment.
+    /// Whether a follower's disk is full and gains space only when this log's start offset advances. That follower may
+    /// stall the high watermark in the middle of a segment, so retention then also advances the log start offset within
+    /// a segment.
     pub follower_lacks_room: bool,
     /// Which markers and tombstones compaction may remove.
     pub removal: TombstoneRemovalBounds,
@@ -184,8 +185,8 @@ impl LogManager {
         self.start_cleaners(bounds)
     }
 
-    /// Moves the start of `log` to `offset`, which is at most its high watermark, if retention keeps no record
-    /// below it. Blocks on the disk.
+    /// Advances the start offset of `log` to `offset` if retention has expired all records below it. `offset` must not
+    /// exceed the high watermark. Blocks on the disk.
     pub fn delete_if_expired(&self, log: &Log, offset: Offset) -> Result<(), StorageError> {
         log.delete_if_expired(self.config.deletion_clock.now_ms(), offset)
     }
@@ -220,8 +221,8 @@ impl LogManager {
 }
 
 impl LogManager {
-    /// Requests the flushes that are due by time or count or that would advance the recovery point, and passes logs
-    /// with deleted segments to the remover.
+    /// Requests the flushes that are due (by `flush.ms`, by `flush.messages`, or to advance the recovery point), and
+    /// passes logs with deleted segments to the file removal thread.
     fn settle(&self, now_ms: i64) {
         self.report_cleaners();
         self.report_directories();
@@ -299,7 +300,7 @@ impl MaintenanceTask {
         if self.schedule.checkpoint <= now {
             manager.checkpoint();
             if let Err(error) = manager.note_epoch_where_it_lacks() {
-                tracing::error!(%error, "cannot record the broker epoch");
+                tracing::error!(%error, "cannot write the broker epoch to the log directory");
             }
             self.schedule.checkpoint = next_round(now, manager.config.checkpoint_interval);
         }

@@ -38,12 +38,12 @@ const NICENESS: i32 = 10;
 
 /// The minimum buffer size, regardless of the configuration.
 const BUFFER_MIN: u64 = 4096;
-/// No cleaner looks for work more often than this.
+/// The minimum interval at which an idle cleaner thread checks for work.
 const BACKOFF_MIN: Duration = Duration::from_millis(10);
 /// How long a log has the lowest priority after a failed compaction.
 const POSTPONED_FOR: Duration = Duration::from_secs(60);
 
-/// `log.cleaner.*`. What belongs to a topic is in [`LogConfig`](crate::LogConfig).
+/// The broker-wide log cleaner settings (`log.cleaner.*`). Per-topic settings are in [`LogConfig`](crate::LogConfig).
 #[derive(Clone, Debug, PartialEq)]
 pub struct CleanerConfig {
     /// `log.cleaner.enable`: without it nothing is compacted.
@@ -97,7 +97,7 @@ pub(super) struct CleanerThreads {
     bounds: OnceLock<SharedCleanupBoundsLookup>,
 }
 
-/// The lookup for each log's cleanup bounds.
+/// The callback, shared by the cleaner threads, that returns the offsets up to which each log may be compacted.
 struct SharedCleanupBoundsLookup(Arc<CleanupBoundsLookup>);
 
 impl std::fmt::Debug for SharedCleanupBoundsLookup {
@@ -196,7 +196,7 @@ impl CleanerThreads {
         for thread in threads.into_values() {
             // The last owner of a manager may be a cleaner, which cannot wait for itself.
             if thread.thread().id() != thread::current().id() && thread.join().is_err() {
-                tracing::error!("a log cleaner thread had panicked");
+                tracing::error!("a log cleaner thread panicked");
             }
         }
     }

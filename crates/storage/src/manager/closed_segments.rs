@@ -14,16 +14,18 @@ use crate::log::Log;
 
 /// The file in each log directory that lists the base offset and size of every segment, one line per partition.
 const FILE: &str = "closed-segments";
-/// A file in a partition directory with missing segments. An operator removes it to continue without them.
+/// The marker file in a partition directory that records missing segments. An operator removes it to continue without
+/// them.
 const MISSING: &str = "segments-missing";
 
 /// Base offset and bytes of each segment of a log, in order.
 pub(super) type SegmentSizes = Vec<(Offset, u64)>;
 
-/// The contents of the file.
+/// The base offset and size of every segment at the last clean shutdown, by partition.
 pub(super) type SegmentListAtShutdown = BTreeMap<PartitionName, SegmentSizes>;
 
-/// Writes the file of a log directory all of whose logs are closed; its checksum is for the marker.
+/// Writes the list of segments for a log directory whose logs are all closed. Returns the file's checksum, which is
+/// stored in the clean-shutdown marker.
 pub(super) fn store<'a>(
     dir: &Path,
     logs: impl Iterator<Item = (&'a PartitionName, &'a Arc<Log>)>,
@@ -39,12 +41,13 @@ pub(super) fn store<'a>(
     Ok(crc32c::crc32c(text.as_bytes()))
 }
 
-/// Reads the file if its checksum matches the marker's, and otherwise returns an empty map. It is valid for one
-/// startup.
+/// Reads the list of segments if its checksum matches the one in the clean-shutdown marker, and otherwise returns an
+/// empty map. The list is valid for one startup only.
 pub(super) fn take(dir: &Path, checksum: Option<u32>) -> SegmentListAtShutdown {
     let path = dir.join(FILE);
     let bytes = read_if_present(&path).unwrap_or_else(|error| {
-        tracing::warn!(path = %path.display(), %error, "cannot check whether segments were removed");
+        tracing::warn!(path = %path.display(), %error, "cannot read the segment list from the last shutdown, so \
+         removed segment files cannot be detected");
         None
     });
     let _ = remove_durably(&path);
@@ -65,8 +68,8 @@ fn parse(line: &str) -> Option<(PartitionName, SegmentSizes)> {
     Some(((topic, partition), segments))
 }
 
-/// The offset ranges that were in the `closed` segments but are not in those `found`. A missing end is excluded,
-/// because recovery detects it.
+/// The offset ranges that were in the `closed` segments but are not in those `found`. Segments that are missing at the
+/// end of the log are excluded, because recovery detects that loss.
 pub(super) fn missing(closed: &[(Offset, u64)], found: &[(Offset, u64)]) -> Vec<(Offset, Offset)> {
     let last = found.last().map(|&(base, _)| base);
     let ends = closed.iter().skip(1).map(|&(base, _)| base);
@@ -99,7 +102,8 @@ pub(super) fn note_missing(dir: &Path, missing: &[(Offset, Offset)]) -> io::Resu
 pub(super) fn rejection(dir: &Path, (topic, partition): &PartitionName) -> Option<String> {
     let path = dir.join(MISSING);
     let text = read_if_present(&path).unwrap_or_else(|error| {
-        tracing::warn!(path = %path.display(), %error, "cannot check whether segments are missing");
+        tracing::warn!(path = %path.display(), %error, "cannot read the partition's marker file that lists missing \
+         segments");
         None
     })?;
     let offsets = String::from_utf8_lossy(&text).trim().to_owned();

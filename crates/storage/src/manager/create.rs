@@ -9,7 +9,7 @@ use super::deletion_clock::wall_clock_ms;
 use super::directory::PartitionOffsets;
 use super::names::{DirectorySuffix, suffixed_dir};
 use super::strays::{StrayReason, note_reason};
-use super::{HostedLog, LogManager, NewLog, OfflineReplica, closed_segments};
+use super::{HostedLog, LogCreationRequest, LogManager, OfflineReplica, closed_segments};
 use crate::error::StorageError;
 use crate::format::checkpoint::PartitionName;
 use crate::format::partition_metadata;
@@ -71,7 +71,7 @@ impl LogManager {
         // A preferred directory does not override an offline one that may come back with the log.
         let directory = self.home_for(home)?;
         let wished = self.preferred_dirs.take(name).and_then(|id| self.online(id));
-        let new = NewLog {
+        let new = LogCreationRequest {
             partition,
             topic: name.0.clone(),
             config: config.clone(),
@@ -132,7 +132,7 @@ impl LogManager {
         Ok(taken_back.map_or(ReplicaLookup::Absent, ReplicaLookup::Open))
     }
 
-    /// Whether the offline replica is a future log without a current log.
+    /// Whether the offline replica is a future log (the copy made by a log directory move) without a current log.
     pub(super) fn is_future(&self, offline: &OfflineReplica) -> bool {
         offline.dir != self.directories[offline.directory].partition_dir(&offline.name)
     }
@@ -159,8 +159,8 @@ impl LogManager {
         Ok(())
     }
 
-    /// Returns the existing log, unless the assigned directory is offline. A copy elsewhere may predate a move to that
-    /// directory.
+    /// Returns the partition's open log, if any. Fails if the metadata assigns it to another log directory that is
+    /// offline, because the open copy may predate a log directory move and be stale.
     fn found(
         &self,
         partition: TopicPartition,
@@ -198,7 +198,8 @@ impl LogManager {
         })
     }
 
-    /// Marks an untracked directory with the partition's name as stray. The caller holds the name lock.
+    /// Frees the partition's directory name by marking an unknown directory of that name as stray. The caller holds the
+    /// lock on the name.
     pub(super) fn free_place(&self, directory: usize, name: &PartitionName) -> Result<(), StorageError> {
         let home = &self.directories[directory];
         let dir = home.partition_dir(name);
@@ -211,7 +212,8 @@ impl LogManager {
         };
         note_reason(&dir, name, reason, PartitionOffsets::default(), None);
         let stray = suffixed_dir(home.path(), name, DirectorySuffix::Stray);
-        tracing::warn!(dir = %dir.display(), to = %stray.display(), "the directory is not a replica of this broker; marking it as stray");
+        tracing::warn!(dir = %dir.display(), to = %stray.display(), "the partition directory is not a replica assigned to this \
+         broker; marking it as stray");
         fs::rename(&dir, &stray).map_err(StorageError::io("rename", &dir))?;
         self.record_stray(&stray, directory);
         Ok(())
@@ -278,7 +280,7 @@ impl LogManager {
             self.replicas.write().offline.insert(partition, damaged);
             return Err(StorageError::Failed { path: dir, reason });
         }
-        tracing::info!(dir = %dir.display(), "replica is open again");
+        tracing::info!(dir = %dir.display(), "reopened the replica's log");
         let OfflineReplica { name, directory, .. } = offline;
         let log = self.host(partition, log, name.clone(), directory)?;
         home.forget_offline(&name);
@@ -312,13 +314,14 @@ impl LogManager {
         Ok(log)
     }
 
-    /// Frees a directory name that another topic's replica still has, hosted or offline.
+    /// Frees a directory name by marking as stray the open or offline replica of another topic that still uses it.
     fn mark_holder_stray(&self, name: &PartitionName) -> Result<(), StorageError> {
         let mut holders: Vec<_> = self.replicas.read().holders_of(name).collect();
         // A contested replica appears once per copy.
         holders.dedup();
         for holder in holders {
-            tracing::warn!(%holder, topic = %name.0, partition = %name.1, "another topic needs its directory name");
+            tracing::warn!(%holder, topic = %name.0, partition = %name.1, "marking the replica as stray, because another topic with the \
+             same name needs its directory name");
             self.rename_to_stray(holder, ReplicaDisposal::Aside(StrayReason::NameTaken))?;
         }
         Ok(())

@@ -55,7 +55,7 @@ impl LogManager {
         self.lock_and_mark_stray(partition, ReplicaDisposal::Aside(StrayReason::Damaged))
     }
 
-    /// Marks a log as stray because a recovery restarted its partition with an empty log. [`LogManager::create`] never
+    /// Marks a log as stray because its partition was recovered with an empty log. [`LogManager::create`] never
     /// restores it, because it would be truncated to match the new leader.
     pub fn mark_superseded(&self, partition: TopicPartition) -> Result<(), StorageError> {
         self.lock_and_mark_stray(partition, ReplicaDisposal::Aside(StrayReason::Superseded))
@@ -74,7 +74,8 @@ impl LogManager {
         self.rename_to_stray(partition, disposition)
     }
 
-    /// As [`LogManager::delete`]; the caller holds the lock on the replica's name.
+    /// Renames a replica's directory to mark it as stray or deleted, as [`LogManager::delete`] does. The caller holds
+    /// the lock on the replica's name.
     pub(super) fn rename_to_stray(
         &self,
         partition: TopicPartition,

@@ -15,16 +15,17 @@ use parking_lot::Mutex;
 const NOTABLE_JUMP_MS: i64 = 60_000;
 
 /// The time source for retention and for removals by compaction. It is called often and must not block.
-pub trait DeletionClock: Debug + Send + Sync {
+pub trait RetentionClock: Debug + Send + Sync {
     /// The time for deletion, in ms since 1970. `None` means that the time is unknown and nothing is deleted by age.
     fn now_ms(&self) -> Option<i64>;
 
-    /// The time according to most of the cluster, in ms since 1970. Lifetimes, such as a tombstone's, start from it.
-    /// With a slow local clock, they would expire as soon as that clock was corrected.
+    /// The time according to the majority of the cluster, in ms since 1970. Retention periods, such as a tombstone's,
+    /// start from this time. If they started from a local clock that is behind, they would expire as soon as that clock
+    /// was corrected.
     fn cluster_ms(&self) -> i64;
 }
 
-/// A [`DeletionClock`] for use without a cluster. It returns its creation time plus the monotonic time since, or the
+/// A [`RetentionClock`] for use without a cluster. It returns its creation time plus the monotonic time since, or the
 /// wall clock if that is earlier. A forward jump therefore expires nothing, and a backward jump delays deletion.
 #[derive(Debug)]
 pub struct WallClock {
@@ -40,7 +41,7 @@ impl Default for WallClock {
 }
 
 impl WallClock {
-    /// Trusts the machine's clock as it is now.
+    /// Creates a clock that starts at the machine's current wall-clock time.
     pub fn new() -> Self {
         Self::starting_at(wall_clock_ms(), Instant::now())
     }
@@ -69,7 +70,7 @@ impl WallClock {
     }
 }
 
-impl DeletionClock for WallClock {
+impl RetentionClock for WallClock {
     fn now_ms(&self) -> Option<i64> {
         Some(self.at(wall_clock_ms(), Instant::now()))
     }

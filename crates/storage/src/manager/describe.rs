@@ -16,7 +16,7 @@ pub struct DirectoryStatus {
     pub space: Result<DirectorySpace, String>,
     /// The details if the disk is too full for clients' records.
     pub full: Option<FullDisk>,
-    /// The logs in it; none where it is offline.
+    /// The logs in the directory. Empty if it is offline.
     pub replicas: Vec<ReplicaSize>,
 }
 

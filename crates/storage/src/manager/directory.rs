@@ -34,7 +34,8 @@ use crate::fs::{disk, syncfs};
 use crate::health::{DirectoryChangeNotifier, DirectoryHealth};
 
 const LOCK_FILE: &str = ".lock";
-/// Entries that an empty directory may contain. File systems and interrupted formatting create them.
+/// The names that are ignored when checking whether a directory is empty. File systems and interrupted formatting
+/// create such entries.
 const NOT_COUNTED: [&str; 7] = [
     "lost+found",
     LOCK_FILE,
@@ -52,7 +53,7 @@ pub(super) struct DataDirectory {
     identity: Mutex<MetaProperties>,
     /// Whether the directory was empty at startup.
     new: bool,
-    /// Held for as long as the directory is in use; the kernel lets go of it when the process ends.
+    /// The lock file, held while the directory is in use. The kernel releases the lock when the process ends.
     _lock: File,
     /// An open handle of the directory, used to detect by inode that it was replaced.
     itself: File,
@@ -61,20 +62,20 @@ pub(super) struct DataDirectory {
     /// The device id of its file system.
     pub(super) device: Option<u64>,
     health: Arc<DirectoryHealth>,
-    checkpoints: Mutex<Checkpoints>,
+    checkpoints: Mutex<LogDirCheckpointState>,
     /// The broker epoch recorded in the directory.
     epoch: Mutex<Option<BrokerEpoch>>,
 }
 
 /// The contents of the checkpoint files, and the entries that are stale.
 #[derive(Debug, Default)]
-struct Checkpoints {
-    /// `None` until this process has written them.
+struct LogDirCheckpointState {
+    /// The entries that were last written to the checkpoint files, or `None` until this process has written them.
     written: Option<Vec<CheckpointEntry>>,
-    /// Entries of partitions that did not open: kept, since the next start may open them.
+    /// The checkpoint entries of partitions that failed to open. They are kept because the next startup may open them.
     offline: CheckpointedOffsets,
-    /// Names released since the files were written. They cannot be reused until the next write, because the new
-    /// partition would inherit the offsets.
+    /// Names of partitions that were removed from this directory since the checkpoint files were written. They cannot
+    /// be reused until the next write, because a new partition would inherit the old offsets.
     given_up: BTreeSet<PartitionName>,
     /// Partitions that are in the checkpoint files but have disappeared without being deleted.
     vanished: BTreeSet<PartitionName>,
@@ -179,8 +180,8 @@ pub(super) struct DirectoryListing {
 
 impl DirectoryListing {
     /// Whether this broker deleted the partition (of this topic, if the id is known) after the last checkpoint. A stray
-    /// is no evidence of deletion: the replica may have come back and disappeared since, and a stray without a topic id
-    /// is itself a missing replica.
+    /// directory is no evidence of deletion: the replica may have been recreated and lost since, and a stray without a
+    /// topic id is itself a missing replica.
     pub(super) fn was_deleted(&self, name: &PartitionName, topic_id: Option<TopicId>) -> bool {
         self.suffixed.iter().any(|(suffix, path)| {
             let entry = path.file_name().and_then(|entry| entry.to_str());
@@ -272,8 +273,9 @@ impl DataDirectory {
         Ok(found)
     }
 
-    /// Records the boot id, once all losses have been reported. Until then, every startup after an unclean shutdown
-    /// finds a different id or none.
+    /// Records the kernel's boot id in the directory. Call it only once all data loss has been reported to the
+    /// controller: until then, a startup after an unclean shutdown must find a different id or none, and so assume a
+    /// reboot.
     pub(super) fn note_boot(&self, boot_id: &str) -> Result<(), StorageError> {
         let path = &self.path;
         let last_boot = read_last_boot(path).map_err(StorageError::io("read", path))?;
@@ -283,15 +285,15 @@ impl DataDirectory {
         // On a full disk the old boot id remains. That is safe, because no later boot has it.
         match write_last_boot(path, boot_id).map_err(StorageError::io("write", path)) {
             Err(error) if error.is_exhaustion() => {
-                tracing::warn!(%error, "cannot record the boot id");
+                tracing::warn!(%error, "cannot write the operating system's boot id to the log directory");
                 Ok(())
             }
             noted => noted,
         }
     }
 
-    /// Durably records the broker epoch. On a full disk the old epoch remains, which is safe: the directory is treated
-    /// as an old copy.
+    /// Durably records the broker epoch in the directory. On a full disk the old epoch remains, which is safe: the
+    /// directory is then treated as an outdated copy.
     pub(super) fn note_epoch(&self, epoch: BrokerEpoch) -> Result<(), StorageError> {
         let mut noted = self.epoch.lock();
         if *noted == Some(epoch) {
@@ -299,7 +301,7 @@ impl DataDirectory {
         }
         match write_last_epoch(&self.path, epoch).map_err(StorageError::io("write", &self.path)) {
             Err(error) if error.is_exhaustion() => {
-                tracing::warn!(%error, %epoch, "cannot record the broker epoch; will retry");
+                tracing::warn!(%error, %epoch, "cannot write the broker epoch to the log directory; will retry");
                 Ok(())
             }
             Err(error) => Err(error),
@@ -310,7 +312,8 @@ impl DataDirectory {
         }
     }
 
-    /// Removes the boot id, because data was lost regardless of whether the page cache survived.
+    /// Removes the recorded boot id after data loss was detected, so that the next startup assumes a reboot and does
+    /// not rely on the page cache having survived.
     pub(super) fn forget_boot(&self) -> Result<(), StorageError> {
         forget_last_boot(&self.path).map_err(StorageError::io("remove the boot id of", &self.path))
     }
@@ -465,12 +468,12 @@ impl DataDirectory {
         vanished.then(|| known.is_none_or(|&known| known == topic_id))
     }
 
-    /// The partitions that have vanished.
+    /// The partitions that are in the checkpoint files but whose directories have disappeared.
     pub(super) fn missing(&self) -> Vec<PartitionName> {
         self.checkpoints.lock().vanished.iter().cloned().collect()
     }
 
-    /// Whether the checkpoint files still contain released names.
+    /// Whether the checkpoint files still list partitions that have been removed from this directory.
     pub(super) fn has_given_up(&self) -> bool {
         !self.checkpoints.lock().given_up.is_empty()
     }
@@ -480,8 +483,9 @@ impl DataDirectory {
         self.checkpoints.lock().given_up.contains(name)
     }
 
-    /// Writes the checkpoint files whose contents have changed. `open_logs` is called under the lock, so older offsets
-    /// never replace newer ones. If its order is stable, nothing is sorted for an unchanged file.
+    /// Writes the checkpoint files whose contents have changed. `open_logs` is called under the checkpoint lock, so
+    /// older offsets never replace newer ones. If it returns the logs in a stable order, an unchanged file is detected
+    /// without sorting.
     pub(super) fn write_checkpoints(
         &self,
         open_logs: impl FnOnce() -> Vec<CheckpointEntry>,
@@ -536,7 +540,7 @@ impl DataDirectory {
 /// The contents of a checkpoint file, or the default if it is unreadable.
 fn usable<T: Default>(read: Result<Option<T>, CheckpointError>) -> T {
     let read = read.unwrap_or_else(|error| {
-        tracing::error!(%error, "checkpoint file is not usable");
+        tracing::error!(%error, "cannot read a checkpoint file of the log directory; treating it as empty");
         None
     });
     read.unwrap_or_default()

@@ -12,7 +12,7 @@ impl LogManager {
         }
     }
 
-    /// Measures the free space.
+    /// Measures the free disk space of the log directories.
     pub(super) fn look_for_room(&self) {
         for home in &self.directories {
             // If this fails, other checks take the directory offline.

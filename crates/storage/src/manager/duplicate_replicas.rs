@@ -60,7 +60,8 @@ impl ReplicaCopy {
 }
 
 impl ReplicaRegistry {
-    /// Records a directory's copy of a partition. A second copy makes the partition contested.
+    /// Records a log directory's copy of a partition. With a second copy the partition is contested: no copy is used
+    /// until the metadata selects one.
     pub(super) fn claim(&mut self, partition: TopicPartition, claim: ReplicaCopy) {
         if let Some(claims) = self.contested.get_mut(&partition) {
             claims.push(claim);
@@ -81,13 +82,13 @@ impl ReplicaRegistry {
         }
     }
 
-    /// Puts back a copy that [`Self::take`] removed from a contested partition. The partition stays contested, because
-    /// the metadata may name a copy that is gone.
+    /// Puts back a copy that [`Self::take`] removed from a contested partition (one found in several log directories).
+    /// The partition stays contested, because the metadata may select a copy that is gone.
     pub(super) fn keep_contested(&mut self, partition: TopicPartition, claim: ReplicaCopy) {
         self.contested.entry(partition).or_default().push(claim);
     }
 
-    /// Removes and returns the partition's copy, or one of its copies if it is contested.
+    /// Removes and returns the partition's copy, or one of its copies if several log directories have one.
     pub(super) fn take(&mut self, partition: TopicPartition) -> Option<ReplicaCopy> {
         if let Some(hosted) = self.hosted.remove(&partition) {
             return Some(ReplicaCopy::Open(hosted));
@@ -103,7 +104,8 @@ impl ReplicaRegistry {
         claim
     }
 
-    /// Every log that is open under its partition's name, used or contested.
+    /// All logs that are open under their partition's name, including duplicates that are unused until the metadata
+    /// selects one.
     pub(super) fn open_logs(&self) -> impl Iterator<Item = (TopicPartition, &HostedLog)> {
         let contested = self.contested_claims();
         let contested = contested.filter_map(|(partition, claim)| Some((partition, claim.open()?)));
@@ -111,13 +113,14 @@ impl ReplicaRegistry {
         used.chain(contested)
     }
 
-    /// Every copy of every contested partition.
+    /// Every copy of every partition that was found in several log directories.
     pub(super) fn contested_claims(&self) -> impl Iterator<Item = (TopicPartition, &ReplicaCopy)> {
         let claims = self.contested.iter();
         claims.flat_map(|(&partition, claims)| claims.iter().map(move |claim| (partition, claim)))
     }
 
-    /// The names of all replicas except future logs. A contested replica appears once per copy.
+    /// The names of all replicas except future logs. A replica that was found in several log directories appears once
+    /// per copy.
     pub(super) fn current(&self) -> impl Iterator<Item = (TopicPartition, &PartitionName)> {
         let hosted = self.hosted.iter().map(|(&id, hosted)| (id, &hosted.name));
         let offline = self.offline.iter().map(|(&id, offline)| (id, &offline.name));
@@ -153,9 +156,10 @@ impl LogManager {
         }
     }
 
-    /// Resolves a contested replica to the copy in `home`, the directory that the metadata names, and returns its log
-    /// with `config` applied. The other copies become strays. Returns `None` if the replica is not contested. Fails
-    /// without changing anything if `home` has no copy or its copy does not open.
+    /// Resolves a replica that was found in several log directories to the copy in `home`, the directory that the
+    /// metadata assigns, and returns its log with `config` applied. The other copies become stray logs. Returns `None`
+    /// if the replica has no competing copies. Fails without changing anything if `home` has no copy or its copy does
+    /// not open.
     ///
     /// The caller holds the lock on `name`.
     pub(super) fn decide_contest(
@@ -239,8 +243,8 @@ impl LogManager {
         Ok(Some(log))
     }
 
-    /// Handles a selected copy that fails to open. The other copies are kept, because they may be the only readable
-    /// data.
+    /// Handles the failure to open the copy of a duplicate replica that the metadata selected. The other copies are
+    /// kept, because they may be the only readable data.
     fn still_contested(&self, partition: TopicPartition, error: StorageError, dirs: &str) -> StorageError {
         let mut replicas = self.replicas.write();
         // The log may be in a worse state than before.
@@ -259,7 +263,8 @@ impl LogManager {
         }
     }
 
-    /// Keeps an unselected copy that could not be renamed. The next startup resolves it again.
+    /// Keeps a duplicate copy of a replica in place after it could not be renamed to a stray log. The next startup
+    /// resolves the duplicate again.
     fn leave_where_it_is(&self, partition: TopicPartition, claim: &ReplicaCopy, error: &StorageError) {
         tracing::error!(%partition, dir = %claim.dir().display(), %error, "failed to rename the duplicate replica; leaving it in place");
         let ReplicaCopy::Open(HostedLog { log, name, directory }) = claim else {

@@ -13,7 +13,7 @@ pub enum OpenError {
     /// No directory was given.
     #[error("log.dirs names no directory")]
     NoDirectory,
-    /// The identity cannot be read, or is another node's or cluster's.
+    /// The directory's `meta.properties` cannot be read, or belongs to another node or cluster.
     #[error(transparent)]
     Identity(#[from] MetaPropertiesError),
     /// The directory has no `meta.properties` but is not empty.
@@ -29,13 +29,13 @@ pub enum OpenError {
     },
     /// Two directories have the same identity: one is a copy of the other.
     #[error(
-        "log directories {} and {} have the same directory.id {id}: one is a copy of the other; \
-         take the one that is out of date out of log.dirs", first.display(), second.display()
+        "log directories {} and {} have the same directory.id {id}: one is a copy of the other; remove the \
+         outdated one from log.dirs", first.display(), second.display()
     )]
     SameId {
-        /// The one that comes first in `log.dirs`.
+        /// The directory that comes first in `log.dirs`.
         first: PathBuf,
-        /// The other.
+        /// The other directory with the same id.
         second: PathBuf,
         /// The duplicated id.
         id: DirectoryId,
@@ -55,7 +55,8 @@ pub enum OpenError {
 }
 
 impl OpenError {
-    /// Whether the directory itself cannot be read or written, rather than being the wrong one.
+    /// Whether the error means that the directory cannot be read or written, as opposed to a configuration error such
+    /// as another node's directory.
     pub(super) fn is_failing_disk(&self) -> bool {
         matches!(
             self,

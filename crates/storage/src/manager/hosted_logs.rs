@@ -15,7 +15,8 @@ use crate::format::checkpoint::PartitionName;
 #[derive(Debug, Default)]
 pub(super) struct HostedLogs {
     logs: HashMap<TopicPartition, HostedLog>,
-    /// A name usually belongs to one topic, but a topic deleted while the broker was down may have it too.
+    /// The open logs, indexed by topic name. A name usually belongs to one topic id, but a topic that was deleted while
+    /// the broker was down may share it.
     by_name: HashMap<TopicName, BTreeSet<(PartitionIndex, TopicId)>>,
     per_directory: HashMap<usize, usize>,
 }

@@ -63,7 +63,8 @@ pub enum LogDirLookup {
 }
 
 impl LogManager {
-    /// The log directory of this absolute path, written as [`DirectoryStatus`](super::DirectoryStatus) does.
+    /// Looks up the log directory at this absolute path, which must be spelled as in
+    /// [`DirectoryStatus`](super::DirectoryStatus).
     pub fn directory_at(&self, path: &Path) -> LogDirLookup {
         let at = |configured: &Path| absolute(configured).as_os_str() == path.as_os_str();
         match self.directories.iter().find(|home| at(home.path())) {
@@ -92,8 +93,8 @@ impl LogManager {
         Some((Arc::clone(&future.log), self.directories[future.directory].id()))
     }
 
-    /// Whether the log is being moved. Compaction pauses meanwhile, because it could remove a tombstone before it is
-    /// copied, and the copy would keep the deleted key.
+    /// Whether the log is being moved to another log directory. Compaction pauses meanwhile, because it could remove a
+    /// tombstone before it is copied, and the copy would keep the deleted key.
     pub(super) fn is_moving(&self, partition: TopicPartition) -> bool {
         self.replicas.read().futures.contains_key(&partition)
     }
@@ -155,7 +156,7 @@ impl LogManager {
         Ok(log)
     }
 
-    /// Cancels a partition's move, if any, and removes its future log.
+    /// Cancels a partition's log directory move, if any, and removes its future log.
     pub fn cancel_move(&self, partition: TopicPartition) -> Result<(), StorageError> {
         let Some(name) = self.name_of(partition) else {
             return Ok(());
@@ -169,7 +170,7 @@ impl LogManager {
         self.end_future(partition, ReplicaDisposal::Deleted)
     }
 
-    /// Renames and closes a future log, which is removed at once, or kept.
+    /// Renames and closes a future log, and then either removes it immediately or keeps its files.
     fn end_future(
         &self,
         partition: TopicPartition,
@@ -293,15 +294,15 @@ impl LogManager {
         old_home.detach_renamed(&name);
         for directory in [future.directory, current.directory] {
             if let Err(error) = self.checkpoint_directory(directory) {
-                tracing::warn!(%error, "checkpoint after a move postponed");
+                tracing::warn!(%error, "postponed writing the checkpoint files after a log directory move");
             }
         }
         self.discard_moved_away(&current, &aside, durable);
-        tracing::info!(%partition, dir = %place.display(), "the replica has moved");
+        tracing::info!(%partition, dir = %place.display(), "the replica has moved to another log directory");
         Ok(())
     }
 
-    /// Prepares the new directory for the swap.
+    /// Prepares the destination log directory for replacing the current log with the future log.
     fn prepare_place(&self, current: &Log, future: &HostedLog) -> Result<(), StorageError> {
         self.free_place(future.directory, &future.name)?;
         if self.directories[future.directory].is_given_up(&future.name) {
@@ -312,8 +313,8 @@ impl LogManager {
         future.log.checkpoint_log_start()
     }
 
-    /// Disposes of the replaced log. If the new log is not `durable`, the old one is kept until a startup finds the new
-    /// one intact.
+    /// Disposes of the old log after a log directory move. If the new log is not `durable`, the old one is kept until a
+    /// startup finds the new one intact.
     fn discard_moved_away(&self, moved_away: &HostedLog, aside: &Path, durable: bool) {
         let HostedLog { log, name, directory } = moved_away;
         let to = suffixed_dir(self.directories[*directory].path(), name, DirectorySuffix::Delete);
@@ -330,14 +331,15 @@ impl LogManager {
         }
     }
 
-    /// Whether only a future log of the partition is here: after a crash in a swap it is the only copy.
+    /// Whether this broker has a future log of the partition but no current log. After a crash while the two were being
+    /// swapped, the future log is the only copy.
     pub(super) fn is_unpaired_future(&self, partition: TopicPartition) -> bool {
         let replicas = self.replicas.read();
         replicas.futures.contains_key(&partition) && !replicas.has_current(partition)
     }
 
-    /// Marks a future log without a current log as stray, and clears the current log's missing state. The caller holds
-    /// the name lock.
+    /// Marks a future log that has no current log as stray, and stops treating the current log as missing. The caller
+    /// holds the lock on the partition's name.
     pub(super) fn mark_future_stray(
         &self,
         partition: TopicPartition,
@@ -351,8 +353,8 @@ impl LogManager {
         Ok(())
     }
 
-    /// Completes a swap that a crash interrupted, by making the future log the replica. The caller holds the name lock,
-    /// and the metadata names the future log's directory.
+    /// Completes a log directory move that a crash interrupted, by making the future log the current log. The caller
+    /// holds the lock on the partition's name, and the metadata assigns the replica to the future log's directory.
     pub(super) fn finish_swap(&self, partition: TopicPartition) -> Result<Arc<Log>, StorageError> {
         let future = self.replicas.read().futures.get(&partition).cloned();
         let future = future.ok_or_else(|| self.not_here())?;
@@ -396,7 +398,7 @@ impl LogManager {
     }
 }
 
-/// How a future log is opened again. It is only a copy, so nothing of it is known to be durable.
+/// The options for reopening a future log. It is only a copy, so none of its records are assumed to be durable.
 pub(super) fn reopen(clean_shutdown: bool) -> OpenOptions {
     OpenOptions {
         recovery_point: None,

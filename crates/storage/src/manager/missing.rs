@@ -23,7 +23,8 @@ impl DataDirectory {
             if offsets.recovery_point.is_some() && !listing.was_deleted(name, offsets.topic_id) {
                 tracing::error!(
                     dir = %self.partition_dir(name).display(),
-                    "the partition is gone, although this broker did not delete it; the replica stays offline until it leaves the ISR and ELR"
+                    "the partition's directory is missing, although this broker did not delete it; the replica \
+                     stays offline until it leaves the ISR and ELR"
                 );
                 self.miss(name, offsets);
             } else {
@@ -40,9 +41,9 @@ impl DataDirectory {
 }
 
 impl LogManager {
-    /// Matches missing replicas with copies in other directories. A copy that has everything that was durable in the
-    /// original directory was moved manually or rebuilt there. Otherwise, or if the original is unreadable, the replica
-    /// is contested, because the other copy may be on an old disk.
+    /// Matches missing replicas with copies in other log directories. A copy that has all records that were durable in
+    /// the original directory is accepted: it was moved manually or rebuilt there. Otherwise, or if the original is
+    /// unreadable, the metadata must select the valid location, because the copy may be on an outdated disk.
     pub(super) fn compare_missing_with_others(&self) {
         let missing = self.directories.iter().flat_map(DataDirectory::missing);
         let missing: BTreeSet<PartitionName> = missing.collect();
@@ -89,8 +90,8 @@ impl LogManager {
     }
 
     /// Fails a replica whose log has disappeared from its assigned directory, because an empty replacement would be
-    /// trusted like the original. It stays offline until it is deleted or marked stray. A missing log that belonged to
-    /// an earlier topic with the same name is forgotten.
+    /// mistaken for a complete replica. It stays offline until it is deleted or marked stray. A missing log that
+    /// belonged to an earlier topic with the same name is ignored.
     pub(super) fn reject_what_vanished(
         &self,
         partition: TopicPartition,

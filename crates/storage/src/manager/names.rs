@@ -21,7 +21,7 @@ const NAME_MAX: usize = 255;
 /// a broker.
 const METADATA_PARTITION: &str = "__cluster_metadata-0";
 
-/// Why a directory does not have its partition's name.
+/// The suffix on a partition directory's name, which marks it as deleted, stray, new or future.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DirectorySuffix {
     /// The replica is deleted and waits for its removal.
@@ -128,7 +128,7 @@ pub(super) fn partition_dir(log_dir: &Path, (topic, partition): &PartitionName) 
     log_dir.join(format!("{topic}-{partition}"))
 }
 
-/// A fresh name for the partition's directory under `suffix`; a long topic name is cut to fit.
+/// Generates a unique name for the partition's directory with `suffix`. A long topic name is truncated to fit.
 pub(super) fn suffixed_dir(
     log_dir: &Path,
     (topic, partition): &PartitionName,

@@ -29,7 +29,7 @@ pub(super) const MIN_BATCH_SIZE: usize = 128;
 
 /// A replica that the metadata has given to this broker.
 #[derive(Clone, Debug)]
-pub struct NewLog {
+pub struct LogCreationRequest {
     /// The partition that the log belongs to.
     pub partition: TopicPartition,
     /// The topic's name.
@@ -38,7 +38,7 @@ pub struct NewLog {
     pub config: LogConfig,
 }
 
-impl NewLog {
+impl LogCreationRequest {
     fn name(&self) -> PartitionName {
         (self.topic.clone(), self.partition.partition)
     }
@@ -72,23 +72,23 @@ impl LogManager {
     /// Creates many logs in the directory `home` as a batch. [`LogManager::create`] must still be called for each: it
     /// finds the log, or finishes the work and reports any error. This method does nothing if there are few logs or if
     /// `syncfs` is unreliable on this kernel or file system.
-    pub fn create_ahead(&self, home: DirectoryId, logs: Vec<NewLog>) {
+    pub fn create_ahead(&self, home: DirectoryId, logs: Vec<LogCreationRequest>) {
         let directory = self.online(home).filter(|&at| self.directories[at].has_syncfs());
         if let Some(directory) = directory
             && logs.len() >= MIN_BATCH_SIZE
             && let Err(error) = self.create_together(directory, logs)
         {
-            tracing::warn!(%error, "batch creation of logs failed; creating them one by one");
+            tracing::warn!(%error, "failed to create several logs together; creating them one by one");
         }
     }
 
     pub(super) fn create_together(
         &self,
         directory: usize,
-        mut logs: Vec<NewLog>,
+        mut logs: Vec<LogCreationRequest>,
     ) -> Result<(), StorageError> {
         // Names are always locked in sorted order.
-        logs.sort_by_cached_key(NewLog::name);
+        logs.sort_by_cached_key(LogCreationRequest::name);
         logs.dedup_by_key(|log| log.name());
         let _held: Vec<_> = logs.iter().map(|log| self.names.lock(&log.name())).collect();
         let home = &self.directories[directory];
@@ -124,9 +124,9 @@ impl LogManager {
         opened.fold(renamed, Result::and)
     }
 
-    /// Whether the replica is new and belongs in `directory`. An existing entry for its id is not examined, because the
-    /// caller of [`LogManager::create`] may want to remove it first.
-    fn is_new_in(&self, directory: usize, log: &NewLog) -> bool {
+    /// Whether the replica is new and belongs in `directory`. A replica that is already registered under this topic id
+    /// is left untouched, because the caller of [`LogManager::create`] may want to remove it first.
+    fn is_new_in(&self, directory: usize, log: &LogCreationRequest) -> bool {
         let name = log.name();
         let is_known = {
             let replicas = self.replicas.read();
@@ -143,7 +143,7 @@ impl LogManager {
     }
 
     /// Makes one log's directory and opens it. The caller holds the lock on its name.
-    pub(super) fn make(&self, directory: usize, log: &NewLog) -> Result<Arc<Log>, StorageError> {
+    pub(super) fn make(&self, directory: usize, log: &LogCreationRequest) -> Result<Arc<Log>, StorageError> {
         let (home, name) = (&self.directories[directory], log.name());
         let make_directory = || {
             let dir = self.begin_directory(directory, &name)?;
@@ -173,7 +173,7 @@ impl LogManager {
         Ok(TemporaryLogDir(Some(path)))
     }
 
-    fn open_new(&self, directory: usize, log: &NewLog) -> Result<Arc<Log>, StorageError> {
+    fn open_new(&self, directory: usize, log: &LogCreationRequest) -> Result<Arc<Log>, StorageError> {
         let name = log.name();
         let dir = self.directories[directory].partition_dir(&name);
         let (opened, _) = Log::open(&dir, log.config.clone(), options(None, None))
@@ -182,7 +182,7 @@ impl LogManager {
     }
 
     /// Records a replica whose directory and topic id exist but whose log failed to open.
-    fn leave_unopened(&self, directory: usize, log: &NewLog, error: &StorageError) {
+    fn leave_unopened(&self, directory: usize, log: &LogCreationRequest, error: &StorageError) {
         let (home, name) = (&self.directories[directory], log.name());
         let offline = OfflineReplica {
             dir: home.partition_dir(&name),

@@ -18,10 +18,10 @@ use crate::fs::disk;
 use crate::gradual_removal;
 use crate::log::Log;
 
-/// The idle wait. New work wakes the thread.
+/// How long the removal thread sleeps when it has no work. New work wakes it earlier.
 const REST: Duration = Duration::from_secs(3600);
 
-/// The thread and its work.
+/// The background thread that removes deleted partition directories and segment files, and its work queues.
 #[derive(Debug, Default)]
 pub(super) struct DirectoryRemover {
     pub(super) thread: BackgroundThread,
@@ -35,7 +35,7 @@ pub(super) struct DirectoryRemover {
 struct ScheduledRemoval {
     path: PathBuf,
     due: MonotonicClock,
-    /// Its log, if known. Remaining holders may still be reading it.
+    /// The log that was stored in the directory, if known. Other threads may still be reading it.
     log: Option<Weak<Log>>,
     /// An attempt has failed, so the next one waits even if the disk is full.
     is_retry: bool,
@@ -102,7 +102,7 @@ impl LogManager {
         });
     }
 
-    /// Ends the delay of deleted partitions on full disks, because producers are waiting for their space.
+    /// Skips the removal delay of deleted partitions on full disks, because producers are waiting for the space.
     pub(super) fn expedite_removals(&self, now: MonotonicClock) {
         for home in self
             .directories
@@ -143,7 +143,7 @@ impl LogManager {
                 Ok(()) => tracing::info!(dir = %removal.path.display(), "removed"),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => {
-                    tracing::warn!(dir = %removal.path.display(), %error, "removal failed; will retry");
+                    tracing::warn!(dir = %removal.path.display(), %error, "failed to remove the directory; will retry");
                     let due = now + self.config.file_delete_delay;
                     self.remover.directories.lock().push(ScheduledRemoval {
                         due,
@@ -155,8 +155,8 @@ impl LogManager {
         }
     }
 
-    /// Removes the files gradually if they have no readers. The directory's removal handles the rest and reports
-    /// errors.
+    /// Frees the directory's files in small steps if they have no readers. The later removal of the directory deletes
+    /// any remaining files and reports errors.
     fn remove_files_gradually(&self, ScheduledRemoval { path, log, .. }: &ScheduledRemoval) {
         if log.as_ref().is_none_or(|log| log.strong_count() > 0) {
             return;
@@ -168,14 +168,16 @@ impl LogManager {
         }
     }
 
-    /// Drops released names from the checkpoint files before their directories are removed, or the next startup would
-    /// report them as missing. On a full disk the files cannot be written, and the removal proceeds anyway.
+    /// Drops deleted partitions from the checkpoint files before their directories are removed. Otherwise the next
+    /// startup would report them as missing. On a full disk the files cannot be written, and the removal proceeds
+    /// anyway.
     fn forget_given_up(&self) {
         for (directory, home) in self.directories.iter().enumerate() {
             if home.has_given_up()
                 && let Err(error) = self.checkpoint_directory(directory)
             {
-                tracing::warn!(%error, "checkpoint before a removal failed");
+                tracing::warn!(%error, "cannot write the checkpoint files before removing a deleted partition's \
+                 directory");
             }
         }
     }

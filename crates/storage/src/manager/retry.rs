@@ -117,7 +117,7 @@ impl LogManager {
         };
         match outcome {
             Ok(log) => {
-                tracing::info!(log = %log.dir().display(), "the replica can be used again");
+                tracing::info!(log = %log.dir().display(), "the offline replica was reopened and can be used again");
                 if let Some(listener) = self.retries.listener.get() {
                     listener(partition);
                 }
@@ -126,7 +126,9 @@ impl LogManager {
                 tracing::debug!(%partition, %error, "cannot open the replica; will retry");
                 self.postpone(partition, &error, now);
             }
-            Err(error) => tracing::error!(%partition, %error, "the replica stays offline"),
+            Err(error) => {
+                tracing::error!(%partition, %error, "cannot reopen the replica's log; the replica stays offline");
+            }
         }
     }
 
@@ -137,7 +139,8 @@ impl LogManager {
         first.map(|(&id, wanted)| (id, wanted.clone()))
     }
 
-    /// Doubles the replica's backoff, and applies the same delay to the others that lack the same resource.
+    /// Doubles the replica's backoff, and applies the same delay to other replicas that failed for the same reason (no
+    /// disk space or no file descriptors).
     fn postpone(&self, partition: TopicPartition, error: &StorageError, now: MonotonicClock) {
         let full = match error {
             StorageError::NoSpace { path, .. } => {

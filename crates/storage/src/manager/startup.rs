@@ -56,7 +56,8 @@ pub struct StartupReport {
     /// The broker epoch of the last clean shutdown, if all directories were closed in the same epoch.
     pub previous_broker_epoch: Option<BrokerEpoch>,
     /// The broker epoch in which each directory was last used, if known, in the order of [`LogManager::directories`].
-    /// An epoch older than the broker's registration means that the directory is an old copy.
+    /// An epoch older than the broker's registration means that the directory is an outdated copy, such as a restored
+    /// backup.
     pub log_dir_epochs: Vec<Option<BrokerEpoch>>,
     /// Whether the page cache has survived: the machine has not rebooted since [`LogManager::losses_are_known`], or the
     /// directories are new.
@@ -65,7 +66,7 @@ pub struct StartupReport {
     pub scanned_bytes: u64,
     /// Bytes that recovery rewrote because they were not known to be on disk.
     pub rewritten_bytes: u64,
-    /// Bytes of torn tails that recovery cut off.
+    /// The number of bytes of incomplete writes that crash recovery truncated from the ends of logs.
     pub bytes_cut: u64,
 }
 
@@ -85,8 +86,8 @@ enum PartitionLoadResult {
 }
 
 impl LogManager {
-    /// Records that the controller has received the losses in the [`StartupReport`], so that the next startup does not
-    /// report them again. Blocking.
+    /// Records that the controller has been notified of the data loss in the [`StartupReport`], so that the next
+    /// startup does not report it again. Blocking.
     pub fn losses_are_known(&self) -> Result<(), StorageError> {
         let open: Vec<Arc<Log>> = {
             let replicas = self.replicas.read();
@@ -173,7 +174,8 @@ impl LogManager {
             for directory in &manager.directories {
                 match directory.forget_boot() {
                     Err(error) if error.is_exhaustion() || error.is_failing_disk() => {
-                        tracing::warn!(%error, "cannot persist the data loss; another restart would not report it");
+                        tracing::warn!(%error, "cannot record the detected data loss on disk; after another \
+                         restart it would not be reported to the controller");
                     }
                     other => other?,
                 }
@@ -260,12 +262,12 @@ impl LogManager {
         for (suffix, path) in listing.suffixed {
             match suffix {
                 DirectorySuffix::New => {
-                    fs::remove_dir_all(&path).map_err(StorageError::io("remove", &path))?
+                    fs::remove_dir_all(&path).map_err(StorageError::io("remove", &path))?;
                 }
                 DirectorySuffix::Delete => self.schedule_removal(path, MonotonicClock::now()),
                 DirectorySuffix::Stray => self.record_stray(&path, directory),
                 DirectorySuffix::Future => {
-                    futures.extend(self.load_future(home, &path, found.clean.is_some()))
+                    futures.extend(self.load_future(home, &path, found.clean.is_some()));
                 }
             }
         }
@@ -361,7 +363,7 @@ impl LogManager {
                 }
             }
             Err(error @ PartitionMetadataError::Io { .. }) => {
-                tracing::error!(%error, "the partition's identity cannot be read; it stays closed");
+                tracing::error!(%error, "cannot read the partition's topic id; the replica stays offline");
                 let PartitionMetadataError::Io { path, source } = error else {
                     return PartitionLoadResult::Unidentified(dir);
                 };
@@ -456,8 +458,9 @@ impl LogManager {
         }
     }
 
-    /// Registers a future log. With a current log, it is only a copy. Without one, the process may have stopped during
-    /// the swap and it may be the replica, so its losses count.
+    /// Registers a future log (the copy made by a log directory move). If the partition has a current log, the future
+    /// log is only a copy. Otherwise the process may have stopped while swapping the two, so the future log may be the
+    /// replica itself, and any data that it lost is reported.
     fn register_future(
         &self,
         (partition, name, directory): (TopicPartition, PartitionName, usize),
@@ -475,7 +478,8 @@ impl LogManager {
                 let compacted = self.compacted_to(&replicas, partition);
                 let stale = compacted.is_some_and(|offset| offset > log.log_end_offset());
                 if stale {
-                    tracing::warn!(dir = %dir.display(), "the log was compacted beyond its future log; restarting the copy");
+                    tracing::warn!(dir = %dir.display(), "the current log was compacted past the end of its future \
+                     log; restarting the log directory move");
                 }
                 if stale || replicas.futures.contains_key(&partition) {
                     if let Err(error) = log.close(false) {
@@ -489,7 +493,7 @@ impl LogManager {
                     .insert(partition, HostedLog { log, name, directory });
             }
             Err(error) if is_copy => {
-                tracing::warn!(dir = %dir.display(), %error, "cannot open a future log; cancelling its move");
+                tracing::warn!(dir = %dir.display(), %error, "cannot open a future log; cancelling the log directory move");
                 self.schedule_removal(dir, MonotonicClock::now());
             }
             Err(error) => {
@@ -508,8 +512,9 @@ impl LogManager {
 }
 
 impl LogManager {
-    /// The offset up to which the partition's current log is compacted; the highest one if it is contested. Tombstones
-    /// below it may be gone, so a future log that ends earlier would keep deleted keys.
+    /// The offset up to which the partition's current log is compacted, or the highest such offset if several log
+    /// directories have a copy. Tombstones below it may be gone, so a future log that ends earlier would keep deleted
+    /// keys.
     fn compacted_to(&self, replicas: &ReplicaRegistry, partition: TopicPartition) -> Option<Offset> {
         if let Some(hosted) = replicas.hosted.get(&partition) {
             return hosted.log.first_dirty_offset();
@@ -592,7 +597,7 @@ fn reject_copies(directories: &[DataDirectory]) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// Records a directory on a failed disk. Any other error aborts startup.
+/// Records a log directory as offline if its error indicates a failed disk. Any other error aborts startup.
 fn leave_out(failing: &mut FailedDirectories, path: &Path, error: OpenError) -> Result<(), OpenError> {
     if !error.is_failing_disk() {
         return Err(error);

@@ -50,9 +50,10 @@ pub enum StrayReason {
     InOtherDirectory,
     /// The replica was damaged, lost or failed, and was rebuilt once nothing depended on it. It is never restored.
     Damaged,
-    /// The replica moved to another log directory, and the new copy is not yet known to be safe.
+    /// The replica was moved to another log directory. This old copy is kept until the new one is known to be intact.
     MovedAway,
-    /// A recovery restarted the partition with an empty log, so no replica has these records. It is never restored.
+    /// The partition was recovered with an empty log, so no current replica has these records. The stray is never
+    /// restored.
     Superseded,
 }
 
@@ -139,7 +140,7 @@ impl StrayLog {
             .to_string_lossy()
             .into_owned();
         let topic_id = partition_metadata::load(path).ok().flatten();
-        let note = StrayProperties::load(path);
+        let note = StrayReplicaProperties::load(path);
         let (topic, partition) = note
             .as_ref()
             .and_then(|note| note.partition.clone())
@@ -167,7 +168,8 @@ impl StrayLog {
         }
     }
 
-    /// The partition name, if the replica became stray only because it had no topic id and it now has one.
+    /// Returns the partition name if the replica became stray only because its topic id was missing, and the id has
+    /// since been restored.
     pub(super) fn identified_since(self) -> Option<PartitionName> {
         let is_known = self.reason == StrayReason::Unidentified && self.topic_id.is_some();
         self.topic.zip(self.partition).filter(|_| is_known)
@@ -179,7 +181,8 @@ impl StrayLog {
             && self.topic.as_ref() == Some(topic)
     }
 
-    /// Whether this was the broker's current replica when it became stray, regardless of the current assignment.
+    /// Whether this directory was the broker's valid copy of the partition when it became stray, rather than a
+    /// duplicate, damaged or superseded one. The current assignment does not matter.
     fn was_the_replica(&self) -> bool {
         match self.reason {
             StrayReason::UnknownToMetadata
@@ -202,7 +205,7 @@ fn last_epoch(dir: &Path) -> Option<LeaderEpoch> {
 
 /// The contents of a stray's properties file.
 #[derive(Clone, Debug)]
-struct StrayProperties {
+struct StrayReplicaProperties {
     partition: Option<PartitionName>,
     since_ms: i64,
     reason: StrayReason,
@@ -210,7 +213,7 @@ struct StrayProperties {
     offsets: PartitionOffsets,
 }
 
-impl StrayProperties {
+impl StrayReplicaProperties {
     fn store(&self, dir: &Path) -> Result<(), StorageError> {
         // Older versions would restore a stray with an unknown reason, but never restore a damaged one.
         let stored = match self.reason {
@@ -281,7 +284,7 @@ pub(super) fn note_reason(
     offsets: PartitionOffsets,
     log_end: Option<Offset>,
 ) {
-    let note = StrayProperties {
+    let note = StrayReplicaProperties {
         partition: Some(name.clone()),
         since_ms: wall_clock_ms(),
         reason,
@@ -291,7 +294,8 @@ pub(super) fn note_reason(
     if let Err(error) = note.store(dir)
         && dir.is_dir()
     {
-        tracing::warn!(dir = %dir.display(), %error, "cannot record why the replica is stray");
+        tracing::warn!(dir = %dir.display(), %error, "cannot write the properties file that records why the \
+         replica is stray");
     }
 }
 
@@ -320,8 +324,8 @@ impl LogManager {
         self.strays_where(|_| true)
     }
 
-    /// The sizes of the directory's strays that are used again if their partition is assigned to this broker: at most
-    /// `limit`, the largest first. Not blocking.
+    /// Returns the sizes of the directory's stray replicas that would be restored if their partition were assigned to
+    /// this broker. At most `limit` are returned, the largest first. Not blocking.
     pub fn reusable_strays(&self, directory: DirectoryId, limit: usize) -> Vec<(TopicPartition, u64)> {
         let aside = self.aside.lock();
         let mut strays: Vec<_> = aside
@@ -335,7 +339,8 @@ impl LogManager {
         strays
     }
 
-    /// Like [`LogManager::aside`], but filtered, because there may be as many strays as replicas.
+    /// Lists the stray replicas that match a filter. It avoids building the full list of [`LogManager::aside`], because
+    /// there may be as many strays as replicas.
     fn strays_where(&self, is_wanted: impl Fn(&StrayLog) -> bool) -> Vec<StrayLog> {
         let online = self.online_directories();
         let aside = self.aside.lock();
@@ -372,8 +377,9 @@ impl LogManager {
         self.aside.lock().push(log);
     }
 
-    /// Renames a stray for removal. `counts` is true for a topic deletion, which also deletes the replica itself, so
-    /// that the next startup does not report it as missing.
+    /// Renames a stray directory and schedules its removal. `counts` is true if its topic was deleted. The directory
+    /// then keeps its topic id as evidence of the deletion, so that the next startup does not report the replica as
+    /// missing.
     fn discard_strays(&self, log: &StrayLog, counts: bool) -> Result<(), StorageError> {
         let Some(home) = self.online(log.directory).map(|at| &self.directories[at]) else {
             return Err(StorageError::Offline {

@@ -16,39 +16,41 @@ use super::{ProducerState, SequenceCheck, SequenceError};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendOrigin {
     /// A producer. Its sequence is validated and duplicates are detected.
-    Client(TransactionPermit),
+    Client(TransactionBeginPermission),
     /// A coordinator that writes its own records, such as committed offsets. In a transaction they carry the producer's
     /// id and epoch. Every batch has sequence 0, and none is treated as a duplicate.
-    Coordinator(TransactionPermit),
+    Coordinator(TransactionBeginPermission),
     /// A transaction coordinator that writes a marker: one batch from [`EndMarker::batch`].
     Marker(TransactionVersion),
 }
 
 /// Whether a batch may begin a transaction in the partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TransactionPermit {
+pub enum TransactionBeginPermission {
     /// The batch may not begin a transaction. It is non-transactional or belongs to a transaction that is already open
     /// here.
     Inside,
-    /// The coordinator verified the partition after this guard was taken.
+    /// The batch may begin a transaction, because the coordinator confirmed that the partition belongs to the
+    /// transaction after this transaction verification guard was taken.
     Begin(VerificationGuard),
     /// Verification was skipped because `transaction.partition.verification.enable` is off.
     Unverified,
 }
 
-/// Records when a verification with the coordinator began. It is free to create and drop.
+/// A token that records when the verification of a transaction with its coordinator began, so that an append can detect
+/// that the transaction has ended since. Creating or dropping it changes no state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VerificationGuard {
     producer_id: ProducerId,
     epoch: ProducerEpoch,
     version: TransactionVersion,
     leader_epoch: LeaderEpoch,
-    /// The log's end when it was taken.
+    /// The log end offset when the transaction verification guard was taken.
     taken_at: Offset,
 }
 
 impl VerificationGuard {
-    /// The leader epoch in which the guard was taken. It is valid only in that epoch.
+    /// The leader epoch in which the transaction verification guard was taken. The guard is valid only in that epoch.
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.leader_epoch
     }
@@ -58,23 +60,27 @@ impl VerificationGuard {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransactionVerification {
     /// No verification is needed, because the producer's transaction is open here. Append with
-    /// [`TransactionPermit::Inside`].
+    /// [`TransactionBeginPermission::Inside`].
     Open,
     /// Ask the coordinator whether the partition belongs to the transaction (or have it added), then append with
-    /// [`TransactionPermit::Begin`].
+    /// [`TransactionBeginPermission::Begin`].
     Ask(VerificationGuard),
 }
 
 /// The reason why a batch failed transaction validation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransactionError {
-    /// On the wire: `INVALID_TXN_STATE`.
-    #[error("producer {producer_id} has no open transaction here, and its batch may not begin one")]
+    /// The producer has no open transaction in the partition, and the batch may not begin one. Maps to
+    /// `INVALID_TXN_STATE`.
+    #[error(
+        "producer {producer_id} has no open transaction in this partition, and its batch is not verified to \
+     begin one"
+    )]
     NotBegun {
         /// The producer id.
         producer_id: ProducerId,
     },
-    /// On the wire: `INVALID_TXN_STATE`.
+    /// The producer has an open transaction, but the batch is not part of it. Maps to `INVALID_TXN_STATE`.
     #[error(
         "producer {producer_id} has a transaction open since offset {first_offset}, and the batch is not part of it"
     )]
@@ -84,9 +90,11 @@ pub enum TransactionError {
         /// The first offset of the open transaction.
         first_offset: Offset,
     },
-    /// Maps to `CONCURRENT_TRANSACTIONS`. The marker is in flight, or was lost in an unclean election.
+    /// An earlier transaction of the producer is still open, because its marker is in flight or was lost in an unclean
+    /// election. Maps to `CONCURRENT_TRANSACTIONS`.
     #[error(
-        "an earlier transaction of producer {producer_id}, since offset {first_offset}, has not ended here"
+        "an earlier transaction of producer {producer_id}, open since offset {first_offset}, has not ended in \
+         this partition"
     )]
     StillOpen {
         /// The producer id.
@@ -94,7 +102,7 @@ pub enum TransactionError {
         /// The first offset of the earlier transaction.
         first_offset: Offset,
     },
-    /// On the wire: `TRANSACTION_COORDINATOR_FENCED`.
+    /// The marker comes from an outdated coordinator epoch. Maps to `TRANSACTION_COORDINATOR_FENCED`.
     #[error("producer {producer_id}: coordinator epoch {found} is fenced by epoch {current}")]
     CoordinatorFenced {
         /// The producer id.
@@ -104,17 +112,18 @@ pub enum TransactionError {
         /// The marker's coordinator epoch.
         found: CoordinatorEpoch,
     },
-    /// On the wire: `NOT_LEADER_OR_FOLLOWER`: the batch may be sent again.
+    /// The leader epoch has changed since the transaction was verified. Maps to `NOT_LEADER_OR_FOLLOWER`, so the
+    /// producer may retry.
     #[error(
         "the transaction was verified in leader epoch {taken_in}, but the current leader epoch is {leader_epoch}"
     )]
     NewLeadership {
-        /// The guard's leader epoch.
+        /// The leader epoch in which the transaction was verified.
         taken_in: LeaderEpoch,
         /// The append's leader epoch.
         leader_epoch: LeaderEpoch,
     },
-    /// On the wire: `INVALID_RECORD`.
+    /// The batch has control records that are not a coordinator's transaction marker. Maps to `INVALID_RECORD`.
     #[error("only coordinators may write control records, and only transaction markers")]
     ControlRecords,
 }
@@ -195,9 +204,9 @@ impl ProducerState {
         Ok(SequenceCheck::New)
     }
 
-    /// Invalidates the guards taken before the leader appended a V1 marker at `offset`, because they verified the
-    /// transaction that has now ended. V2 does not need this: its marker bumps the epoch, and guards for the new epoch
-    /// stay valid.
+    /// Invalidates the transaction verification guards taken before the leader appended a V1 marker at `offset`,
+    /// because they verified the transaction that has now ended. Transactions V2 do not need this: a V2 marker bumps
+    /// the producer epoch, and guards for the new epoch stay valid.
     pub fn void_guards(&mut self, producer_id: ProducerId, offset: Offset) {
         if let Some(producer) = self.producers.get_mut(&producer_id) {
             producer.guards_void_at = Some(offset);
@@ -215,16 +224,16 @@ impl ProducerState {
         }
     }
 
-    /// A V2 producer has a new epoch for each transaction, so an unknown one must begin at sequence 0. Under V1, its
-    /// earlier batches may have been deleted.
+    /// Checks the sequence of a batch that begins a transaction. A transactions V2 producer has a new epoch for each
+    /// transaction, so an unknown producer must begin at sequence 0. Under V1 it need not, because its earlier batches
+    /// may have been deleted.
     fn check_beginning(
         &self,
         producer_id: ProducerId,
         header: &BatchHeader,
-        permit: TransactionPermit,
+        permit: TransactionBeginPermission,
     ) -> Result<(), SequenceError> {
-        let is_v2 =
-            matches!(permit, TransactionPermit::Begin(guard) if guard.version == TransactionVersion::V2);
+        let is_v2 = matches!(permit, TransactionBeginPermission::Begin(guard) if guard.version == TransactionVersion::V2);
         if is_v2 && header.base_sequence != 0 && self.get(producer_id).is_none() {
             return Err(SequenceError::OutOfOrder {
                 producer_id,
@@ -239,12 +248,12 @@ impl ProducerState {
         &self,
         producer_id: ProducerId,
         header: &BatchHeader,
-        permit: TransactionPermit,
+        permit: TransactionBeginPermission,
         leader_epoch: LeaderEpoch,
     ) -> Result<(), TransactionError> {
         // Markers written by other leaders do not invalidate guards here, so the open transaction may be later than the
         // verified one.
-        if let TransactionPermit::Begin(guard) = permit
+        if let TransactionBeginPermission::Begin(guard) = permit
             && guard.leader_epoch != leader_epoch
         {
             return Err(TransactionError::NewLeadership {
@@ -266,7 +275,7 @@ impl ProducerState {
                 producer_id,
                 first_offset,
             }),
-            Some(_) if matches!(permit, TransactionPermit::Begin(guard) if is_void(guard)) => {
+            Some(_) if matches!(permit, TransactionBeginPermission::Begin(guard) if is_void(guard)) => {
                 Err(TransactionError::NotBegun { producer_id })
             }
             Some(_) if is_current => Ok(()),
@@ -277,14 +286,14 @@ impl ProducerState {
             }),
             None if !header.is_transactional() => Ok(()),
             None => match permit {
-                TransactionPermit::Unverified => Ok(()),
-                TransactionPermit::Begin(guard)
+                TransactionBeginPermission::Unverified => Ok(()),
+                TransactionBeginPermission::Begin(guard)
                     if (guard.producer_id, guard.epoch) == (producer_id, header.producer_epoch)
                         && !is_void(guard) =>
                 {
                     Ok(())
                 }
-                TransactionPermit::Begin(_) | TransactionPermit::Inside => {
+                TransactionBeginPermission::Begin(_) | TransactionBeginPermission::Inside => {
                     Err(TransactionError::NotBegun { producer_id })
                 }
             },

@@ -4,9 +4,10 @@ use std::collections::{BTreeSet, VecDeque};
 
 use protocol::Offset;
 
-/// The undecided transactions, identified by their first offsets.
+/// The transactions that hold back the last stable offset, because they have no marker or their marker is not yet below
+/// the high watermark. They are identified by their first offsets.
 #[derive(Clone, Debug, Default)]
-pub(super) struct UndecidedTransactions {
+pub(super) struct UnstableTransactions {
     /// The first offsets of the transactions without a marker.
     open: BTreeSet<Offset>,
     /// Transactions whose marker was not below the last reported high watermark.
@@ -21,8 +22,8 @@ struct EndedTransaction {
     marker: Offset,
 }
 
-impl UndecidedTransactions {
-    /// Open transactions that begin at these offsets.
+impl UnstableTransactions {
+    /// Creates the set from the first offsets of the open transactions.
     pub(super) fn of(starts: impl Iterator<Item = Offset>) -> Self {
         Self {
             open: starts.collect(),
@@ -40,7 +41,7 @@ impl UndecidedTransactions {
         self.markers.push_back(EndedTransaction { first, marker });
     }
 
-    /// Drops the transactions whose markers are below `high_watermark` and therefore committed.
+    /// Drops the transactions whose markers are below `high_watermark`, because their outcome is now final.
     pub(super) fn settle_below(&mut self, high_watermark: Offset) {
         while let Some(next) = self.markers.front()
             && next.marker < high_watermark
@@ -68,7 +69,7 @@ mod tests {
 
     #[test]
     fn a_transaction_holds_until_its_marker_is_committed() {
-        let mut undecided = UndecidedTransactions::of([Offset(4)].into_iter());
+        let mut undecided = UnstableTransactions::of([Offset(4)].into_iter());
         undecided.begin(Offset(6));
         undecided.begin(Offset(8));
         undecided.end(Offset(4), Offset(10));

@@ -23,7 +23,7 @@ use crate::producers::ProducerState;
 pub(super) enum AbortedTransactionIndex {
     /// All aborted transactions, ordered by the offsets of their markers.
     InMemory(Vec<TransactionIndexEntry>),
-    /// In the file, if there is one.
+    /// The aborted transactions are in the `.txnindex` file. A segment without any has no such file.
     InFile,
 }
 
@@ -54,7 +54,7 @@ impl Segment {
         *self.aborted.write() = AbortedTransactionIndex::InMemory(entries);
     }
 
-    /// Bytes that its transaction index takes or will take, as far as that is in memory.
+    /// The size in bytes of the segment's transaction index, counting only entries that are in memory.
     pub(super) fn aborted_bytes(&self) -> usize {
         match &*self.aborted.read() {
             AbortedTransactionIndex::InMemory(entries) => entries.len() * TransactionIndexEntry::LEN,
@@ -105,7 +105,8 @@ impl Segment {
         Ok(parse(&bytes).filter(|_| is_confirmed))
     }
 
-    /// Derives its aborted transactions from the batches of `log`, and replaces the index and the summary.
+    /// Rebuilds the segment's aborted transactions from the batches of `log`, and replaces its transaction index and
+    /// its `.summary` file.
     pub(crate) fn rebuild_aborted(
         &self,
         log: &[Arc<Self>],
@@ -133,7 +134,7 @@ impl Segment {
             disk::replace_durably(&path, &bytes)
         };
         if let Err(error) = &written {
-            tracing::warn!(%error, "the rebuilt transaction index is kept in memory only");
+            tracing::warn!(%error, "cannot write the rebuilt transaction index to disk; it is kept in memory only");
         }
         // If the files could not be written, every read would scan the segment again.
         let is_stored = written.is_ok() && self.write_summary(SegmentSummary::new(size, newest, &bytes));
@@ -147,7 +148,7 @@ impl Segment {
         StorageError::io("read", &self.path(FileKind::TransactionIndex))(io::ErrorKind::NotFound.into())
     }
 
-    /// [`Segment::with_aborted`], where that needs no file. Not blocking.
+    /// Like [`Segment::with_aborted`], but succeeds only if no file has to be read. Not blocking.
     pub(crate) fn with_aborted_in_memory<T>(
         &self,
         look: impl FnOnce(&[TransactionIndexEntry]) -> T,
@@ -158,8 +159,8 @@ impl Segment {
         }
     }
 
-    /// The last stable offset when the segment began: no transaction that began below it ends here or later. `None`
-    /// without a producer snapshot at its base offset.
+    /// The last stable offset at the time when the segment was created. Every transaction that began below that offset
+    /// ended before this segment. `None` if there is no producer snapshot at the segment's base offset.
     pub(crate) fn stable_at_base(&self) -> Option<Offset> {
         self.stable_at_base_in_memory().or_else(|| {
             let snapshot = read_if_present(&self.path(FileKind::ProducerSnapshot)).ok()??;

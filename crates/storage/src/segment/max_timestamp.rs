@@ -16,7 +16,8 @@ use crate::scan::BatchScanner;
 /// a timestamp.
 pub(crate) type MaxTimestamp = Option<(i64, Offset)>;
 
-/// A sealed segment's cached largest timestamp, with the rewrite count at which it was read.
+/// A sealed segment's cached largest timestamp, with the number of times that the segment had been rewritten when it
+/// was read.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CachedMaxTimestamp {
     rewritten: u64,
@@ -24,8 +25,8 @@ pub(super) struct CachedMaxTimestamp {
 }
 
 impl Segment {
-    /// The segment's largest timestamp. For a sealed segment, only one index entry is read, once, because an index may
-    /// be megabytes.
+    /// The segment's largest timestamp. For a sealed segment, only the last time index entry is read, and the result is
+    /// cached, because an index may be megabytes.
     pub(crate) fn newest(&self) -> Result<MaxTimestamp, StorageError> {
         if let Some(indexes) = &*self.indexes.read() {
             return Ok(indexes.newest());
@@ -51,7 +52,8 @@ impl Segment {
         Ok(newest)
     }
 
-    /// The largest timestamp of a segment without a summary, whose time index ends with `indexed`.
+    /// Determines the largest timestamp of a segment that has no `.summary` file. Checks `indexed`, the last time index
+    /// entry, against the batches, and rebuilds the indexes if the batches do not confirm it.
     fn verify_newest(&self, indexed: MaxTimestamp) -> Result<MaxTimestamp, StorageError> {
         if self.has_nothing_newer(indexed) {
             return Ok(indexed);
@@ -64,8 +66,8 @@ impl Segment {
         }
     }
 
-    /// Whether the batches confirm `indexed`. An entry covers the batches up to its own, so only later ones are read:
-    /// usually the last few kilobytes.
+    /// Whether no batch has a later timestamp than `indexed`, the last time index entry. That entry covers the batches
+    /// up to its offset, so only later ones are read: usually the last few kilobytes.
     fn has_nothing_newer(&self, indexed: MaxTimestamp) -> bool {
         let (timestamp, offset) = indexed.unwrap_or((-1, self.base));
         let position = self.with_indexes(|indexes| indexes.position_for(offset));

@@ -16,7 +16,7 @@ use crate::producers::ProducerState;
 use crate::scan::BatchScanner;
 
 impl Segment {
-    /// Visits each batch's header, and its marker if it is one.
+    /// Visits each batch's header, together with its transaction marker if it has one.
     fn walk(
         &self,
         mut visit: impl FnMut(&BatchHeader, Option<EndMarker>) -> ControlFlow<()>,
@@ -103,10 +103,11 @@ fn from_offset(log: &[Arc<Segment>], offset: Offset) -> &[Arc<Segment>] {
         .saturating_sub(1)..]
 }
 
-/// Closes the transactions that are open in an old snapshot, taken at `snapshot`, and have no batch left below it.
+/// Closes the transactions that are open in an old producer snapshot, taken at offset `snapshot`, but whose batches
+/// below that offset compaction has all removed.
 ///
-/// Compaction removes the batches of decided transactions only, and later their markers. A replay from that snapshot
-/// would find no marker, and hold the last stable offset back for ever.
+/// Compaction removes a transaction's batches only after it has ended, and later removes its marker too. A replay from
+/// the old snapshot would then find no marker, and the last stable offset would never advance.
 pub(crate) fn close_compacted_transactions(
     producers: &mut ProducerState,
     snapshot: Offset,

@@ -19,7 +19,8 @@ use crate::fs::durable_file::read_if_present;
 
 const EXTENSION: &str = "summary";
 
-/// The summary of a segment of a given size.
+/// The contents of a `.summary` file: a segment's size, its largest timestamp, and the length and checksum of its
+/// transaction index. It is used to detect missing or truncated index files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SegmentSummary {
     size: u64,
@@ -29,7 +30,7 @@ pub(super) struct SegmentSummary {
 }
 
 impl SegmentSummary {
-    /// `aborted` is the content of the transaction index, empty if there is none.
+    /// Creates a segment's summary. `aborted` is the content of its transaction index, or empty if it has none.
     pub(super) fn new(size: u64, newest: MaxTimestamp, aborted: &[u8]) -> Self {
         Self {
             size,
@@ -99,7 +100,7 @@ impl Segment {
         Ok(summary.filter(|summary| summary.size == self.size()))
     }
 
-    /// Returns whether it succeeded. An empty segment needs no file.
+    /// Writes the segment's `.summary` file, and returns whether that succeeded. An empty segment needs no file.
     pub(super) fn write_summary(&self, summary: SegmentSummary) -> bool {
         if summary.size == 0 {
             return true;
@@ -112,7 +113,8 @@ impl Segment {
         written.is_ok()
     }
 
-    /// A summary that stays behind is removed when the log is opened.
+    /// Removes the segment's `.summary` file. Errors are ignored, because a leftover file is removed when the log is
+    /// opened.
     pub(super) fn remove_summary(&self) {
         let _ = std::fs::remove_file(self.summary_path());
     }
@@ -129,7 +131,7 @@ impl Segment {
         }
     }
 
-    /// Whether a valid summary confirms the largest timestamp of the indexes.
+    /// Whether the segment has a valid `.summary` file whose largest timestamp matches the one from the indexes.
     pub(crate) fn confirms_newest(&self, newest: MaxTimestamp) -> Result<bool, StorageError> {
         Ok(self
             .summary()?

@@ -30,9 +30,9 @@ use crate::log::page_cache;
 /// The position below which bytes of a segment may have been handed to a socket. Senders share the lock, and a
 /// [`PendingTruncation`] excludes them.
 #[derive(Debug)]
-pub(super) struct HighestSentPosition(RwLock<AtomicU64>);
+pub(super) struct SocketSendPositionLock(RwLock<AtomicU64>);
 
-impl HighestSentPosition {
+impl SocketSendPositionLock {
     /// Creates the watermark at `size`, because an earlier process may have sent any of the existing bytes.
     pub(super) fn new(size: u64) -> Self {
         Self(RwLock::new(AtomicU64::new(size)))
@@ -49,7 +49,7 @@ pub(crate) struct PendingTruncation<'a> {
     _no_senders: RwLockWriteGuard<'a, AtomicU64>,
 }
 
-/// A temporary file with the bytes that stay.
+/// A temporary file with the leading bytes of a segment that remain after a truncation.
 #[derive(Debug)]
 struct SegmentPrefixCopy {
     file: Arc<File>,
@@ -64,14 +64,16 @@ impl Drop for SegmentPrefixCopy {
 }
 
 impl Segment {
-    /// Must be held while bytes below `end` are handed to a socket. `None`: the segment is being cut. Not blocking.
+    /// Returns a guard that must be held while bytes below `end` are handed to a socket, or `None` if the segment is
+    /// being truncated. Not blocking.
     pub(crate) fn begin_sending(&self, end: u64) -> Option<RwLockReadGuard<'_, AtomicU64>> {
         let sent = self.sent.0.try_read()?;
         sent.fetch_max(end, Ordering::Relaxed);
         Some(sent)
     }
 
-    /// Prepares to cut the file to `len` bytes. Changes nothing yet, so it may fail for lack of space.
+    /// Prepares to truncate the segment file to `len` bytes. The preparation may fail for lack of disk space, and does
+    /// not change the segment.
     pub(crate) fn prepare_truncation(&self, len: u64) -> Result<PendingTruncation<'_>, StorageError> {
         let file = self.hold_for_write()?;
         let sent = self.sent.0.write();
@@ -112,7 +114,7 @@ impl Segment {
 }
 
 impl PendingTruncation<'_> {
-    /// Cuts the file. The cut is durable once the segment's file has been synced.
+    /// Truncates the segment file. The truncation is durable once the file has been synced.
     pub(crate) fn apply(self) -> Result<(), StorageError> {
         let (segment, path) = (self.segment, self.segment.path(FileKind::Log));
         let Some(copy) = &self.copy else {

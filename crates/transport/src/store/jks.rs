@@ -7,7 +7,7 @@ use pkcs12::pbe_params::EncryptedPrivateKeyInfo;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use sha1::{Digest, Sha1};
 
-use super::{StoreAccess, StoreContents, StoreError, pbe};
+use super::{CertificateStoreError, CertificateStorePurpose, StoreContents, pbe};
 
 const DIGEST_LENGTH: usize = 20;
 /// A constant that Java adds to the integrity digest.
@@ -16,17 +16,22 @@ const KEY_PROTECTOR: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.4.
 const PRIVATE_KEY_ENTRY: u32 = 1;
 const TRUSTED_CERTIFICATE_ENTRY: u32 = 2;
 
-pub(super) fn read(bytes: &[u8], access: StoreAccess<'_>) -> Result<StoreContents, StoreError> {
+pub(super) fn read(
+    bytes: &[u8],
+    access: CertificateStorePurpose<'_>,
+) -> Result<StoreContents, CertificateStoreError> {
     let (body, digest) = bytes.split_last_chunk::<DIGEST_LENGTH>().ok_or_else(truncated)?;
     if let Some(password) = access.store_password()
         && sha1(&[&pbe::utf16(password), DIGEST_SALT, body]) != *digest
     {
         return Err(access.password_problem());
     }
-    let mut input = DataInput(body);
+    let mut input = JavaDataInputReader(body);
     let (_magic, version) = (input.u32()?, input.u32()?);
     if !(1..=2).contains(&version) {
-        return Err(StoreError::Unsupported(format!("JKS version {version}")));
+        return Err(CertificateStoreError::Unsupported(format!(
+            "JKS version {version}"
+        )));
     }
     let mut contents = StoreContents::default();
     let mut standalone = Vec::new();
@@ -45,7 +50,11 @@ pub(super) fn read(bytes: &[u8], access: StoreAccess<'_>) -> Result<StoreContent
                 }
             }
             TRUSTED_CERTIFICATE_ENTRY => standalone.push(input.certificate(version)?),
-            _ => return Err(StoreError::Unsupported(format!("an entry of type {tag}"))),
+            _ => {
+                return Err(CertificateStoreError::Unsupported(format!(
+                    "an entry of type {tag}"
+                )));
+            }
         }
     }
     contents.certificates.extend(standalone.iter().cloned());
@@ -53,8 +62,9 @@ pub(super) fn read(bytes: &[u8], access: StoreAccess<'_>) -> Result<StoreContent
     Ok(contents)
 }
 
-/// `sun.security.provider.KeyProtector`: a salt, the key XORed with a chain of digests, and a digest of the plain key.
-fn decrypt_key(der: &[u8], password: &str) -> Result<Option<PrivateKeyDer<'static>>, StoreError> {
+/// Decrypts a JKS private key as `sun.security.provider.KeyProtector` does. The input is a salt, the key XORed with a
+/// chain of digests, and a digest of the plain key.
+fn decrypt_key(der: &[u8], password: &str) -> Result<Option<PrivateKeyDer<'static>>, CertificateStoreError> {
     let info = EncryptedPrivateKeyInfo::from_der(der)?;
     if info.encryption_algorithm.oid != KEY_PROTECTOR {
         return pbe::decrypt_key(&info, password);
@@ -79,38 +89,38 @@ fn sha1(parts: &[&[u8]]) -> [u8; DIGEST_LENGTH] {
         .into()
 }
 
-fn truncated() -> StoreError {
-    StoreError::Damaged("it ends in the middle of an entry".to_owned())
+fn truncated() -> CertificateStoreError {
+    CertificateStoreError::Damaged("it ends in the middle of an entry".to_owned())
 }
 
 /// The unread bytes, with the operations of Java's `DataInputStream`.
-struct DataInput<'a>(&'a [u8]);
+struct JavaDataInputReader<'a>(&'a [u8]);
 
-impl<'a> DataInput<'a> {
-    fn take(&mut self, length: usize) -> Result<&'a [u8], StoreError> {
+impl<'a> JavaDataInputReader<'a> {
+    fn take(&mut self, length: usize) -> Result<&'a [u8], CertificateStoreError> {
         self.0.split_off(..length).ok_or_else(truncated)
     }
 
-    fn number(&mut self, length: usize) -> Result<u32, StoreError> {
+    fn number(&mut self, length: usize) -> Result<u32, CertificateStoreError> {
         let bytes = self.take(length)?.iter();
         Ok(bytes.fold(0, |number, &byte| number << 8 | u32::from(byte)))
     }
 
-    fn u32(&mut self) -> Result<u32, StoreError> {
+    fn u32(&mut self) -> Result<u32, CertificateStoreError> {
         self.number(4)
     }
 
-    fn string(&mut self) -> Result<&'a [u8], StoreError> {
+    fn string(&mut self) -> Result<&'a [u8], CertificateStoreError> {
         let length = self.number(2)?;
         self.take(length as usize)
     }
 
-    fn bytes(&mut self) -> Result<&'a [u8], StoreError> {
+    fn bytes(&mut self) -> Result<&'a [u8], CertificateStoreError> {
         let length = self.u32()?;
         self.take(length as usize)
     }
 
-    fn certificate(&mut self, version: u32) -> Result<CertificateDer<'static>, StoreError> {
+    fn certificate(&mut self, version: u32) -> Result<CertificateDer<'static>, CertificateStoreError> {
         if version == 2 {
             let _type = self.string()?;
         }

@@ -16,7 +16,7 @@ pub(crate) use pem::encode as encode_pem;
 
 /// Why a store cannot be read. It is displayed as a clause that follows the store's name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum StoreError {
+pub enum CertificateStoreError {
     /// The store's integrity check or decryption failed.
     #[error("cannot be opened with {0}: correct the password, or replace the file if it is damaged")]
     WrongPassword(&'static str),
@@ -34,7 +34,7 @@ pub enum StoreError {
     Damaged(String),
 }
 
-impl From<der::Error> for StoreError {
+impl From<der::Error> for CertificateStoreError {
     fn from(error: der::Error) -> Self {
         Self::Damaged(error.to_string())
     }
@@ -42,31 +42,31 @@ impl From<der::Error> for StoreError {
 
 /// What a store is opened for, with the passwords that this needs.
 #[derive(Clone, Copy)]
-pub(crate) enum StoreAccess<'a> {
+pub(crate) enum CertificateStorePurpose<'a> {
     Keys {
         store_password: Option<&'a str>,
         key_password: Option<&'a str>,
     },
-    /// Private keys are skipped, so their passwords are not needed.
+    /// The store is opened as a trust store. Private keys are skipped, so their passwords are not needed.
     Trust { store_password: Option<&'a str> },
 }
 
-impl<'a> StoreAccess<'a> {
+impl<'a> CertificateStorePurpose<'a> {
     fn store_password(self) -> Option<&'a str> {
         match self {
             Self::Keys { store_password, .. } | Self::Trust { store_password } => store_password,
         }
     }
 
-    /// The problem if the store as a whole cannot be opened.
-    fn password_problem(self) -> StoreError {
+    /// Returns the error for a store whose password is wrong or missing.
+    fn password_problem(self) -> CertificateStoreError {
         let key = match self {
             Self::Keys { .. } => "ssl.keystore.password",
             Self::Trust { .. } => "ssl.truststore.password",
         };
         match self.store_password() {
-            Some(_) => StoreError::WrongPassword(key),
-            None => StoreError::MissingPassword(key),
+            Some(_) => CertificateStoreError::WrongPassword(key),
+            None => CertificateStoreError::MissingPassword(key),
         }
     }
 }
@@ -74,8 +74,9 @@ impl<'a> StoreAccess<'a> {
 /// The entries of a store.
 #[derive(Default)]
 pub struct StoreContents {
-    /// In the order of the file. One unreadable key does not make the others unusable.
-    pub(crate) keys: Vec<Result<PrivateKeyDer<'static>, StoreError>>,
+    /// The private keys in file order, each with its own result, so that one unreadable key does not make the others
+    /// unusable.
+    pub(crate) keys: Vec<Result<PrivateKeyDer<'static>, CertificateStoreError>>,
     /// All certificates. Those of key entries come first.
     pub(crate) certificates: Vec<CertificateDer<'static>>,
     /// The certificates that count in a trust store. As in Java, a key entry adds its own certificate but not its issuers.
@@ -97,8 +98,8 @@ impl StoreContents {
         bytes: &[u8],
         store_password: Option<&str>,
         key_password: Option<&str>,
-    ) -> Result<Self, StoreError> {
-        let access = StoreAccess::Keys {
+    ) -> Result<Self, CertificateStoreError> {
+        let access = CertificateStorePurpose::Keys {
             store_password,
             key_password,
         };
@@ -106,11 +107,11 @@ impl StoreContents {
     }
 
     /// Reads a trust store. As in Java, its integrity is checked only if there is a password.
-    pub fn of_trust_store(bytes: &[u8], store_password: Option<&str>) -> Result<Self, StoreError> {
-        Self::read(bytes, StoreAccess::Trust { store_password })
+    pub fn of_trust_store(bytes: &[u8], store_password: Option<&str>) -> Result<Self, CertificateStoreError> {
+        Self::read(bytes, CertificateStorePurpose::Trust { store_password })
     }
 
-    fn read(bytes: &[u8], access: StoreAccess<'_>) -> Result<Self, StoreError> {
+    fn read(bytes: &[u8], access: CertificateStorePurpose<'_>) -> Result<Self, CertificateStoreError> {
         match bytes {
             [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => jks::read(bytes, access),
             // A DER sequence of more than 127 bytes, which no text begins with.
@@ -122,10 +123,10 @@ impl StoreContents {
     /// Adds an encrypted key. `decrypt` returns `None` for a wrong password.
     fn add_encrypted_key(
         &mut self,
-        access: StoreAccess<'_>,
-        decrypt: impl Fn(&str) -> Result<Option<PrivateKeyDer<'static>>, StoreError>,
+        access: CertificateStorePurpose<'_>,
+        decrypt: impl Fn(&str) -> Result<Option<PrivateKeyDer<'static>>, CertificateStoreError>,
     ) {
-        let StoreAccess::Keys {
+        let CertificateStorePurpose::Keys {
             store_password,
             key_password,
         } = access
@@ -135,10 +136,10 @@ impl StoreContents {
         // keytool ignores -keypass for PKCS12, so the store's password is tried even if the key has its own.
         let mut passwords: Vec<&str> = key_password.into_iter().chain(store_password).collect();
         passwords.dedup();
-        let mut problem = StoreError::WrongKeyPassword;
+        let mut problem = CertificateStoreError::WrongKeyPassword;
         if passwords.is_empty() {
             passwords.push("");
-            problem = StoreError::MissingPassword("ssl.key.password");
+            problem = CertificateStoreError::MissingPassword("ssl.key.password");
         }
         let key = passwords
             .into_iter()

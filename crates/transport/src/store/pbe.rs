@@ -16,11 +16,12 @@ use pkcs12::pbe_params::{EncryptedPrivateKeyInfo, Pkcs12PbeParams};
 use rustls::pki_types::PrivateKeyDer;
 use sha1::{Digest, Sha1};
 
-use super::StoreError;
+use super::CertificateStoreError;
 
 const MD5_DES: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.5.3");
 const SHA1_DES: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.5.10");
-/// Java's limit. It keeps a damaged count from blocking the node for hours.
+/// The maximum iteration count for key derivation, as in Java. It keeps a corrupt count from blocking the node for
+/// hours.
 const MAX_ITERATIONS: i64 = 5_000_000;
 /// The limit for scrypt's N × r × p, which bounds its memory at 256 MiB.
 const MAX_SCRYPT_COST: u64 = 1 << 21;
@@ -31,7 +32,7 @@ type Cipher = fn(&[u8], &[u8], &[u8]) -> Option<Vec<u8>>;
 pub(super) fn decrypt_key(
     info: &EncryptedPrivateKeyInfo,
     password: &str,
-) -> Result<Option<PrivateKeyDer<'static>>, StoreError> {
+) -> Result<Option<PrivateKeyDer<'static>>, CertificateStoreError> {
     let plain = decrypt(
         &info.encryption_algorithm,
         info.encrypted_data.as_bytes(),
@@ -44,7 +45,7 @@ pub(super) fn decrypt(
     algorithm: &AlgorithmIdentifierOwned,
     data: &[u8],
     password: &str,
-) -> Result<Option<Vec<u8>>, StoreError> {
+) -> Result<Option<Vec<u8>>, CertificateStoreError> {
     let parameters = algorithm.parameters.to_der()?;
     let (cipher, key_length): (Cipher, _) = match algorithm.oid {
         pbes2::PBES2_OID => return pbes2(&parameters, data, password),
@@ -57,7 +58,7 @@ pub(super) fn decrypt(
         pkcs12::PKCS_12_PBE_WITH_SHAAND128_BIT_RC4 => (rc4, 16),
         pkcs12::PKCS_12_PBE_WITH_SHAAND40_BIT_RC4 => (rc4, 5),
         other => {
-            return Err(StoreError::Unsupported(format!(
+            return Err(CertificateStoreError::Unsupported(format!(
                 "the encryption algorithm {other}"
             )));
         }
@@ -74,9 +75,9 @@ pub(super) fn decrypt(
     Ok(None)
 }
 
-fn pbes2(parameters: &[u8], data: &[u8], password: &str) -> Result<Option<Vec<u8>>, StoreError> {
+fn pbes2(parameters: &[u8], data: &[u8], password: &str) -> Result<Option<Vec<u8>>, CertificateStoreError> {
     let parameters = pbes2::Parameters::from_der(parameters)
-        .map_err(|error| StoreError::Unsupported(format!("a variant of PBES2 ({error})")))?;
+        .map_err(|error| CertificateStoreError::Unsupported(format!("a variant of PBES2 ({error})")))?;
     if let Some(pbkdf2) = parameters.kdf.pbkdf2() {
         check_iterations(pbkdf2.iteration_count.into())?;
     }
@@ -84,7 +85,9 @@ fn pbes2(parameters: &[u8], data: &[u8], password: &str) -> Result<Option<Vec<u8
         let factors = u64::from(scrypt.block_size) * u64::from(scrypt.parallelization);
         let cost = scrypt.cost_parameter.saturating_mul(factors);
         if !(1..=MAX_SCRYPT_COST).contains(&cost) {
-            return Err(StoreError::Unsupported(format!("scrypt with a cost of {cost}")));
+            return Err(CertificateStoreError::Unsupported(format!(
+                "scrypt with a cost of {cost}"
+            )));
         }
     }
     Ok(parameters
@@ -93,8 +96,12 @@ fn pbes2(parameters: &[u8], data: &[u8], password: &str) -> Result<Option<Vec<u8
         .filter(|plain| is_der(plain)))
 }
 
-/// The default of `openssl pkcs8 -topk8` before OpenSSL 1.1.
-fn pbes1<D: Digest>(parameters: &[u8], data: &[u8], password: &str) -> Result<Option<Vec<u8>>, StoreError> {
+/// Decrypts data with PBES1, which was the default of `openssl pkcs8 -topk8` before OpenSSL 1.1.
+fn pbes1<D: Digest>(
+    parameters: &[u8],
+    data: &[u8],
+    password: &str,
+) -> Result<Option<Vec<u8>>, CertificateStoreError> {
     let Pkcs12PbeParams { salt, iterations } = Pkcs12PbeParams::from_der(parameters)?;
     check_iterations(iterations.into())?;
     let first = D::new()
@@ -111,13 +118,17 @@ pub(super) fn decrypt_traditional(
     iv: &[u8],
     data: &[u8],
     password: &str,
-) -> Result<Option<Vec<u8>>, StoreError> {
+) -> Result<Option<Vec<u8>>, CertificateStoreError> {
     let (cipher, key_length): (Cipher, _) = match name {
         "AES-128-CBC" => (cbc::<aes::Aes128>, 16),
         "AES-192-CBC" => (cbc::<aes::Aes192>, 24),
         "AES-256-CBC" => (cbc::<aes::Aes256>, 32),
         "DES-EDE3-CBC" => (cbc::<des::TdesEde3>, 24),
-        other => return Err(StoreError::Unsupported(format!("the cipher {other:?}"))),
+        other => {
+            return Err(CertificateStoreError::Unsupported(format!(
+                "the cipher {other:?}"
+            )));
+        }
     };
     let salt = &iv[..iv.len().min(8)];
     let digest = |previous: &[u8]| Md5::digest([previous, password.as_bytes(), salt].concat()).to_vec();
@@ -134,7 +145,8 @@ fn cbc<C: BlockCipherDecrypt + KeyInit>(key: &[u8], iv: &[u8], data: &[u8]) -> O
         .filter(|plain| is_der(plain))
 }
 
-/// Recipes for Kafka's PEM stores choose RC4, because older Java versions cannot read PBES2. It has no initialization vector.
+/// Decrypts with RC4, which has no initialization vector. Common instructions for Kafka's PEM key stores choose RC4,
+/// because older Java versions cannot read PBES2.
 fn rc4(key: &[u8], _iv: &[u8], data: &[u8]) -> Option<Vec<u8>> {
     let mut plain = data.to_vec();
     rc4::Rc4::new_from_slice(key).ok()?.apply_keystream(&mut plain);
@@ -145,20 +157,23 @@ fn is_der(plain: &[u8]) -> bool {
     plain.first() == Some(&0x30) && AnyRef::from_der(plain).is_ok()
 }
 
-pub(super) fn check_iterations(count: i64) -> Result<(), StoreError> {
+pub(super) fn check_iterations(count: i64) -> Result<(), CertificateStoreError> {
     if (1..=MAX_ITERATIONS).contains(&count) {
         Ok(())
     } else {
-        Err(StoreError::Unsupported(format!("{count} key derivation rounds")))
+        Err(CertificateStoreError::Unsupported(format!(
+            "{count} key derivation rounds"
+        )))
     }
 }
 
-/// A password as Java's characters.
+/// Encodes a password as UTF-16, as Java represents characters.
 pub(super) fn utf16(password: &str) -> Vec<u8> {
     password.encode_utf16().flat_map(u16::to_be_bytes).collect()
 }
 
-/// PKCS12 terminates a password with a null character. Some writers omit it if the password is empty.
+/// Returns the encodings of a password to try. PKCS12 terminates a password with a null character, but some writers
+/// omit it if the password is empty.
 pub(super) fn pkcs12_encodings(password: &str) -> impl Iterator<Item = Vec<u8>> {
     let terminated = [utf16(password), vec![0, 0]].concat();
     [terminated].into_iter().chain(password.is_empty().then(Vec::new))

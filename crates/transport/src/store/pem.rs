@@ -6,9 +6,12 @@ use der::Decode;
 use pkcs12::pbe_params::EncryptedPrivateKeyInfo;
 use rustls::pki_types::PrivateKeyDer;
 
-use super::{StoreAccess, StoreContents, StoreError, pbe};
+use super::{CertificateStoreError, CertificateStorePurpose, StoreContents, pbe};
 
-pub(super) fn read(bytes: &[u8], access: StoreAccess<'_>) -> Result<StoreContents, StoreError> {
+pub(super) fn read(
+    bytes: &[u8],
+    access: CertificateStorePurpose<'_>,
+) -> Result<StoreContents, CertificateStoreError> {
     // Concatenated files can have a byte order mark in the middle, and can lack the line break between two blocks.
     let text = decode_text(bytes)
         .replace('\u{feff}', "")
@@ -27,7 +30,7 @@ pub(super) fn read(bytes: &[u8], access: StoreAccess<'_>) -> Result<StoreContent
             match lines.next() {
                 Some(line) if line.starts_with(&end) => break,
                 Some(line) => body.extend(line.split_whitespace()),
-                None => return Err(StoreError::Damaged(format!("{end} is missing"))),
+                None => return Err(CertificateStoreError::Damaged(format!("{end} is missing"))),
             }
         }
         add_block(&mut contents, label, &body, access)?;
@@ -36,7 +39,8 @@ pub(super) fn read(bytes: &[u8], access: StoreAccess<'_>) -> Result<StoreContent
     Ok(contents)
 }
 
-/// Windows PowerShell redirects output as UTF-16.
+/// Decodes a PEM file as UTF-8, or as UTF-16 if it has a UTF-16 byte order mark. Windows PowerShell writes redirected
+/// output as UTF-16.
 fn decode_text(bytes: &[u8]) -> String {
     let unit: fn([u8; 2]) -> u16 = match bytes {
         [0xff, 0xfe, ..] => u16::from_le_bytes,
@@ -51,16 +55,16 @@ fn add_block(
     contents: &mut StoreContents,
     label: &str,
     words: &[&str],
-    access: StoreAccess<'_>,
-) -> Result<(), StoreError> {
-    let damaged = |part: &str| StoreError::Damaged(format!("invalid {part} in a {label} block"));
+    access: CertificateStorePurpose<'_>,
+) -> Result<(), CertificateStoreError> {
+    let damaged = |part: &str| CertificateStoreError::Damaged(format!("invalid {part} in a {label} block"));
     let decode = |words: &[&str]| STANDARD.decode(words.concat()).map_err(|_| damaged("Base64"));
     let key: fn(Vec<u8>) -> PrivateKeyDer<'static> = match label {
         "CERTIFICATE" => {
             contents.certificates.push(decode(words)?.into());
             return Ok(());
         }
-        _ if matches!(access, StoreAccess::Trust { .. }) => return Ok(()),
+        _ if matches!(access, CertificateStorePurpose::Trust { .. }) => return Ok(()),
         "ENCRYPTED PRIVATE KEY" => {
             let info = EncryptedPrivateKeyInfo::from_der(&decode(words)?)?;
             contents.add_encrypted_key(access, |password| pbe::decrypt_key(&info, password));
@@ -90,7 +94,7 @@ fn from_hex(text: &str) -> Option<Vec<u8>> {
     (0..text.len()).step_by(2).map(byte).collect()
 }
 
-/// One PEM block.
+/// Encodes data as one PEM block.
 pub(crate) fn encode(label: &str, der: &[u8]) -> String {
     let lines: Vec<String> = der.chunks(48).map(|line| STANDARD.encode(line)).collect();
     format!(

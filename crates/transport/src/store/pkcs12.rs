@@ -12,7 +12,7 @@ use pkcs12::{CertBag, MacData};
 use ring::hmac;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use super::{StoreAccess, StoreContents, StoreError, pbe};
+use super::{CertificateStoreError, CertificateStorePurpose, StoreContents, pbe};
 
 const DATA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.7.1");
 const ENCRYPTED_DATA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.7.6");
@@ -24,9 +24,14 @@ const SHA256: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.
 const SHA384: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.2.2");
 const SHA512: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.2.3");
 
-pub(super) fn read(bytes: &[u8], access: StoreAccess<'_>) -> Result<StoreContents, StoreError> {
+pub(super) fn read(
+    bytes: &[u8],
+    access: CertificateStorePurpose<'_>,
+) -> Result<StoreContents, CertificateStoreError> {
     if bytes.get(1) == Some(&0x80) {
-        return Err(StoreError::Unsupported("BER with indefinite lengths".to_owned()));
+        return Err(CertificateStoreError::Unsupported(
+            "BER with indefinite lengths".to_owned(),
+        ));
     }
     let pfx = Pfx::from_der(bytes)?;
     let safes = pfx.auth_safe.content.value();
@@ -77,7 +82,10 @@ pub(super) fn read(bytes: &[u8], access: StoreAccess<'_>) -> Result<StoreContent
     Ok(contents)
 }
 
-fn open(safe: &ContentInfo, access: StoreAccess<'_>) -> Result<SafeContents, StoreError> {
+fn open(
+    safe: &ContentInfo,
+    access: CertificateStorePurpose<'_>,
+) -> Result<SafeContents, CertificateStoreError> {
     let content = safe.content.to_der()?;
     match safe.content_type {
         DATA => Ok(SafeContents::from_der(
@@ -94,18 +102,24 @@ fn open(safe: &ContentInfo, access: StoreAccess<'_>) -> Result<SafeContents, Sto
                 &plain.ok_or_else(|| access.password_problem())?,
             )?)
         }
-        other => Err(StoreError::Unsupported(format!("the content type {other}"))),
+        other => Err(CertificateStoreError::Unsupported(format!(
+            "the content type {other}"
+        ))),
     }
 }
 
-fn is_authentic(mac: &MacData, password: &str, data: &[u8]) -> Result<bool, StoreError> {
+fn is_authentic(mac: &MacData, password: &str, data: &[u8]) -> Result<bool, CertificateStoreError> {
     type Kdf = fn(&[u8], &[u8], Pkcs12KeyType, i32, usize) -> der::Result<Vec<u8>>;
     let (algorithm, kdf): (_, Kdf) = match mac.mac.algorithm.oid {
         SHA1 => (hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, derive_key::<sha1::Sha1>),
         SHA256 => (hmac::HMAC_SHA256, derive_key::<sha2::Sha256>),
         SHA384 => (hmac::HMAC_SHA384, derive_key::<sha2::Sha384>),
         SHA512 => (hmac::HMAC_SHA512, derive_key::<sha2::Sha512>),
-        other => return Err(StoreError::Unsupported(format!("the MAC algorithm {other}"))),
+        other => {
+            return Err(CertificateStoreError::Unsupported(format!(
+                "the MAC algorithm {other}"
+            )));
+        }
     };
     pbe::check_iterations(mac.iterations.into())?;
     let (salt, length) = (mac.mac_salt.as_bytes(), algorithm.digest_algorithm().output_len());

@@ -50,7 +50,8 @@ pub(crate) fn verify(
     })
 }
 
-/// A wildcard stands for the leftmost label, and needs two more labels after it.
+/// Whether a certificate's DNS name matches the host. A wildcard matches only the leftmost label, and must be followed
+/// by at least two more labels.
 fn matches(pattern: &str, host: &str) -> bool {
     let host = host.strip_suffix('.').unwrap_or(host);
     match pattern.strip_prefix("*.") {

@@ -168,8 +168,9 @@ fn is_authority(certificate: &X509Certificate<'_>) -> bool {
     certificate.version() == X509Version::V3 && certificate.is_ca() && may_sign_certificates(certificate)
 }
 
-/// Whether the certificate looks like a CA that lacks basic constraints. Release 0.1.0, which read only PEM, trusted
-/// those. One that names a host is a pinned peer's, and must not be able to issue other identities.
+/// Whether the certificate looks like a CA certificate that lacks the basic constraints extension. Release 0.1.0, which
+/// read only PEM, trusted such certificates. A certificate that names a host does not count: it belongs to a directly
+/// trusted peer, which must not be able to issue other identities.
 fn is_unmarked_authority(certificate: &X509Certificate<'_>) -> bool {
     let is_host =
         |name: &GeneralName<'_>| matches!(name, GeneralName::DNSName(_) | GeneralName::IPAddress(_));

@@ -22,8 +22,9 @@ use crate::validation::{CertificateUsage, parse};
 pub(crate) struct HostCheck {
     /// False if `ssl.endpoint.identification.algorithm` is empty.
     pub(crate) enabled: bool,
-    /// Whether this end has a node certificate. Then a server without one must have the host as an alternative name, so that
-    /// a client certificate of the same CA cannot pass for a node.
+    /// Whether the connecting side has a node certificate. If so, a server without a node certificate must list the
+    /// host as an alternative name (not only as its common name), so that a client certificate from the same CA cannot
+    /// impersonate a node.
     pub(crate) expects_node: bool,
 }
 
@@ -189,9 +190,9 @@ impl ClientCertVerifier for ClientVerifier {
 
 /// Accepts every certificate, for [`crate::HealthCheckTls`].
 #[derive(Debug)]
-pub(crate) struct AnyServer(pub(crate) WebPkiSupportedAlgorithms);
+pub(crate) struct AcceptAnyServerVerifier(pub(crate) WebPkiSupportedAlgorithms);
 
-impl ServerCertVerifier for AnyServer {
+impl ServerCertVerifier for AcceptAnyServerVerifier {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,

@@ -12,10 +12,12 @@ use x509_parser::prelude::X509Certificate;
 use super::{TrustAnchors, check_validity, has_name_constraints, is_authority};
 use crate::validation::{CertificateUsage, check_usage, parse};
 
-/// webpki's limits, which bound the work that a peer can cause.
+/// The maximum number of intermediate certificates and, below, of signature checks. These are webpki's limits, which
+/// bound the work that a peer can cause.
 const MAX_INTERMEDIATES: u32 = 6;
 const MAX_SIGNATURES: u32 = 100;
-/// Serial number, signature algorithm, issuer, validity, subject and public key.
+/// The number of fields in an X.509 version 1 certificate: serial number, signature algorithm, issuer, validity,
+/// subject and public key.
 const VERSION_1_FIELDS: usize = 6;
 
 pub(super) fn verify(
@@ -46,7 +48,7 @@ pub(super) fn verify(
     let usable = intermediates.iter().filter(|der| check_usage(der, usage).is_ok());
     let usable = usable.filter_map(|der| SignedCertificate::parse(der));
     let anchors = trust.authorities.iter().filter_map(|der| parse(der));
-    let search = PathSearch {
+    let search = CertificatePathSearch {
         anchors: anchors.filter(|anchor| !has_name_constraints(anchor)).collect(),
         intermediates: usable
             .filter(|other| may_be_intermediate(&other.parsed, now))
@@ -80,14 +82,15 @@ fn may_be_intermediate(certificate: &X509Certificate<'_>, now: UnixTime) -> bool
         && check_validity(certificate, now).is_ok()
 }
 
-struct PathSearch<'a> {
+struct CertificatePathSearch<'a> {
     anchors: Vec<X509Certificate<'a>>,
     intermediates: Vec<SignedCertificate<'a>>,
     algorithms: &'static [&'static dyn SignatureVerificationAlgorithm],
 }
 
-impl PathSearch<'_> {
-    /// `depth` is the number of intermediates from the leaf up to and including `certificate`.
+impl CertificatePathSearch<'_> {
+    /// Whether `certificate` chains to a trust anchor. `depth` is the number of intermediates from the leaf up to and
+    /// including `certificate`.
     fn reaches_anchor(&self, certificate: &SignedCertificate<'_>, depth: u32, budget: &mut u32) -> bool {
         if self
             .anchors

@@ -2,7 +2,7 @@
 
 use security::Secret;
 use security::tls::{KeyStore, StorePasswords};
-use transport::{ReloadOutcome, ServerTls, StoreContents, StoreError, TlsError, key_store_as_pem};
+use transport::{CertificateStoreError, ReloadOutcome, ServerTls, StoreContents, TlsError, key_store_as_pem};
 
 use crate::support::{CA, LOCALHOST, PASSWORD, Pki, handshake};
 
@@ -17,7 +17,7 @@ fn export(pki: &Pki, name: &str, file: &str, options: &str) {
     ));
 }
 
-fn store_problem(pki: &Pki, keys: &str, passwords: [Option<&str>; 3]) -> Option<StoreError> {
+fn store_problem(pki: &Pki, keys: &str, passwords: [Option<&str>; 3]) -> Option<CertificateStoreError> {
     let [key_store, key, trust_store] = passwords.map(|password| password.map(Secret::new));
     let mut settings = pki.settings(keys, keys);
     settings.passwords = StorePasswords {
@@ -66,26 +66,30 @@ async fn keytool_stores_serve_as_key_store_and_trust_store() {
     let (store, key, wrong) = (Some(PASSWORD), Some("key-secret"), Some("wrong"));
     for (file, passwords, expected) in [
         ("s.jks", [store, key, None], None),
-        ("s.jks", [store, None, store], Some(StoreError::WrongKeyPassword)),
+        (
+            "s.jks",
+            [store, None, store],
+            Some(CertificateStoreError::WrongKeyPassword),
+        ),
         (
             "s.jks",
             [wrong, key, store],
-            Some(StoreError::WrongPassword("ssl.keystore.password")),
+            Some(CertificateStoreError::WrongPassword("ssl.keystore.password")),
         ),
         (
             "s.jks",
             [store, key, wrong],
-            Some(StoreError::WrongPassword("ssl.truststore.password")),
+            Some(CertificateStoreError::WrongPassword("ssl.truststore.password")),
         ),
         (
             "old.jks",
             [wrong, store, store],
-            Some(StoreError::WrongPassword("ssl.keystore.password")),
+            Some(CertificateStoreError::WrongPassword("ssl.keystore.password")),
         ),
         (
             "old.jks",
             [store, None, None],
-            Some(StoreError::MissingPassword("ssl.truststore.password")),
+            Some(CertificateStoreError::MissingPassword("ssl.truststore.password")),
         ),
     ] {
         assert_eq!(
@@ -150,11 +154,11 @@ async fn openssl_stores_and_encrypted_keys_are_read() {
             .expect(command);
         assert_eq!(
             store_problem(&pki, "store", [None; 3]),
-            Some(StoreError::MissingPassword("ssl.key.password"))
+            Some(CertificateStoreError::MissingPassword("ssl.key.password"))
         );
         assert_eq!(
             store_problem(&pki, "store", [None, Some("wrong"), None]),
-            Some(StoreError::WrongKeyPassword)
+            Some(CertificateStoreError::WrongKeyPassword)
         );
     }
     pki.run("openssl pkcs12 -export -legacy -in own.pem -out store -passout pass:");

@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use coordinator::runtime::{
-    CoordinatorRecord, CoordinatorResult, CoordinatorShard, EventTime, LogRecord, ReleaseCondition,
-    ReplyToken,
+    CoordinatorRecord, CoordinatorResult, CoordinatorShard, EventTime, LogRecord, ReplyToken,
+    ResponseSendCondition,
 };
 use coordinator::transaction::ProducerIdAndEpoch;
 use protocol::{ErrorCode, Offset};
 use replication::EndTransaction;
-use storage::producers::{AppendOrigin, TransactionPermit};
+use storage::producers::{AppendOrigin, TransactionBeginPermission};
 
 use super::log::{Content, Log, Writer};
 
@@ -169,7 +169,7 @@ impl<S: CoordinatorShard, A> Host<S, A> {
         if !outcome.records.is_empty() {
             let content = Content::Records(outcome.records.clone());
             let placed = log.append(
-                AppendOrigin::Coordinator(TransactionPermit::Inside),
+                AppendOrigin::Coordinator(TransactionBeginPermission::Inside),
                 None,
                 content,
             );
@@ -182,20 +182,20 @@ impl<S: CoordinatorShard, A> Host<S, A> {
         let mut leaving = Leaving::default();
         for response in outcome.replies {
             match response.after {
-                ReleaseCondition::Now => leaving.replies.extend(
+                ResponseSendCondition::Now => leaving.replies.extend(
                     self.requested
                         .remove(&response.token)
                         .map(|requester| (requester, Ok(response.reply))),
                 ),
-                ReleaseCondition::Committed => {
-                    self.waiting.push_back((self.end, response.token, response.reply))
+                ResponseSendCondition::Committed => {
+                    self.waiting.push_back((self.end, response.token, response.reply));
                 }
             }
         }
         for order in outcome.commands {
             match order.after {
-                ReleaseCondition::Now => leaving.orders.push(order.command),
-                ReleaseCondition::Committed => self.ordered.push_back((self.end, order.command)),
+                ResponseSendCondition::Now => leaving.orders.push(order.command),
+                ResponseSendCondition::Committed => self.ordered.push_back((self.end, order.command)),
             }
         }
         leaving

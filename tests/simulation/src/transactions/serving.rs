@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use coordinator::group::{GroupClient, GroupReply, GroupRequest, GroupShard, VisibleTopics};
-use coordinator::group_runtime::{GroupCall, GroupContext};
-use coordinator::runtime::{EventTime, ReplyToken, TransactionWriter};
+use coordinator::group_runtime::{GroupContext, GroupRequestWithCaller};
+use coordinator::runtime::{EventTime, ReplyToken, TransactionalProducerContext};
 use coordinator::transaction::{
     AddPartitions, MarkerReport, ProducerIdAndEpoch, TransactionPartitions, TransactionReply,
     TransactionRequest, TransactionShard, TransactionalId, VerifyPartitions,
@@ -18,7 +18,7 @@ use kafka_protocol::protocol::StrBytes;
 use protocol::batch::TransactionVersion;
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicId, TopicPartition};
 use replication::EndTransaction;
-use storage::producers::{AppendOrigin, TransactionPermit, TransactionVerification};
+use storage::producers::{AppendOrigin, TransactionBeginPermission, TransactionVerification};
 
 use super::Fault;
 use super::client::{Place, Response};
@@ -51,7 +51,7 @@ pub(super) struct Entering {
     producer: ProducerIdAndEpoch,
     version: TransactionVersion,
     what: What,
-    permit: TransactionPermit,
+    permit: TransactionBeginPermission,
     /// The number of requests sent to the coordinator.
     requested: u32,
 }
@@ -82,7 +82,7 @@ impl Entering {
             producer,
             version,
             what,
-            permit: TransactionPermit::Inside,
+            permit: TransactionBeginPermission::Inside,
             requested: 0,
         }
     }
@@ -156,11 +156,11 @@ impl World {
             Err(_) => self.reject(&pending_batch, ErrorCode::InvalidProducerEpoch),
             Ok(TransactionVerification::Open) => self.append(&pending_batch),
             Ok(TransactionVerification::Ask(_)) if self.fault == Some(Fault::NobodyAsks) => {
-                pending_batch.permit = TransactionPermit::Unverified;
+                pending_batch.permit = TransactionBeginPermission::Unverified;
                 self.append(&pending_batch);
             }
             Ok(TransactionVerification::Ask(guard)) => {
-                pending_batch.permit = TransactionPermit::Begin(guard);
+                pending_batch.permit = TransactionBeginPermission::Begin(guard);
                 self.send_question(pending_batch, 0);
             }
         }
@@ -533,7 +533,7 @@ impl World {
                 .with_producer_id(id.0.into())
                 .with_producer_epoch(epoch.0)
                 .with_topics(vec![topic]),
-            writer: TransactionWriter {
+            writer: TransactionalProducerContext {
                 producer_id: id,
                 epoch,
                 permit: pending_batch.permit,
@@ -543,7 +543,12 @@ impl World {
         let (Some(host), Some(log)) = (&mut self.groups, self.logs.get_mut(&Place::Offsets)) else {
             return self.reject(pending_batch, ErrorCode::NotCoordinator);
         };
-        let leaving = host.ask(log, now, GroupCall { caller, request }, pending_batch.from);
+        let leaving = host.ask(
+            log,
+            now,
+            GroupRequestWithCaller { caller, request },
+            pending_batch.from,
+        );
         self.tell_of_groups(leaving);
         self.replicate(Place::Offsets);
     }

@@ -16,7 +16,7 @@ use super::Fault;
 use super::client::Place;
 use super::known_partitions::knows_partitions;
 use super::log::Log;
-use super::pending::MetadataCheck;
+use super::pending::MetadataCatchUpSequenceNumber;
 use super::world::{Event, World};
 
 /// When topic changes end. This is later than the other faults, because few transactions complete during a metadata lag
@@ -207,7 +207,12 @@ impl World {
     }
 
     /// Completes a check once the broker has reached the offset that the controller returned.
-    pub(super) fn check_metadata(&mut self, number: u64, check: MetadataCheck, offset: usize) {
+    pub(super) fn check_metadata(
+        &mut self,
+        number: u64,
+        check: MetadataCatchUpSequenceNumber,
+        offset: usize,
+    ) {
         let Some(seat) = self.seats.get_mut(&number) else {
             return;
         };

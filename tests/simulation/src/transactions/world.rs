@@ -11,14 +11,14 @@ use coordinator::transaction::{
 };
 use protocol::batch::{TransactionEnd, TransactionVersion};
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-use storage::producers::{AppendOrigin, TransactionPermit};
+use storage::producers::{AppendOrigin, TransactionBeginPermission};
 
 use super::client::{Client, Heard, PARTITIONS, Place, Response, TIMEOUT_MS, Wish};
 use super::compaction::CompactedPartition;
 use super::host::Host;
 use super::judge::Judge;
 use super::log::{Content, Log};
-use super::pending::{InFlightMarker, MetadataCheck};
+use super::pending::{InFlightMarker, MetadataCatchUpSequenceNumber};
 use super::serving::{Asked, Asker, Entering, Seat, Waiter, What};
 use super::topics::Topics;
 use super::{Counts, Fault, Report};
@@ -71,7 +71,7 @@ pub(super) enum Event {
     /// A broker whose metadata had stalled catches up.
     CatchUp(u64),
     /// A broker has the controller's committed offset, and waits for its image to reach it.
-    CheckMetadata(u64, MetadataCheck, usize),
+    CheckMetadata(u64, MetadataCatchUpSequenceNumber, usize),
     /// A replica of the compacted partition fetches, compacts, goes down, returns or becomes the leader.
     Compaction,
 }
@@ -224,7 +224,7 @@ impl World {
         });
         let content = Content::Records(known.collect());
         let written = self.log(Place::State).append(
-            AppendOrigin::Coordinator(TransactionPermit::Inside),
+            AppendOrigin::Coordinator(TransactionBeginPermission::Inside),
             None,
             content,
         );

@@ -18,10 +18,13 @@ use tonic::Status;
 
 use super::{refused, status, timeout};
 use crate::control_plane::controller_client::ControllerError;
-use crate::service::ClientService;
+use crate::service::CallerScopedBrokerService;
 
 /// Lists the ACLs that match the request's filter.
-pub(super) fn list(service: &ClientService, request: ListAclsRequest) -> Result<ListAclsResponse, Status> {
+pub(super) fn list(
+    service: &CallerScopedBrokerService,
+    request: ListAclsRequest,
+) -> Result<ListAclsResponse, Status> {
     let filter = filter(request.filter.unwrap_or_default())?;
     let acls = match service.acls() {
         Ok(acls) => acls,
@@ -40,7 +43,10 @@ pub(super) fn list(service: &ClientService, request: ListAclsRequest) -> Result<
 }
 
 /// Adds ACLs. Each one succeeds or fails independently.
-pub(super) async fn add(service: &ClientService, request: AddAclsRequest) -> Result<AddAclsResponse, Status> {
+pub(super) async fn add(
+    service: &CallerScopedBrokerService,
+    request: AddAclsRequest,
+) -> Result<AddAclsResponse, Status> {
     let acls = request.acls.into_iter().map(binding);
     let acls = acls.map(|acl| acl.map(|acl| acl_to_wire(&acl)));
     let (timeout_ms, deadline) = timeout(None);
@@ -58,7 +64,7 @@ pub(super) async fn add(service: &ClientService, request: AddAclsRequest) -> Res
 
 /// Removes the ACLs that match the request's filter.
 pub(super) async fn remove(
-    service: &ClientService,
+    service: &CallerScopedBrokerService,
     request: RemoveAclsRequest,
 ) -> Result<RemoveAclsResponse, Status> {
     let filter = filter(request.filter.unwrap_or_default())?;
@@ -87,7 +93,7 @@ pub(super) async fn remove(
 
 /// Explains whether a principal may perform an operation, and why.
 pub(super) fn explain(
-    service: &ClientService,
+    service: &CallerScopedBrokerService,
     request: &ExplainAccessRequest,
 ) -> Result<ExplainAccessResponse, Status> {
     let principal = principal(&request.principal)?;

@@ -11,7 +11,7 @@ use tonic::Status;
 
 use super::{refused, status, timeout};
 use crate::control_plane::controller_client::ControllerError;
-use crate::service::ClientService;
+use crate::service::CallerScopedBrokerService;
 
 /// Every feature that this broker's binary knows or the cluster has finalized.
 pub(super) fn describe(image: &ClusterImage) -> DescribeFeaturesResponse {
@@ -34,7 +34,7 @@ fn finalized(image: &ClusterImage, name: &str) -> i32 {
 /// Asks the active controller to finalize feature levels. If the request names none, it uses the highest levels that
 /// this broker supports and that this cluster can adopt.
 pub(super) async fn update(
-    service: &ClientService,
+    service: &CallerScopedBrokerService,
     request: AdminUpdateFeaturesRequest,
 ) -> Result<AdminUpdateFeaturesResponse, Status> {
     let (timeout_ms, deadline) = timeout(None);

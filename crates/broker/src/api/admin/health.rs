@@ -24,7 +24,7 @@ use tokio::time::{Instant, timeout};
 use tonic::Status;
 
 use super::{denied, log_directories};
-use crate::service::{ClientService, ForwardingPolicy};
+use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
 use causes::OutOfSyncAnalyzer;
 use partitions::{PartitionProblemKind, PartitionProblems};
 
@@ -41,12 +41,12 @@ const MAKE_ROOM: &str = "Lower `retention.ms` or `retention.bytes` of large topi
 /// Each broker's log directories, or the reason why they are unknown.
 type LogDirsByBroker = Vec<(BrokerId, Result<Vec<BrokerLogDirectory>, String>)>;
 
-pub(super) async fn describe(service: &ClientService) -> Result<DescribeHealthResponse, Status> {
+pub(super) async fn describe(service: &CallerScopedBrokerService) -> Result<DescribeHealthResponse, Status> {
     let grant = service.authorize_cluster(Operation::Describe).map_err(denied)?;
     service.health(grant, look(service)).await
 }
 
-async fn look(service: &ClientService) -> Result<DescribeHealthResponse, Status> {
+async fn look(service: &CallerScopedBrokerService) -> Result<DescribeHealthResponse, Status> {
     let image = super::whole(service)?;
     let brokers = image.live_brokers().map(|broker| broker.id);
     let disks = brokers.map(|id| async move {
@@ -128,7 +128,7 @@ fn named(noun: &str, items: impl IntoIterator<Item = impl ToString, IntoIter: Ex
     format!("{noun}{plural} {}", list(items))
 }
 
-/// A topic as a positional argument. A name may begin with a hyphen.
+/// Formats a topic name as a positional argument of a suggested command, allowing for names that begin with a hyphen.
 fn argument(topic: &str) -> String {
     let separator = if topic.starts_with('-') { "-- " } else { "" };
     format!("{separator}{topic}")

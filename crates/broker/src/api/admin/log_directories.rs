@@ -15,11 +15,11 @@ use storage::{RemoveStrayError, StrayLog};
 use tonic::{Code, Status};
 
 use super::{QUESTION, denied, describe};
-use crate::service::{ClientService, ForwardingPolicy, RemoveStrayLogError};
+use crate::service::{CallerScopedBrokerService, ForwardingPolicy, RemoveStrayLogError};
 
 /// Describes a broker and its log directories.
 pub(super) async fn describe_broker(
-    service: &ClientService,
+    service: &CallerScopedBrokerService,
     request: DescribeBrokerRequest,
     reach: ForwardingPolicy,
 ) -> Result<DescribeBrokerResponse, Status> {
@@ -83,7 +83,7 @@ fn sizes(directories: &[LogDirectory], named: &[AssignedTopic]) -> Vec<ReplicaSi
 
 /// Removes the named stray log, unless it may still be needed.
 pub(super) async fn remove_stray(
-    service: &ClientService,
+    service: &CallerScopedBrokerService,
     request: RemoveAsideReplicaRequest,
     reach: ForwardingPolicy,
 ) -> Result<RemoveAsideReplicaResponse, Status> {
@@ -103,7 +103,7 @@ pub(super) async fn remove_stray(
             Err(Status::failed_precondition(error.to_string()))
         }
         Err(error @ RemoveStrayLogError::Refused(RemoveStrayError::Unknown(_))) => Err(Status::not_found(
-            format!("{error}: `ottla brokers describe {id}` shows the names"),
+            format!("{error}: `ottla brokers describe {id}` lists the names of its stray replicas"),
         )),
         Err(error @ RemoveStrayLogError::Refused(RemoveStrayError::Storage(_))) => {
             Err(Status::unavailable(error.to_string()))
@@ -114,7 +114,7 @@ pub(super) async fn remove_stray(
 
 /// Whether the request is for this broker. Fails if a forwarded request reached the wrong broker.
 pub(super) fn is_asked_here(
-    service: &ClientService,
+    service: &CallerScopedBrokerService,
     id: BrokerId,
     reach: ForwardingPolicy,
 ) -> Result<bool, Status> {
@@ -129,7 +129,7 @@ pub(super) fn is_asked_here(
     Ok(id == me)
 }
 
-/// Maps the error of a forwarded call.
+/// Maps the error of a call that was forwarded to another broker to a status for the client.
 fn of_peer(id: BrokerId, status: &Status) -> Status {
     match status.code() {
         Code::Unimplemented => Status::unimplemented(format!(

@@ -61,7 +61,8 @@ use crate::control_plane::controller_client::ControllerError;
 use crate::peers::admin;
 use crate::relay::kafka_error;
 use crate::service::{
-    ClientService, DescribeConfigsError, ForwardingPolicy, MetadataConfirmationMode, NoMetadataYet,
+    CallerScopedBrokerService, CoordinatorFreshnessCheck, DescribeConfigsError, ForwardingPolicy,
+    NoMetadataYet,
 };
 
 /// The timeout for a change if the caller gives none.
@@ -87,10 +88,10 @@ impl AdminService {
         Self { broker, listener }
     }
 
-    /// The [`ClientService`] for the request's sender.
-    fn service<T>(&self, request: &Request<T>) -> ClientService {
+    /// The [`CallerScopedBrokerService`] for the request's sender.
+    fn service<T>(&self, request: &Request<T>) -> CallerScopedBrokerService {
         let caller = Caller::over_grpc(request, &self.listener);
-        ClientService::new(Arc::clone(&self.broker), caller).notifying(request)
+        CallerScopedBrokerService::new(Arc::clone(&self.broker), caller).notifying(request)
     }
 
     /// The request's forwarding policy. A request from another broker is not forwarded again.
@@ -114,8 +115,8 @@ impl From<NoMetadataYet> for Status {
     }
 }
 
-/// The unfiltered image, if the caller may describe the cluster.
-fn whole(service: &ClientService) -> Result<Arc<ClusterImage>, Status> {
+/// The complete metadata image, not filtered by ACLs, if the caller may describe the cluster.
+fn whole(service: &CallerScopedBrokerService) -> Result<Arc<ClusterImage>, Status> {
     let grant = service.authorize_cluster(Operation::Describe).map_err(denied)?;
     Ok(Arc::clone(service.view().whole(grant)))
 }
@@ -731,7 +732,7 @@ impl Admin for AdminService {
         let service = self.service(&request);
         service.known_view()?;
         let reach = self.reach(&request);
-        let confirmation = MetadataConfirmationMode::of_request(reach, request.metadata());
+        let confirmation = CoordinatorFreshnessCheck::of_request(reach, request.metadata());
         let listed = service
             .list_every_transaction(request.into_inner(), reach, confirmation)
             .await?;

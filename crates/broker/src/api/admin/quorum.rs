@@ -10,7 +10,7 @@ use tonic::Status;
 
 use super::{refused, status, timeout};
 use crate::control_plane::controller_client::ControllerError;
-use crate::service::ClientService;
+use crate::service::CallerScopedBrokerService;
 
 /// The quorum as the active controller sees it.
 pub(super) fn describe(quorum: &DescribeQuorumReply) -> AdminDescribeQuorumResponse {
@@ -34,7 +34,7 @@ pub(super) fn describe(quorum: &DescribeQuorumReply) -> AdminDescribeQuorumRespo
 
 /// Adds the controller at the given address to the quorum.
 pub(super) async fn add(
-    service: &ClientService,
+    service: &CallerScopedBrokerService,
     request: AddControllerRequest,
 ) -> Result<AddControllerResponse, Status> {
     let (timeout_ms, deadline) = timeout(request.timeout_ms);
@@ -59,7 +59,7 @@ pub(super) async fn add(
 
 /// Removes a controller from the quorum.
 pub(super) async fn remove(
-    service: &ClientService,
+    service: &CallerScopedBrokerService,
     request: &RemoveControllerRequest,
 ) -> Result<RemoveControllerResponse, Status> {
     let named = Some(&request.directory_id).filter(|id| !id.is_empty());

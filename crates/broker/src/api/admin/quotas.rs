@@ -9,11 +9,11 @@ use protocol::grpc::v1::{
 use tonic::Status;
 
 use super::{refused, status, timeout};
-use crate::service::{ClientService, QuotaFilter, QuotaFilterComponent, QuotaFilterStrictness};
+use crate::service::{CallerScopedBrokerService, QuotaFilter, QuotaFilterComponent, QuotaFilterStrictness};
 
 /// Lists the quotas of every entity that has the requested components.
 pub(super) fn list(
-    service: &ClientService,
+    service: &CallerScopedBrokerService,
     request: ListQuotasRequest,
 ) -> Result<ListQuotasResponse, Status> {
     let parts = entity_from_wire(&request.entity.unwrap_or_default());
@@ -39,7 +39,7 @@ pub(super) fn list(
 
 /// Sets and removes quotas of one entity.
 pub(super) async fn alter(
-    service: &ClientService,
+    service: &CallerScopedBrokerService,
     request: AlterQuotasRequest,
 ) -> Result<AlterQuotasResponse, Status> {
     let set = request.set.into_iter().map(|(key, value)| AlterQuotaValue {

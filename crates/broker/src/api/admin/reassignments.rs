@@ -13,7 +13,7 @@ use protocol::{BrokerId, TopicPartition};
 use tonic::Status;
 
 use super::log_directories::describe_broker;
-use crate::service::{ClientService, ForwardingPolicy};
+use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
 
 /// The timeout for fetching replica sizes from a broker.
 const SIZES: Duration = Duration::from_secs(3);
@@ -43,7 +43,7 @@ pub(super) fn to_controller(request: AdminAlterReassignmentsRequest) -> AlterPar
 
 /// Lists ongoing reassignments, with their progress if the brokers report it.
 pub(super) async fn list(
-    service: &ClientService,
+    service: &CallerScopedBrokerService,
     image: &ClusterImage,
     request: ListReassignmentsRequest,
 ) -> ListReassignmentsResponse {
@@ -97,7 +97,7 @@ type ReplicaSizes = BTreeMap<(BrokerId, String, i32), ReplicaSize>;
 
 /// Fetches sizes concurrently from the leaders and the new replicas' brokers. Brokers that do not respond are omitted.
 async fn sizes(
-    service: &ClientService,
+    service: &CallerScopedBrokerService,
     under_way: &[(TopicPartition, &str, &PartitionRegistration)],
 ) -> ReplicaSizes {
     let mut requested: BTreeMap<BrokerId, BTreeMap<&str, BTreeSet<i32>>> = BTreeMap::new();

@@ -10,10 +10,10 @@ use security::scram::ScramMechanism;
 use tonic::Status;
 
 use super::{status, timeout};
-use crate::service::ClientService;
+use crate::service::CallerScopedBrokerService;
 
 /// Lists the users that have SCRAM credentials.
-pub(super) fn list(service: &ClientService) -> Result<ListUsersResponse, Status> {
+pub(super) fn list(service: &CallerScopedBrokerService) -> Result<ListUsersResponse, Status> {
     let users = service.scram_users().map_err(|error| status(&error))?;
     let user = |name: &str| ScramUser {
         name: name.to_owned(),
@@ -33,7 +33,7 @@ pub(super) fn list(service: &ClientService) -> Result<ListUsersResponse, Status>
 
 /// Sets a user's password, replacing all existing credentials.
 pub(super) async fn set_password(
-    service: &ClientService,
+    service: &CallerScopedBrokerService,
     request: SetPasswordRequest,
 ) -> Result<SetPasswordResponse, Status> {
     if request.keys.is_empty() {
@@ -62,7 +62,7 @@ pub(super) async fn set_password(
 
 /// Removes a user's credentials for the named mechanisms, or else for all.
 pub(super) async fn remove(
-    service: &ClientService,
+    service: &CallerScopedBrokerService,
     request: RemoveUserRequest,
 ) -> Result<RemoveUserResponse, Status> {
     let (timeout_ms, deadline) = timeout(None);

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep_until};
 use tonic::Status;
 
 use super::CredentialVerifier;
-use crate::control_plane::session::ImageStore;
+use crate::control_plane::session::MetadataImageStore;
 
 /// The minimum re-authentication interval, which limits the signature checks per stream.
 const MIN_REAUTH: Duration = Duration::from_millis(100);
@@ -22,7 +22,7 @@ const MIN_REAUTH: Duration = Duration::from_millis(100);
 pub(super) enum LoginCredentials {
     Password {
         user: String,
-        /// The cluster's users when the password was checked.
+        /// The cluster's SCRAM credentials at the time when the password was checked.
         users: ScramCredentials,
     },
     Token {
@@ -54,7 +54,7 @@ impl LoginCredentials {
     }
 }
 
-async fn until_changed(images: &ImageStore, user: String, before: ScramCredentials) {
+async fn until_changed(images: &MetadataImageStore, user: String, before: ScramCredentials) {
     let keys = ScramMechanism::ALL.map(|mechanism| (user.clone(), mechanism));
     let mut images = images.subscribe();
     let changed = images.wait_for(|image| {

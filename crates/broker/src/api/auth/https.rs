@@ -19,7 +19,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why a page could not be fetched.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum FetchError {
+pub(super) enum HttpsFetchError {
     #[error("no response within {TIMEOUT:?}")]
     Timeout,
     #[error("{0}")]
@@ -57,13 +57,17 @@ fn provider() -> Arc<CryptoProvider> {
 }
 
 /// Fetches a page of at most `limit` bytes. Redirects are not followed, so that keys come only from the configured URL.
-pub(super) async fn get(url: &HttpsUrl, roots: RootCertStore, limit: usize) -> Result<Bytes, FetchError> {
+pub(super) async fn get(
+    url: &HttpsUrl,
+    roots: RootCertStore,
+    limit: usize,
+) -> Result<Bytes, HttpsFetchError> {
     timeout(TIMEOUT, fetch(url, roots, limit))
         .await
-        .unwrap_or(Err(FetchError::Timeout))
+        .unwrap_or(Err(HttpsFetchError::Timeout))
 }
 
-async fn fetch(url: &HttpsUrl, roots: RootCertStore, limit: usize) -> Result<Bytes, FetchError> {
+async fn fetch(url: &HttpsUrl, roots: RootCertStore, limit: usize) -> Result<Bytes, HttpsFetchError> {
     let config = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
@@ -80,13 +84,13 @@ async fn fetch(url: &HttpsUrl, roots: RootCertStore, limit: usize) -> Result<Byt
         .expect("a parsed URL is a valid request target");
     let response = client.request(request).await.map_err(|error| {
         let causes = std::iter::successors(Some(&error as &dyn Error), |&cause| cause.source());
-        FetchError::Connection(causes.map(ToString::to_string).collect::<Vec<_>>().join(": "))
+        HttpsFetchError::Connection(causes.map(ToString::to_string).collect::<Vec<_>>().join(": "))
     })?;
     if response.status() != StatusCode::OK {
-        return Err(FetchError::Status(response.status()));
+        return Err(HttpsFetchError::Status(response.status()));
     }
     let body = Limited::new(response.into_body(), limit).collect().await;
-    Ok(body.map_err(|_| FetchError::Body(limit))?.to_bytes())
+    Ok(body.map_err(|_| HttpsFetchError::Body(limit))?.to_bytes())
 }
 
 #[cfg(test)]
@@ -137,17 +141,17 @@ mod tests {
         let (url, roots) = serve(good).await;
         assert_eq!(get(&url, roots, 10).await.expect("a page"), "keys");
         let (url, roots) = serve(good).await;
-        assert!(matches!(get(&url, roots, 3).await, Err(FetchError::Body(3))));
+        assert!(matches!(get(&url, roots, 3).await, Err(HttpsFetchError::Body(3))));
         let (url, _) = serve(good).await;
         let (_, others) = serve(good).await;
         assert!(matches!(
             get(&url, others, 10).await,
-            Err(FetchError::Connection(_))
+            Err(HttpsFetchError::Connection(_))
         ));
         let (url, roots) = serve("HTTP/1.1 302 Found\r\nlocation: /\r\ncontent-length: 0\r\n\r\n").await;
         assert!(matches!(
             get(&url, roots, 10).await,
-            Err(FetchError::Status(StatusCode::FOUND))
+            Err(HttpsFetchError::Status(StatusCode::FOUND))
         ));
     }
 

@@ -22,7 +22,7 @@ use tonic::Status;
 
 use crate::api::console::ConsoleApiError;
 
-/// A download is passed on in pieces of this size, because a piece cannot be interrupted.
+/// The size of the chunks in which a download is sent. A download can be interrupted only between chunks.
 const PIECE_BYTES: usize = 64 << 10;
 
 /// The paths of gRPC methods that respond with a stream.
@@ -39,7 +39,8 @@ static STREAMING: LazyLock<HashSet<String>> = LazyLock::new(|| {
     paths
 });
 
-/// Serves a request. Once `end` completes, its body and a streamed response fail with that status.
+/// Serves a request. Once `end` completes with a status, the request body and any streamed response fail with that
+/// status.
 pub(super) async fn serve_until(
     request: Request,
     next: Next,
@@ -61,7 +62,7 @@ pub(super) async fn serve_until(
     response.map(|body| InterruptibleBody::wrap(body, framing, end))
 }
 
-/// The response that gives `status` to the sender of these headers, as gRPC or as the console's JSON.
+/// Builds an error response with `status`, as gRPC or as the console's JSON depending on the request headers.
 pub(super) fn rejection(request: &HeaderMap, status: Status) -> Response {
     if is_grpc(request) {
         status.into_http()
@@ -90,19 +91,19 @@ enum BodyFraming {
     Download,
 }
 
-type InterruptSignal = Shared<BoxFuture<'static, Status>>;
+type StreamInterruptFuture = Shared<BoxFuture<'static, Status>>;
 
 struct InterruptibleBody {
     inner: Body,
     framing: BodyFraming,
-    /// `None` once the body has ended.
-    end: Option<InterruptSignal>,
-    /// The part of a download's frame that has not been passed on.
+    /// The signal that interrupts the body. `None` once the body has ended.
+    end: Option<StreamInterruptFuture>,
+    /// The part of a download's current frame that has not been sent yet.
     rest: Bytes,
 }
 
 impl InterruptibleBody {
-    fn wrap(inner: Body, framing: BodyFraming, end: InterruptSignal) -> Body {
+    fn wrap(inner: Body, framing: BodyFraming, end: StreamInterruptFuture) -> Body {
         if inner.is_end_stream() {
             return inner;
         }

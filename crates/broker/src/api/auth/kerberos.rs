@@ -11,7 +11,7 @@ use security::kerberos::{
 
 const MAX_KEYTAB_BYTES: u64 = 1 << 20;
 
-/// Shared by all listeners, because they may accept the same tickets.
+/// The replay cache for Kerberos authenticators. All listeners share it, because they may accept the same tickets.
 static REPLAYS: LazyLock<Mutex<ReplayCache>> = LazyLock::new(Mutex::default);
 
 /// Why a keytab file cannot be used.
@@ -19,7 +19,7 @@ static REPLAYS: LazyLock<Mutex<ReplayCache>> = LazyLock::new(Mutex::default);
 pub(crate) enum KeytabFileError {
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error("it is larger than 1 MiB")]
+    #[error("the file is larger than 1 MiB")]
     TooLarge,
     #[error(transparent)]
     Invalid(#[from] InvalidKeytab),
@@ -35,12 +35,12 @@ pub(super) struct KerberosAcceptor {
 #[derive(Debug)]
 struct LoadedKeytab {
     keytab: Arc<Keytab>,
-    /// The problem that was logged last, so that it is not logged for every login.
+    /// The keytab reload error that was logged last, kept so that it is not logged again for every login.
     problem: Option<String>,
 }
 
 impl KerberosAcceptor {
-    /// Fails if the keytab has no usable key for the service.
+    /// Creates the acceptor. Fails if the keytab has no usable key for the service.
     pub(super) fn new(settings: KerberosSettings) -> Result<Self, KeytabFileError> {
         let keytab = read_keytab(&settings)?;
         keytab.check_serves(&settings.service)?;
@@ -59,8 +59,9 @@ impl KerberosAcceptor {
         kerberos::accept(token, &self.settings, &self.current_keytab(), &REPLAYS, now)
     }
 
-    /// Reads the file for every login, as MIT Kerberos does: the KDC uses a new key from the moment it is exported. A
-    /// file that cannot be parsed may be half written, so the previous keys then stay in use.
+    /// Reloads the keytab file and returns its keys. This happens for every login, as in MIT Kerberos, because the KDC
+    /// uses a new key from the moment it is exported. A file that cannot be parsed may be half written, so the previous
+    /// keys then stay in use.
     fn current_keytab(&self) -> Arc<Keytab> {
         let mut loaded = self.loaded.lock();
         let problem = read_keytab(&self.settings)

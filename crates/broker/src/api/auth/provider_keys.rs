@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use security::sasl::{InvalidKeys, KeySet, OAuthBearerSettings};
+use security::sasl::{InvalidJwksError, KeySet, OAuthBearerSettings};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{info, warn};
 
-use super::https::{self, FetchError, HttpsUrl};
+use super::https::{self, HttpsFetchError, HttpsUrl};
 
 /// The minimum interval between reloads triggered by tokens with an unknown key. It is needed because anybody can
 /// create such tokens.
@@ -32,7 +32,7 @@ pub(crate) struct JwksUnavailable {
     why: JwksLoadError,
 }
 
-/// Why keys cannot be read.
+/// Why the identity provider's signing keys cannot be loaded.
 #[derive(Debug, thiserror::Error)]
 enum JwksLoadError {
     #[error("expected file:/path, or https://host/path")]
@@ -40,16 +40,16 @@ enum JwksLoadError {
     #[error("the file cannot be read: {0}")]
     File(#[from] std::io::Error),
     #[error(transparent)]
-    Fetch(#[from] FetchError),
+    Fetch(#[from] HttpsFetchError),
     #[error(transparent)]
-    Invalid(#[from] InvalidKeys),
+    Invalid(#[from] InvalidJwksError),
 }
 
 /// The identity provider's keys, loaded from a file or an HTTPS URL.
 #[derive(Debug)]
 pub(super) struct JwksCache {
     read: watch::Receiver<LoadedJwks>,
-    /// Asks the task for a read.
+    /// Wakes the refresh task so that it reloads the keys.
     wanted: Arc<Notify>,
     _task: AbortOnDropHandle<()>,
 }
@@ -63,7 +63,7 @@ enum JwksSource {
 #[derive(Debug)]
 struct LoadedJwks {
     keys: Arc<KeySet>,
-    /// When the last attempt ended.
+    /// When the last attempt to load the keys ended.
     tried: Option<Instant>,
 }
 
@@ -74,8 +74,8 @@ impl LoadedJwks {
 }
 
 impl JwksCache {
-    /// Reads a key file immediately. An HTTPS provider may be down when the broker starts; all tokens are then rejected
-    /// until its keys have been fetched.
+    /// Creates the cache, and reads a key file immediately. An HTTPS provider may be down when the broker starts; all
+    /// tokens are then rejected until its keys have been fetched.
     pub(super) fn new(settings: &OAuthBearerSettings) -> Result<Self, JwksUnavailable> {
         let url = settings.jwks_url.clone();
         let begin = || {
@@ -144,7 +144,7 @@ impl JwksCache {
     }
 }
 
-/// Reads the keys when a login asks for it, and periodically after the first time.
+/// Loads the identity provider's keys whenever a login requests it, and also periodically after the first load.
 async fn refresh<F: Future<Output = Result<KeySet, JwksLoadError>>>(
     read: watch::Sender<LoadedJwks>,
     wanted: Arc<Notify>,
@@ -171,7 +171,7 @@ async fn refresh<F: Future<Output = Result<KeySet, JwksLoadError>>>(
                 Arc::new(keys)
             }
             // A well-formed set without a usable key withdraws all earlier keys.
-            Err(JwksLoadError::Invalid(error @ InvalidKeys::NoKey)) => {
+            Err(JwksLoadError::Invalid(error @ InvalidJwksError::NoKey)) => {
                 warn!(url, %error, "all tokens are rejected until the identity provider publishes a key");
                 pause = period.min(RETRY_AFTER);
                 Arc::default()
@@ -263,7 +263,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().expect("a file");
         let empty = format!("file:{}", file.path().display());
         for (url, says) in [
-            (empty.as_str(), "no JSON Web Key Set"),
+            (empty.as_str(), "not a JSON Web Key Set"),
             ("file:/does/not/exist", "cannot be read"),
             ("http://localhost/keys", "expected file:"),
             ("", "expected file:"),

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// How long a client may take for its proof.
+/// How long a client has to send its SCRAM proof after it has received the challenge.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum number of pending exchanges, since anybody can begin one. At this limit, the oldest is dropped.
 const CAPACITY: usize = 4096;
 
-/// Exchanges by id. The high half of an id orders them by age, and the low half is random.
+/// The pending SCRAM exchanges, by id. The high half of an id orders the exchanges by age, and the low half is random.
 #[derive(Debug)]
 pub(super) struct ScramExchanges<T> {
     pending: BTreeMap<u128, (Instant, T)>,

@@ -16,7 +16,7 @@ use tonic::Status;
 
 use super::{CredentialVerifier, interrupt};
 use crate::context::BrokerContext;
-use crate::control_plane::session::ImageStore;
+use crate::control_plane::session::MetadataImageStore;
 
 /// Paths that describe only this process. Monitoring needs them most during an outage.
 const LOCAL: [&str; 5] = ["/", "/livez", "/readyz", "/metrics", "/api/session"];
@@ -35,7 +35,7 @@ const DIAGNOSIS: [&str; 10] = [
     "ListTopics",
 ];
 
-/// The broker cannot tell whether a caller still has access.
+/// The broker's metadata is stale, so it cannot tell whether a caller still has access.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "this broker has no contact with the controllers, so its ACLs and users may be out of date: retry, use another broker, \
@@ -49,8 +49,9 @@ impl From<StaleMetadataError> for Status {
     }
 }
 
-/// The response to a failed login while the metadata is stale. Being a super user would not help this caller.
-pub(super) fn unverifiable_login(images: &ImageStore) -> Status {
+/// The status for a failed login while the metadata is stale. It does not advise connecting as a super user, because
+/// that would not help this caller.
+pub(super) fn unverifiable_login(images: &MetadataImageStore) -> Status {
     Status::unavailable(if images.current().offset.is_none() {
         "this broker has had no contact with the controllers since it started, so it knows none of the cluster's users: check \
          that a majority of the controllers is running and reachable, use another broker, or log in with a certificate, a \
@@ -64,13 +65,14 @@ pub(super) fn unverifiable_login(images: &ImageStore) -> Status {
 /// Rejects requests on one listener while the metadata that they depend on is stale.
 #[derive(Clone, Debug)]
 pub(crate) struct StaleMetadataGuard {
-    images: ImageStore,
+    images: MetadataImageStore,
     authorizer: Option<Arc<Authorizer>>,
     uses_cluster_users: bool,
 }
 
 impl StaleMetadataGuard {
-    /// Creates the guard for a listener. `verifier` is the listener's verifier if it uses SASL.
+    /// Creates a listener's check for stale ACLs and users. `verifier` is the listener's credential verifier if it uses
+    /// SASL.
     pub(crate) fn new(broker: &BrokerContext, verifier: Option<&CredentialVerifier>) -> Self {
         Self {
             images: broker.images.clone(),
@@ -79,12 +81,13 @@ impl StaleMetadataGuard {
         }
     }
 
-    /// Checks before a Kafka login, because clients treat a failed login as fatal.
+    /// Fails if logins depend on metadata that is stale. It is called before a Kafka login, because clients treat a
+    /// failed login as fatal.
     pub(crate) fn check_login(&self) -> Result<(), StaleMetadataError> {
         self.check_if(self.uses_cluster_users)
     }
 
-    /// Checks a Kafka request.
+    /// Fails if a Kafka request by `principal` depends on users or ACLs in stale metadata.
     pub(crate) fn check(&self, principal: &Principal) -> Result<(), StaleMetadataError> {
         self.check_if(self.uses_cluster_users || self.uses_acls(principal))
     }
@@ -109,7 +112,8 @@ impl StaleMetadataGuard {
         authorizer.is_some_and(|authorizer| !authorizer.super_users.contains(principal))
     }
 
-    /// Exceptions are listed, so that a new method or another spelling of a path is checked.
+    /// Whether a request for `path` must be rejected while the metadata is stale. Only listed paths are exempt, so that
+    /// a new method or another spelling of a path is checked by default.
     fn needs_current_metadata(&self, principal: &Principal, path: &str) -> bool {
         let method = path
             .strip_prefix("/api")
@@ -158,7 +162,7 @@ mod tests {
             without_acl: NoAclPolicy::Allow,
         };
         StaleMetadataGuard {
-            images: ImageStore::new(),
+            images: MetadataImageStore::new(),
             authorizer: has_authorizer.then(|| Arc::new(authorizer)),
             uses_cluster_users,
         }
@@ -190,7 +194,7 @@ mod tests {
 
     #[test]
     fn a_restarted_broker_names_logins_that_work_without_metadata() {
-        let status = unverifiable_login(&ImageStore::new());
+        let status = unverifiable_login(&MetadataImageStore::new());
         let message = status.message();
         assert_eq!(status.code(), tonic::Code::Unavailable);
         assert!(

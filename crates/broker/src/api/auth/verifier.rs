@@ -18,7 +18,7 @@ use tokio::time::sleep;
 
 use super::kerberos::{KerberosAcceptor, KeytabFileError};
 use super::provider_keys::{JwksCache, JwksUnavailable};
-use crate::control_plane::session::ImageStore;
+use crate::control_plane::session::MetadataImageStore;
 
 /// The length of a nonce in characters, which gives more than 128 random bits.
 const NONCE: usize = 24;
@@ -36,7 +36,7 @@ pub(crate) enum VerifierSetupError {
 #[derive(Debug)]
 pub(crate) struct CredentialVerifier {
     settings: Arc<SaslSettings>,
-    images: ImageStore,
+    images: MetadataImageStore,
     keys: Option<JwksCache>,
     kerberos: Option<Arc<KerberosAcceptor>>,
     failures: LoginFailures,
@@ -46,8 +46,12 @@ pub(crate) struct CredentialVerifier {
 }
 
 impl CredentialVerifier {
-    /// Fails if OAUTHBEARER is configured and its key URL is invalid or its key file is unusable, or if the keytab is.
-    pub(crate) fn new(settings: SaslSettings, images: ImageStore) -> Result<Self, VerifierSetupError> {
+    /// Creates the verifier. Fails if OAUTHBEARER is configured with an invalid key URL or an unusable key file, or if
+    /// the Kerberos keytab is unusable.
+    pub(crate) fn new(
+        settings: SaslSettings,
+        images: MetadataImageStore,
+    ) -> Result<Self, VerifierSetupError> {
         let keys = settings.oauth.as_ref().map(JwksCache::new).transpose()?;
         let kerberos = settings.kerberos.as_ref().map(|kerberos| {
             KerberosAcceptor::new(kerberos.clone())
@@ -69,7 +73,7 @@ impl CredentialVerifier {
         &self.settings
     }
 
-    pub(crate) fn images(&self) -> &ImageStore {
+    pub(crate) fn images(&self) -> &MetadataImageStore {
         &self.images
     }
 
@@ -132,7 +136,7 @@ impl CredentialVerifier {
             .expect("checking a password does not panic")
     }
 
-    /// Verifies a token and returns its claims.
+    /// Verifies an OAuth bearer token (a JWT) and returns its claims.
     pub(crate) async fn check_token(&self, token: &Secret) -> Result<Token, TokenError> {
         let (Some(keys), Some(settings)) = (&self.keys, &self.settings.oauth) else {
             return Err(TokenError::UnknownKey(None));
@@ -147,7 +151,7 @@ impl CredentialVerifier {
         }
     }
 
-    /// Whether a token that was accepted before still is. Does not wait for the provider.
+    /// Whether a previously accepted token is still valid. Does not wait for the identity provider.
     pub(super) fn is_token_still_valid(&self, token: &Secret) -> bool {
         let both = self.keys.as_ref().zip(self.settings.oauth.as_ref());
         both.is_some_and(|(keys, settings)| {

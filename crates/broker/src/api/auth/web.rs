@@ -45,7 +45,8 @@ pub(crate) fn authenticated(router: Router, verifier: Arc<CredentialVerifier>) -
     router.layer(from_fn_with_state(authenticator, enter))
 }
 
-/// Guards a SASL listener while the broker opens its logs and cannot check logins. No gRPC service is mounted by then.
+/// Protects the HTTP routes of a SASL listener while the broker is opening its logs and cannot check logins yet. No
+/// gRPC service is mounted during that time.
 pub(crate) fn before_logins_work(router: Router) -> Router {
     router.layer(from_fn(|request: Request, next: Next| async move {
         let is_call = request.method() == http::Method::POST && interrupt::is_grpc(request.headers());
@@ -79,11 +80,11 @@ struct PendingScramExchange {
 }
 
 /// The result of a valid `Authorization` header.
-enum AcceptedAuthorization {
+enum AuthorizationHeaderOutcome {
     Login {
         principal: Principal,
         evidence: LoginCredentials,
-        /// For `Authentication-Info`.
+        /// The SCRAM server proof, which is sent in the `Authentication-Info` header.
         server_proof: Option<AuthHeaderParameters>,
     },
     /// The client has to respond to this `WWW-Authenticate`.
@@ -100,7 +101,7 @@ async fn enter(
         return next.run(request).await;
     }
     match authenticator.validate(request.headers()).await {
-        Ok(AcceptedAuthorization::Login {
+        Ok(AuthorizationHeaderOutcome::Login {
             principal,
             evidence,
             server_proof,
@@ -113,7 +114,7 @@ async fn enter(
             }
             response
         }
-        Ok(AcceptedAuthorization::Challenge(challenge)) => {
+        Ok(AuthorizationHeaderOutcome::Challenge(challenge)) => {
             let mut response = unauthenticated(request.headers());
             add_header(&mut response, "www-authenticate", &challenge);
             response
@@ -134,7 +135,7 @@ async fn enter(
 }
 
 impl HttpAuthenticator {
-    async fn validate(&self, headers: &HeaderMap) -> Result<AcceptedAuthorization, String> {
+    async fn validate(&self, headers: &HeaderMap) -> Result<AuthorizationHeaderOutcome, String> {
         let authorization = headers.get(header::AUTHORIZATION);
         let authorization = authorization.ok_or("the request has no Authorization header")?;
         let text = authorization
@@ -160,10 +161,10 @@ impl HttpAuthenticator {
         }
     }
 
-    async fn bearer(&self, token: Secret) -> Result<AcceptedAuthorization, String> {
+    async fn bearer(&self, token: Secret) -> Result<AuthorizationHeaderOutcome, String> {
         let claims = self.verifier.check_token(&token).await;
         let claims = claims.map_err(|error| format!("token refused: {error}"))?;
-        Ok(AcceptedAuthorization::Login {
+        Ok(AuthorizationHeaderOutcome::Login {
             principal: Principal::user(&claims.subject),
             evidence: LoginCredentials::Token {
                 token,
@@ -174,7 +175,7 @@ impl HttpAuthenticator {
         })
     }
 
-    async fn basic(&self, credentials: &str) -> Result<AcceptedAuthorization, String> {
+    async fn basic(&self, credentials: &str) -> Result<AuthorizationHeaderOutcome, String> {
         let shape = "Basic authorization must be user:password in Base64";
         let text = BASE64.decode(credentials).ok();
         let text = text
@@ -200,7 +201,7 @@ impl HttpAuthenticator {
                 principal
             }
         };
-        Ok(AcceptedAuthorization::Login {
+        Ok(AuthorizationHeaderOutcome::Login {
             principal,
             evidence: LoginCredentials::Password {
                 user: user.to_owned(),
@@ -210,7 +211,11 @@ impl HttpAuthenticator {
         })
     }
 
-    fn scram(&self, mechanism: ScramMechanism, parameters: &str) -> Result<AcceptedAuthorization, String> {
+    fn scram(
+        &self,
+        mechanism: ScramMechanism,
+        parameters: &str,
+    ) -> Result<AuthorizationHeaderOutcome, String> {
         let parameters = AuthHeaderParameters::parse(parameters);
         let AuthHeaderParameters { sid, data } =
             parameters.ok_or("SCRAM authorization must be data=BASE64, with at most 2 KiB")?;
@@ -230,7 +235,7 @@ impl HttpAuthenticator {
                     .lock()
                     .insert(pending, rand::random(), Instant::now()),
             );
-            return Ok(AcceptedAuthorization::Challenge(
+            return Ok(AuthorizationHeaderOutcome::Challenge(
                 AuthHeaderParameters { sid, data }.with_scheme(mechanism),
             ));
         };
@@ -245,14 +250,14 @@ impl HttpAuthenticator {
                 "the password of user {user:?} changed during the exchange"
             ));
         }
-        Ok(AcceptedAuthorization::Login {
+        Ok(AuthorizationHeaderOutcome::Login {
             principal: Principal::user(&user),
             evidence: LoginCredentials::Password { user, users },
             server_proof: Some(AuthHeaderParameters { sid: Some(sid), data }),
         })
     }
 
-    /// The response to a failed login, with the ways to log in.
+    /// The response to a failed login, which lists the accepted authentication schemes.
     fn rejection(&self, headers: &HeaderMap) -> Response {
         let settings = self.verifier.settings();
         // The user or its password may be newer than this broker's metadata.
@@ -301,7 +306,8 @@ fn add_header(response: &mut Response, name: &'static str, value: &str) {
     response.headers_mut().append(name, value);
 }
 
-/// Browsers and most HTTP clients have no SCRAM, so a SCRAM user may send its password too.
+/// Whether the listener accepts plain passwords over HTTP. This includes SCRAM listeners, because browsers and most
+/// HTTP clients do not support SCRAM.
 fn takes_passwords(mechanisms: &[SaslMechanism]) -> bool {
     mechanisms.iter().any(|mechanism| mechanism.uses_password())
 }

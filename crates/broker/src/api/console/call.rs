@@ -25,7 +25,7 @@ use super::json::{GrpcMethod, JsonTranscoder};
 use super::rights::GrantedConsoleAccess;
 use crate::service::MissingPermission;
 
-/// Services that can be called.
+/// The gRPC services that can be called through the console's JSON API.
 const SERVICES: [&str; 2] = ["ottla.v1.Admin", "ottla.v1.Records"];
 /// The maximum request size: the gRPC limit, enlarged for Base64.
 const REQUEST_BYTES: usize = 6 << 20;
@@ -92,7 +92,7 @@ impl JsonApiState {
     }
 }
 
-/// `POST /api/ottla.v1.Admin/…`, `/api/ottla.v1.Records/…`.
+/// Handles `POST /api/ottla.v1.Admin/…` and `/api/ottla.v1.Records/…` by calling the gRPC method with the JSON body.
 pub(super) async fn call(
     State(console): State<Arc<Console>>,
     ConnectInfo(address): ConnectInfo<SocketAddr>,

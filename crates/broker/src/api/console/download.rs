@@ -47,7 +47,8 @@ impl RecordPart {
     }
 }
 
-/// `GET /api/record?topic=…&partition=…&offset=…&part=value`. It uses the same Fetch call as any other client.
+/// Handles `GET /api/record?topic=…&partition=…&offset=…&part=value`, which downloads one part of a record. It uses the
+/// same Fetch call as any other client.
 pub(super) async fn record(
     State(console): State<Arc<Console>>,
     wanted: Result<Query<DownloadQuery>, axum::extract::rejection::QueryRejection>,

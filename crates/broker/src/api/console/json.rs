@@ -21,9 +21,10 @@ const BRIEF: usize = 32 << 10;
 /// The maximum number of larger messages converted concurrently. Each takes many times its size in memory.
 const AT_A_TIME: usize = 2;
 
-/// Fields that are not `optional` are always written, as the console's pages expect.
+/// The options for serializing responses as JSON. Fields that are not `optional` are always written, as the console's
+/// pages expect.
 const RESPONSES: SerializeOptions = SerializeOptions::new().skip_default_fields(false);
-/// A misspelt field is an error, not a default.
+/// The options for parsing JSON requests. An unknown field is an error, so that a misspelt one is not silently ignored.
 const REQUESTS: DeserializeOptions = DeserializeOptions::new().deny_unknown_fields(true);
 
 static DESCRIPTORS: LazyLock<DescriptorPool> = LazyLock::new(|| {

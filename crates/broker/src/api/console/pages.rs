@@ -38,12 +38,12 @@ fn gzip(content: &[u8]) -> Vec<u8> {
     written.expect("writing to memory does not fail")
 }
 
-/// `GET /`.
+/// Handles `GET /` by serving the console's index page.
 pub(super) async fn first(headers: HeaderMap) -> Response {
     response("", &headers)
 }
 
-/// `GET /console/…`.
+/// Handles `GET /console/…` by serving one of the console's static files.
 pub(super) async fn file(Path(name): Path<String>, headers: HeaderMap) -> Response {
     response(&format!("console/{name}"), &headers)
 }

@@ -22,7 +22,7 @@ pub(crate) struct ConsoleRights {
     pub(crate) validated: AuthorizationMode,
 }
 
-/// The access that the console's own check grants one client.
+/// The access level, read-only or full, that the console grants one client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum GrantedConsoleAccess {
     Read,

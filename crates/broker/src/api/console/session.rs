@@ -57,7 +57,7 @@ struct ConsoleSession {
     cluster_id: Option<String>,
 }
 
-/// `GET /api/session`.
+/// Handles `GET /api/session`, which describes the current user and this broker to the console.
 pub(super) async fn session(
     State(console): State<Arc<Console>>,
     ConnectInfo(address): ConnectInfo<SocketAddr>,

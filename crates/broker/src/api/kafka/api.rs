@@ -24,7 +24,7 @@ pub struct KafkaApi {
     pub served_from: i16,
     /// Highest version, advertised and served.
     pub to: i16,
-    /// Decodes a request body that has passed the guard, and starts its handler.
+    /// Decodes a request body whose lengths and counts have been validated, and starts its handler.
     pub(crate) begin: RequestHandlerFn,
 }
 

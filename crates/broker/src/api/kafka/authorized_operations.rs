@@ -8,7 +8,7 @@ use security::acl::Operation::{
 
 use crate::service::AuthorizedMetadataView;
 
-/// The client did not ask.
+/// The value of the authorized operations field if the client did not request it.
 pub(super) const NOT_REQUESTED: i32 = i32::MIN;
 
 /// The operations that apply to a topic.
@@ -46,7 +46,8 @@ pub(super) fn of_topic(view: &AuthorizedMetadataView, topic: &str) -> i32 {
     bits(&OF_TOPIC, |operation| view.may_with_topic(topic, operation))
 }
 
-/// The client's authorized operations on the cluster. As in Kafka, the set is empty without Describe.
+/// The client's authorized operations on the cluster. As in Kafka, the set is empty if the client lacks the Describe
+/// permission.
 pub(super) fn of_cluster(view: &AuthorizedMetadataView) -> i32 {
     if !view.may_with_cluster(Describe) {
         return 0;

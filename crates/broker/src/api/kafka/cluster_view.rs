@@ -53,7 +53,7 @@ impl PartitionView {
     }
 }
 
-/// Builds the view of a partition for clients of `listener`.
+/// Builds the description of a partition that is reported to clients of `listener`.
 pub(crate) fn partition(
     nodes: ClusterNodesView<'_>,
     listener: &str,
@@ -84,8 +84,9 @@ pub(crate) fn wire_ids(ids: &[BrokerId]) -> Vec<WireBrokerId> {
     ids.iter().map(|id| WireBrokerId(id.get())).collect()
 }
 
-/// The leader and leader epoch to hint to a client that asked the wrong broker (KIP-951). A leaderless partition gets
-/// no hint, because librdkafka would count it and then read uninitialized memory.
+/// The current leader and leader epoch to report to a client that sent its request to the wrong broker (KIP-951).
+/// Nothing is reported for a leaderless partition, because librdkafka would count the entry and then read uninitialized
+/// memory.
 pub(crate) fn leader_hint(partition: &PartitionRegistration) -> Option<(BrokerId, LeaderEpoch)> {
     Some((partition.leader?, partition.leader_epoch))
 }

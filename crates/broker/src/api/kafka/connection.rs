@@ -20,7 +20,7 @@ use super::dispatch::{ClassifiedRequest, FatalRequestError, ResponseFuture, Vali
 use super::frame::FrameError;
 use super::frames::{FrameReader, RequestFrame};
 use super::handlers::api_versions;
-use super::login::{NotLoggedIn, SaslAuthenticator};
+use super::login::{SaslAuthenticator, SaslLoginError};
 use super::rejected_batches::RejectedBatches;
 use super::response_writer::ResponseWriter;
 use super::throttle::ThrottledRequest;
@@ -31,7 +31,7 @@ use crate::clients::memory::MemoryReservation;
 use crate::clients::quotas::{ClientQuotas, RequestQuotaUsage};
 use crate::context::BrokerContext;
 use crate::metric_names;
-use crate::service::ClientService;
+use crate::service::CallerScopedBrokerService;
 use server::listener::SniffedStream;
 use server::log_limiter::LogRateLimiter;
 
@@ -73,7 +73,7 @@ enum DisconnectReason {
     #[error("the request handler closed the connection")]
     Handler,
     #[error(transparent)]
-    Login(#[from] NotLoggedIn),
+    Login(#[from] SaslLoginError),
     #[error("the client did not re-authenticate before its session expired")]
     Expired,
     #[error(transparent)]
@@ -100,7 +100,7 @@ pub(crate) async fn serve(
     let (peer, log_limiter) = (info.peer, info.log_limiter.clone());
     match run(stream, broker, info, stop).await {
         Ok(()) => tracing::debug!(%peer, "connection closed by client"),
-        Err(DisconnectReason::Login(error @ (NotLoggedIn::Left | NotLoggedIn::Broke(_)))) => {
+        Err(DisconnectReason::Login(error @ (SaslLoginError::Left | SaslLoginError::Broke(_)))) => {
             tracing::debug!(%peer, %error, "connection closed");
         }
         Err(DisconnectReason::Frame(FrameError::Io(error)) | DisconnectReason::Write(error)) => {
@@ -156,7 +156,7 @@ async fn run(
     let mut only_produce = true;
     // At most one request is starting at a time, so appends follow arrival order. Nothing is read meanwhile, so a
     // received batch is appended even if the client has disconnected.
-    let mut starting: Option<StartingRequest> = None;
+    let mut starting: Option<OrderedRequestPhaseFuture> = None;
     let mut held: Option<ClassifiedRequest> = None;
     let mut memory = MemoryReservation::default();
     let mut deadline = Instant::now() + idle;
@@ -282,8 +282,9 @@ impl From<Option<EncodedResponse>> for RequestOutcome {
     }
 }
 
-/// A request in its ordered first phase. It resolves to the request's size and its pending response.
-type StartingRequest = BoxFuture<'static, Result<(usize, InFlightRequest), FatalRequestError>>;
+/// The first phase of handling a request, which runs in request order. It resolves to the request's size and its
+/// pending response.
+type OrderedRequestPhaseFuture = BoxFuture<'static, Result<(usize, InFlightRequest), FatalRequestError>>;
 
 /// Starts a request, which holds `memory` until its response is ready. The returned future records request metrics.
 fn start(
@@ -293,7 +294,7 @@ fn start(
     memory: MemoryReservation,
     transfer: TransferMode,
     rejected_batches: Arc<Mutex<RejectedBatches>>,
-) -> Result<StartingRequest, FatalRequestError> {
+) -> Result<OrderedRequestPhaseFuture, FatalRequestError> {
     let ValidatedFrame {
         api,
         version,
@@ -307,7 +308,7 @@ fn start(
         quota_policy: quota_policy(api.key, version),
     };
     let request = RequestContext {
-        service: ClientService::new(Arc::clone(broker), caller.clone()),
+        service: CallerScopedBrokerService::new(Arc::clone(broker), caller.clone()),
         key: api.key,
         transfer,
         rejected_batches,
@@ -341,7 +342,8 @@ fn start(
     }))
 }
 
-/// Only request versions that support `THROTTLING_QUOTA_EXCEEDED` are rejected with it (KIP-599).
+/// Chooses how a request that exceeds the controller mutation quota is handled. Only request versions that support
+/// `THROTTLING_QUOTA_EXCEEDED` are rejected with it (KIP-599); older ones are throttled.
 fn quota_policy(api: ApiKey, version: i16) -> QuotaViolationPolicy {
     match (api, version) {
         (ApiKey::CreateTopics, ..6) | (ApiKey::DeleteTopics, ..5) | (ApiKey::CreatePartitions, ..3) => {

@@ -18,7 +18,7 @@ use super::{
 /// An error that closes the connection without a response, as in Kafka.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FatalRequestError {
-    /// The guard found a length or count that does not fit the frame.
+    /// The request has a length or count that does not fit its frame.
     #[error("malformed request: {0}")]
     Malformed(#[from] guard::RequestValidationError),
     /// The API key is unknown or not served.
@@ -32,7 +32,7 @@ pub(crate) enum FatalRequestError {
         /// The client's version.
         version: i16,
     },
-    /// The request passed the guard, but the codec could not decode it.
+    /// The request's lengths and counts were valid, but the codec could not decode it.
     #[error("{key:?} version {version} cannot be decoded: {reason}")]
     Undecodable {
         /// The API key.
@@ -50,7 +50,8 @@ pub(crate) enum FatalRequestError {
     Unacknowledged(protocol::ErrorCode),
 }
 
-/// The ordered first phase of a request. It resolves to the future that produces the response.
+/// The first phase of handling a request, which runs in request order. It resolves to the future that produces the
+/// response.
 pub(crate) type RequestStartFuture =
     Pin<Box<dyn Future<Output = Result<ResponseFuture, FatalRequestError>> + Send>>;
 
@@ -58,7 +59,7 @@ pub(crate) type RequestStartFuture =
 pub(crate) type ResponseFuture =
     Pin<Box<dyn Future<Output = Result<Option<EncodedResponse>, FatalRequestError>> + Send>>;
 
-/// A frame whose header was read and whose body the guard has passed.
+/// A request frame whose header has been parsed and whose body has valid lengths and counts.
 #[derive(Debug)]
 pub(crate) struct ValidatedFrame {
     pub(crate) api: &'static KafkaApi,
@@ -87,7 +88,7 @@ impl ClassifiedRequest {
     }
 }
 
-/// Reads a frame's header and lets the guard check its body.
+/// Parses a frame's request header, and validates the lengths and counts in its body.
 pub(crate) fn classify(frame: &Bytes) -> Result<ClassifiedRequest, FatalRequestError> {
     // The first eight bytes are the same in every header version.
     let Some(&[k0, k1, v0, v1, c0, c1, c2, c3]) = frame.first_chunk::<8>() else {

@@ -65,7 +65,7 @@ pub(crate) struct FetchResponseData {
     pub(crate) node_endpoints: Vec<NodeAddress>,
 }
 
-/// Collects envelope bytes and record chunks in order.
+/// Builds a Fetch response from encoded protocol fields and record chunks, in order.
 struct FetchResponseWriter {
     response: EncodedResponse,
     tail: BytesMut,
@@ -124,7 +124,7 @@ impl FetchResponseWriter {
         self.tail.put_slice(text.as_bytes());
     }
 
-    /// Tagged fields, in ascending order of their tags.
+    /// Writes tagged fields, in ascending order of their tags.
     fn tags(&mut self, fields: &[(u32, BytesMut)]) {
         if !self.flexible {
             return;

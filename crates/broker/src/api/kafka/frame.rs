@@ -7,12 +7,12 @@ use tokio_util::codec::Decoder;
 
 use crate::clients::memory::PAGE;
 
-/// The buffer grows as a frame arrives. A length prefix alone reserves at most this much, or the size of the
-/// connection's previous frame.
+/// The maximum number of bytes allocated for a frame on the basis of its length prefix alone, unless the connection's
+/// previous frame was larger. The buffer then grows as the frame arrives.
 const READ_AHEAD: usize = 64 * 1024;
 
-/// The cap on a reservation based on the previous frame's size. A producer's requests are similar in size, so the next
-/// one is read in few pieces without reallocating.
+/// The maximum number of bytes allocated in advance on the basis of the previous frame's size. A producer's requests
+/// are similar in size, so the next one is read in few pieces without reallocating.
 const READ_AHEAD_PROVED: usize = 2 << 20;
 
 /// The smallest request: API key, version and correlation id.
@@ -90,7 +90,7 @@ pub(crate) struct FrameDecoder {
     bounds: FrameSizeLimits,
     /// Whether `PartialFrame` was already reported for the current frame.
     told: bool,
-    /// The bytes that may be reserved before they arrive.
+    /// The number of buffer bytes that may be allocated before the data arrives.
     read_ahead: usize,
 }
 

@@ -6,7 +6,7 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
 use futures::{Stream, StreamExt};
-use replication::BulkCopyQueue;
+use replication::ReplicaCopyAdmissionQueue;
 use tokio::io::AsyncRead;
 use tokio_util::codec::FramedRead;
 
@@ -16,18 +16,18 @@ use server::listener::stall::StallTimer;
 
 /// The initial capacity of the read buffer.
 const CAPACITY: usize = 16 * 1024;
-/// Frames above this size, which exceeds a usual Produce request, are read piece by piece through the bulk queue. They
-/// fill newly allocated memory, which is slow.
+/// The size above which a frame is read in pieces, each of which waits its turn in the queue for bulk I/O. It exceeds a
+/// usual Produce request. Such frames fill newly allocated memory, which is slow.
 const BULK_FRAME: usize = 2 << 20;
 
 /// A client's stream of frames. It enforces the memory budget and times out a client that stalls while holding memory.
 pub(crate) struct FrameReader<R> {
     cut: FramedRead<R, FrameDecoder>,
     memory: ClientMemoryPool,
-    bulk: BulkCopyQueue,
+    bulk: ReplicaCopyAdmissionQueue,
     /// The size of the incoming frame, if it is large.
     size: usize,
-    /// The pending bulk queue turn for reading the next piece.
+    /// The pending wait in the queue for bulk I/O, after which the next piece of a large frame may be read.
     piece: Option<BoxFuture<'static, ()>>,
     /// The pending memory reservation for a large frame. Nothing is read until it is granted.
     turn: Option<BoxFuture<'static, MemoryReservation>>,
@@ -52,7 +52,12 @@ struct PartialFrame {
 
 impl<R: AsyncRead> FrameReader<R> {
     /// Creates a stream that rejects frames above `largest` bytes.
-    pub(crate) fn new(read: R, largest: usize, memory: ClientMemoryPool, bulk: BulkCopyQueue) -> Self {
+    pub(crate) fn new(
+        read: R,
+        largest: usize,
+        memory: ClientMemoryPool,
+        bulk: ReplicaCopyAdmissionQueue,
+    ) -> Self {
         Self {
             cut: FramedRead::with_capacity(read, FrameDecoder::new(largest), CAPACITY),
             memory,
@@ -74,7 +79,7 @@ impl<R: AsyncRead> FrameReader<R> {
         self.cut.decoder_mut().expect(bounds);
     }
 
-    /// Ready when the connection may be read once.
+    /// Ready when the connection may read the next piece of the frame.
     fn poll_piece(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if self.size > BULK_FRAME {
             let (bulk, size) = (self.bulk.clone(), self.size);
@@ -157,8 +162,18 @@ mod tests {
         let memory = ClientMemoryPool::new(4 * MIB);
         let (theirs, ours) = duplex(MIB);
         let (mut client, mut other) = (theirs, duplex(MIB));
-        let mut first = FrameReader::new(ours, 100 * MIB, memory.clone(), BulkCopyQueue::default());
-        let mut second = FrameReader::new(other.1, 100 * MIB, memory.clone(), BulkCopyQueue::default());
+        let mut first = FrameReader::new(
+            ours,
+            100 * MIB,
+            memory.clone(),
+            ReplicaCopyAdmissionQueue::default(),
+        );
+        let mut second = FrameReader::new(
+            other.1,
+            100 * MIB,
+            memory.clone(),
+            ReplicaCopyAdmissionQueue::default(),
+        );
         tokio::spawn(async move { client.write_all(&frame(3 * MIB)).await.map(|()| client) });
         let writing = tokio::spawn(async move {
             other.0.write_all(&frame(100)).await?;
@@ -182,7 +197,12 @@ mod tests {
     async fn half_a_request_is_kept_for_seconds() {
         let memory = ClientMemoryPool::new(64 * MIB);
         let (mut client, ours) = duplex(MIB);
-        let mut frames = FrameReader::new(ours, 100 * MIB, memory.clone(), BulkCopyQueue::default());
+        let mut frames = FrameReader::new(
+            ours,
+            100 * MIB,
+            memory.clone(),
+            ReplicaCopyAdmissionQueue::default(),
+        );
         client
             .write_all(&frame(30 * MIB)[..MIB])
             .await

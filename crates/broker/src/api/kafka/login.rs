@@ -39,7 +39,7 @@ const REJECTED: &str = "Authentication failed: the credentials are not valid.";
 
 /// Why authentication did not complete.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum NotLoggedIn {
+pub(super) enum SaslLoginError {
     /// The client disconnected.
     #[error("the client disconnected before it had authenticated")]
     Left,
@@ -118,7 +118,7 @@ impl SaslAuthenticator {
         }
     }
 
-    /// Whether the client has to log in again before anything else.
+    /// Whether the SASL session has expired, so that the client must re-authenticate before any other request.
     pub(super) fn is_expired(&self) -> bool {
         let now = std::time::Instant::now();
         self.login
@@ -138,7 +138,7 @@ impl SaslAuthenticator {
         first: Option<ValidatedFrame>,
         frames: &mut FrameReader<S>,
         versions: impl Fn(ValidatedFrame) -> V,
-    ) -> Result<Principal, NotLoggedIn>
+    ) -> Result<Principal, SaslLoginError>
     where
         S: AsyncRead + AsyncWrite + Unpin,
         V: Future<Output = Result<Option<EncodedResponse>, FatalRequestError>>,
@@ -146,10 +146,10 @@ impl SaslAuthenticator {
         let timeout = TIMEOUT.min(self.idle);
         let talk = self.talk(first, frames, versions);
         let talked = timeout_at(Instant::now() + timeout, talk).await;
-        let talked = talked.unwrap_or(Err(NotLoggedIn::Late(timeout)));
+        let talked = talked.unwrap_or(Err(SaslLoginError::Late(timeout)));
         let outcome = match &talked {
             Ok(_) => "succeeded",
-            Err(NotLoggedIn::Left | NotLoggedIn::Broke(_)) => "abandoned",
+            Err(SaslLoginError::Left | SaslLoginError::Broke(_)) => "abandoned",
             Err(_) => "failed",
         };
         metrics::counter!(metric_names::LOGINS, "outcome" => outcome).increment(1);
@@ -162,7 +162,7 @@ impl SaslAuthenticator {
         first: Option<ValidatedFrame>,
         frames: &mut FrameReader<S>,
         versions: impl Fn(ValidatedFrame) -> V,
-    ) -> Result<Principal, NotLoggedIn>
+    ) -> Result<Principal, SaslLoginError>
     where
         S: AsyncRead + AsyncWrite + Unpin,
         V: Future<Output = Result<Option<EncodedResponse>, FatalRequestError>>,
@@ -178,7 +178,7 @@ impl SaslAuthenticator {
                         SaslFraming::Requests => FrameSizeLimits::logins(largest),
                         SaslFraming::Bare => FrameSizeLimits::tokens(largest),
                     });
-                    let frame = frames.next().await.ok_or(NotLoggedIn::Left)??.bytes;
+                    let frame = frames.next().await.ok_or(SaslLoginError::Left)??.bytes;
                     metrics::counter!(metric_names::BYTES_IN).increment(frame.len() as u64 + 4);
                     LoginMessage::frame(frame, framing)?
                 }

@@ -25,20 +25,20 @@ use super::topic_ref::TopicRef;
 /// default `request.timeout.ms`.
 const KEPT_FOR: Duration = Duration::from_secs(30);
 
-/// The maximum number of tracked errors. One per partition that the producer writes to is enough. Beyond the limit, the
-/// log's result is returned unchanged.
+/// The maximum number of rejections tracked per connection. One per partition that the producer writes to is enough.
+/// Beyond the limit, the result of the log append is returned unchanged.
 const LIMIT: usize = 4096;
 
-/// A sequence number of one producer epoch in one partition. It is hashed because topic names can be long. A collision
-/// only causes a retry.
+/// Identifies a sequence number of one producer epoch in one partition. It is stored as a hash, because topic names can
+/// be long. A collision only causes a retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct ProducerSequence(u64);
+struct ProducerSequenceHash(u64);
 
 /// The first sequence of an idempotent producer's batch, and that of its next batch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BatchSequenceRange {
-    first: ProducerSequence,
-    next: ProducerSequence,
+    first: ProducerSequenceHash,
+    next: ProducerSequenceHash,
 }
 
 impl BatchSequenceRange {
@@ -51,7 +51,7 @@ impl BatchSequenceRange {
             let mut hasher = producer.clone();
             // Sequences wrap from `i32::MAX` to 0.
             (sequence & i32::MAX).hash(&mut hasher);
-            ProducerSequence(hasher.finish())
+            ProducerSequenceHash(hasher.finish())
         };
         let last = header.base_sequence.wrapping_add(header.last_offset_delta);
         Some(Self {
@@ -61,11 +61,12 @@ impl BatchSequenceRange {
     }
 }
 
-/// One connection's rejections whose next batch may still be in flight. Performs no I/O.
+/// The batches that were rejected on one connection and whose successors from the same producer may still be in flight.
+/// Performs no I/O.
 #[derive(Debug, Default)]
 pub(crate) struct RejectedBatches {
-    /// Keyed by the first sequence of the next batch.
-    errors: HashMap<ProducerSequence, ErrorCode>,
+    /// The error of each rejected batch, keyed by the first sequence number of the batch that follows it.
+    errors: HashMap<ProducerSequenceHash, ErrorCode>,
     last_rejection: Option<Instant>,
 }
 

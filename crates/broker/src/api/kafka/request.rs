@@ -11,13 +11,13 @@ use parking_lot::Mutex;
 use storage::{FileRange, TransferMode};
 
 use super::rejected_batches::RejectedBatches;
-use crate::service::ClientService;
+use crate::service::CallerScopedBrokerService;
 
 /// The context that a handler receives with the decoded request.
 #[derive(Clone, Debug)]
 pub(crate) struct RequestContext {
     /// The operations available to the sender.
-    pub(crate) service: ClientService,
+    pub(crate) service: CallerScopedBrokerService,
     /// The API.
     pub(crate) key: ApiKey,
     /// The API version that the client chose.
@@ -36,7 +36,8 @@ pub(crate) struct RequestContext {
 pub(crate) struct EncodedResponse {
     /// The in-memory chunks, in order.
     pub(crate) chunks: Vec<Bytes>,
-    /// Records that are still in their files, in order, each with the index of the chunk that it goes before.
+    /// The record ranges that are sent directly from segment files, in order. Each has the index of the in-memory chunk
+    /// that it precedes.
     pub(crate) files: Vec<(usize, FileRange)>,
     /// Whether to close the connection after writing the response.
     pub(crate) close: bool,

@@ -5,12 +5,12 @@ use std::time::Duration;
 use bytes::BytesMut;
 use kafka_protocol::messages::{ApiKey, ProduceResponse};
 use kafka_protocol::protocol::{Decodable, HeaderVersion};
-use security::quota::ThrottleMode;
+use security::quota::ThrottleDecision;
 
 use super::fetch_encoder::{self, FetchResponseData};
 use super::request::{EncodeError, EncodedResponse, encode};
 
-/// Length and correlation id, which come before the body.
+/// The size of the length prefix and correlation id, which precede the response body.
 const HEADER: usize = 8;
 
 /// The request that a response belongs to.
@@ -21,16 +21,17 @@ pub(super) struct ThrottledRequest {
     pub(super) correlation_id: i32,
 }
 
-/// Writes the throttle time into a response. A withheld Fetch response is replaced by an empty one.
+/// Writes the throttle time into a response. A Fetch response that the quota does not allow yet is replaced by an empty
+/// one.
 pub(super) fn notify(
     responded: ThrottledRequest,
     response: EncodedResponse,
-    given: ThrottleMode,
+    given: ThrottleDecision,
 ) -> Result<EncodedResponse, EncodeError> {
     let response = match given {
-        ThrottleMode::Now(wait) if wait.is_zero() => return Ok(response),
-        ThrottleMode::Now(_) => response,
-        ThrottleMode::Later(_) => fetch_encoder::encode(
+        ThrottleDecision::Now(wait) if wait.is_zero() => return Ok(response),
+        ThrottleDecision::Now(_) => response,
+        ThrottleDecision::Later(_) => fetch_encoder::encode(
             responded.correlation_id,
             responded.version,
             FetchResponseData::default(),
@@ -60,7 +61,7 @@ fn milliseconds(wait: Duration) -> i32 {
     i32::try_from(up).unwrap_or(i32::MAX)
 }
 
-/// Re-encodes a Produce response, in which the throttle time is the last field.
+/// Sets the throttle time of a Produce response by re-encoding it, because the throttle time is its last field.
 fn notify_producer(
     responded: ThrottledRequest,
     answer: EncodedResponse,
@@ -130,7 +131,7 @@ mod tests {
             version,
             correlation_id: 7,
         };
-        let response = notify(responded, encoded(without)?, ThrottleMode::Now(WAIT)).expect("encodes");
+        let response = notify(responded, encoded(without)?, ThrottleDecision::Now(WAIT)).expect("encodes");
         assert_eq!(
             response.chunks.concat(),
             encoded(with)?.chunks.concat(),
@@ -241,7 +242,7 @@ mod tests {
             version: 12,
             correlation_id: 7,
         };
-        let held = notify(responded, full.expect("encodes"), ThrottleMode::Later(WAIT)).expect("encodes");
+        let held = notify(responded, full.expect("encodes"), ThrottleDecision::Later(WAIT)).expect("encodes");
         let empty = FetchResponse::default().with_throttle_time_ms(0x0102_0304);
         let empty = encode(7, 12, 1, &empty).expect("encodes");
         assert_eq!(held.chunks.concat(), empty.chunks.concat());

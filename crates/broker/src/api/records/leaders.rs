@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::partitions::read::FetchLimits;
 use crate::relay::PartitionRead;
-use crate::service::{AuthorizationGrant, ClientService};
+use crate::service::{AuthorizationGrant, CallerScopedBrokerService};
 
 /// How long a read is retried.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -27,7 +27,7 @@ pub(super) struct LeaderReadParams {
 
 /// Reads from an offset without waiting for new records. The result is empty at the end of the log.
 pub(super) async fn read(
-    service: &ClientService,
+    service: &CallerScopedBrokerService,
     grant: AuthorizationGrant,
     read: LeaderReadParams,
 ) -> Result<FetchedRecords, ErrorCode> {

@@ -1,7 +1,7 @@
 //! The records API for programs without a Kafka client (`proto/ottla/v1/records.proto`), on the client port of every
 //! broker.
 //!
-//! Any broker can serve a call. It converts between records and batches, and the [`ClientService`] forwards appends, reads
+//! Any broker can serve a call. It converts between records and batches, and the [`CallerScopedBrokerService`] forwards appends, reads
 //! and commits to the leader or coordinator. The call's state, such as a stream's offsets or a producer's sequence
 //! numbers, stays on the serving broker. A call therefore survives leader changes, but ends if that broker stops.
 
@@ -42,8 +42,8 @@ use crate::clients::caller::Caller;
 use crate::context::BrokerContext;
 use crate::metric_names;
 use crate::relay;
-use crate::service::ClientService;
-use fetch::ReadAhead;
+use crate::service::CallerScopedBrokerService;
+use fetch::PrefetchBudget;
 use partitioner::Partitioner;
 use producers::IdempotentProducerPool;
 use search::RecordSearchLimits;
@@ -74,7 +74,7 @@ pub(crate) struct RecordsService {
     /// One permit per unacknowledged byte.
     unacknowledged: Arc<Semaphore>,
     /// The read-ahead budget of fetch streams.
-    ahead: ReadAhead,
+    ahead: PrefetchBudget,
     searches: RecordSearchLimits,
     /// False until the broker first becomes ready. Before that, its metadata is incomplete.
     open: watch::Receiver<bool>,
@@ -94,7 +94,7 @@ impl RecordsService {
             listener: Arc::default(),
             partitioner: Arc::default(),
             unacknowledged: Arc::new(Semaphore::new(UNACKNOWLEDGED_BYTES)),
-            ahead: ReadAhead::new(),
+            ahead: PrefetchBudget::new(),
             searches: RecordSearchLimits::new(),
             open,
             stop,
@@ -109,10 +109,10 @@ impl RecordsService {
         }
     }
 
-    /// The [`ClientService`] for the request's sender.
-    fn service<T>(&self, request: &Request<T>) -> ClientService {
+    /// The [`CallerScopedBrokerService`] for the request's sender.
+    fn service<T>(&self, request: &Request<T>) -> CallerScopedBrokerService {
         let caller = Caller::over_grpc(request, &self.listener);
-        ClientService::new(Arc::clone(&self.broker), caller).notifying(request)
+        CallerScopedBrokerService::new(Arc::clone(&self.broker), caller).notifying(request)
     }
 
     /// Wraps the service in a tonic server with the request size limit.
@@ -203,7 +203,11 @@ impl RecordsService {
 }
 
 /// Waits until the caller is within its produce quota, then charges these bytes.
-async fn within_quota(service: &ClientService, bytes: usize, deadline: Instant) -> Result<(), Status> {
+async fn within_quota(
+    service: &CallerScopedBrokerService,
+    bytes: usize,
+    deadline: Instant,
+) -> Result<(), Status> {
     let key = QuotaKey::ProducerByteRate;
     if timeout_at(deadline, service.wait_for_quota(key)).await.is_err() {
         let why = "the client exceeded its producer_byte_rate quota; retry later or use a longer timeout";
@@ -322,7 +326,7 @@ impl Records for RecordsService {
 #[cfg(test)]
 mod tests {
     use protocol::grpc::codec::RECORDS_MEMORY;
-    use protocol::grpc::footprint::{BoundedMessage, footprint};
+    use protocol::grpc::footprint::{DecodedSizeEstimate, footprint};
     use protocol::grpc::v1::{NewRecord, RecordHeader};
 
     use super::*;

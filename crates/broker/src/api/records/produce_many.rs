@@ -15,16 +15,16 @@ use tonic::{Request, Status, Streaming};
 
 use super::producers::PooledProducer;
 use super::{RecordsService, check, deadline, status, within_quota, writing};
-use crate::service::ClientService;
+use crate::service::CallerScopedBrokerService;
 
 /// The bytes of messages to accumulate before applying backpressure to the stream.
 const ROUND_BYTES: usize = 4 << 20;
-/// How long a broker that is shutting down waits for the result of the round in flight.
+/// How long a broker that is shutting down waits for the result of the group of messages that is being written.
 const LAST_ROUND: Duration = Duration::from_secs(2);
 
 /// Consecutive messages with the same topic and options, which are written together.
 #[derive(Debug)]
-struct ProduceMessageGroup {
+struct CoalescedProduceRequests {
     request: ProduceRequest,
     messages: u64,
     /// The approximate size of the messages in memory.
@@ -36,8 +36,8 @@ struct ProduceMessageGroup {
 /// A message, its size, and its memory reservation or the error from waiting for it.
 type ReceivedProduceMessage = (ProduceRequest, usize, Result<OwnedSemaphorePermit, Status>);
 
-/// A round that was written, and the producer for the next.
-type WrittenMessageGroup = (
+/// The outcome of writing one group of messages, and the idempotent producer to use for the next group.
+type CoalescedProduceResult = (
     u64,
     String,
     Result<Vec<ProducedRecord>, Status>,
@@ -52,7 +52,8 @@ struct ProduceStreamProgress {
 }
 
 impl RecordsService {
-    /// Writes messages until the client finishes or a write fails. The result always covers the round in flight.
+    /// Writes the stream's messages until the client finishes or a write fails. The result always includes the outcome
+    /// of the messages that were still being written.
     pub(super) async fn produce_stream(
         &self,
         request: Request<Streaming<ProduceRequest>>,
@@ -60,8 +61,8 @@ impl RecordsService {
         let of_client = deadline::of_client(request.metadata());
         let service = self.service(&request);
         let mut messages = request.into_inner();
-        let mut gathered: VecDeque<ProduceMessageGroup> = VecDeque::new();
-        let mut in_flight: Option<Pin<Box<dyn Future<Output = WrittenMessageGroup> + Send + '_>>> = None;
+        let mut gathered: VecDeque<CoalescedProduceRequests> = VecDeque::new();
+        let mut in_flight: Option<Pin<Box<dyn Future<Output = CoalescedProduceResult> + Send + '_>>> = None;
         let mut pending_batch: Option<Pin<Box<dyn Future<Output = ReceivedProduceMessage> + Send + '_>>> =
             None;
         let mut producer = None;
@@ -163,11 +164,11 @@ impl RecordsService {
 
     async fn write_round(
         &self,
-        service: &ClientService,
-        round: ProduceMessageGroup,
+        service: &CallerScopedBrokerService,
+        round: CoalescedProduceRequests,
         mut producer: Option<PooledProducer>,
         of_client: Option<Instant>,
-    ) -> WrittenMessageGroup {
+    ) -> CoalescedProduceResult {
         let deadline = deadline::of_attempt(round.request.timeout_ms, of_client);
         let topic = round.request.topic.clone();
         let outcome = async {
@@ -186,14 +187,15 @@ fn weighed(request: ProduceRequest) -> Result<(ProduceRequest, usize), Status> {
     Ok((request, bytes))
 }
 
-/// Adds a message to the last round if it is compatible and fits. Otherwise starts a new round.
+/// Adds a message to the last group of messages if it has the same topic and options and fits. Otherwise starts a new
+/// group.
 fn gather(
-    rounds: &mut VecDeque<ProduceMessageGroup>,
+    rounds: &mut VecDeque<CoalescedProduceRequests>,
     mut request: ProduceRequest,
     bytes: usize,
     room: OwnedSemaphorePermit,
 ) {
-    let same = |round: &&mut ProduceMessageGroup| {
+    let same = |round: &&mut CoalescedProduceRequests| {
         let last = &round.request;
         (&last.topic, last.acks, last.compression, last.timeout_ms)
             == (
@@ -212,7 +214,7 @@ fn gather(
             round.bytes += bytes;
             round.room.merge(room);
         }
-        None => rounds.push_back(ProduceMessageGroup {
+        None => rounds.push_back(CoalescedProduceRequests {
             request,
             messages: 1,
             bytes,
@@ -222,7 +224,7 @@ fn gather(
 }
 
 impl ProduceStreamProgress {
-    /// Records the result of a round. An error is the stream's final status.
+    /// Records the result of writing one group of messages. A returned error is the stream's final status.
     fn take(
         &mut self,
         messages: u64,

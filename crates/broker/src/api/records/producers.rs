@@ -15,13 +15,13 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::batches::IdempotentSequence;
 use crate::control_plane::producer_ids::ProducerIdAllocator;
 
-/// The delay before asking the controller for a block of ids again.
+/// The delay before retrying a request to the controller for a block of producer ids.
 const PAUSE: Duration = Duration::from_millis(100);
 /// The maximum number of idle producers in the pool.
 const KEPT: usize = 256;
-/// A producer that has written to more partitions than this is not pooled.
+/// The maximum number of partitions that a producer may have written to and still be returned to the pool.
 const PARTITIONS: usize = 1000;
-/// A producer that is idle for this long is dropped, because leaders expire producer state
+/// The idle time after which a pooled producer is dropped, because leaders expire producer state
 /// (`producer.id.expiration.ms`).
 const IDLE: Duration = Duration::from_secs(600);
 

@@ -8,11 +8,11 @@ use replication::FetchIsolation;
 use tonic::{Request, Status};
 
 use super::batches::IdempotentSequence;
-use super::fetch::{Undecodable, confirmed_view, open_walk, topic_to_read};
+use super::fetch::{BatchDecodeError, confirmed_view, open_walk, topic_to_read};
 use super::partitioner::Partitioner;
 use super::write::{append_once, topic_to_write};
 use super::{RecordsService, deadline, leaders, status, within_quota};
-use crate::service::{AuthorizationGrant, ClientService};
+use crate::service::{AuthorizationGrant, CallerScopedBrokerService};
 
 /// A record as stored in the log, where header names need not be valid UTF-8.
 #[derive(Debug, PartialEq, Eq)]
@@ -69,7 +69,7 @@ impl RecordsService {
     }
 }
 
-async fn find(service: &ClientService, request: &ResendRequest) -> Result<StoredRecord, Status> {
+async fn find(service: &CallerScopedBrokerService, request: &ResendRequest) -> Result<StoredRecord, Status> {
     let view = confirmed_view(service, &request.topic, Some(request.partition)).await?;
     let topic = topic_to_read(&view, &request.topic)?;
     let grant: AuthorizationGrant = topic.grant;
@@ -93,7 +93,7 @@ async fn find(service: &ClientService, request: &ResendRequest) -> Result<Stored
 }
 
 /// Finds the record at `offset`.
-fn pick(batches: Bytes, offset: i64) -> Result<Option<StoredRecord>, Undecodable> {
+fn pick(batches: Bytes, offset: i64) -> Result<Option<StoredRecord>, BatchDecodeError> {
     for batch in BatchIterator::new(batches) {
         let (header, batch) = batch?;
         let (_, Some(mut walk)) = open_walk(&batch)? else {

@@ -26,7 +26,7 @@ use super::producers::PooledProducer;
 use super::{RecordsService, status};
 use crate::partitions::append::AppendError;
 use crate::relay::{AppendedBatch, kafka_error};
-use crate::service::{AuthorizationGrant, AuthorizedMetadataView, ClientService};
+use crate::service::{AuthorizationGrant, AuthorizedMetadataView, CallerScopedBrokerService};
 
 /// The delay before retrying a rejected append.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -66,7 +66,7 @@ impl RecordsService {
     /// left in `producer` for the next call. It is discarded after a failure.
     pub(super) async fn write(
         &self,
-        service: &ClientService,
+        service: &CallerScopedBrokerService,
         writing: RecordsToProduce,
         producer: &mut Option<PooledProducer>,
     ) -> Result<Vec<ProducedRecord>, Status> {
@@ -125,9 +125,9 @@ impl RecordsService {
     }
 }
 
-/// Looks up the topic, creating it if allowed. `last` is the highest partition that the request names.
+/// Looks up the topic, creating it if allowed. `last` is the highest partition index in the request.
 pub(super) async fn topic_to_write(
-    service: &ClientService,
+    service: &CallerScopedBrokerService,
     name: &str,
     last: Option<i32>,
 ) -> Result<(Arc<Topic>, AuthorizationGrant), Status> {
@@ -155,7 +155,7 @@ pub(super) async fn topic_to_write(
 
 /// Appends a batch that has a sequence number exactly once, with acks=all.
 pub(super) async fn append_once(
-    service: &ClientService,
+    service: &CallerScopedBrokerService,
     grant: AuthorizationGrant,
     tp: TopicPartition,
     batch: Bytes,
@@ -178,7 +178,7 @@ pub(super) async fn append_once(
 
 /// Writes one partition's records. It stops at the first failed batch, to preserve order.
 async fn write_partition(
-    service: &ClientService,
+    service: &CallerScopedBrokerService,
     tp: TopicPartition,
     records: Vec<PartitionedRecord>,
     mut sequence: Option<IdempotentSequence>,
@@ -214,7 +214,7 @@ async fn write_partition(
 /// Appends one batch at the current leader, retrying while that is safe. Once an attempt has an unknown outcome, a
 /// later rejection is reported as a timeout, because the batch may have been written.
 async fn write_batch(
-    service: &ClientService,
+    service: &CallerScopedBrokerService,
     tp: TopicPartition,
     batch: Bytes,
     batch_options: BatchOptions,

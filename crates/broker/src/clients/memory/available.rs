@@ -6,7 +6,8 @@ use std::path::Path;
 /// The assumed memory size if the machine's cannot be read.
 const UNKNOWN: u64 = 2 << 30;
 
-/// The cap on the default budget. More gains little, because reading for stalled clients slows down the others.
+/// The upper limit of the default client memory budget. A larger budget gains little, because reading records for
+/// stalled clients slows down the other clients.
 const ENOUGH: u64 = 512 << 20;
 
 /// The default budget in bytes: a quarter of the available memory, but at most [`ENOUGH`].

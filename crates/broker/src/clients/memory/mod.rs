@@ -17,7 +17,7 @@ pub(crate) use available::usual;
 
 use crate::metric_names;
 
-/// The unit in which memory is counted.
+/// The granularity, in bytes, with which client memory is accounted.
 pub(crate) const PAGE: usize = 64 << 10;
 
 /// The response size that is allowed however little memory is free: one batch of the default `max.message.bytes`.
@@ -60,7 +60,7 @@ impl ClientMemoryPool {
         }
     }
 
-    /// Bytes that are held now.
+    /// The number of bytes that are currently reserved.
     pub(crate) fn held(&self) -> usize {
         (self.pages - self.free.available_permits().min(self.pages)) * PAGE
     }
@@ -159,7 +159,8 @@ fn stall_timeout(free: usize, pages: usize) -> Duration {
     rung.map_or(STALL_TIMEOUTS[2].1, |(_, timeout)| *timeout)
 }
 
-/// The limit shrinks with the square of the free fraction, so that many concurrent requests all get some memory.
+/// Computes the size limit of a response. It shrinks with the square of the fraction of memory that is free, so that
+/// many concurrent requests all get some memory.
 fn largest_response(wanted: usize, free: usize, pages: usize) -> usize {
     let part = free as f64 / pages as f64;
     let share = (wanted as f64 * part * part) as usize;

@@ -4,7 +4,8 @@
 /// date.
 pub(crate) const EARLIEST_MS: i64 = 1_735_689_600_000;
 
-/// How far the cluster time may outrun the elapsed time between two responses. Anything more is a clock jump.
+/// How much more than the locally elapsed time the cluster time may advance between two controller responses. Anything
+/// more is a clock jump.
 const LEAP_MS: i64 = 60_000;
 
 /// The cluster time that the controller last reported, and this machine's wall clock at startup.
@@ -22,7 +23,7 @@ const LEAP_MS: i64 = 60_000;
 /// has already lost the records. So no leader may delete too early, and this type ensures that.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ClusterTimeEstimate {
-    /// This machine's clock when the broker started, at the moment 0.
+    /// This machine's wall clock time when the broker started, which is monotonic time 0.
     started_ms: i64,
     received: Option<ClusterTimeSample>,
 }
@@ -46,7 +47,8 @@ impl ClusterTimeEstimate {
         }
     }
 
-    /// Records the reported cluster time. If the controller does not know it, the previous sample stays in use.
+    /// Records the cluster time that the controller reported. If the controller does not know it, the previous sample
+    /// stays in use.
     pub(super) fn on_message(&mut self, cluster_ms: i64, moment: u64) {
         if cluster_ms < EARLIEST_MS {
             return;
@@ -78,7 +80,7 @@ impl ClusterTimeEstimate {
         Some(later(received.trusted_ms, moment.saturating_sub(received.at)))
     }
 
-    /// The time by which data may be deleted, on a machine whose clock shows `wall_ms`.
+    /// The current time to use for time-based deletion, on a machine whose clock shows `wall_ms`.
     pub(super) fn deletion_ms(&self, wall_ms: i64, moment: u64) -> Option<i64> {
         let cluster_ms = self.trusted_ms(moment)?;
         // Ignore a local clock that was reset.

@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use coordinator::runtime::WallClock;
 use parking_lot::Mutex;
-use storage::DeletionClock;
+use storage::RetentionClock;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -128,7 +128,7 @@ impl ClusterClock {
     }
 }
 
-impl DeletionClock for ClusterClock {
+impl RetentionClock for ClusterClock {
     fn now_ms(&self) -> Option<i64> {
         let moment = self.moment();
         self.0.state.lock().agreement.deletion_ms(wall_ms(), moment)
@@ -147,7 +147,7 @@ impl WallClock for ClusterClock {
     }
 
     fn deletion_ms(&self) -> Option<i64> {
-        DeletionClock::now_ms(self)
+        RetentionClock::now_ms(self)
     }
 }
 
@@ -168,9 +168,9 @@ pub(crate) fn wall_ms() -> i64 {
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// A time as people read it, in UTC.
+/// Formats a timestamp as a human-readable UTC date and time.
 fn date(time_ms: i64) -> httpdate::HttpDate {
-    /// The end of the year 9999, beyond which no date is written.
+    /// The last second of the year 9999, which is the latest time that is formatted as a date.
     const LAST_SECOND: u64 = 253_402_300_799;
     let seconds = u64::try_from(time_ms / 1000).unwrap_or(0).min(LAST_SECOND);
     (UNIX_EPOCH + Duration::from_secs(seconds)).into()

@@ -35,7 +35,7 @@ pub(super) struct MetadataReadBarrier {
 }
 
 impl ControllerClient {
-    /// An image with everything that was committed before this call, applied by this broker.
+    /// Returns a metadata image that this broker has applied and that contains everything committed before this call.
     pub(crate) async fn current_image(&self) -> Result<Arc<ClusterImage>, MetadataUnconfirmed> {
         let deadline = Instant::now() + TIMEOUT;
         let offset = self.committed_offset(deadline).await?;

@@ -69,7 +69,7 @@ pub enum LocateControllerError {
         /// The number of voters that were probed.
         voters: usize,
         /// One voter's rejection of this node, if any. The others may still accept it.
-        refused: Option<VoterRejection>,
+        refused: Option<RejectionByController>,
     },
     /// A majority of the voters rejects this node, so no quorum can accept it.
     #[error("a majority of the controllers reject this node; controller {voter}: {reason}")]
@@ -84,7 +84,7 @@ pub enum LocateControllerError {
 /// A rejection by one voter.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("controller {voter} rejected this node: {reason}")]
-pub struct VoterRejection {
+pub struct RejectionByController {
     /// The voter's id and address.
     pub voter: String,
     /// The voter's error message.
@@ -121,7 +121,8 @@ struct LocatorState {
 }
 
 impl LocatorInner {
-    /// A voter's directly confirmed or configured address, which takes precedence over one that other nodes report.
+    /// The address at which this broker has reached a voter, or else its configured address unless that just failed. It
+    /// takes precedence over an address that other nodes report.
     fn address_of(&self, known: &LocatorState, id: BrokerId) -> Option<String> {
         if let Some(reached) = known.reached.get(&id) {
             return Some(reached.clone());
@@ -139,7 +140,7 @@ impl ControllerLocator {
         Self::with_notes(identity, voters, Arc::default())
     }
 
-    /// Creates a locator for the configured voters and those cached in `notes`.
+    /// Creates a locator for the configured voters and the voters cached on disk (`notes`).
     pub fn with_notes(
         identity: Arc<NodeIdentity>,
         voters: Vec<ControllerVoter>,
@@ -164,7 +165,7 @@ impl ControllerLocator {
         internal_address.clone_into(&mut self.inner.known.lock().own_address);
     }
 
-    /// Forgets the active controller and its epoch: they belong to a quorum that this broker does not follow.
+    /// Forgets the active controller and its epoch. Called when they belong to a quorum that this broker has rejected.
     pub fn reset(&self) {
         let mut known = self.inner.known.lock();
         known.active = None;
@@ -213,7 +214,7 @@ impl ControllerLocator {
         self.inner.known.lock().active.clone()
     }
 
-    /// Records a hint about the active controller. Hints from an epoch older than the known one are ignored.
+    /// Records a report of which controller is active. Reports from an epoch older than the known one are ignored.
     pub fn learn(&self, address: &ControllerAddress) {
         let mut known = self.inner.known.lock();
         if address.epoch < known.highest_epoch.get() || address.address.is_empty() {
@@ -298,10 +299,12 @@ impl ControllerLocator {
                         }
                     }
                 }
-                Err(status) if status.code() == Code::FailedPrecondition => rejections.push(VoterRejection {
-                    voter: format!("{}@{}", voter.id, voter.address),
-                    reason: status.message().to_owned(),
-                }),
+                Err(status) if status.code() == Code::FailedPrecondition => {
+                    rejections.push(RejectionByController {
+                        voter: format!("{}@{}", voter.id, voter.address),
+                        reason: status.message().to_owned(),
+                    });
+                }
                 Err(status) => debug!(voter = %voter.id, %status, "controller probe failed"),
             }
         }
@@ -322,7 +325,7 @@ impl ControllerLocator {
     }
 
     /// Logs a rate-limited warning about a voter's rejection.
-    fn should_log(&self, rejection: &VoterRejection) {
+    fn should_log(&self, rejection: &RejectionByController) {
         let mut known = self.inner.known.lock();
         if known.next_log_at.is_none_or(|at| at <= Instant::now()) {
             known.next_log_at = Some(Instant::now() + LOG_INTERVAL);
@@ -354,12 +357,16 @@ impl ControllerLocator {
     }
 }
 
-/// The error for a probe round that found no active controller.
-fn verdict(responded: usize, voters: usize, mut rejections: Vec<VoterRejection>) -> LocateControllerError {
+/// Builds the error for the case that probing all voters found no active controller.
+fn verdict(
+    responded: usize,
+    voters: usize,
+    mut rejections: Vec<RejectionByController>,
+) -> LocateControllerError {
     let is_majority = rejections.len() > voters / 2;
     let refused = (!rejections.is_empty()).then(|| rejections.swap_remove(0));
     match refused {
-        Some(VoterRejection { voter, reason }) if is_majority => {
+        Some(RejectionByController { voter, reason }) if is_majority => {
             LocateControllerError::Refused { voter, reason }
         }
         refused => LocateControllerError::NoneActive {
@@ -398,7 +405,7 @@ mod tests {
     #[test]
     fn only_a_majority_rejects_for_good() {
         let rejections = |count: usize| {
-            let rejection = VoterRejection {
+            let rejection = RejectionByController {
                 voter: "102@h:1".to_owned(),
                 reason: "another cluster".to_owned(),
             };

@@ -34,10 +34,10 @@ use tracing::debug;
 
 pub(crate) use barrier::MetadataUnconfirmed;
 pub use error::ControllerError;
-pub use locator::{ActiveController, ControllerLocator, LocateControllerError, VoterRejection};
+pub use locator::{ActiveController, ControllerLocator, LocateControllerError, RejectionByController};
 pub use voter_cache::{VoterAddress, VoterCache};
 
-use crate::control_plane::session::ImageStore;
+use crate::control_plane::session::MetadataImageStore;
 
 /// The largest message from a controller.
 const MAX_MESSAGE_BYTES: usize = 16 << 20;
@@ -59,11 +59,11 @@ enum RetrySafety {
 enum MetadataWaitPolicy {
     /// Return as soon as the response arrives.
     Response,
-    /// Wait until this broker's image has reached the response's committed offset.
+    /// Wait until this broker's metadata image has reached the response's committed offset.
     OwnImage,
 }
 
-/// Replies that begin with a header.
+/// A controller response that begins with the common reply header.
 trait ControllerResponse {
     fn header(&self) -> Option<&ControllerReplyHeader>;
 }
@@ -72,7 +72,7 @@ trait ControllerResponse {
 #[derive(Clone, Debug)]
 pub struct ControllerClient {
     locator: ControllerLocator,
-    images: ImageStore,
+    images: MetadataImageStore,
     barrier: Arc<barrier::MetadataReadBarrier>,
 }
 
@@ -160,7 +160,8 @@ impl ControllerResponse for PrepareShutdownReply {
 }
 
 impl ControllerClient {
-    /// Asks whether the quorum can do without a node's controller. An older controller has no such check, and allows it.
+    /// Asks whether the quorum keeps its majority if this node's controller shuts down. An older controller has no such
+    /// check, and allows the shutdown.
     pub async fn prepare_shutdown(
         &self,
         request: PrepareShutdownRequest,
@@ -185,7 +186,7 @@ impl ControllerClient {
     }
 
     /// Creates a client for the controllers that `locator` finds. `images` is this broker's metadata.
-    pub fn new(locator: ControllerLocator, images: ImageStore) -> Self {
+    pub fn new(locator: ControllerLocator, images: MetadataImageStore) -> Self {
         Self {
             locator,
             images,

@@ -28,7 +28,7 @@ pub struct VoterAddress {
 }
 
 impl VoterAddress {
-    /// Converts the reported voters, skipping any without a valid address.
+    /// Converts the voters that the controller quorum reported, skipping any without a valid address.
     pub(crate) fn of(told: &[QuorumVoter]) -> Vec<Self> {
         let told = told.iter().map(|voter| Self {
             id: BrokerId(voter.node_id),
@@ -68,7 +68,7 @@ impl VoterCache {
         }
     }
 
-    /// The last reported voters.
+    /// The voters that the controller quorum reported last.
     pub fn latest(&self) -> Vec<VoterAddress> {
         self.noted.lock().clone()
     }

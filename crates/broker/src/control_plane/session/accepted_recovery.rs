@@ -22,22 +22,22 @@ const FILE: &str = "accepted-recovery";
 const PREFIX: &str = "version=1\nstart.offsets=";
 const FILE_BYTES: usize = 4096;
 
-/// The files of all log directories.
+/// The quorum recovery that this broker has accepted, if any, persisted in a file in every log directory.
 #[derive(Debug, Default)]
 pub(super) struct AcceptedQuorumRecovery {
     files: Vec<PathBuf>,
-    vote: Mutex<Option<RecoveryVote>>,
+    vote: Mutex<Option<QuorumRecoveryAcceptance>>,
     /// Held during a write, so that readers of `vote` never wait for a disk.
     writing: Mutex<()>,
 }
 
 #[derive(Debug)]
-struct RecoveryVote {
+struct QuorumRecoveryAcceptance {
     recovery: Offset,
     replaces: Vec<Offset>,
 }
 
-impl RecoveryVote {
+impl QuorumRecoveryAcceptance {
     fn parse(text: &str) -> Option<Self> {
         let offsets = text.strip_prefix(PREFIX)?.lines().next()?.split(',');
         let mut offsets = offsets.map(|offset| offset.parse().ok().map(Offset));
@@ -54,12 +54,12 @@ impl RecoveryVote {
 }
 
 impl AcceptedQuorumRecovery {
-    /// Reads the first file that is intact. Blocking.
+    /// Loads the accepted quorum recovery from the first log directory whose file is intact. Blocking.
     pub(super) fn read(directories: &[PathBuf]) -> Self {
         let files: Vec<PathBuf> = directories.iter().map(|directory| directory.join(FILE)).collect();
         let vote = files
             .iter()
-            .find_map(|file| RecoveryVote::parse(&std::fs::read_to_string(file).ok()?));
+            .find_map(|file| QuorumRecoveryAcceptance::parse(&std::fs::read_to_string(file).ok()?));
         Self {
             files,
             vote: Mutex::new(vote),
@@ -67,22 +67,23 @@ impl AcceptedQuorumRecovery {
         }
     }
 
-    /// The start offset of the accepted recovery.
+    /// The metadata log offset at which the accepted quorum recovery starts, if there is one.
     pub(super) fn get(&self) -> Option<Offset> {
         self.vote.lock().as_ref().map(|vote| vote.recovery)
     }
 
-    /// The files, if there is an accepted recovery.
+    /// The paths of the files that record the accepted quorum recovery. Empty if none was accepted.
     pub(super) fn files(&self) -> &[PathBuf] {
         self.get().map_or(&[], |_| &self.files)
     }
 
-    /// Whether the image comes from a quorum that the accepted recovery replaces.
+    /// Whether the metadata image comes from a quorum that the accepted recovery replaces.
     pub(super) fn replaces(&self, image: &ClusterImage) -> bool {
         self.vote.lock().as_ref().is_some_and(|vote| vote.replaces(image))
     }
 
-    /// Accepts `recovery` durably, unless one was accepted that it does not replace. Blocking.
+    /// Durably accepts the quorum recovery `recovery`. If another recovery was already accepted, the new one is
+    /// accepted only if it replaces that one. Blocking.
     pub(super) fn accept(&self, recovery: Offset, replaces: Vec<Offset>) -> io::Result<bool> {
         let _writing = self.writing.lock();
         match self.get() {
@@ -99,11 +100,12 @@ impl AcceptedQuorumRecovery {
         // One directory is enough: a failed disk must not block the recovery.
         let written = self.files.iter().map(|file| overwrite(file, &text));
         written.reduce(Result::or).unwrap_or(Ok(()))?;
-        *self.vote.lock() = Some(RecoveryVote { recovery, replaces });
+        *self.vote.lock() = Some(QuorumRecoveryAcceptance { recovery, replaces });
         Ok(true)
     }
 
-    /// Creates the files that are missing, while there is space. Blocking.
+    /// Creates any missing `accepted-recovery` files in advance, so that a recovery can be accepted even on a full
+    /// disk. Blocking.
     pub(super) fn reserve_space(&self) {
         let _writing = self.writing.lock();
         for file in self.files.iter().filter(|file| !file.exists()) {
@@ -113,13 +115,15 @@ impl AcceptedQuorumRecovery {
         }
     }
 
-    /// Removes the vote once the broker has durably applied `image` of a recovered quorum, which binds it from then on. Blocking.
+    /// Clears the accepted recovery once the broker has durably applied a metadata `image` of the recovered quorum.
+    /// From then on, the stored metadata makes the broker reject the old quorum. Blocking.
     pub(super) fn clear_if_followed(&self, image: &ClusterImage) {
         let _writing = self.writing.lock();
         if self.get().is_some() && !self.replaces(image) {
             for file in &self.files {
                 if let Err(error) = overwrite(file, "") {
-                    tracing::warn!(file = %file.display(), %error, "failed to clear the quorum recovery marker file");
+                    tracing::warn!(file = %file.display(), %error, "failed to clear the marker file which records that this \
+                     broker has accepted `ottla quorum recover`");
                 }
             }
             *self.vote.lock() = None;
@@ -137,7 +141,7 @@ fn overwrite(path: &Path, text: &str) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use metadata::QuorumRecoveryMark;
+    use metadata::QuorumRecoveryHistoryEntry;
     use protocol::LeaderEpoch;
 
     use super::*;
@@ -147,7 +151,7 @@ mod tests {
 
     fn recovered(start: Offset) -> ClusterImage {
         let mut image = ClusterImage::default();
-        image.recoveries.push(QuorumRecoveryMark {
+        image.recoveries.push(QuorumRecoveryHistoryEntry {
             base: Offset(1),
             base_epoch: LeaderEpoch(1),
             start,

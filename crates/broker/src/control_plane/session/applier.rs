@@ -6,19 +6,23 @@ use metadata::ClusterImage;
 use protocol::BrokerEpoch;
 use tokio_util::sync::CancellationToken;
 
-use super::ImageStore;
+use super::MetadataImageStore;
 use super::shared_state::SessionState;
 
-/// An image that contains the registration under this broker epoch.
+/// A metadata image that contains this broker's registration, with the broker epoch of that registration.
 #[derive(Clone, Debug)]
-pub(super) struct RegisteredBrokerImage {
+pub(super) struct MetadataImageWithBrokerEpoch {
     pub(super) image: Arc<ClusterImage>,
     pub(super) epoch: BrokerEpoch,
 }
 
-/// Applies the newest ready image until stopped. If several arrive while one is being applied, only the last is used.
-/// Whole images are compared, so nothing is lost.
-pub(super) async fn apply_images(status: Arc<SessionState>, images: ImageStore, stop: CancellationToken) {
+/// Applies the newest ready metadata image to the replicas, until stopped. If several arrive while one is being
+/// applied, only the last is used. Whole images are compared, so no change is lost.
+pub(super) async fn apply_images(
+    status: Arc<SessionState>,
+    images: MetadataImageStore,
+    stop: CancellationToken,
+) {
     let mut ready = status.ready.subscribe();
     loop {
         tokio::select! {

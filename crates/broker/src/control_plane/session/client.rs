@@ -17,15 +17,16 @@ use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 use tracing::{error, info, warn};
 
-use super::applier::{RegisteredBrokerImage, apply_images};
+use super::applier::{MetadataImageWithBrokerEpoch, apply_images};
 use super::lease::watch_lease;
 use super::shared_state::SessionState;
-use super::size_reports::ReportedSizes;
+use super::size_reports::ReportedReplicaSizes;
 use super::state_machine::{
-    MetadataLogView, RegistrationRejected, SessionAction, SessionEndReason, SessionProtocol,
+    ControllerSessionStateMachine, MetadataLogView, RegistrationRejected, SessionAction, SessionEndReason,
 };
 use super::{
-    BrokerRegistrationInfo, ImageStore, MetadataImageListener, MetadataStore, SessionStatus, SessionTimings,
+    BrokerRegistrationInfo, MetadataImageListener, MetadataImageStore, MetadataStore, SessionStatus,
+    SessionTimings,
 };
 use crate::control_plane::controller_client::{ActiveController, ControllerLocator, LocateControllerError};
 use crate::control_plane::identity::NodeIdentity;
@@ -40,14 +41,15 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(100);
 /// How often an unreachable quorum is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
-/// The pause after a quorum was rejected. `ottla quorum recover` listens for longer than this.
+/// The delay before reconnecting after this broker has rejected a controller quorum. `ottla quorum recover` listens for
+/// brokers for longer than this.
 const REJECTED_PAUSE: Duration = Duration::from_secs(1);
-/// How often the reason for the rejection is logged.
+/// How often the broker logs why it rejects the controller quorum.
 const LOG_REJECTION_EVERY: Duration = Duration::from_secs(30);
 /// How long a broker that is shutting down looks for a controller.
 const LEAVE_WITHOUT_SESSION: Duration = Duration::from_secs(1);
 
-/// The session of a running broker.
+/// A handle to a running broker's session with the active controller.
 #[derive(Debug)]
 pub struct SessionHandle {
     status: watch::Receiver<SessionStatus>,
@@ -64,7 +66,8 @@ impl SessionHandle {
     /// Requests a controlled shutdown and waits until all leaderships have moved or `bound` has elapsed. Returns
     /// whether they have moved.
     ///
-    /// Leaderships cannot move without a session, so in that case it waits only long enough to find a controller.
+    /// Without a session with the controller, leaderships cannot move. In that case the call waits only long enough to
+    /// find a controller.
     pub async fn leave(&self, bound: Duration) -> bool {
         self.want_shutdown.send_replace(true);
         let mut status = self.status.clone();
@@ -99,19 +102,19 @@ impl SessionHandle {
     }
 }
 
-/// The inputs for starting a session.
+/// The inputs for starting the broker's session with the active controller.
 pub struct SessionDependencies {
     /// This node's identity.
     pub identity: Arc<NodeIdentity>,
     /// The registration data for the controller.
     pub introduction: BrokerRegistrationInfo,
-    /// The session's intervals and timeouts.
+    /// The intervals and timeouts of the session with the controller.
     pub timings: SessionTimings,
     /// Finds the active controller.
     pub locator: ControllerLocator,
-    /// The store in which applied images are published.
-    pub images: ImageStore,
-    /// Applies images to the replicas.
+    /// The store in which applied metadata images are published.
+    pub images: MetadataImageStore,
+    /// Applies metadata images to the replicas.
     pub consumer: Arc<dyn MetadataImageListener>,
     /// Publishes the broker epoch of each registration.
     pub broker_epoch: watch::Sender<Option<BrokerEpoch>>,
@@ -128,7 +131,8 @@ impl std::fmt::Debug for SessionDependencies {
     }
 }
 
-/// Opens the session and keeps it open until `stop` is cancelled or the broker is permanently rejected.
+/// Opens the broker's session with the active controller, and keeps it open until `stop` is cancelled or the broker is
+/// permanently rejected.
 pub fn start(parts: SessionDependencies, stop: CancellationToken) -> SessionHandle {
     let SessionDependencies {
         identity,
@@ -170,7 +174,7 @@ struct ControllerSessionClient {
     introduction: BrokerRegistrationInfo,
     timings: SessionTimings,
     locator: ControllerLocator,
-    images: ImageStore,
+    images: MetadataImageStore,
     shared: Arc<SessionState>,
     broker_epoch: watch::Sender<Option<BrokerEpoch>>,
     want_shutdown: watch::Receiver<bool>,
@@ -178,7 +182,7 @@ struct ControllerSessionClient {
     stop: CancellationToken,
 }
 
-/// How an attempt at a session ended.
+/// How one attempt to open and run a session with the active controller ended.
 enum SessionAttemptOutcome {
     Stopped,
     /// The session ended. If `after_registration` is set, the controller was reached and the retry backoff is reset.
@@ -278,8 +282,9 @@ impl ControllerSessionClient {
         }
     }
 
-    /// Why the quorum is not this broker's, if the broker has metadata that a recovery may need. A broker without any exits
-    /// instead, because it is merely misconfigured.
+    /// Returns the reason if the attempt reached a different quorum than the one that this broker followed, and the
+    /// broker has metadata that a quorum recovery may need. A broker without metadata exits instead, because it is
+    /// merely misconfigured.
     fn foreign_quorum(&self, attempt: &SessionAttemptOutcome) -> Option<String> {
         if let SessionAttemptOutcome::Ended {
             end: SessionEndReason::Refused(RegistrationRejected::Replaced(replaced)),
@@ -318,7 +323,7 @@ impl ControllerSessionClient {
         self.locator.reset();
     }
 
-    /// Finds the active controller and holds one session with it.
+    /// Finds the active controller, opens a session with it and runs that session until it ends.
     async fn attempt(&mut self) -> SessionAttemptOutcome {
         let active = match self.locator.find().await {
             Ok(active) => active,
@@ -352,9 +357,9 @@ impl ControllerSessionClient {
         }
     }
 
-    /// Confirms a rejection. It counts as the quorum's if the voters still name the rejecting controller as active, or
-    /// reject this broker themselves. A single controller may be an unrelated node at a voter's address, or restored
-    /// from a backup.
+    /// Checks whether a controller's rejection of this broker represents the whole quorum. It does if the voters still
+    /// report that controller as active, or reject this broker themselves. One controller's rejection is not enough,
+    /// because it may be an unrelated node at a voter's address, or restored from a backup.
     async fn confirm(&self, active: &ActiveController, refused: RegistrationRejected) -> SessionEndReason {
         match self.locator.find().await {
             Ok(found) if found.id != active.id => {}
@@ -428,7 +433,7 @@ impl ControllerSessionClient {
     }
 
     /// Runs one session until it ends, receiving messages and sending heartbeats. Also returns whether the broker
-    /// registered. `opened` precedes the sending of the registration.
+    /// registered. `opened` is a time before the registration was sent.
     async fn run_session(
         &mut self,
         active: &ActiveController,
@@ -436,7 +441,7 @@ impl ControllerSessionClient {
         outbound: mpsc::Sender<BrokerMessage>,
         mut inbound: Streaming<ControllerMessage>,
     ) -> (SessionEndReason, bool) {
-        let mut session_protocol = SessionProtocol::new(&mut self.memory);
+        let mut session_protocol = ControllerSessionStateMachine::new(&mut self.memory);
         let mut applied = self.images.subscribe();
         let mut failures = self.shared.consumer.failures();
         let mut resignations = self.shared.resignations.subscribe();
@@ -447,7 +452,7 @@ impl ControllerSessionClient {
         let mut received = Instant::now();
         // The reported voters, held back until the quorum is verified.
         let mut voters: Option<Vec<QuorumVoter>> = None;
-        let mut sizes = ReportedSizes::default();
+        let mut sizes = ReportedReplicaSizes::default();
         loop {
             if session_protocol.is_trusted()
                 && let Some(voters) = voters.take()
@@ -576,8 +581,13 @@ impl ControllerSessionClient {
     }
 }
 
-/// Passes the image to the applier if it contains this session's registration.
-fn offer_image(shared: &SessionState, images: &ImageStore, session_protocol: &SessionProtocol<'_>) {
+/// Passes the metadata image to the task that applies it, if the image contains the broker registration that this
+/// session made.
+fn offer_image(
+    shared: &SessionState,
+    images: &MetadataImageStore,
+    session_protocol: &ControllerSessionStateMachine<'_>,
+) {
     if let Some((epoch, image)) = session_protocol.ready_image() {
         shared
             .status
@@ -586,12 +596,12 @@ fn offer_image(shared: &SessionState, images: &ImageStore, session_protocol: &Se
         images.receive(&image);
         shared
             .ready
-            .send_replace(Some(RegisteredBrokerImage { image, epoch }));
+            .send_replace(Some(MetadataImageWithBrokerEpoch { image, epoch }));
     }
 }
 
-/// When the broker sent the heartbeat that `state` responds to. An older controller does not say. The arrival time is then used,
-/// which detects a lost controller but not a slow metadata stream.
+/// The time at which the broker sent the heartbeat that `state` responds to. An older controller does not report it.
+/// The arrival time is then used, which detects a lost controller but not a slow metadata stream.
 fn heartbeat_sent(state: &BrokerState, opened: Instant, arrived: Instant) -> Instant {
     let after = state.heartbeat_sent_after_ms.map(Duration::from_millis);
     after.map_or(arrived, |after| opened + after.min(arrived - opened))
@@ -610,8 +620,9 @@ fn note_state(shared: &SessionState, state: &BrokerState, is_stale: bool) {
     }
 }
 
-/// Maps a gRPC status to the end of the session. A controller that rejects this node's handshake also rejects its
-/// probes, which determine whether a majority does.
+/// Maps a gRPC status to the reason why the session ended. A controller that rejects this node's handshake also rejects
+/// the probes with which the node looks for the active controller. Those probes then show whether a majority of the
+/// voters rejects the node.
 fn end_of(status: &tonic::Status) -> SessionEndReason {
     SessionEndReason::Broken(status.message().to_owned())
 }

@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use metadata::{ClusterImage, MetadataPosition};
 use protocol::{LineageId, Offset};
 
-/// A quorum whose metadata does not contain what this broker has applied.
+/// The controller quorum's metadata log does not contain the entries that this broker has applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{found}, and does not contain offset {} of epoch {}{}, which this broker has applied. The controllers were restored \
-     from a backup, formatted again, or recovered without this broker. Start the right controllers, or stop these and run \
-     `ottla quorum recover`. To follow this quorum instead and risk the records that it does not know, stop this broker and \
-     remove {}",
+    "{found}, and does not contain offset {} of epoch {}{}, which this broker has applied. The controllers were \
+     restored from a backup, formatted again, or recovered without this broker. Start the right controllers, or \
+     stop these and run `ottla quorum recover`. To follow this quorum instead and risk losing the records of \
+     partitions that its metadata lacks, stop this broker and remove {}",
     .known.offset, .known.epoch, lineage_text(.known.lineage), list(.files)
 )]
 pub struct ForeignMetadataLogError {
@@ -19,12 +19,12 @@ pub struct ForeignMetadataLogError {
     pub found: String,
     /// The position of the last metadata entry that this broker has applied.
     pub known: MetadataPosition,
-    /// The files that bind the broker to it.
+    /// The files that record the applied metadata. An operator removes them to make the broker follow the new quorum.
     pub files: Vec<PathBuf>,
 }
 
 impl ForeignMetadataLogError {
-    /// The text of [`Self::found`] for a quorum's image.
+    /// Describes the position of a quorum's metadata image, for [`Self::found`].
     pub(super) fn describe(image: &ClusterImage) -> String {
         let offset = image.offset.map_or(-1, Offset::get);
         format!(

@@ -16,22 +16,23 @@ use self::contact::ControllerLease;
 use self::freshness::{MetadataFreshness, revokes_access};
 use super::SessionTimings;
 
-/// The broker's image of the cluster. Clones share the same image.
+/// Holds the broker's current metadata image. Clones share the same image.
 ///
-/// Only the session's applier publishes images, and only after the replicas have applied them. Once an offset is
-/// visible here, this broker is therefore acting on it.
+/// A metadata image is published here only after this broker's replicas have applied it, and only by the task that
+/// applies images. Once a metadata offset is visible here, this broker is therefore acting on it.
 #[derive(Clone, Debug)]
-pub struct ImageStore {
+pub struct MetadataImageStore {
     current: Arc<ArcSwap<ClusterImage>>,
     published: Arc<watch::Sender<Arc<ClusterImage>>>,
     received: Arc<watch::Sender<Arc<ClusterImage>>>,
     contact: Arc<ArcSwapOption<ControllerLease>>,
     freshness: Arc<Mutex<MetadataFreshness>>,
-    /// When the image becomes stale: the result of `freshness`, which requests read without a lock.
+    /// When the metadata image becomes stale. This is a copy of the deadline in `freshness`, so that requests can read
+    /// it without a lock.
     stale_at: Arc<ArcSwapOption<Instant>>,
 }
 
-/// The image did not reach the offset in time.
+/// The broker's metadata image did not reach the awaited offset in time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("this broker's metadata did not reach offset {wanted} in time: it is at {reached:?}")]
 pub struct MetadataWaitTimeout {
@@ -41,20 +42,20 @@ pub struct MetadataWaitTimeout {
     pub reached: Option<Offset>,
 }
 
-impl Default for ImageStore {
+impl Default for MetadataImageStore {
     fn default() -> Self {
         Self::new()
     }
 }
 
-impl server::listener::ImageSource for ImageStore {
+impl server::listener::MetadataImageSource for MetadataImageStore {
     fn current(&self) -> Arc<ClusterImage> {
         Self::current(self)
     }
 }
 
-impl ImageStore {
-    /// A store with the empty image.
+impl MetadataImageStore {
+    /// Creates a store with an empty metadata image.
     pub fn new() -> Self {
         let image = Arc::new(ClusterImage::default());
         Self {
@@ -67,18 +68,18 @@ impl ImageStore {
         }
     }
 
-    /// Returns the current image without locking.
+    /// Returns the current metadata image without locking.
     pub fn current(&self) -> Arc<ClusterImage> {
         self.current.load_full()
     }
 
-    /// Subscribes to images, starting with the current one. A slow reader may skip images but never sees them out of
-    /// order.
+    /// Subscribes to metadata images, starting with the current one. A slow reader may skip images but never sees them
+    /// out of order.
     pub fn subscribe(&self) -> watch::Receiver<Arc<ClusterImage>> {
         self.published.subscribe()
     }
 
-    /// Waits until the image contains `offset`.
+    /// Waits until the applied metadata image has reached `offset`.
     pub async fn wait_for_offset(
         &self,
         offset: Offset,
@@ -96,13 +97,14 @@ impl ImageStore {
         }
     }
 
-    /// The newest image from the controller. The replicas may not have applied it yet, so it only shows what is about
-    /// to change.
+    /// The newest metadata image received from the controller. The replicas may not have applied it yet, so it only
+    /// shows what is about to change.
     pub(crate) fn received(&self) -> Arc<ClusterImage> {
         Arc::clone(&self.received.borrow())
     }
 
-    /// Waits until the [received](Self::received) image contains `offset`; `None` at the deadline.
+    /// Waits until the [received](Self::received) metadata image has reached `offset`. Returns `None` if the deadline
+    /// passes first.
     pub(crate) async fn wait_until_received(
         &self,
         offset: Offset,
@@ -114,7 +116,8 @@ impl ImageStore {
         Some(Arc::clone(&image))
     }
 
-    /// Whether a recent heartbeat response rules out that the controller has fenced this broker for its silence.
+    /// Whether the last heartbeat response is recent enough that the controller cannot have fenced this broker for
+    /// missed heartbeats.
     pub(crate) fn is_in_contact(&self) -> bool {
         let contact = self.contact.load();
         contact
@@ -122,14 +125,15 @@ impl ImageStore {
             .is_some_and(|contact| contact.covers(Instant::now()))
     }
 
-    /// Notes a heartbeat response that says that this broker is not fenced.
+    /// Records a heartbeat response which says that this broker is not fenced.
     pub fn note_contact(&self, timings: SessionTimings) {
         let last = self.contact.load().as_deref().copied();
         let renewed = ControllerLease::renewed(last, Instant::now(), timings);
         self.contact.store(Some(Arc::new(renewed)));
     }
 
-    /// Notes a controller's committed offset. Once the ACLs and users at that offset are in effect, the image is fresh `until` then.
+    /// Records the committed metadata offset from the controller's heartbeat response. Once the ACLs and users at that
+    /// offset are in effect on this broker, its metadata is not considered stale before the time `until`.
     pub(crate) fn confirm(&self, committed: Offset, until: Instant) {
         self.update_freshness(|freshness| freshness.on_response(committed, until, Instant::now()));
     }
@@ -140,12 +144,13 @@ impl ImageStore {
         self.stale_at.store(freshness.until().map(Arc::new));
     }
 
-    /// Whether a revocation of rights or credentials may have been committed more than a session timeout ago without being in effect here.
+    /// Whether the metadata is stale: a permission or credential may have been revoked more than a session timeout ago
+    /// without the revocation being in effect on this broker.
     pub(crate) fn is_stale(&self) -> bool {
         self.fresh_until().is_none()
     }
 
-    /// Waits until the image [is stale](Self::is_stale).
+    /// Waits until the metadata image [is stale](Self::is_stale).
     pub(crate) async fn until_stale(&self) {
         while let Some(deadline) = self.fresh_until() {
             tokio::time::sleep_until(deadline).await;
@@ -160,7 +165,7 @@ impl ImageStore {
             .filter(|at| Instant::now() < *at)
     }
 
-    /// Notes an image that waits for the applier.
+    /// Records a metadata image that was received from the controller and has not been applied yet.
     pub(crate) fn receive(&self, image: &Arc<ClusterImage>) {
         self.received.send_if_modified(|received| {
             let is_newer = image.offset >= received.offset;
@@ -174,7 +179,8 @@ impl ImageStore {
         });
     }
 
-    /// Makes `image` the current one. Only the session's applier may call this.
+    /// Makes `image` the current metadata image. Only the task that applies metadata images to the replicas may call
+    /// this.
     pub fn publish(&self, image: Arc<ClusterImage>) {
         self.receive(&image);
         self.current.store(Arc::clone(&image));
@@ -197,7 +203,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn waiting_ends_with_the_offset_or_the_deadline() {
-        let store = ImageStore::new();
+        let store = MetadataImageStore::new();
         store.publish(image_at(3));
         let soon = Instant::now() + Duration::from_secs(1);
         assert_eq!(

@@ -23,10 +23,11 @@ use tracing::warn;
 
 const FILE: &str = "last-metadata";
 const VERSION: &str = "version=1\n";
-/// The slot size is one page, so that a write torn by a power loss leaves the other slot intact.
+/// The size of each of the file's two slots. It is one page, so that a write torn by a power loss leaves the other slot
+/// intact.
 const SLOT: usize = 4096;
 
-/// The file of one log directory.
+/// The file in one log directory that stores the position of the last applied metadata entry.
 #[derive(Debug)]
 pub(super) struct MetadataPositionFile {
     path: PathBuf,
@@ -40,7 +41,7 @@ impl MetadataPositionFile {
         directory.join(FILE)
     }
 
-    /// Reads the file. One that cannot be read counts as absent. Blocking.
+    /// Reads the stored metadata position. A file that cannot be read is treated as absent. Blocking.
     pub(super) fn open(directory: &Path) -> Self {
         let path = Self::path_in(directory);
         let bytes = storage::read_if_present(&path)
@@ -61,7 +62,7 @@ impl MetadataPositionFile {
         self.position
     }
 
-    /// Stores the position durably, unless the file is already as new. Blocking.
+    /// Stores the metadata position durably, unless the file already has this position or a later one. Blocking.
     pub(super) fn write(&mut self, position: MetadataPosition) -> io::Result<()> {
         if self
             .position
@@ -95,7 +96,7 @@ fn render(position: MetadataPosition) -> String {
     format!("{body}crc32c={crc:08x}\n")
 }
 
-/// `None` for a slot that was never written, is torn, or is of another version.
+/// Parses one slot of the file. Returns `None` if the slot was never written, is torn, or has another format version.
 fn parse(slot: &[u8]) -> Option<MetadataPosition> {
     let text = str::from_utf8(slot).ok()?.trim_end_matches(['\0', '\n']);
     let (body, crc) = text.split_at(text.rfind("crc32c=")?);

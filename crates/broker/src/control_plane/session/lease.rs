@@ -10,7 +10,7 @@ use tracing::warn;
 
 use super::shared_state::SessionState;
 
-/// Resigns once the last contact is older than `timeout`.
+/// Resigns all partition leaderships whenever the last contact with a controller is older than `timeout`.
 pub(super) async fn watch_lease(status: Arc<SessionState>, timeout: Duration, stop: CancellationToken) {
     let mut contact = status.contact.subscribe();
     loop {

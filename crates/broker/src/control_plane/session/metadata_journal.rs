@@ -21,7 +21,8 @@ const FILE: &str = "applied-metadata";
 /// The file that keeps metadata which the operator told the broker to abandon.
 const ABANDONED: &str = "applied-metadata.abandoned";
 const HEADER: &[u8] = b"OTTLMETA\0\0\0\x01";
-/// Entries may take this much, or the size of the snapshot if that is larger, before a new snapshot replaces them.
+/// The number of bytes of entries that may be appended to the journal before a new snapshot replaces them. If the
+/// snapshot is larger, its size is the limit.
 const MIN_ENTRY_BYTES: usize = 1 << 20;
 
 /// Reads the metadata that is stored in a log directory; `None` if there is none. Blocking.
@@ -92,11 +93,11 @@ fn checksum(length: [u8; 4], message: &[u8]) -> [u8; 4] {
     crc32c::crc32c_append(crc32c::crc32c(&length), message).to_be_bytes()
 }
 
-/// The writer of one log directory's file.
+/// Writes the applied metadata to one log directory's journal file, as a snapshot followed by entries.
 #[derive(Debug)]
 pub(super) struct MetadataJournal {
     directory: PathBuf,
-    /// `None` before this run's first snapshot, and after a failed write.
+    /// The open journal file. `None` until this process has written a snapshot, and after a failed write.
     open: Option<OpenJournal>,
 }
 
@@ -121,8 +122,9 @@ impl MetadataJournal {
         std::fs::rename(self.directory.join(FILE), self.directory.join(ABANDONED))
     }
 
-    /// Stores `image` durably, unless the file is already as new. `entries` are the last ones that led to it, in order. If
-    /// they do not reach back to the end of the file, a snapshot is written. Blocking.
+    /// Stores the metadata `image` durably, unless the file is already up to date. `entries` are the latest metadata
+    /// log entries that led to the image, in order. If there is a gap between the end of the file and these entries, a
+    /// snapshot is written instead. Blocking.
     pub(super) fn store(&mut self, image: &ClusterImage, entries: &[CommittedEntry]) -> io::Result<()> {
         if self.open.as_ref().is_some_and(|open| open.offset >= image.offset) {
             return Ok(());
@@ -153,7 +155,8 @@ impl MetadataJournal {
 }
 
 impl OpenJournal {
-    /// The frames that bring the file to `image`; `None` if an entry is missing or they do not fit.
+    /// Encodes the entries that must be appended to bring the journal up to `image`. Returns `None` if an entry is
+    /// missing or they exceed the journal's remaining space.
     fn frames_up_to(&self, image: &ClusterImage, entries: &[CommittedEntry]) -> Option<Vec<u8>> {
         let mut last = self.offset?;
         let mut frames = Vec::new();

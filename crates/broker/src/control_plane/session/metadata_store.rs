@@ -27,32 +27,34 @@ use super::foreign_metadata::{ForeignMetadataLogError, ReplacedQuorumError};
 use super::last_metadata::MetadataPositionFile;
 use super::metadata_journal::{MetadataJournal, read_stored_metadata};
 
-/// Entries that wait to be stored may take this much memory. Beyond it, a snapshot is written instead.
+/// The maximum memory for metadata entries that wait to be stored. Beyond it, a snapshot is written instead.
 const MAX_PENDING_BYTES: usize = 16 << 20;
-/// How long to wait for the other directories once one has stored the image. A disk that hangs must not stall the
-/// partitions on other disks.
+/// How long to wait for the other log directories once one has stored the metadata image. A disk that hangs must not
+/// stall the partitions on other disks.
 const SLOW_DIRECTORY_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// The applied metadata of all usable log directories.
+/// Persists the metadata that this broker has applied, in every usable log directory.
 #[derive(Debug, Default)]
 pub struct MetadataStore {
-    /// Only writes in progress hold a clone, so the reference count shows whether a directory is busy.
+    /// The state of each log directory. Only a write in progress holds a clone of the `Arc`, so the reference count
+    /// shows whether a directory is busy.
     directories: Vec<Arc<MetadataStoreDirectory>>,
     accepted: AcceptedQuorumRecovery,
-    /// Never held during I/O.
+    /// The in-memory state. Its lock is never held during I/O.
     state: Mutex<MetadataStoreState>,
 }
 
 #[derive(Debug, Default)]
 struct MetadataStoreState {
-    /// The newest applied image.
+    /// The newest applied metadata image.
     image: Option<Arc<ClusterImage>>,
-    /// The positions that a quorum's log must contain. They come from the directories at startup, and from this run's
-    /// image afterwards.
+    /// The metadata log positions that a quorum must contain for this broker to accept it. They are read from the log
+    /// directories at startup, and later come from the image that this process has applied.
     positions: Vec<MetadataPosition>,
-    /// The images of the last run, by directory, until the first image of this run is stored.
+    /// The metadata images that the previous process stored, by log directory. They are kept until this process stores
+    /// its first image.
     earlier: Vec<(DirectoryId, Arc<ClusterImage>)>,
-    /// Whether `image` was applied in this run.
+    /// Whether `image` was applied by this process, rather than loaded from disk.
     has_applied: bool,
     pending: VecDeque<CommittedEntry>,
     pending_bytes: usize,
@@ -61,21 +63,22 @@ struct MetadataStoreState {
 #[derive(Debug)]
 struct MetadataStoreDirectory {
     path: PathBuf,
-    files: Mutex<DirectoryFiles>,
+    files: Mutex<StoredMetadataFiles>,
 }
 
 #[derive(Debug)]
-struct DirectoryFiles {
+struct StoredMetadataFiles {
     journal: MetadataJournal,
     position: MetadataPositionFile,
-    /// A stored image that the operator gave up. It is kept under another name if the new quorum lacks it.
+    /// A stored metadata image that the operator told the broker to abandon. Its file is kept under another name if the
+    /// new quorum lacks that metadata.
     abandoned: Option<ClusterImage>,
-    /// The last write failed, and a warning was logged.
+    /// Whether the last write failed and a warning was logged.
     is_failing: bool,
 }
 
 impl MetadataStore {
-    /// Reads what the directories have stored. A file that cannot be read counts as absent. Blocking.
+    /// Loads the metadata stored in the log directories. A file that cannot be read is treated as absent. Blocking.
     pub fn open(directories: &[(PathBuf, DirectoryId)]) -> Self {
         let mut state = MetadataStoreState::default();
         let mut opened = Vec::new();
@@ -97,7 +100,7 @@ impl MetadataStore {
                     state.earlier.push((*id, Arc::new(image)));
                 }
             }
-            let files = DirectoryFiles {
+            let files = StoredMetadataFiles {
                 journal: MetadataJournal::new(path.clone()),
                 position,
                 abandoned: stored,
@@ -118,12 +121,13 @@ impl MetadataStore {
         }
     }
 
-    /// The newest image that this broker has applied, in this run or the last one.
+    /// The newest metadata image that this broker has applied, before or since its last restart.
     pub fn image(&self) -> Option<Arc<ClusterImage>> {
         self.state.lock().image.clone()
     }
 
-    /// The last entry that this broker has applied. It is ahead of [`Self::image`] if that could not be stored.
+    /// The position of the last metadata entry that this broker has applied. It is ahead of [`Self::image`] if the
+    /// newest image could not be stored.
     pub fn position(&self) -> Option<MetadataPosition> {
         let state = self.state.lock();
         state.positions.iter().copied().max_by_key(|at| at.offset)
@@ -140,12 +144,13 @@ impl MetadataStore {
         }
     }
 
-    /// Accepts `recovery` durably, unless one was accepted that it does not replace. Blocking.
+    /// Durably accepts the quorum recovery `recovery`. If another recovery was already accepted, the new one is
+    /// accepted only if it replaces that one. Blocking.
     pub fn accept_recovery(&self, recovery: Offset, replaces: Vec<Offset>) -> io::Result<bool> {
         self.accepted.accept(recovery, replaces)
     }
 
-    /// Rejects an image that does not continue what this broker has applied.
+    /// Rejects a metadata image that does not extend the metadata history that this broker has applied.
     pub(super) fn check(&self, image: &ClusterImage) -> Result<(), ForeignMetadataLogError> {
         let (positions, applied) = {
             let state = self.state.lock();
@@ -161,7 +166,7 @@ impl MetadataStore {
         })
     }
 
-    /// Rejects an image of a quorum that is replaced by the recovery which this broker has accepted.
+    /// Rejects a metadata image from an old quorum, if this broker has accepted a recovery that replaces that quorum.
     pub(super) fn check_not_replaced(&self, image: &ClusterImage) -> Result<(), ReplacedQuorumError> {
         if !self.accepted.replaces(image) {
             return Ok(());
@@ -171,7 +176,7 @@ impl MetadataStore {
         })
     }
 
-    /// The error for a quorum that lacks `known`.
+    /// Builds the error for a quorum whose metadata log lacks the position `known`, which this broker has applied.
     pub(super) fn foreign(&self, found: String, known: MetadataPosition) -> ForeignMetadataLogError {
         let directories = self.directories.iter();
         ForeignMetadataLogError {
@@ -183,7 +188,8 @@ impl MetadataStore {
         }
     }
 
-    /// Queues an entry that was applied to the next image, so that it can be appended instead of writing a snapshot.
+    /// Queues a metadata log entry that is part of the next image to store, so that it can be appended to the journal
+    /// instead of writing a snapshot.
     pub(super) fn push_entry(&self, entry: CommittedEntry) {
         let mut state = self.state.lock();
         state.pending_bytes += size_in_memory(&entry);
@@ -194,8 +200,9 @@ impl MetadataStore {
         }
     }
 
-    /// The replicas that the last run's metadata assigned to `broker`, for each directory whose image `first` continues.
-    /// `None` once an image of this run is stored.
+    /// The replicas that were assigned to `broker` before its restart, according to the metadata image stored in each
+    /// log directory. A directory is skipped unless `first` extends the history of its image. Returns `None` once this
+    /// process has stored an image.
     pub fn earlier_assignment(
         &self,
         broker: BrokerId,
@@ -213,8 +220,8 @@ impl MetadataStore {
         Some(replicas.collect())
     }
 
-    /// Stores the image that the replicas act on next. A directory that cannot be written is skipped, since a full or failed
-    /// disk must not keep the broker from following the metadata.
+    /// Stores a metadata image before it is applied to the replicas. A directory that cannot be written is skipped,
+    /// since a full or failed disk must not keep the broker from following the metadata.
     pub async fn store(&self, image: &Arc<ClusterImage>) {
         let (entries, is_first) = self.advance(image);
         // A directory that is still busy with an earlier image is left to `checkpoint`, unless there is no other.
@@ -238,7 +245,8 @@ impl MetadataStore {
         }
     }
 
-    /// Makes `image` the applied one. Returns the entries up to it, and whether it is this run's first.
+    /// Records `image` as the applied metadata image. Returns the queued entries that lead up to it, and whether it is
+    /// this process's first image.
     fn advance(&self, image: &Arc<ClusterImage>) -> (Arc<[CommittedEntry]>, bool) {
         let mut state = self.state.lock();
         state.image = Some(Arc::clone(image));
@@ -252,7 +260,8 @@ impl MetadataStore {
         (entries, is_first)
     }
 
-    /// Updates the `last-metadata` files, and retries directories that missed an image. Blocking.
+    /// Updates the `last-metadata` files, and retries the log directories that failed to store the latest metadata
+    /// image. Blocking.
     pub fn checkpoint(&self) {
         self.accepted.reserve_space();
         for directory in &self.directories {
@@ -275,14 +284,15 @@ fn size_in_memory(entry: &CommittedEntry) -> usize {
 }
 
 impl MetadataStoreDirectory {
-    /// Stores the image, and its position if `with_position`. Returns whether the image is durable. Blocking.
+    /// Stores the metadata image, and also its position if `with_position` is set. Returns whether the image is
+    /// durable. Blocking.
     fn write(&self, image: &ClusterImage, entries: &[CommittedEntry], with_position: bool) -> bool {
         let mut files = self.files.lock();
         if files.abandoned.take().is_some_and(|old| !image.continues(&old))
             && let Err(error) = files.journal.abandon()
         {
-            warn!(directory = %self.path.display(), %error, "failed to keep a copy of the metadata that the quorum \
-             recovery replaced");
+            warn!(directory = %self.path.display(), %error, "failed to back up this broker's old metadata, which `ottla \
+             quorum recover` has replaced");
         }
         let stored = files.journal.store(image, entries);
         // The position is overwritten in place, which works on a full disk too.
@@ -295,7 +305,8 @@ impl MetadataStoreDirectory {
         if let Some(error) = error.as_ref().filter(|_| !files.is_failing) {
             warn!(
                 directory = %self.path.display(), %error,
-                "the applied metadata cannot be stored; `ottla quorum recover` could not use it after a restart. Retrying"
+                "cannot write the applied metadata to disk, so it would be unavailable to `ottla quorum recover` \
+                 after a restart; retrying"
             );
         }
         files.is_failing = error.is_some();

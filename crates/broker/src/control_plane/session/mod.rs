@@ -38,16 +38,17 @@ use tokio::sync::watch;
 
 pub use client::{SessionDependencies, SessionHandle, start};
 pub use foreign_metadata::{ForeignMetadataLogError, ReplacedQuorumError};
-pub use image_store::{ImageStore, MetadataWaitTimeout};
+pub use image_store::{MetadataImageStore, MetadataWaitTimeout};
 pub use metadata_journal::read_stored_metadata;
 pub use metadata_store::MetadataStore;
 pub use state_machine::RegistrationRejected;
 
-/// Receives metadata images and notice of lost sessions. This broker's replicas implement it.
+/// Receives new metadata images, and is notified when the broker loses its session with the controller. This broker's
+/// replicas implement it.
 pub trait MetadataImageListener: Send + Sync + 'static {
-    /// Moves the replicas from the image `older` to `newer`. `epoch` is this broker's current epoch. If
-    /// [`MetadataImageListener::resign_all`] is called after this call, even before the future's first poll, no replica becomes
-    /// leader through this image.
+    /// Updates the replicas from the metadata image `older` to `newer`. `epoch` is this broker's current epoch. If
+    /// [`MetadataImageListener::resign_all`] is called after this call, even before the future's first poll, no replica
+    /// becomes leader through this image.
     fn apply_image<'a>(
         &'a self,
         older: &'a ClusterImage,
@@ -84,8 +85,8 @@ pub trait MetadataImageListener: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// A counter that changes whenever a result of the methods above does, so that the controller is notified
-    /// immediately.
+    /// A counter that changes whenever the state of the replicas or log directories that this trait reports changes, so
+    /// that the controller is notified immediately.
     fn failures(&self) -> watch::Receiver<u64>;
 
     /// This machine's clock in milliseconds since 1970, for the controller to compare. 0 means not reported.
@@ -97,7 +98,7 @@ pub trait MetadataImageListener: Send + Sync + 'static {
     fn on_cluster_clock(&self, _cluster_ms: i64) {}
 }
 
-/// The session's intervals and timeouts.
+/// The intervals and timeouts of the broker's session with the controller.
 #[derive(Clone, Copy, Debug)]
 pub struct SessionTimings {
     /// The heartbeat interval.
@@ -120,7 +121,8 @@ pub struct BrokerRegistrationInfo {
     /// For each log directory, the broker epoch under which it was last used, if recorded. Empty if this process could
     /// not store its incarnation id in every directory, so that none is mistaken for a stale copy.
     pub log_dir_epochs: Vec<Option<BrokerEpoch>>,
-    /// For each log directory, the processes that may have registered without storing an epoch there.
+    /// For each log directory, the incarnation ids of earlier processes that may have registered without storing their
+    /// broker epoch there.
     pub log_dir_runs: Vec<DirectoryRuns>,
     /// The number of configured log directories that were unusable at startup. Their replicas may come back later.
     pub unusable_log_dirs: usize,
@@ -138,7 +140,7 @@ pub struct BrokerRegistrationInfo {
 /// The state of the broker's session with the controller.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SessionStatus {
-    /// A session is open and the broker is registered in it.
+    /// Whether a session with the controller is open and the broker has registered through it.
     pub registered: bool,
     /// The controller reports that the broker has caught up with the metadata log.
     pub caught_up: bool,
@@ -147,7 +149,8 @@ pub struct SessionStatus {
     pub unfenced: bool,
     /// All leaderships have moved to other brokers, so a controlled shutdown may complete.
     pub may_shut_down: bool,
-    /// The last quorum that was found is not the one whose metadata this broker has applied.
+    /// Whether this broker rejects the controller quorum that it last reached, because that quorum lacks the metadata
+    /// that the broker has applied.
     pub rejects_quorum: bool,
 }
 

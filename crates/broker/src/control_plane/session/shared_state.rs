@@ -8,22 +8,24 @@ use protocol::BrokerEpoch;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::applier::RegisteredBrokerImage;
+use super::applier::MetadataImageWithBrokerEpoch;
 use super::{MetadataImageListener, SessionStatus};
 
-/// Shared by the client, the applier and the lease.
+/// The session state that is shared by the controller client, the task that applies metadata images and the task that
+/// watches the session timeout.
 pub(super) struct SessionState {
     pub(super) consumer: Arc<dyn MetadataImageListener>,
     pub(super) status: watch::Sender<SessionStatus>,
-    /// When a controller last said that this broker is not fenced; `None` after a resignation.
+    /// When a controller last confirmed that this broker is not fenced. `None` after the broker has resigned its
+    /// leaderships.
     pub(super) contact: watch::Sender<Option<Instant>>,
-    /// The newest image that may be applied.
-    pub(super) ready: watch::Sender<Option<RegisteredBrokerImage>>,
-    /// The number of resignations. A resignation ends the session, because the broker must register again before it can
-    /// lead.
+    /// The newest metadata image that is ready to be applied.
+    pub(super) ready: watch::Sender<Option<MetadataImageWithBrokerEpoch>>,
+    /// How many times the broker has resigned all its leaderships. A resignation ends the session, because the broker
+    /// must register again before it can lead.
     pub(super) resignations: watch::Sender<u64>,
-    /// Whether the broker has resigned and has not started applying an image since. The lock orders resigning against
-    /// starting to apply an image.
+    /// Whether the broker has resigned its leaderships and has not started applying a metadata image since. The lock
+    /// keeps a resignation from racing with the start of applying an image.
     resigned: Mutex<bool>,
 }
 
@@ -39,7 +41,8 @@ impl SessionState {
         }
     }
 
-    /// Resigns all leaderships and discards every unapplied image, which may predate the fencing.
+    /// Resigns all leaderships and discards every unapplied metadata image, because it may predate the broker's
+    /// fencing.
     pub(super) fn resign(&self) {
         let mut resigned = self.resigned.lock();
         *resigned = true;
@@ -56,16 +59,16 @@ impl SessionState {
         self.resignations.send_modify(|count| *count += 1);
     }
 
-    /// Returns the newest ready image if it is still valid. The caller must start applying it before dropping the
-    /// result: a resignation waits for the drop, and then sees the work in progress. `current` is the last applied
-    /// image.
+    /// Returns the newest ready metadata image if it is still valid. The caller must start applying it before dropping
+    /// the result: a resignation of leaderships waits for the drop, and then sees the work in progress. `current` is
+    /// the last applied image.
     pub(super) fn begin(
         &self,
-        ready: &mut watch::Receiver<Option<RegisteredBrokerImage>>,
+        ready: &mut watch::Receiver<Option<MetadataImageWithBrokerEpoch>>,
         current: Arc<ClusterImage>,
-    ) -> Option<ImageBeingApplied<'_>> {
+    ) -> Option<PendingMetadataImageUpdate<'_>> {
         let mut resigned = self.resigned.lock();
-        let RegisteredBrokerImage { image, epoch } = ready.borrow_and_update().clone()?;
+        let MetadataImageWithBrokerEpoch { image, epoch } = ready.borrow_and_update().clone()?;
         if *resigned && !self.status.borrow().registered {
             // The broker must register again before it can lead.
             return None;
@@ -77,7 +80,7 @@ impl SessionState {
         } else {
             current
         };
-        Some(ImageBeingApplied {
+        Some(PendingMetadataImageUpdate {
             older,
             image,
             epoch,
@@ -85,8 +88,8 @@ impl SessionState {
         })
     }
 
-    /// Starts the session timeout if the image allows this broker to lead. Otherwise the loss of all controllers would
-    /// go unnoticed.
+    /// Starts the session timer if the metadata image shows this broker as unfenced and the timer is not running yet.
+    /// Without the timer, the broker would not notice the loss of all controllers.
     fn await_contact(&self, image: &ClusterImage, epoch: BrokerEpoch) {
         self.contact.send_if_modified(|contact| {
             let mut brokers = image.brokers.values();
@@ -99,9 +102,9 @@ impl SessionState {
     }
 }
 
-/// An image that is about to be applied.
-pub(super) struct ImageBeingApplied<'a> {
-    /// The image that it is compared with.
+/// A metadata image that is about to be applied to the replicas.
+pub(super) struct PendingMetadataImageUpdate<'a> {
+    /// The earlier metadata image that the new one is compared with.
     pub(super) older: Arc<ClusterImage>,
     pub(super) image: Arc<ClusterImage>,
     pub(super) epoch: BrokerEpoch,
@@ -149,7 +152,7 @@ mod tests {
         }
     }
 
-    fn image(fenced: bool) -> RegisteredBrokerImage {
+    fn image(fenced: bool) -> MetadataImageWithBrokerEpoch {
         let mut image = ClusterImage::default();
         let broker = BrokerRegistration {
             id: BrokerId(1),
@@ -164,7 +167,7 @@ mod tests {
             version: String::new(),
         };
         image.brokers.insert(broker.id, Arc::new(broker));
-        RegisteredBrokerImage {
+        MetadataImageWithBrokerEpoch {
             image: Arc::new(image),
             epoch: EPOCH,
         }

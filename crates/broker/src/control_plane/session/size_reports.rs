@@ -8,25 +8,26 @@ use protocol::TopicPartition;
 use protocol::grpc::v1::{ReplicaBytes, SizedReplica};
 use tokio::time::Instant;
 
-/// Sizes are read this often, plus [`INTERVAL_PER_REPLICA`]: reading them takes every log's lock.
+/// The base interval between reads of the replica sizes. [`INTERVAL_PER_REPLICA`] is added for each replica, because
+/// reading the sizes takes every log's lock.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 const INTERVAL_PER_REPLICA: Duration = Duration::from_micros(300);
-/// Changes of fewer bytes are not reported.
+/// The minimum change in a replica's size, in bytes, that is reported to the controller.
 const MUCH: u64 = 256 << 10;
-/// Changes smaller than the replica's size divided by this are not reported either. The controller allows for this
-/// error.
+/// The divisor for the relative reporting threshold: a change smaller than the replica's size divided by this is not
+/// reported. The controller tolerates that inaccuracy.
 const PART: u64 = 20;
 /// The maximum number of replicas per message. The rest follow in later messages.
 const AT_ONCE: usize = 10_000;
 
-/// The replica sizes that were reported in one session.
+/// The replica sizes that this broker has reported during one session with the controller.
 #[derive(Debug, Default)]
-pub(super) struct ReportedSizes {
+pub(super) struct ReportedReplicaSizes {
     told: HashMap<TopicPartition, u64>,
     look_at: Option<Instant>,
 }
 
-impl ReportedSizes {
+impl ReportedReplicaSizes {
     /// Returns the sizes to report now.
     pub(super) fn update(
         &mut self,
@@ -84,7 +85,7 @@ mod tests {
     fn what_has_changed_much_is_told_now_and_then() {
         let topic = TopicId::random();
         let of = |partition, mib: u64| (TopicPartition::new(topic, PartitionIndex(partition)), mib << 20);
-        let mut update = ReportedSizes::default();
+        let mut update = ReportedReplicaSizes::default();
         let mut now = Instant::now();
         let mut notify = |sizes: &[(TopicPartition, u64)], after: Duration| {
             now += after;

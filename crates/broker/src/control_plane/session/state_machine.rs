@@ -42,7 +42,7 @@ pub enum RegistrationRejected {
     Snapshot(#[from] SnapshotError),
 }
 
-/// Why a session ended.
+/// Why the broker's session with the controller ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum SessionEndReason {
     /// The controller is not active. It may name the active controller.
@@ -57,7 +57,8 @@ pub(super) enum SessionEndReason {
     /// Another process with this node id has a session. It may be this broker's previous process, not yet known to be
     /// dead.
     Taken(String),
-    /// The quorum is the one that this broker followed before. The next session requests the full metadata.
+    /// The controller confirmed that its log has the last metadata entry that this broker applied before its restart.
+    /// The next session requests the full metadata.
     VouchedFor,
     /// The stream failed or timed out, or the controller asked for a retry.
     Broken(String),
@@ -75,9 +76,10 @@ pub(super) enum SessionAction {
         epoch: BrokerEpoch,
         cluster_id: Option<ClusterId>,
     },
-    /// The quorum has the metadata that an earlier run of this broker applied. The next session requests all of it.
+    /// The controller confirmed that its log has the metadata that this broker applied before its restart. The next
+    /// session requests the full metadata.
     VouchedFor,
-    /// The image has advanced and contains this session's registration.
+    /// The metadata image has advanced and contains the broker registration that this session made.
     Image,
     /// The broker's state according to the controller.
     State(BrokerState),
@@ -85,7 +87,8 @@ pub(super) enum SessionAction {
     Voters(Vec<QuorumVoter>),
 }
 
-/// The broker's view of the metadata log, kept across sessions.
+/// The broker's local copy of the metadata and its position in the metadata log, kept across sessions with the
+/// controller.
 #[derive(Debug, Default)]
 pub(super) struct MetadataLogView {
     broker: BrokerId,
@@ -93,11 +96,13 @@ pub(super) struct MetadataLogView {
     pub(super) image: ClusterImage,
     /// The highest controller epoch that the broker has accepted.
     pub(super) highest_epoch: LeaderEpoch,
-    /// The metadata applied in this run and earlier ones.
+    /// The persisted metadata that this broker has applied, before or since its last restart.
     pub(super) store: Arc<MetadataStore>,
-    /// Whether the image continues the stored metadata. Nothing is published or applied until it does.
+    /// Whether the received image is known to extend the history of the stored metadata. Nothing is published or
+    /// applied until then.
     is_trusted: bool,
-    /// Whether the quorum has the stored last entry, or can no longer check that.
+    /// Whether the controller has confirmed that its log has the last metadata entry that this broker stored, or can no
+    /// longer check that entry.
     is_vouched_for: bool,
 }
 
@@ -110,9 +115,9 @@ impl MetadataLogView {
         }
     }
 
-    /// The last entry that this broker has, which the controller looks up in its log. If the process has no image yet,
-    /// this is the last entry that an earlier run applied. [`SessionAction::VouchedFor`] then follows, and the next session
-    /// requests the image.
+    /// The last metadata entry that this broker has, which the controller looks up in its log. If the process has no
+    /// metadata image yet, this is the last entry applied before the restart. The controller then only confirms that
+    /// entry ([`SessionAction::VouchedFor`]), and the next session requests the image.
     pub(super) fn last_entry(&self) -> Option<MetadataPosition> {
         MetadataPosition::of(&self.image).or_else(|| self.to_vouch_for())
     }
@@ -122,9 +127,9 @@ impl MetadataLogView {
         self.store.position().filter(|_| is_open)
     }
 
-    /// Returns the image to apply entries to. While a process catches up this is the image itself, changed in place: it
-    /// is unpublished, and if an entry fails the next session requests everything again. A published image must survive
-    /// such a failure.
+    /// Returns the metadata image to apply new entries to. During the initial catch-up the image is changed in place,
+    /// because it is unpublished and the next session requests everything again if an entry fails. A published image
+    /// must stay intact after such a failure.
     fn image_to_change(&mut self) -> ClusterImage {
         if self.is_trusted {
             self.image.clone()
@@ -139,16 +144,16 @@ impl MetadataLogView {
     }
 }
 
-/// One session, from the register message on.
+/// The state machine of one session with the controller, starting at the broker's registration message.
 #[derive(Debug)]
-pub(super) struct SessionProtocol<'a> {
+pub(super) struct ControllerSessionStateMachine<'a> {
     memory: &'a mut MetadataLogView,
     registered: Option<(BrokerEpoch, Offset)>,
     snapshot: Option<SnapshotReader>,
     was_unfenced: bool,
 }
 
-impl<'a> SessionProtocol<'a> {
+impl<'a> ControllerSessionStateMachine<'a> {
     pub(super) fn new(memory: &'a mut MetadataLogView) -> Self {
         Self {
             memory,
@@ -168,7 +173,8 @@ impl<'a> SessionProtocol<'a> {
         self.memory.is_trusted()
     }
 
-    /// The received image, once it contains this session's registration. Until then it describes an earlier run.
+    /// The received metadata image, once it contains this session's registration. Until then the image describes an
+    /// earlier registration of this broker.
     pub(super) fn ready_image(&self) -> Option<(BrokerEpoch, &ClusterImage)> {
         let (epoch, catch_up_to) = self.registered?;
         let image = &self.memory.image;
@@ -215,7 +221,7 @@ impl<'a> SessionProtocol<'a> {
         }
     }
 
-    /// The error for a controller that does not have the entry that this broker presented.
+    /// Builds the error for a controller whose log lacks the last metadata entry that this broker reported.
     fn foreign(&self, reason: String) -> RegistrationRejected {
         match self.memory.last_entry() {
             Some(known) => {
@@ -327,8 +333,8 @@ impl<'a> SessionProtocol<'a> {
         Ok(SessionAction::State(state))
     }
 
-    /// Validates the image once it is ready. The first image to be applied is also compared with the metadata stored in
-    /// the log directories.
+    /// Validates the metadata image once it contains this session's registration. The first image to be applied is also
+    /// compared with the metadata stored in the log directories.
     fn image_step(&mut self) -> Result<SessionAction, SessionEndReason> {
         let Some((epoch, image)) = self.ready_image() else {
             return Ok(SessionAction::Nothing);
@@ -397,7 +403,7 @@ mod tests {
     #[test]
     fn images_show_once_they_contain_the_registration() {
         let mut memory = MetadataLogView::default();
-        let mut session = SessionProtocol::new(&mut memory);
+        let mut session = ControllerSessionStateMachine::new(&mut memory);
         assert_eq!(
             session.on_message(message(1, registered(2))),
             Ok(SessionAction::Registered {
@@ -434,11 +440,11 @@ mod tests {
     fn a_quorum_vouches_for_the_last_entry_before_it_is_followed() {
         let (_dir, mut memory) = remembering(3);
         assert_eq!(memory.last_entry().map(|last| last.offset), Some(Offset(3)));
-        let vouched = SessionProtocol::new(&mut memory).on_message(message(1, registered(4)));
+        let vouched = ControllerSessionStateMachine::new(&mut memory).on_message(message(1, registered(4)));
         assert_eq!(vouched, Ok(SessionAction::VouchedFor));
         assert_eq!(memory.last_entry(), None, "now everything is asked for");
         assert!(!memory.is_trusted());
-        let mut session = SessionProtocol::new(&mut memory);
+        let mut session = ControllerSessionStateMachine::new(&mut memory);
         assert!(session.on_message(message(1, registered(4))).is_ok());
         assert_eq!(
             session.on_message(message(1, entries(0..5))),
@@ -454,7 +460,7 @@ mod tests {
             message: String::from("the quorum has committed 2"),
         });
         let (_dir, mut memory) = remembering(7);
-        let refused = SessionProtocol::new(&mut memory).on_message(message(1, rejection));
+        let refused = ControllerSessionStateMachine::new(&mut memory).on_message(message(1, rejection));
         let is_foreign = |end: &Result<SessionAction, SessionEndReason>| {
             let Err(SessionEndReason::Refused(refused)) = end else {
                 return false;
@@ -465,11 +471,11 @@ mod tests {
 
         // A quorum whose log starts after that entry cannot check it, so the broker must reject the image itself.
         assert!(
-            SessionProtocol::new(&mut memory)
+            ControllerSessionStateMachine::new(&mut memory)
                 .on_message(message(1, registered(4)))
                 .is_ok()
         );
-        let mut session = SessionProtocol::new(&mut memory);
+        let mut session = ControllerSessionStateMachine::new(&mut memory);
         assert!(session.on_message(message(1, registered(4))).is_ok());
         let image = session.on_message(message(1, entries(0..5)));
         assert!(is_foreign(&image), "{image:?}");
@@ -478,7 +484,7 @@ mod tests {
     #[test]
     fn a_gap_in_the_log_ends_the_session() {
         let mut memory = MetadataLogView::default();
-        let mut session = SessionProtocol::new(&mut memory);
+        let mut session = ControllerSessionStateMachine::new(&mut memory);
         let end = session.on_message(message(1, entries([1])));
         assert!(matches!(end, Err(SessionEndReason::Broken(_))), "{end:?}");
         assert_eq!(memory.image.offset, None);
@@ -492,7 +498,7 @@ mod tests {
         };
         for (catch_up_to, kept) in [(1, Some(Offset(1))), (5, None)] {
             let mut memory = MetadataLogView::default();
-            let mut session = SessionProtocol::new(&mut memory);
+            let mut session = ControllerSessionStateMachine::new(&mut memory);
             assert!(session.on_message(message(1, registered(catch_up_to))).is_ok());
             assert!(session.on_message(message(1, entries(0..2))).is_ok());
             let entries = vec![CommittedEntry {
@@ -509,9 +515,9 @@ mod tests {
     #[test]
     fn an_older_controller_is_not_obeyed() {
         let mut memory = MetadataLogView::default();
-        let mut session = SessionProtocol::new(&mut memory);
+        let mut session = ControllerSessionStateMachine::new(&mut memory);
         assert!(session.on_message(message(5, registered(0))).is_ok());
-        let mut later = SessionProtocol::new(&mut memory);
+        let mut later = ControllerSessionStateMachine::new(&mut memory);
         assert_eq!(
             later.on_message(message(4, registered(0))),
             Err(SessionEndReason::OlderController {
@@ -531,7 +537,7 @@ mod tests {
     #[test]
     fn fencing_counts_only_after_unfencing() {
         let mut memory = MetadataLogView::default();
-        let mut session = SessionProtocol::new(&mut memory);
+        let mut session = ControllerSessionStateMachine::new(&mut memory);
         assert!(session.on_message(message(1, registered(0))).is_ok());
         assert!(session.on_message(message(1, state(true))).is_ok());
         assert!(session.on_message(message(1, state(false))).is_ok());
@@ -548,7 +554,7 @@ mod tests {
                 code: i32::from(code.code()),
                 message: String::from("no"),
             };
-            SessionProtocol::new(&mut MetadataLogView::default())
+            ControllerSessionStateMachine::new(&mut MetadataLogView::default())
                 .on_message(message(1, Message::Refused(error)))
         };
         assert_eq!(

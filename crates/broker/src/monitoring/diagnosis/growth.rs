@@ -19,7 +19,8 @@ impl DiskGrowthTracker {
         self.0.push_back((now, bytes));
     }
 
-    /// The lower of the rates in the two halves of the samples, so that one import is not taken for a trend.
+    /// The growth rate in bytes per second. It is the lower of the rates in the older and the newer half of the
+    /// samples, so that a single bulk import is not mistaken for a trend.
     pub(super) fn bytes_per_second(&self) -> Option<f64> {
         let middle = INTERVALS / 2;
         Some(self.rate(0, middle)?.min(self.rate(middle, INTERVALS)?))

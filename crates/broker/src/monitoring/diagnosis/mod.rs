@@ -21,7 +21,7 @@ use crate::config::advertised_host::falls_back_to_localhost;
 use crate::control_plane::clock::wall_ms;
 use crate::control_plane::controller_client::ControllerLocator;
 use crate::control_plane::identity::NodeIdentity;
-use crate::control_plane::session::ImageStore;
+use crate::control_plane::session::MetadataImageStore;
 use crate::monitoring::stats::CachedResult;
 use growth::DiskGrowthTracker;
 
@@ -29,7 +29,7 @@ use growth::DiskGrowthTracker;
 #[derive(Debug)]
 pub(crate) struct BrokerDiagnostics {
     config: Arc<BrokerConfig>,
-    images: ImageStore,
+    images: MetadataImageStore,
     replicas: Arc<ReplicaManager>,
     identity: Arc<NodeIdentity>,
     locator: ControllerLocator,
@@ -44,7 +44,7 @@ pub(crate) struct BrokerDiagnostics {
 impl BrokerDiagnostics {
     pub(crate) fn new(
         config: Arc<BrokerConfig>,
-        images: ImageStore,
+        images: MetadataImageStore,
         replicas: Arc<ReplicaManager>,
         identity: Arc<NodeIdentity>,
         locator: ControllerLocator,
@@ -145,8 +145,8 @@ impl BrokerDiagnostics {
         })
     }
 
-    /// Samples the size of each log directory until `stop`. The interval is that of retention, because logs only grow
-    /// in between.
+    /// Samples the size of each log directory until `stop` is cancelled. It uses the retention check interval, because
+    /// logs only grow between retention checks.
     pub(crate) async fn sample_disks(&self, stop: CancellationToken) {
         let interval = self.config.retention_check;
         while stop.run_until_cancelled(sleep(interval)).await.is_some() {

@@ -16,7 +16,8 @@ use super::{CommittedPosition, NamedPartition};
 pub(super) struct EndOffsetsAtAssignment(BTreeMap<String, BTreeMap<NamedPartition, i64>>);
 
 impl EndOffsetsAtAssignment {
-    /// Takes the current assignments and forgets all others. `ends` lacks the partitions whose leaders did not respond.
+    /// Records the groups' current partition assignments and forgets all others. `ends` has the end offsets, except for
+    /// partitions whose leaders did not respond.
     pub(super) fn update(&mut self, groups: &[GroupLag], ends: &BTreeMap<NamedPartition, i64>) {
         let mut before = std::mem::take(&mut self.0);
         for group in groups.iter().filter(|group| !group.uncommitted.is_empty()) {

@@ -21,10 +21,11 @@ const SAMPLES: usize = 120;
 const RECENT: Duration = Duration::from_secs(300);
 /// A consumer counts as stuck if records have waited this long at an unchanged committed offset.
 const STUCK: Duration = Duration::from_secs(180);
-/// A group that is at most this far behind is keeping up: clients commit every five seconds by default, and the lag in
-/// seconds is an estimate.
+/// The maximum time lag at which a group still counts as keeping up. Clients commit every five seconds by default, and
+/// the lag in seconds is an estimate.
 const KEEPING_UP: Duration = Duration::from_secs(15);
-/// How long a group counts as keeping up afterwards, so that it may commit rarely.
+/// How long a group still counts as keeping up after it was last measured as caught up. This allows for groups that
+/// commit rarely.
 const COMMIT_PAUSE: Duration = Duration::from_secs(60);
 /// The change in lag must exceed both this fraction of the lag and this number of records to count as a trend.
 const NOTABLE: (f64, f64) = (0.1, 10.0);
@@ -46,7 +47,7 @@ struct GroupHistory {
     /// Oldest first. The newest sample is replaced until it is [`APART`] from the one before it.
     samples: VecDeque<GroupLagSample>,
     places: BTreeMap<NamedPartition, PartitionProgress>,
-    /// The last measurement at which the group was [`KEEPING_UP`].
+    /// The time of the last measurement at which the group's lag was within [`KEEPING_UP`].
     kept_up_at: Option<Instant>,
 }
 

@@ -10,31 +10,34 @@ use tokio::time::Instant;
 
 use super::{CommittedPosition, NamedPartition};
 
-/// The most searches in one measurement.
+/// The maximum number of searches for a first unread record in one lag measurement.
 const MAX_SEARCHES: usize = 1000;
-/// How long a record that was found is trusted: it can still be aborted or compacted.
+/// How long a found first unread record is cached. It must then be checked again, because it can still be aborted or
+/// compacted.
 const RECHECK_AFTER: Duration = Duration::from_secs(60);
-/// A position that has just moved is searched only this close to the end. Further back, its consumer is still reading.
+/// How close to the partition's end a recently advanced committed offset must be for its first unread record to be
+/// searched. If it is further back, the consumer is still reading.
 const NEAR_END: i64 = 100;
 
 #[derive(Debug, Default)]
-pub(super) struct FirstUnreadOffsets(BTreeMap<CommittedPosition, UnreadSearchProgress>);
+pub(super) struct FirstUnreadOffsets(BTreeMap<CommittedPosition, FirstUnreadOffsetSearch>);
 
 #[derive(Clone, Copy, Debug, Default)]
-struct UnreadSearchProgress {
+struct FirstUnreadOffsetSearch {
     /// The partition's first offset, once known.
     start: Option<i64>,
     /// The partition's end at the last measurement.
     end: i64,
     /// No unread record lies below this offset.
     next: i64,
-    /// When a search last ended before the partition's end.
+    /// When a search for the first unread record last stopped before the partition's end.
     found_at: Option<Instant>,
 }
 
 impl FirstUnreadOffsets {
-    /// Takes the current positions and forgets all others. Returns the positions to search, each with the offset to
-    /// search from. `starts` and `ends` lack the partitions whose leaders did not respond.
+    /// Records the groups' current positions and forgets all others. Returns the positions whose first unread record
+    /// must be searched for, each with the offset to search from. `starts` and `ends` lack the partitions whose leaders
+    /// did not respond.
     pub(super) fn plan(
         &mut self,
         now: Instant,
@@ -71,7 +74,7 @@ impl FirstUnreadOffsets {
         due.map(|(_, position, from)| (position, from)).collect()
     }
 
-    /// Takes the result of a search; `None` if it failed.
+    /// Records the result of a search for the first unread record, which is `None` if the search failed.
     pub(super) fn record(&mut self, now: Instant, position: &CommittedPosition, first_record: Option<i64>) {
         if let Some(progress) = self.0.get_mut(position) {
             progress.next = progress.next.max(first_record.unwrap_or(0));

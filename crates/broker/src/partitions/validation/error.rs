@@ -55,7 +55,7 @@ pub enum RecordError {
     #[error("clients are not allowed to write control records")]
     Control,
     /// A transactional batch in a request without a transactional id.
-    #[error("the batch is transactional, and the request has no transactional id")]
+    #[error("the batch is transactional, but the request has no transactional id")]
     Transactional,
     /// A transactional batch without a producer id.
     #[error("the batch is transactional and has no producer id")]
@@ -72,7 +72,7 @@ pub enum RecordError {
     /// The batch's contents do not decode to the records that it declares.
     #[error("record {index} of the batch: {what}")]
     Malformed {
-        /// Index of the record in the batch.
+        /// The index of the malformed record in the batch.
         index: i32,
         /// The decoding error.
         what: MalformedRecordReason,
@@ -80,7 +80,7 @@ pub enum RecordError {
     /// Some well-formed records are invalid, which rejects the whole batch.
     #[error("one or more records have been rejected: {}", FirstErrorsDisplay(faults))]
     Records {
-        /// The first thousand faults.
+        /// The errors of the first thousand invalid records.
         faults: Vec<RecordViolation>,
     },
 }
@@ -168,7 +168,7 @@ impl fmt::Display for SizeDisplay {
     }
 }
 
-/// The first three faults, as Kafka's message shows them.
+/// Displays the first three record errors in the format of Kafka's error message.
 struct FirstErrorsDisplay<'a>(&'a [RecordViolation]);
 
 impl fmt::Display for FirstErrorsDisplay<'_> {

@@ -58,7 +58,7 @@ impl Default for RecordValidationRules {
 }
 
 impl RecordValidationRules {
-    /// The decompression limits: the built-in ones, or the topic's if that is lower.
+    /// The decompression limits: the built-in ones, reduced to the topic's limit if that is lower.
     pub(super) fn bounds(&self) -> DecompressionLimits {
         let ours = DecompressionLimits::default();
         DecompressionLimits {

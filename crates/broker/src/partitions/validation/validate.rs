@@ -16,14 +16,16 @@ use super::{
     rules::{RecordValidationRules, ValidatedRecords},
 };
 
-/// The decompressed size that can be validated in well under a millisecond.
+/// The maximum decompressed size of a batch that is validated inline, which takes well under a millisecond.
 const BRIEF: usize = 128 << 10;
-/// The inline limit for an uncompressed batch. It is higher because only the checksum reads the values.
+/// The maximum size of an uncompressed batch that is validated inline. It is higher than for compressed batches,
+/// because only the checksum reads the values.
 const BRIEF_UNCOMPRESSED: usize = 1 << 20;
-/// The inline limit for a compressed batch, chosen so that it rarely decompresses to more than [`BRIEF`]. A batch that
-/// does is partly decompressed twice.
+/// The maximum size of a compressed batch that is validated inline, chosen so that it rarely decompresses to more than
+/// [`BRIEF`]. A batch that does is partly decompressed twice.
 const BRIEF_COMPRESSED: usize = BRIEF / 4;
-/// The inline limit on an uncompressed batch's record count. It matches librdkafka's largest default batch.
+/// The maximum record count of an uncompressed batch that is validated inline. It matches librdkafka's largest default
+/// batch.
 const BRIEF_RECORDS: i32 = 10_000;
 
 const MAGIC_AT: usize = 16;
@@ -283,7 +285,7 @@ fn trust_header(
     })
 }
 
-/// Validates every record. Per-record errors are collected, and a decoding error stops the walk.
+/// Validates every record. Per-record errors are collected, and a decoding error stops the validation.
 fn walk(
     records: impl BufRead,
     header: &BatchHeader,

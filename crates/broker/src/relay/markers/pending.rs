@@ -5,7 +5,7 @@
 //! flight, because under transaction protocol version 1 a late marker would end the producer's next transaction.
 //!
 //! A partition that the broker's image lacks may be deleted, or newer than the image. Its marker is dropped only after
-//! a [`MetadataCheck`] that began after the command arrived, and so after the partition joined the transaction.
+//! a [`MetadataCatchUpSequenceNumber`] that began after the command arrived, and so after the partition joined the transaction.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,16 +25,16 @@ const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// The number of attempts after which a warning is logged: about ten seconds.
 const REPORT_AFTER: u32 = 15;
-/// The delay before retrying a report that the coordinator did not accept.
+/// The delay before retrying a report of written markers that the transaction coordinator did not accept.
 const REPORT_PAUSE: Duration = Duration::from_millis(20);
 
 /// A partition, identified by topic name as in the transaction log.
 pub(super) type NamedPartition = (TopicName, PartitionIndex);
 
-/// The location of a partition's leader, according to this broker's image.
+/// The location of a partition's leader, according to this broker's metadata image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LeaderLocation {
-    /// The image lacks the partition: it was deleted, or the image lags.
+    /// The metadata image lacks the partition: it was deleted, or the image lags.
     Unknown,
     /// The partition has no leader.
     Leaderless,
@@ -58,9 +58,10 @@ impl LeaderLocation {
     }
 }
 
-/// A request to bring the image up to the controller's committed offset. Checks are numbered in the order they begin.
+/// Identifies one catch-up of this broker's metadata image to the controller's committed offset. These checks are
+/// numbered in the order in which they begin.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct MetadataCheck(u64);
+pub(super) struct MetadataCatchUpSequenceNumber(u64);
 
 /// A marker in flight.
 #[derive(Clone, Debug)]
@@ -79,10 +80,11 @@ pub(super) struct InFlightMarker {
 pub(super) struct DueMarkerActions {
     /// Markers by destination broker. The result of each must be passed to [`PendingMarkers::responded`].
     pub(super) calls: BTreeMap<BrokerId, Vec<InFlightMarker>>,
-    /// Reports for the coordinator, each to be [confirmed](PendingMarkers::reported).
+    /// The transaction marker results to send to the coordinator. Each report must then be acknowledged with
+    /// [`PendingMarkers::reported`].
     pub(super) reports: Vec<MarkerReport>,
-    /// A check to begin now, and to retry until it can be [completed](PendingMarkers::metadata_checked).
-    pub(super) check: Option<MetadataCheck>,
+    /// A metadata catch-up to begin now, and to retry until it can be [completed](PendingMarkers::metadata_checked).
+    pub(super) check: Option<MetadataCatchUpSequenceNumber>,
 }
 
 /// The state of one partition's marker.
@@ -100,15 +102,15 @@ enum MarkerState {
     },
 }
 
-/// The state of a marker command.
+/// The state of a coordinator's command to write one transaction's markers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum MarkerCommandState {
-    /// Markers are sent until all are settled.
+    /// Markers are being sent, until every partition has a final result.
     Writing,
-    /// A partition has seen a newer coordinator. Nothing more is sent, and this is reported once no marker is in
-    /// flight.
+    /// A partition has seen a newer coordinator epoch. No more markers are sent, and the fencing is reported once no
+    /// marker is in flight.
     Refused,
-    /// No further report is needed.
+    /// The command is finished, and the coordinator needs no further report.
     Over,
 }
 
@@ -124,17 +126,17 @@ enum MarkerReportState {
 struct PendingMarkerCommand {
     order: MarkerCommand,
     status: MarkerCommandState,
-    /// The markers that are not settled yet.
+    /// The markers that have no final result yet, by partition.
     markers: BTreeMap<NamedPartition, MarkerState>,
     on_their_way: usize,
-    /// The settled partitions that the coordinator has not acknowledged yet.
+    /// The partitions whose transaction markers have a final result that the coordinator has not acknowledged yet.
     settled: TransactionPartitions,
     reporting: MarkerReportState,
     /// The command that will replace this one.
     next: Option<MarkerCommand>,
-    /// The first check that begins after the latest command arrived.
-    decisive_check: MetadataCheck,
-    /// Whether a marker waits for that check.
+    /// The first metadata catch-up that begins after the latest command arrived.
+    decisive_check: MetadataCatchUpSequenceNumber,
+    /// Whether a marker is waiting for the metadata catch-up `decisive_check` to complete.
     needs_check: bool,
 }
 
@@ -146,9 +148,9 @@ pub(super) struct PendingMarkers {
     touched: BTreeSet<TransactionalId>,
     /// The deadlines of delayed work.
     timers: BTreeSet<(Instant, TransactionalId)>,
-    /// The last check that began, and the last that completed. One runs at a time.
-    check_begun: MetadataCheck,
-    check_completed: MetadataCheck,
+    /// The last metadata catch-up that began. Only one runs at a time.
+    check_begun: MetadataCatchUpSequenceNumber,
+    check_completed: MetadataCatchUpSequenceNumber,
 }
 
 impl PendingMarkers {
@@ -159,7 +161,7 @@ impl PendingMarkers {
             "a marker command without partitions would never complete: {order:?}"
         );
         let id = order.transactional_id.clone();
-        let decisive_check = MetadataCheck(self.check_begun.0 + 1);
+        let decisive_check = MetadataCatchUpSequenceNumber(self.check_begun.0 + 1);
         match self.pending.entry(id.clone()) {
             Entry::Vacant(entry) => {
                 entry.insert(PendingMarkerCommand::new(order, decisive_check, now));
@@ -201,8 +203,9 @@ impl PendingMarkers {
         self.touched.extend(self.pending.keys().cloned());
     }
 
-    /// Notes that every image from now on contains what was committed when `check` began.
-    pub(super) fn metadata_checked(&mut self, check: MetadataCheck) {
+    /// Records that the metadata catch-up `check` has completed, so every later metadata image contains what was
+    /// committed when it began.
+    pub(super) fn metadata_checked(&mut self, check: MetadataCatchUpSequenceNumber) {
         self.check_completed = check;
         self.cluster_changed();
     }
@@ -255,7 +258,7 @@ impl PendingMarkers {
 
 /// When a command is next due for processing.
 enum NextDueTime {
-    /// Never: it is done.
+    /// The command is finished, so it is never due again.
     Done,
     At(Instant),
     /// The command is due when its next event arrives.
@@ -263,7 +266,7 @@ enum NextDueTime {
 }
 
 impl PendingMarkerCommand {
-    fn new(order: MarkerCommand, decisive_check: MetadataCheck, now: Instant) -> Self {
+    fn new(order: MarkerCommand, decisive_check: MetadataCatchUpSequenceNumber, now: Instant) -> Self {
         let waits = MarkerState::Waits {
             until: now,
             tried: None,
@@ -343,7 +346,7 @@ impl PendingMarkerCommand {
         &mut self,
         now: Instant,
         find: impl Fn(&NamedPartition) -> LeaderLocation,
-        checked: MetadataCheck,
+        checked: MetadataCatchUpSequenceNumber,
         todo: &mut DueMarkerActions,
     ) -> NextDueTime {
         if self.on_their_way == 0
@@ -377,7 +380,7 @@ impl PendingMarkerCommand {
         &mut self,
         now: Instant,
         find: impl Fn(&NamedPartition) -> LeaderLocation,
-        checked: MetadataCheck,
+        checked: MetadataCatchUpSequenceNumber,
         todo: &mut DueMarkerActions,
     ) -> Option<Instant> {
         let mut again: Option<Instant> = None;
@@ -417,8 +420,8 @@ impl PendingMarkerCommand {
         again
     }
 
-    /// Reports the settled partitions. It waits for markers on their first attempt, but not for those that are being
-    /// retried.
+    /// Reports to the coordinator the partitions whose transaction markers have a final result. It first waits for
+    /// markers that are on their first attempt, but not for those that are being retried.
     fn report_settled(&mut self, now: Instant, todo: &mut DueMarkerActions) -> NextDueTime {
         if self.markers.is_empty() && self.settled.is_empty() {
             return NextDueTime::Done;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use coordinator::runtime::{CoordinatorRecord, EventTime, ReplyToken};
 use coordinator::transaction::{
     AddPartitions, EndTransaction, InitializeProducer, MarkerReport, ProducerIdAndEpoch, TransactionConfig,
-    TransactionFeatureLevel, TransactionOutcome, TransactionPartitions, TransactionReply, TransactionRequest,
-    TransactionResult, TransactionShard, TransactionStatus, TransactionalId,
+    TransactionCoordinatorResult, TransactionFeatureLevel, TransactionPartitions, TransactionReply,
+    TransactionReplyResult, TransactionRequest, TransactionShard, TransactionStatus, TransactionalId,
 };
 use proptest::prelude::*;
 use protocol::batch::{TransactionEnd, TransactionVersion};
@@ -16,7 +16,9 @@ use protocol::{BrokerId, CoordinatorEpoch, ErrorCode, PartitionIndex, ProducerId
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::pending::{InFlightMarker, LeaderLocation, MetadataCheck, NamedPartition, PendingMarkers};
+use super::pending::{
+    InFlightMarker, LeaderLocation, MetadataCatchUpSequenceNumber, NamedPartition, PendingMarkers,
+};
 
 const PLACES: i32 = 4;
 
@@ -86,7 +88,7 @@ struct World {
     /// On their way.
     sent: Vec<InFlightMarker>,
     reports: Vec<MarkerReport>,
-    check: Option<MetadataCheck>,
+    check: Option<MetadataCatchUpSequenceNumber>,
     start: Instant,
     now: Instant,
     producers: BTreeMap<u8, ProducerIdAndEpoch>,
@@ -156,7 +158,7 @@ impl World {
     }
 
     /// Commits what the coordinator decided, and passes its orders on.
-    fn commit(&mut self, outcome: TransactionOutcome) -> Option<TransactionResult> {
+    fn commit(&mut self, outcome: TransactionCoordinatorResult) -> Option<TransactionReplyResult> {
         self.log.extend(outcome.records);
         for order in outcome.commands {
             self.pending.take(order.command, self.now);
@@ -164,7 +166,7 @@ impl World {
         outcome.replies.into_iter().next().map(|response| response.reply)
     }
 
-    fn ask(&mut self, request: TransactionRequest) -> TransactionResult {
+    fn ask(&mut self, request: TransactionRequest) -> TransactionReplyResult {
         let outcome = self.shard.handle(self.time(), ReplyToken(0), request);
         self.commit(outcome).expect("an answer")
     }

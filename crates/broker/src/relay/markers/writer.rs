@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::pending::{InFlightMarker, LeaderLocation, MetadataCheck, PendingMarkers};
+use super::pending::{InFlightMarker, LeaderLocation, MetadataCatchUpSequenceNumber, PendingMarkers};
 use super::write_markers_locally;
 use crate::context::BrokerContext;
 use crate::coordinators::transactions::MarkerCommandQueue;
@@ -30,11 +30,11 @@ const AT_ONCE: usize = 4096;
 /// markers of every transaction that its predecessor was ending.
 const MAX_PER_REQUEST: usize = 10_000;
 
-/// The outcome of a request.
+/// The outcome of an asynchronous request that the transaction marker writer made.
 enum MarkerWriterEvent {
     Answered(InFlightMarker, Result<(), ErrorCode>),
     Reported(MarkerReport, Result<(), ErrorCode>),
-    MetadataChecked(MetadataCheck),
+    MetadataChecked(MetadataCatchUpSequenceNumber),
 }
 
 /// The channel on which request outcomes return to the writer.
@@ -98,8 +98,12 @@ pub(crate) async fn write_markers(
     }
 }
 
-/// Waits until the broker's image is known to be current, however long the controller is unavailable.
-async fn check_metadata(broker: Arc<BrokerContext>, check: MetadataCheck, told: MarkerEventSender) {
+/// Waits until the broker's metadata image is known to be current, however long the controller is unavailable.
+async fn check_metadata(
+    broker: Arc<BrokerContext>,
+    check: MetadataCatchUpSequenceNumber,
+    told: MarkerEventSender,
+) {
     while let Err(error) = broker.controller.current_image().await {
         tracing::debug!(%error, "transaction markers for unknown partitions are delayed");
         sleep(CHECK_BACKOFF).await;

@@ -11,10 +11,10 @@ use security::scram::ScramMechanism;
 use security::tls::ClientAuth;
 
 use crate::clients::caller::CallerIdentity;
-use crate::service::ClientService;
+use crate::service::CallerScopedBrokerService;
 use crate::service::access::AuthorizationGrant;
 
-impl ClientService {
+impl CallerScopedBrokerService {
     pub(in crate::service) fn access_policy(&self, grant: AuthorizationGrant) -> AccessPolicy {
         let (broker, connection) = (self.broker(grant), &self.caller().connection);
         let mut policy = AccessPolicy {

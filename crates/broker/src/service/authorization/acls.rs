@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::control_plane::controller_client::ControllerError;
 use crate::service::access::AuthorizationGrant;
-use crate::service::{ClientService, not_allowed};
+use crate::service::{CallerScopedBrokerService, not_allowed};
 
 /// An authorization decision and its reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub(crate) struct AuthorizationExplanation {
     pub(crate) acl: Option<AclBinding>,
 }
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// All ACLs.
     pub(crate) fn acls(&self) -> Result<AclSet, ControllerError> {
         let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;

@@ -17,7 +17,7 @@ use crate::clients::caller::CallerIdentity;
 use crate::control_plane::controller_client::ControllerError;
 use crate::relay::kafka_error;
 use crate::service::access::AuthorizationGrant;
-use crate::service::{ClientService, not_allowed};
+use crate::service::{CallerScopedBrokerService, not_allowed};
 
 /// A snapshot of the users that have SCRAM credentials.
 #[derive(Clone, Debug)]
@@ -51,7 +51,7 @@ impl ScramUsers {
     }
 }
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// The users that have SCRAM credentials.
     pub(crate) fn scram_users(&self) -> Result<ScramUsers, ControllerError> {
         let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;

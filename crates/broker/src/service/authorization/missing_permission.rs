@@ -4,7 +4,8 @@ use std::sync::{Arc, OnceLock};
 
 use security::acl::{AclResource, Operation};
 
-/// The first permission that was denied. The service fills it in if the request carries one as an extension.
+/// Holds the first permission that was denied during a request. The service fills it in if the request carries it as an
+/// extension.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MissingPermission(Arc<OnceLock<String>>);
 

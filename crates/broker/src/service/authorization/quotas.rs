@@ -6,7 +6,7 @@ use security::quota::{QuotaEntity, QuotaEntityName, QuotaSet};
 use tokio::time::Instant;
 
 use crate::control_plane::controller_client::ControllerError;
-use crate::service::{ClientService, not_allowed};
+use crate::service::{CallerScopedBrokerService, not_allowed};
 
 /// A condition on one component of a quota entity.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,7 +51,7 @@ impl QuotaFilter {
     }
 }
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// All quotas.
     pub(crate) fn client_quotas(&self) -> Result<QuotaSet, ControllerError> {
         let grant = self

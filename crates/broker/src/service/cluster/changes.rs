@@ -24,7 +24,7 @@ use crate::clients::caller::QuotaViolationPolicy;
 use crate::control_plane::controller_client::ControllerError;
 use crate::relay::kafka_error;
 use crate::service::access::{AuthorizationGrant, AuthorizedMetadataView};
-use crate::service::{ClientService, TopicRef};
+use crate::service::{CallerScopedBrokerService, TopicRef};
 
 type MetadataChangeResult<T> = Result<T, ControllerError>;
 
@@ -63,7 +63,7 @@ fn of_item(code: ErrorCode) -> KafkaError {
     kafka_error(code, "not authorized")
 }
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// Rejects the change if the caller exceeds its controller mutation quota (KIP-599).
     fn enforce_mutation_quota(&self, change: ApiKey) -> MetadataChangeResult<()> {
         if self.caller().quota_policy == QuotaViolationPolicy::Delayed {

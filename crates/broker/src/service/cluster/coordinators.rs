@@ -9,7 +9,7 @@ use security::acl::Operation;
 
 use crate::coordinators::{CoordinatorLookupResult, located_in, transaction_located_in, transactions_served};
 use crate::service::access::AuthorizationGrant;
-use crate::service::{ClientService, TopicRef};
+use crate::service::{CallerScopedBrokerService, TopicRef};
 
 /// The message for the client. The broker's log has the reason.
 const NOT_SERVED: &str =
@@ -26,10 +26,10 @@ pub(crate) enum CoordinatorType {
     Transaction,
 }
 
-impl ClientService {
-    /// Returns an image in which all coordinators of a type can be [located](Self::locate). The first request creates
-    /// their internal topic, which may take seconds. Clients ask after losing a coordinator, so if this broker has lost
-    /// it too, this waits briefly for its successor.
+impl CallerScopedBrokerService {
+    /// Returns a metadata image in which all coordinators of a type can be [located](Self::locate). The first request
+    /// creates their internal topic, which may take seconds. Clients ask after losing a coordinator, so if this broker
+    /// has lost its connection to that coordinator too, this waits briefly for its successor.
     pub(crate) async fn coordinators(
         &self,
         of: CoordinatorType,

@@ -5,16 +5,21 @@ use tonic::Status;
 
 use crate::config::HostPort;
 use crate::control_plane::clock::wall_ms;
-use crate::service::ClientService;
+use crate::service::CallerScopedBrokerService;
 use crate::service::access::AuthorizationGrant;
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// Describes the caller's listener. No permission is needed, because Metadata and SaslHandshake give every Kafka
     /// client this information.
     pub(crate) fn describe_listener(&self) -> Result<DescribeListenerResponse, Status> {
         let mut listeners = self.broker(AuthorizationGrant::FREE).config.listeners.iter();
         let listener = listeners.find(|listener| listener.name == self.listener());
-        let listener = listener.ok_or_else(|| Status::invalid_argument("this is not a client port"))?;
+        let listener = listener.ok_or_else(|| {
+            Status::invalid_argument(
+                "this is not a client port: the request did not arrive on one \
+         of this broker's client listeners",
+            )
+        })?;
         let image = self.image();
         let brokers = image.live_brokers().map(|broker| {
             let mut endpoints = broker.endpoints.iter();

@@ -10,7 +10,7 @@ use security::acl::Operation;
 use storage::{RemoveStrayError, StrayLog, StrayReason};
 use tokio::time::Instant;
 
-use crate::service::ClientService;
+use crate::service::CallerScopedBrokerService;
 
 /// Why a stray log was not removed.
 #[derive(Debug, thiserror::Error)]
@@ -25,8 +25,8 @@ pub(crate) enum RemoveStrayLogError {
     Panicked(#[from] tokio::task::JoinError),
 }
 
-impl ClientService {
-    /// The directories, with the logs in each.
+impl CallerScopedBrokerService {
+    /// This broker's log directories, with the logs in each.
     pub(crate) async fn log_directories(&self) -> Result<Vec<LogDirectory>, ErrorCode> {
         let grant = self.authorize_cluster(Operation::Describe)?;
         self.broker(grant).replicas.log_directories().await

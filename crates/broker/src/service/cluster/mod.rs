@@ -18,12 +18,12 @@ use security::acl::Operation;
 use tokio::time::Instant;
 
 use super::access::AuthorizationGrant;
-use super::{AuthorizedMetadataView, ClientService, TopicRef, not_allowed};
+use super::{AuthorizedMetadataView, CallerScopedBrokerService, TopicRef, not_allowed};
 use crate::control_plane::controller_client::ControllerError;
-use crate::control_plane::session::ImageStore;
+use crate::control_plane::session::MetadataImageStore;
 
-/// The broker has not reached a controller since it started. Its empty image must not be reported as a cluster without
-/// topics.
+/// The broker has not reached a controller since it started. Its empty metadata image must not be reported as a cluster
+/// without topics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "this broker has no metadata yet, because it has not reached an active controller since it started. Check \
@@ -31,8 +31,8 @@ use crate::control_plane::session::ImageStore;
 )]
 pub(crate) struct NoMetadataYet;
 
-/// The current image, or an error if no metadata has arrived yet.
-fn known_image(images: &ImageStore) -> Result<Arc<ClusterImage>, NoMetadataYet> {
+/// The current metadata image, or an error if no metadata has arrived yet.
+fn known_image(images: &MetadataImageStore) -> Result<Arc<ClusterImage>, NoMetadataYet> {
     let image = images.current();
     if image.offset.is_none() {
         return Err(NoMetadataYet);
@@ -40,7 +40,7 @@ fn known_image(images: &ImageStore) -> Result<Arc<ClusterImage>, NoMetadataYet> 
     Ok(image)
 }
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// This broker's id.
     pub(crate) fn broker_id(&self) -> BrokerId {
         self.broker(AuthorizationGrant::FREE).config.node_id
@@ -51,22 +51,23 @@ impl ClientService {
         &self.caller().connection.listener
     }
 
-    /// The unfiltered current image, for requests that are already authorized.
+    /// The current metadata image, not filtered by ACLs, for requests that are already authorized.
     pub(super) fn image(&self) -> Arc<ClusterImage> {
         self.broker(AuthorizationGrant::FREE).images.current()
     }
 
-    /// The caller's view of the current image, or an error if no metadata has arrived yet.
+    /// The current metadata image, filtered by the caller's permissions, or an error if no metadata has arrived yet.
     pub(crate) fn known_view(&self) -> Result<AuthorizedMetadataView, NoMetadataYet> {
         known_image(&self.broker(AuthorizationGrant::FREE).images).map(|image| self.view_of(image))
     }
 
-    /// The view for a metadata response about the `requested` topics, or about all topics.
+    /// The caller's view of the cluster metadata, for a Metadata response about the `requested` topics or about all
+    /// topics.
     ///
-    /// If this broker has lost its connection to one of their leaders, this waits for the election, for at most
-    /// [`replication::streams::LOST_FOR`]. The client has often just lost that leader too, and a new one is elected
-    /// within tens of milliseconds. Returning the dead leader would delay the client until its next refresh, by a
-    /// second or more.
+    /// If this broker has lost its connection to the leader of one of the topics' partitions, this waits for the leader
+    /// election, for at most [`replication::streams::LOST_FOR`]. The client has often just lost that leader too, and a
+    /// new one is elected within tens of milliseconds. Returning the dead leader would delay the client until its next
+    /// refresh, by a second or more.
     pub(crate) async fn settled_view(&self, requested: Option<&[TopicRef]>) -> AuthorizedMetadataView {
         self.view_of(self.settled_image(requested).await)
     }
@@ -93,7 +94,8 @@ impl ClientService {
         }
     }
 
-    /// The deadline for awaiting an election, if one of the topic's leaders was just lost.
+    /// The time until which to wait for a leader election, if this broker has just lost its connection to one of the
+    /// topic's leaders.
     fn led_by_the_lost(&self, topic: &Topic) -> Option<Instant> {
         let lost = &self.broker(AuthorizationGrant::FREE).lost_leaders;
         topic

@@ -7,10 +7,10 @@ use security::acl::Operation;
 use tonic::Status;
 
 use crate::peers::admin::PeerAdminClient;
-use crate::service::ClientService;
+use crate::service::CallerScopedBrokerService;
 use crate::service::access::AuthorizationGrant;
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// An admin client for broker `id`, with `timeout` as its request timeout. An error means that nothing was sent.
     pub(crate) async fn peer(&self, id: BrokerId, timeout: Duration) -> Result<PeerAdminClient, Status> {
         // The request was authorized here, and the other broker trusts this one.

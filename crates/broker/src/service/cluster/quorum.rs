@@ -13,13 +13,14 @@ use tonic::Status;
 
 use super::changes::not_allowed;
 use crate::control_plane::controller_client::ControllerError;
-use crate::service::ClientService;
+use crate::service::CallerScopedBrokerService;
 use crate::service::access::AuthorizationGrant;
 
-/// How long a shutdown waits for the active controller; less than a forwarding broker waits for this one.
+/// How long a shutdown request waits for the active controller's quorum check. It is shorter than the timeout of a
+/// broker that forwarded the request.
 const SHUTDOWN_CHECK_TIMEOUT: Duration = Duration::from_secs(8);
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// Adds a controller to the quorum. If `cluster_id` is given, it must match this cluster.
     pub(crate) async fn add_voter(
         &self,

@@ -16,7 +16,7 @@ use tonic::Status;
 use super::PAUSE;
 use super::coordinator_lookup::{CoordinatorCallAttempts, CoordinatorCallOptions, CoordinatorLocation};
 use crate::relay::kafka_error;
-use crate::service::{ClientService, ForwardingPolicy};
+use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
 
 /// How long to look for a coordinator and wait for it to load.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -54,7 +54,7 @@ group_responses!(
 
 /// A call's effect on its group, which determines whether it can be retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum GroupCallEffect {
+pub(super) enum GroupAdminCallIdempotency {
     /// The call is read-only.
     None,
     /// The call is idempotent.
@@ -74,13 +74,13 @@ pub(super) trait GroupAdminCall: Send + Sync {
     fn group(&self) -> &str;
 
     /// The call's effect on the group.
-    fn effect(&self) -> GroupCallEffect;
+    fn effect(&self) -> GroupAdminCallIdempotency;
 
     /// The permission that the caller needs on the group.
     fn right(&self) -> Operation;
 
     /// Runs the call on the local coordinator. `REQUEST_TIMED_OUT` means that the outcome is unknown.
-    fn here(&self, service: &ClientService) -> impl Future<Output = Self::Response> + Send;
+    fn here(&self, service: &CallerScopedBrokerService) -> impl Future<Output = Self::Response> + Send;
 
     /// Forwards the call to the coordinator. An error means that the outcome is unknown.
     fn there(
@@ -89,7 +89,7 @@ pub(super) trait GroupAdminCall: Send + Sync {
     ) -> impl Future<Output = Result<Self::Response, Status>> + Send;
 }
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// Runs a call at the group's coordinator.
     pub(super) async fn administer<C: GroupAdminCall>(
         &self,
@@ -116,7 +116,7 @@ impl ClientService {
 }
 
 struct GroupAdminAttempts<'a, C> {
-    service: &'a ClientService,
+    service: &'a CallerScopedBrokerService,
     call: C,
     verdicts: RetryState,
 }
@@ -136,8 +136,8 @@ impl<C: GroupAdminCall> CoordinatorCallAttempts for GroupAdminAttempts<'_, C> {
         };
         self.call.there(coordinator).await.unwrap_or_else(|status| {
             C::Response::failed(match self.call.effect() {
-                GroupCallEffect::None => unavailable(&status),
-                GroupCallEffect::Repeatable | GroupCallEffect::Once => {
+                GroupAdminCallIdempotency::None => unavailable(&status),
+                GroupAdminCallIdempotency::Repeatable | GroupAdminCallIdempotency::Once => {
                     let silent = format!("broker {id} did not respond ({})", status.message());
                     may_have_been_done(self.call.group(), &silent)
                 }
@@ -161,8 +161,8 @@ pub(super) fn may_have_been_done(group: &str, why: &str) -> KafkaError {
     kafka_error(ErrorCode::RequestTimedOut, sentence)
 }
 
-/// The reason why a write's outcome is unknown after this coordinator error, if it is. The record may be in the log,
-/// where the next coordinator will find it.
+/// Returns the reason if this coordinator error leaves the outcome of a write unknown. The record may then be in the
+/// log, where the next coordinator will find it.
 pub(super) fn lost_its_group(code: i16) -> Option<&'static str> {
     match ErrorCode::from_code(code)? {
         ErrorCode::NotCoordinator => Some("the group's coordinator changed during the request"),
@@ -174,14 +174,14 @@ pub(super) fn lost_its_group(code: i16) -> Option<&'static str> {
 /// The retry state of one call.
 #[derive(Debug)]
 struct RetryState {
-    effect: GroupCallEffect,
+    effect: GroupAdminCallIdempotency,
     done_before: Option<ErrorCode>,
     /// The error of an earlier attempt with an unknown outcome.
     unknown: Option<KafkaError>,
 }
 
 impl RetryState {
-    fn new(effect: GroupCallEffect, done_before: Option<ErrorCode>) -> Self {
+    fn new(effect: GroupAdminCallIdempotency, done_before: Option<ErrorCode>) -> Self {
         Self {
             effect,
             done_before,
@@ -203,7 +203,7 @@ impl RetryState {
             ) => true,
             Some(ErrorCode::RequestTimedOut) => {
                 self.unknown = Some(error.clone());
-                self.effect == GroupCallEffect::Repeatable
+                self.effect == GroupAdminCallIdempotency::Repeatable
             }
             _ => false,
         };
@@ -232,7 +232,7 @@ mod tests {
         Some(error.code as i16)
     }
 
-    fn after(effect: GroupCallEffect, answers: &[ErrorCode], last: bool) -> Option<i16> {
+    fn after(effect: GroupAdminCallIdempotency, answers: &[ErrorCode], last: bool) -> Option<i16> {
         let mut verdicts = RetryState::new(effect, Some(ErrorCode::GroupIdNotFound));
         let (end, before) = answers.split_last().expect("an answer");
         for &response in before {
@@ -241,10 +241,10 @@ mod tests {
         code(verdicts.validate(failed(*end), last))
     }
 
-    const EFFECTS: [GroupCallEffect; 3] = [
-        GroupCallEffect::None,
-        GroupCallEffect::Repeatable,
-        GroupCallEffect::Once,
+    const EFFECTS: [GroupAdminCallIdempotency; 3] = [
+        GroupAdminCallIdempotency::None,
+        GroupAdminCallIdempotency::Repeatable,
+        GroupAdminCallIdempotency::Once,
     ];
 
     #[test]
@@ -280,12 +280,15 @@ mod tests {
     fn what_must_be_done_once_is_not_done_again() {
         let unknown = ErrorCode::RequestTimedOut;
         assert_eq!(
-            after(GroupCallEffect::Once, &[unknown], false),
+            after(GroupAdminCallIdempotency::Once, &[unknown], false),
             Some(unknown.code())
         );
-        assert_eq!(after(GroupCallEffect::Repeatable, &[unknown], false), None);
         assert_eq!(
-            after(GroupCallEffect::Repeatable, &[unknown], true),
+            after(GroupAdminCallIdempotency::Repeatable, &[unknown], false),
+            None
+        );
+        assert_eq!(
+            after(GroupAdminCallIdempotency::Repeatable, &[unknown], true),
             Some(unknown.code())
         );
     }
@@ -295,7 +298,7 @@ mod tests {
         use ErrorCode::{CoordinatorNotAvailable, NonEmptyGroup, RequestTimedOut};
         for end in [CoordinatorNotAvailable, NonEmptyGroup] {
             let answers = [RequestTimedOut, CoordinatorNotAvailable, end];
-            let told = after(GroupCallEffect::Repeatable, &answers, true);
+            let told = after(GroupAdminCallIdempotency::Repeatable, &answers, true);
             assert_eq!(
                 told,
                 Some(RequestTimedOut.code()),
@@ -304,8 +307,11 @@ mod tests {
         }
         // The group is gone, so the deletion counts as successful.
         let answers = [RequestTimedOut, ErrorCode::GroupIdNotFound];
-        assert_eq!(after(GroupCallEffect::Repeatable, &answers, true), Some(0));
-        let mut verdicts = RetryState::new(GroupCallEffect::Repeatable, None);
+        assert_eq!(
+            after(GroupAdminCallIdempotency::Repeatable, &answers, true),
+            Some(0)
+        );
+        let mut verdicts = RetryState::new(GroupAdminCallIdempotency::Repeatable, None);
         assert_eq!(verdicts.validate(failed(RequestTimedOut), false), None);
         assert_eq!(
             code(verdicts.validate(AdminGroupResult::default(), false)),

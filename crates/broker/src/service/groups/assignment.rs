@@ -6,7 +6,7 @@
 
 use protocol::grpc::v1::AssignedTopic;
 
-/// The protocol type whose assignments have this form.
+/// The group protocol type whose member assignments this module can parse.
 pub(super) const CONSUMER: &str = "consumer";
 
 /// Parses an assignment's topics and partitions. Returns `None` if the bytes are malformed.

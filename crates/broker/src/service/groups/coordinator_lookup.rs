@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::relay::kafka_error;
 use crate::service::access::AuthorizationGrant;
-use crate::service::{ClientService, ForwardingPolicy};
+use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
 
 /// The location of a group's coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +42,7 @@ pub(super) trait CoordinatorCallAttempts {
     fn validate(&mut self, response: Self::Response, last: bool) -> Option<Self::Response>;
 }
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// Calls the group's coordinator, with retries.
     pub(super) async fn at_coordinator<A: CoordinatorCallAttempts>(
         &self,

@@ -8,9 +8,9 @@ use protocol::grpc::v1::{AdminDeleteGroupsRequest, AdminGroupResult};
 use security::acl::Operation;
 use tonic::Status;
 
-use super::administration::{GroupAdminCall, GroupCallEffect, lost_its_group, may_have_been_done};
+use super::administration::{GroupAdminCall, GroupAdminCallIdempotency, lost_its_group, may_have_been_done};
 use super::group_error;
-use crate::service::ClientService;
+use crate::service::CallerScopedBrokerService;
 use coordinator::group::{GroupReply, GroupRequest};
 
 /// Deletes this group.
@@ -28,11 +28,11 @@ impl GroupAdminCall for DeleteGroupCall {
         Operation::Delete
     }
 
-    fn effect(&self) -> GroupCallEffect {
-        GroupCallEffect::Repeatable
+    fn effect(&self) -> GroupAdminCallIdempotency {
+        GroupAdminCallIdempotency::Repeatable
     }
 
-    async fn here(&self, service: &ClientService) -> AdminGroupResult {
+    async fn here(&self, service: &CallerScopedBrokerService) -> AdminGroupResult {
         let group = self.group();
         let id = WireGroupId(StrBytes::from_string(group.to_owned()));
         let code = match service.ask_group(2, GroupRequest::Delete(id)).await {
@@ -54,6 +54,8 @@ impl GroupAdminCall for DeleteGroupCall {
         };
         let reply = coordinator.admin_delete_groups(request).await?;
         let deleted = reply.into_inner().groups.into_iter().next();
-        deleted.ok_or_else(|| Status::internal("the response does not include the group"))
+        deleted.ok_or_else(|| {
+            Status::internal("the coordinator's response does not include the requested group")
+        })
     }
 }

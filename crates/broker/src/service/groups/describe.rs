@@ -16,9 +16,9 @@ use protocol::grpc::v1::{
 use security::acl::Operation;
 use tonic::{Response, Status};
 
-use super::administration::{GroupAdminCall, GroupAdminResponse as _, GroupCallEffect};
+use super::administration::{GroupAdminCall, GroupAdminCallIdempotency, GroupAdminResponse as _};
 use super::{assignment, consumer, group_error};
-use crate::service::{ClientService, ForwardingPolicy};
+use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
 use coordinator::group::{GroupReply, GroupRequest};
 
 /// Describes a group.
@@ -35,11 +35,11 @@ impl GroupAdminCall for DescribeGroupCall {
         Operation::Describe
     }
 
-    fn effect(&self) -> GroupCallEffect {
-        GroupCallEffect::None
+    fn effect(&self) -> GroupAdminCallIdempotency {
+        GroupAdminCallIdempotency::None
     }
 
-    async fn here(&self, service: &ClientService) -> DescribeGroupResponse {
+    async fn here(&self, service: &CallerScopedBrokerService) -> DescribeGroupResponse {
         service.describe_group_here(self.group()).await
     }
 
@@ -59,7 +59,7 @@ pub(super) struct CommittedPartitionOffset {
 /// Committed offsets by topic and partition.
 pub(super) type CommittedOffsets = BTreeMap<(String, i32), CommittedPartitionOffset>;
 
-impl ClientService {
+impl CallerScopedBrokerService {
     async fn describe_group_here(&self, group: &str) -> DescribeGroupResponse {
         let failed = |code: i16| {
             let error = group_error(code, group).unwrap_or_default();

@@ -24,7 +24,7 @@ use super::retry::{CoordinatorResponseFuture, may_find_it, unavailable};
 use crate::control_plane::controller_client::MetadataUnconfirmed;
 use crate::coordinators::coordinator_of;
 use crate::relay::{code_of, kafka_error};
-use crate::service::ClientService;
+use crate::service::CallerScopedBrokerService;
 use crate::service::access::AuthorizationGrant;
 use coordinator::group::{GroupReply, GroupRequest};
 
@@ -37,7 +37,7 @@ const MAX_OFFSETS: usize = 10_000;
 /// The maximum number of characters of a group id in an error message, which is repeated for every offset.
 const QUOTED_CHARS: usize = 100;
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// Commits offsets at the group's coordinator. An error applies to the whole call.
     pub(crate) async fn commit(
         &self,
@@ -193,8 +193,8 @@ fn was_not_taken(status: &Status) -> bool {
     status.code() == Code::Unimplemented || causes.any(<dyn std::error::Error>::is::<ConnectError>)
 }
 
-/// Whether a commit attempt has an unknown outcome: no response arrived, or the coordinator could not confirm a record
-/// that may be in its log.
+/// Whether an offset commit attempt has an unknown outcome: no response arrived, or the coordinator may have appended
+/// the commit's record without being able to confirm it.
 fn leaves_doubt(attempt: &Result<Result<CommitResponse, KafkaError>, Status>) -> bool {
     let unconfirmed = |error: &KafkaError| {
         matches!(
@@ -231,7 +231,7 @@ fn doubted(answer: Result<CommitResponse, KafkaError>) -> Result<CommitResponse,
     Ok(response)
 }
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// Commits offsets on the local coordinator.
     pub(crate) async fn commit_here(&self, request: &CommitRequest) -> Result<CommitResponse, KafkaError> {
         check_commit(request)?;
@@ -385,7 +385,7 @@ impl ClientService {
     }
 }
 
-/// Validates a commit up front, so that a small request cannot cause a large amount of work.
+/// Validates an offset commit request up front, so that a small request cannot cause a large amount of work.
 fn check_commit(request: &CommitRequest) -> Result<(), KafkaError> {
     check_group(&request.group_id)?;
     check_count(request.offsets.len())?;
@@ -395,7 +395,8 @@ fn check_commit(request: &CommitRequest) -> Result<(), KafkaError> {
         .try_for_each(|offset| check_topic(&offset.topic))
 }
 
-/// Like [`check_commit`]. Each partition counts towards the limit, and a topic without partitions counts as one.
+/// Validates a request to fetch committed offsets, like [`check_commit`]. Each partition counts towards the limit on
+/// offsets per call, and a topic without partitions counts as one.
 fn check_committed(request: &CommittedRequest) -> Result<(), KafkaError> {
     check_group(&request.group_id)?;
     let named = request.topics.iter().map(|topic| topic.partitions.len().max(1));

@@ -5,12 +5,12 @@ use protocol::grpc::v1::{DescribeGroupLagRequest, DescribeGroupLagResponse, LagS
 use security::acl::Operation;
 use tonic::{Code, Response, Status};
 
-use super::administration::{GroupAdminCall, GroupAdminResponse as _, GroupCallEffect};
+use super::administration::{GroupAdminCall, GroupAdminCallIdempotency, GroupAdminResponse as _};
 use super::group_error;
 use crate::peers::admin::PeerAdminClient;
 use crate::relay::kafka_error;
 use crate::service::access::AuthorizationGrant;
-use crate::service::{ClientService, ForwardingPolicy};
+use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
 
 struct DescribeLagCall(DescribeGroupLagRequest);
 
@@ -25,11 +25,11 @@ impl GroupAdminCall for DescribeLagCall {
         Operation::Describe
     }
 
-    fn effect(&self) -> GroupCallEffect {
-        GroupCallEffect::None
+    fn effect(&self) -> GroupAdminCallIdempotency {
+        GroupAdminCallIdempotency::None
     }
 
-    async fn here(&self, service: &ClientService) -> DescribeGroupLagResponse {
+    async fn here(&self, service: &CallerScopedBrokerService) -> DescribeGroupLagResponse {
         let group = self.group();
         let history = &service.broker(AuthorizationGrant::FREE).lag_history;
         if let Some(known) = history.of(group) {
@@ -58,7 +58,7 @@ impl GroupAdminCall for DescribeLagCall {
     }
 }
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// Describes a group's lag.
     pub(crate) async fn describe_group_lag(
         &self,
@@ -75,8 +75,8 @@ impl ClientService {
     }
 }
 
-/// Removes the partitions of topics that are not `visible`. The history and the trend include those partitions, so they
-/// are replaced by one sample of the rest.
+/// Removes the partitions of topics that are not `visible`. The lag history and trend include those partitions, so they
+/// are replaced by a single sample of the visible partitions.
 fn hide_topics(lag: &mut DescribeGroupLagResponse, visible: impl Fn(&str) -> bool) {
     let all = lag.partitions.len();
     lag.partitions.retain(|partition| visible(&partition.topic));

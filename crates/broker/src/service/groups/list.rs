@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use tonic::{Response, Status};
 
 use super::PAUSE;
-use crate::service::{ClientService, ForwardingPolicy};
+use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
 use coordinator::group::{GROUP_STATES, GroupKind};
 
 /// How long to retry brokers that are unreachable or still loading their groups.
@@ -25,13 +25,13 @@ const RESPONSE: Duration = Duration::from_secs(5);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// The `__consumer_offsets` partitions that a broker leads, with their leader epochs.
-type LedOffsetsPartitions = Vec<(PartitionIndex, LeaderEpoch)>;
+type LocallyLedOffsetsTopicPartitions = Vec<(PartitionIndex, LeaderEpoch)>;
 
 /// The responses received so far.
 #[derive(Default)]
 struct ListGroupsResponses {
     /// Each broker's response, with the partitions that it led when it was queried.
-    by_broker: BTreeMap<BrokerId, (LedOffsetsPartitions, ListGroupsResponse)>,
+    by_broker: BTreeMap<BrokerId, (LocallyLedOffsetsTopicPartitions, ListGroupsResponse)>,
 }
 
 impl ListGroupsResponses {
@@ -39,8 +39,8 @@ impl ListGroupsResponses {
     /// of brokers that are down, because their groups move to other brokers.
     fn missing(
         &mut self,
-        live: BTreeMap<BrokerId, LedOffsetsPartitions>,
-    ) -> Vec<(BrokerId, LedOffsetsPartitions)> {
+        live: BTreeMap<BrokerId, LocallyLedOffsetsTopicPartitions>,
+    ) -> Vec<(BrokerId, LocallyLedOffsetsTopicPartitions)> {
         self.by_broker.retain(|id, (led, response)| {
             live.get(id).is_some_and(|now| now == led) && response.unavailable.is_empty()
         });
@@ -50,7 +50,7 @@ impl ListGroupsResponses {
             .collect()
     }
 
-    fn insert(&mut self, id: BrokerId, led: LedOffsetsPartitions, response: ListGroupsResponse) {
+    fn insert(&mut self, id: BrokerId, led: LocallyLedOffsetsTopicPartitions, response: ListGroupsResponse) {
         self.by_broker.insert(id, (led, response));
     }
 
@@ -73,7 +73,7 @@ impl ListGroupsResponses {
     }
 }
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// Lists the groups that match the filters. Fails if a filter names an unknown state or type.
     pub(crate) async fn list_groups(
         &self,
@@ -158,10 +158,10 @@ impl ClientService {
 }
 
 /// The `__consumer_offsets` partitions that each live broker leads.
-fn led(image: &ClusterImage) -> BTreeMap<BrokerId, LedOffsetsPartitions> {
-    let mut led: BTreeMap<BrokerId, LedOffsetsPartitions> = image
+fn led(image: &ClusterImage) -> BTreeMap<BrokerId, LocallyLedOffsetsTopicPartitions> {
+    let mut led: BTreeMap<BrokerId, LocallyLedOffsetsTopicPartitions> = image
         .live_brokers()
-        .map(|broker| (broker.id, LedOffsetsPartitions::new()))
+        .map(|broker| (broker.id, LocallyLedOffsetsTopicPartitions::new()))
         .collect();
     let topic = image.topic(CONSUMER_OFFSETS).into_iter();
     for (&index, partition) in topic.flat_map(|topic| &topic.partitions) {
@@ -308,7 +308,7 @@ mod tests {
         assert_eq!(listed(&["stable", " EMPTY "], &["Classic"]), Ok(()));
         let refused = listed(&["Stable", "stabel"], &[]).expect_err("a slip");
         assert!(
-            refused.contains("\"stabel\" is no state") && refused.contains("Stable"),
+            refused.contains("\"stabel\" is not a valid group state") && refused.contains("Stable"),
             "{refused}"
         );
         let refused = listed(&[], &["share"]).expect_err("not here");

@@ -36,7 +36,7 @@ use self::describe::DescribeGroupCall;
 pub(super) use self::offsets::exists;
 use self::reset::ResetOffsetsCall;
 use super::access::AuthorizationGrant;
-use super::{AuthorizedMetadataView, ClientService, ForwardingPolicy};
+use super::{AuthorizedMetadataView, CallerScopedBrokerService, ForwardingPolicy};
 use crate::relay::kafka_error;
 
 /// The delay between retries.
@@ -44,14 +44,14 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// The groups that this broker coordinates.
 #[derive(Debug, Default)]
-pub(crate) struct LocalGroups {
+pub(crate) struct LocallyCoordinatedGroups {
     pub(crate) groups: Vec<ListedGroup>,
     /// The reasons why the list is incomplete, such as a shard that is still loading.
     pub(crate) errors: Vec<ErrorCode>,
 }
 
-impl ClientService {
-    /// The caller in the form that the coordinator expects.
+impl CallerScopedBrokerService {
+    /// The caller's client details, in the form that the group coordinator expects for a member.
     fn member(&self, api_version: i16) -> GroupClient {
         let address = self.caller().connection.address.ip();
         GroupClient {
@@ -101,9 +101,13 @@ impl ClientService {
     }
 
     /// Lists the groups that this broker coordinates and that match the filters.
-    pub(crate) async fn groups_here(&self, api_version: i16, filters: ListGroupsRequest) -> LocalGroups {
+    pub(crate) async fn groups_here(
+        &self,
+        api_version: i16,
+        filters: ListGroupsRequest,
+    ) -> LocallyCoordinatedGroups {
         let (member, requested) = (self.member(api_version), GroupRequest::List(filters));
-        let mut here = LocalGroups::default();
+        let mut here = LocallyCoordinatedGroups::default();
         let groups = &self.broker(AuthorizationGrant::FREE).groups;
         let view = self.view();
         let all = view.may_with_cluster(Operation::Describe);

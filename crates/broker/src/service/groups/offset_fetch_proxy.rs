@@ -26,7 +26,7 @@ use super::coordinator_lookup::CoordinatorLocation;
 use super::grpc_offsets::{OFFSETS_API, error_of, wire_group};
 use super::retry::{may_find_it, unavailable};
 use crate::relay::{code_of, is_permanent, kafka_error};
-use crate::service::ClientService;
+use crate::service::CallerScopedBrokerService;
 use crate::service::access::AuthorizationGrant;
 use coordinator::group::{GroupReply, GroupRequest};
 
@@ -38,13 +38,13 @@ const OVERHEAD_BYTES: usize = 64;
 /// A group's committed offsets by topic, or a group-level error.
 type FetchedGroupOffsets = Result<Vec<OffsetFetchResponseTopics>, KafkaError>;
 
-/// Whether this code only means that the coordinator is elsewhere or not ready.
+/// Whether this error code only means that the coordinator is on another broker or not ready.
 pub(super) fn is_about_the_way(code: i16) -> bool {
     ErrorCode::from_code(code).is_some_and(|code| may_find_it(&kafka_error(code, "")))
 }
 
-/// Whether the request may be proxied. It may not if it repeats a partition, which no real client does, because each
-/// repetition would copy the offset's metadata.
+/// Whether the offset fetch may be proxied to the coordinator. A request that repeats a partition, which no real client
+/// does, is not proxied, because each repetition would copy the offset's metadata.
 pub(super) fn is_relayed(group: &OffsetFetchRequestGroup) -> bool {
     let mut named = HashSet::new();
     group.topics.iter().flatten().all(|topic| {
@@ -53,7 +53,7 @@ pub(super) fn is_relayed(group: &OffsetFetchRequestGroup) -> bool {
     })
 }
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// Fetches one group's offsets from its coordinator, retrying until `deadline`. After that it returns
     /// COORDINATOR_LOAD_IN_PROGRESS, which every client retries on this broker. If the coordinator is known but cannot
     /// serve a proxied request, NOT_COORDINATOR sends the client there.
@@ -118,7 +118,7 @@ fn told(
     }
 }
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// Serves an offset fetch proxied by another broker. Fails if the response would be too large.
     pub(crate) async fn fetch_offsets_for_peer(
         &self,
@@ -149,7 +149,8 @@ impl ClientService {
     }
 }
 
-/// Builds the reply after checking its size. The coordinator's strings are shared, but the reply copies them.
+/// Builds the reply to a proxied offset fetch, after checking its size. The check is needed because the reply copies
+/// strings that the coordinator's result only shares.
 fn to_reply(topics: Vec<OffsetFetchResponseTopics>) -> Result<RelayFetchOffsetsReply, Status> {
     let bytes_of = |topic: &OffsetFetchResponseTopics| {
         let metadata = topic.partitions.iter().map(|partition| {

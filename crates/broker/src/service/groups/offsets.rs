@@ -26,9 +26,9 @@ use tokio::time::Instant;
 use super::mismatch;
 use super::offset_fetch_proxy::{is_about_the_way, is_relayed};
 use crate::service::access::AuthorizationGrant;
-use crate::service::{AuthorizedMetadataView, ClientService};
+use crate::service::{AuthorizedMetadataView, CallerScopedBrokerService};
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// Commits offsets. The response lists every topic and partition in request order.
     pub(crate) async fn commit_offsets(
         &self,

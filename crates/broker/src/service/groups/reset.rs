@@ -20,12 +20,12 @@ use security::acl::Operation;
 use tonic::{Response, Status};
 
 use super::administration::{
-    GroupAdminCall, GroupAdminResponse as _, GroupCallEffect, lost_its_group, may_have_been_done,
+    GroupAdminCall, GroupAdminCallIdempotency, GroupAdminResponse as _, lost_its_group, may_have_been_done,
 };
 use super::describe::CommittedOffsets;
 use super::group_error;
 use crate::relay::kafka_error;
-use crate::service::{AuthorizationGrant, ClientService, ForwardingPolicy};
+use crate::service::{AuthorizationGrant, CallerScopedBrokerService, ForwardingPolicy};
 
 /// Resets a group's committed offsets, or previews the reset.
 pub(super) struct ResetOffsetsCall(pub(super) ResetGroupOffsetsRequest);
@@ -41,16 +41,16 @@ impl GroupAdminCall for ResetOffsetsCall {
         Operation::Read
     }
 
-    fn effect(&self) -> GroupCallEffect {
+    fn effect(&self) -> GroupAdminCallIdempotency {
         match (self.0.execute, self.0.to) {
-            (false, _) | (_, None) => GroupCallEffect::None,
+            (false, _) | (_, None) => GroupAdminCallIdempotency::None,
             // A retry would shift the already shifted offset.
-            (true, Some(To::ShiftBy(_))) => GroupCallEffect::Once,
-            (true, Some(_)) => GroupCallEffect::Repeatable,
+            (true, Some(To::ShiftBy(_))) => GroupAdminCallIdempotency::Once,
+            (true, Some(_)) => GroupAdminCallIdempotency::Repeatable,
         }
     }
 
-    async fn here(&self, service: &ClientService) -> ResetGroupOffsetsResponse {
+    async fn here(&self, service: &CallerScopedBrokerService) -> ResetGroupOffsetsResponse {
         service.reset_offsets_here(&self.0).await
     }
 
@@ -71,7 +71,7 @@ struct PartitionOffsetBounds {
     at_time: Option<OffsetAnswer>,
 }
 
-impl ClientService {
+impl CallerScopedBrokerService {
     async fn reset_offsets_here(&self, request: &ResetGroupOffsetsRequest) -> ResetGroupOffsetsResponse {
         let failed = |error| ResetGroupOffsetsResponse::failed(error);
         let group = request.group_id.as_str();
@@ -423,10 +423,19 @@ mod tests {
             })
             .effect()
         };
-        assert_eq!(effect(Some(To::ShiftBy(-1)), true), GroupCallEffect::Once);
-        assert_eq!(effect(Some(To::DurationMs(1)), true), GroupCallEffect::Repeatable);
-        assert_eq!(effect(Some(To::ShiftBy(-1)), false), GroupCallEffect::None);
-        assert_eq!(effect(None, true), GroupCallEffect::None);
+        assert_eq!(
+            effect(Some(To::ShiftBy(-1)), true),
+            GroupAdminCallIdempotency::Once
+        );
+        assert_eq!(
+            effect(Some(To::DurationMs(1)), true),
+            GroupAdminCallIdempotency::Repeatable
+        );
+        assert_eq!(
+            effect(Some(To::ShiftBy(-1)), false),
+            GroupAdminCallIdempotency::None
+        );
+        assert_eq!(effect(None, true), GroupAdminCallIdempotency::None);
     }
 
     #[test]

@@ -11,7 +11,7 @@ use tonic::Status;
 
 use super::coordinator_lookup::{CoordinatorCallAttempts, CoordinatorCallOptions, CoordinatorLocation};
 use crate::relay::{code_of, is_permanent, kafka_error};
-use crate::service::{ClientService, ForwardingPolicy};
+use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
 
 /// The delay between retries.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -22,7 +22,7 @@ const MAX_BROKEN: usize = 2;
 /// A pending coordinator response. The outer `Status` is a failure of the gRPC call itself.
 pub(super) type CoordinatorResponseFuture<'a, T> = BoxFuture<'a, Result<Result<T, KafkaError>, Status>>;
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// Calls the group's coordinator through `ask`, and retries until `deadline` while `asks_again` considers the
     /// result retriable.
     pub(super) async fn ask_repeatedly<'a, T: Send>(

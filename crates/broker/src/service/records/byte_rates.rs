@@ -7,13 +7,13 @@ use std::time::Duration;
 use security::quota::QuotaKey;
 use tokio::time::sleep;
 
-use crate::service::ClientService;
+use crate::service::CallerScopedBrokerService;
 use crate::service::access::AuthorizationGrant;
 
 /// How often a throttled call checks whether its quota was raised.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// Waits until the caller is within this quota.
     pub(crate) async fn wait_for_quota(&self, key: QuotaKey) {
         loop {

@@ -5,11 +5,11 @@ use protocol::{BrokerId, Offset, PartitionIndex};
 use replication::Partition;
 
 use crate::config::ReplicaSelector;
-use crate::partitions::read::ReadableReplicas;
-use crate::service::ClientService;
+use crate::partitions::read::ConsumerReadReplicaPolicy;
+use crate::service::CallerScopedBrokerService;
 use crate::service::access::AuthorizationGrant;
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// Selects where a consumer reads a partition. `replica` is the local replica, and `reader` is the consumer's rack
     /// and fetch offset.
     ///
@@ -23,12 +23,12 @@ impl ClientService {
         partition: PartitionIndex,
         replica: &Partition,
         reader: Option<(&str, Offset)>,
-    ) -> ReadableReplicas {
+    ) -> ConsumerReadReplicaPolicy {
         let broker = self.broker(grant);
         let Some((rack, from)) =
             reader.filter(|_| broker.config.replica_selector == ReplicaSelector::RackAware)
         else {
-            return ReadableReplicas::Leader;
+            return ConsumerReadReplicaPolicy::Leader;
         };
         let leader = topic
             .partitions
@@ -38,13 +38,13 @@ impl ClientService {
         if leader != Some(me) {
             let follows = leader.is_some_and(|leader| broker.lost_leaders.lost_since(leader).is_none());
             return if follows {
-                ReadableReplicas::AnyReplica
+                ConsumerReadReplicaPolicy::AnyReplica
             } else {
-                ReadableReplicas::Leader
+                ConsumerReadReplicaPolicy::Leader
             };
         }
         if rack.is_empty() || broker.config.rack.as_deref() == Some(rack) {
-            return ReadableReplicas::Leader;
+            return ConsumerReadReplicaPolicy::Leader;
         }
         let near = |id: BrokerId| {
             let broker = image.brokers.get(&id);
@@ -62,8 +62,8 @@ impl ClientService {
         let closest = followers
             .filter(|(id, _)| near(*id))
             .max_by_key(|&(id, end)| (end, std::cmp::Reverse(id)));
-        closest.map_or(ReadableReplicas::Leader, |(id, _)| {
-            ReadableReplicas::Elsewhere(id)
+        closest.map_or(ConsumerReadReplicaPolicy::Leader, |(id, _)| {
+            ConsumerReadReplicaPolicy::Elsewhere(id)
         })
     }
 }

@@ -8,9 +8,9 @@ use replication::FetchedRecords;
 use security::acl::Operation;
 use storage::{Records, TransferMode};
 
-use crate::partitions::read::{self, FetchLimits, PartitionFetchParams, ReadableReplicas};
+use crate::partitions::read::{self, ConsumerReadReplicaPolicy, FetchLimits, PartitionFetchParams};
 use crate::service::access::AuthorizationGrant;
-use crate::service::{AuthorizedMetadataView, AuthorizedTopic, ClientService, TopicRef};
+use crate::service::{AuthorizedMetadataView, AuthorizedTopic, CallerScopedBrokerService, TopicRef};
 
 /// The partitions to fetch from one topic.
 #[derive(Debug)]
@@ -50,7 +50,7 @@ pub(crate) struct PartitionReadResult {
     pub(crate) preferred_replica: Option<BrokerId>,
 }
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// Reads each partition, and waits if too little data is available. Returns one result per partition, in request
     /// order. The total size is capped at what the caller's quota allows in one response.
     pub(crate) async fn fetch(
@@ -69,8 +69,8 @@ impl ClientService {
             .map(|(found, wanted)| PartitionReadResult {
                 found,
                 preferred_replica: match wanted.replicas {
-                    ReadableReplicas::Elsewhere(id) => Some(id),
-                    ReadableReplicas::Leader | ReadableReplicas::AnyReplica => None,
+                    ConsumerReadReplicaPolicy::Elsewhere(id) => Some(id),
+                    ConsumerReadReplicaPolicy::Leader | ConsumerReadReplicaPolicy::AnyReplica => None,
                 },
             });
         answers.collect()
@@ -93,7 +93,7 @@ impl ClientService {
                         let reader = options.rack.map(|rack| (rack, read.from));
                         self.read_from(topic.grant, image, &topic, read.partition, replica, reader)
                     }
-                    _ => ReadableReplicas::Leader,
+                    _ => ConsumerReadReplicaPolicy::Leader,
                 };
                 PartitionFetchParams {
                     from: read.from,

@@ -15,10 +15,10 @@ use crate::partitions::append::AppendError;
 use crate::partitions::read::FetchLimits;
 use crate::partitions::validation::BatchValidator;
 use crate::relay::{AppendedBatch, PartitionRead, RequestRelay};
-use crate::service::ClientService;
+use crate::service::CallerScopedBrokerService;
 use crate::service::access::AuthorizationGrant;
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// Appends one batch on `leader`. The caller must already be authorized for the topic. See [`RequestRelay::append`].
     pub(crate) async fn append_at(
         &self,

@@ -4,7 +4,7 @@ use protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
 use replication::{FetchIsolation, PartitionReadError, TimestampedOffset};
 use security::acl::Operation;
 
-use crate::service::{ClientService, TopicRef};
+use crate::service::{CallerScopedBrokerService, TopicRef};
 
 /// The offset to look up.
 #[derive(Clone, Copy, Debug)]
@@ -38,7 +38,7 @@ impl From<TimestampedOffset> for FoundOffset {
     }
 }
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// Looks up an offset. Returns `None` if no record matches. `current` is the leader epoch that the caller believes
     /// is current.
     pub(crate) async fn find_offset(

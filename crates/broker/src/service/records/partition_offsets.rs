@@ -17,7 +17,7 @@ use tonic::Status;
 use crate::context::BrokerContext;
 use crate::relay::{code_of, kafka_error};
 use crate::service::access::AuthorizationGrant;
-use crate::service::{ClientService, ForwardingPolicy};
+use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
 use first_record::first_record;
 
 /// The overall timeout, including retries.
@@ -28,7 +28,7 @@ const ATTEMPT: Duration = Duration::from_secs(3);
 /// The delay before retrying after a leader change.
 const PAUSE: Duration = Duration::from_millis(100);
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// Authorizes each query and runs it at its partition's leader.
     pub(crate) async fn find_offsets(
         &self,
@@ -214,8 +214,8 @@ fn leader(
     Ok((TopicPartition::new(topic.id, index), leader))
 }
 
-/// This broker knows the partition, so a leader that does not may only lag. If the topic was deleted, this broker's own
-/// image will say so.
+/// Converts a leader's unknown topic or partition error to a retriable one. This broker knows the partition, so the
+/// leader's metadata may only be lagging. If the topic was deleted, this broker's own metadata will show that.
 fn retriable_if_unknown(response: OffsetAnswer, query: &OffsetQuery) -> OffsetAnswer {
     match response.error.as_ref().map(code_of) {
         Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId) => failed(

@@ -8,9 +8,9 @@ use replication::{EpochEndOffset, Partition, PartitionReadError, RoleError};
 use security::acl::Operation;
 use tokio::time::{Instant, timeout_at};
 
-use crate::service::{ClientService, TopicRef};
+use crate::service::{CallerScopedBrokerService, TopicRef};
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// Deletes the records before `up_to`, or all committed records, and returns the new log start offset. Waits until
     /// every live replica has deleted them, so that a failover cannot bring them back. After REQUEST_TIMED_OUT the
     /// deletion still takes effect.

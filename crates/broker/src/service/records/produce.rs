@@ -9,14 +9,14 @@ use bytes::Bytes;
 use coordinator::transaction::{ProducerIdAndEpoch, TransactionPartitions, TransactionalId};
 use metadata::configs::verifies_partitions;
 use protocol::{ErrorCode, PartitionIndex, TopicName, batch::TransactionVersion};
-use replication::{Acks, AppendTicket, TransactionPermit, TransactionVerification};
+use replication::{Acks, PendingAppendHandle, TransactionBeginPermission, TransactionVerification};
 use security::acl::Operation;
 
 use crate::coordinators::transactions_served;
 use crate::partitions::append::{AppendError, AppendOptions, ValidatedBatch};
 use crate::relay::{AddOrVerifyPartitions, join};
 use crate::service::access::AuthorizationGrant;
-use crate::service::{AuthorizedMetadataView, AuthorizedTopic, ClientService, TopicRef};
+use crate::service::{AuthorizedMetadataView, AuthorizedTopic, CallerScopedBrokerService, TopicRef};
 
 /// The client id under which Kafka lets its tools write to internal topics.
 const ADMIN_CLIENT: &str = "__admin_client";
@@ -67,21 +67,21 @@ impl CooperativeYieldBudget {
 /// A validated batch that waits for transaction verification.
 struct PendingTransactionalBatch {
     validated: ValidatedBatch,
-    permit: TransactionPermit,
+    permit: TransactionBeginPermission,
     /// The producer, if the batch is transactional.
     producer: Option<ProducerIdAndEpoch>,
     /// The partition, if the coordinator must verify it first.
     requested: Option<(TopicName, PartitionIndex)>,
 }
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// Validates the records and queues the append. Appends happen in the order in which these calls complete.
     pub(crate) async fn produce(
         &self,
         produced: ProducedPartitionData<'_>,
         options: ProduceOptions,
         turns: &mut CooperativeYieldBudget,
-    ) -> Result<AppendTicket, AppendError> {
+    ) -> Result<PendingAppendHandle, AppendError> {
         turns.take(&produced).await;
         let view = self.view();
         let topic = look_up(produced.topic, &view)?;
@@ -96,13 +96,13 @@ impl ClientService {
             .await
     }
 
-    /// Like [`ClientService::produce`], for all batches of a transactional request. Returns one result per batch, in order.
+    /// Like [`CallerScopedBrokerService::produce`], for all batches of a transactional request. Returns one result per batch, in order.
     pub(crate) async fn produce_in_transaction(
         &self,
         transaction: ProducerTransaction,
         produced: Vec<ProducedPartitionData<'_>>,
         options: ProduceOptions,
-    ) -> Vec<Result<AppendTicket, AppendError>> {
+    ) -> Vec<Result<PendingAppendHandle, AppendError>> {
         let reject = |error, why: &str| {
             produced
                 .iter()
@@ -158,7 +158,7 @@ impl ClientService {
         let Some((id, epoch)) = validated.transactional_producer() else {
             return Ok(PendingTransactionalBatch {
                 validated,
-                permit: TransactionPermit::Inside,
+                permit: TransactionBeginPermission::Inside,
                 producer: None,
                 requested: None,
             });
@@ -166,10 +166,10 @@ impl ClientService {
         let nobody_asks =
             version == TransactionVersion::V1 && !verifies_partitions(image, &broker.config.node_defaults);
         let (permit, requested) = match validated.replica().join_transaction(id, epoch, version)? {
-            TransactionVerification::Open => (TransactionPermit::Inside, None),
-            TransactionVerification::Ask(_) if nobody_asks => (TransactionPermit::Unverified, None),
+            TransactionVerification::Open => (TransactionBeginPermission::Inside, None),
+            TransactionVerification::Ask(_) if nobody_asks => (TransactionBeginPermission::Unverified, None),
             TransactionVerification::Ask(guard) => (
-                TransactionPermit::Begin(guard),
+                TransactionBeginPermission::Begin(guard),
                 Some((topic.name.clone(), partition)),
             ),
         };

@@ -12,8 +12,8 @@ use crate::context::BrokerContext;
 /// How long a request waits for a topic that it creates automatically.
 const WAIT: Duration = Duration::from_secs(2);
 
-/// Creates the topics that have valid names and do not exist. Returns errors by topic name. Topics that were created
-/// are in this broker's image.
+/// Creates the topics that have valid names and do not exist. Returns errors by topic name. On return, the created
+/// topics are in this broker's metadata image.
 pub(crate) async fn create_missing<'a>(
     broker: &BrokerContext,
     names: impl Iterator<Item = &'a str>,

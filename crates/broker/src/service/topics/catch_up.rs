@@ -15,20 +15,21 @@ use security::acl::Operation;
 use tokio::time::Instant;
 
 use crate::control_plane::controller_client::{ControllerClient, MetadataUnconfirmed};
-use crate::control_plane::session::ImageStore;
+use crate::control_plane::session::MetadataImageStore;
 use crate::relay::kafka_error;
-use crate::service::ClientService;
+use crate::service::CallerScopedBrokerService;
 use crate::service::access::AuthorizationGrant;
 
-/// How long an offset fetch waits for a deletion to be applied.
+/// How long an offset fetch waits for a topic deletion to be applied on this broker.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The partitions of a request for which this broker's image could not be confirmed, by topic.
+/// The partitions of a request whose existence this broker could not confirm with the controller, by topic.
 #[derive(Debug, Default)]
-pub(crate) struct UnconfirmedPartitions(BTreeMap<String, BTreeSet<i32>>);
+pub(crate) struct PartitionsOfUnknownExistence(BTreeMap<String, BTreeSet<i32>>);
 
-impl UnconfirmedPartitions {
-    /// Needs the controller only if there is a partition in doubt.
+impl PartitionsOfUnknownExistence {
+    /// Catches up with the controller's metadata if `in_doubt` lists any partitions, that is, partitions that may not
+    /// exist. If the catch-up fails, returns all of them as unconfirmed.
     async fn after_catching_up(controller: &ControllerClient, in_doubt: Vec<(&str, i32)>) -> Self {
         let mut unconfirmed = Self::default();
         if !in_doubt.is_empty() && controller.current_image().await.is_err() {
@@ -47,7 +48,8 @@ impl UnconfirmedPartitions {
         self.0.get(topic).is_some_and(|of| of.contains(&partition))
     }
 
-    /// A coordinator's error for one partition.
+    /// Fails with the retriable `COORDINATOR_LOAD_IN_PROGRESS` if this broker could not confirm with the controller
+    /// whether the partition exists.
     pub(in crate::service) fn check(&self, topic: &str, partition: i32) -> Result<(), ErrorCode> {
         if self.contains(topic, partition) {
             return Err(ErrorCode::CoordinatorLoadInProgress);
@@ -55,12 +57,14 @@ impl UnconfirmedPartitions {
         Ok(())
     }
 
-    /// Returns an error if any partition is unconfirmed, for requests that succeed or fail as a whole.
+    /// Returns an error if this broker could not confirm with the controller whether one of the partitions exists. This
+    /// is for requests that succeed or fail as a whole.
     pub(crate) fn check_all(&self) -> Result<(), MetadataUnconfirmed> {
         self.0.is_empty().then_some(()).ok_or(MetadataUnconfirmed)
     }
 
-    /// Replaces an unconfirmed UNKNOWN_TOPIC_OR_PARTITION with an error that clients retry.
+    /// Replaces UNKNOWN_TOPIC_OR_PARTITION with an error that clients retry, if this broker could not confirm that the
+    /// partition is absent.
     pub(crate) fn make_retriable(&self, topic: &str, partition: i32, error: &mut Option<KafkaError>) {
         let unknown = i32::from(ErrorCode::UnknownTopicOrPartition.code());
         if self.contains(topic, partition) && error.as_ref().is_some_and(|error| error.code == unknown) {
@@ -75,35 +79,39 @@ impl From<MetadataUnconfirmed> for KafkaError {
     }
 }
 
-impl ClientService {
-    /// Catches up before offsets of `partitions` are changed. That needs the controller only if one of them is unknown or
-    /// about to change, or if heartbeat responses are overdue.
+impl CallerScopedBrokerService {
+    /// Brings this broker's metadata up to date before committed offsets of `partitions` are changed. The controller is
+    /// contacted only if one of them is unknown or about to change, or if heartbeat responses are overdue.
     pub(in crate::service) async fn catch_up_with(
         &self,
         allowed: Result<AuthorizationGrant, ErrorCode>,
         mut partitions: Vec<(&str, i32)>,
-    ) -> UnconfirmedPartitions {
+    ) -> PartitionsOfUnknownExistence {
         let Ok(grant) = allowed else {
-            return UnconfirmedPartitions::default();
+            return PartitionsOfUnknownExistence::default();
         };
         let (broker, view) = (self.broker(grant), self.view());
         if broker.images.is_in_contact() {
             keep_unsettled(&broker.images, &mut partitions);
         }
         partitions.retain(|(topic, _)| view.may_with_topic(topic, Operation::Read));
-        UnconfirmedPartitions::after_catching_up(&broker.controller, partitions).await
+        PartitionsOfUnknownExistence::after_catching_up(&broker.controller, partitions).await
     }
 
-    /// Catches up if one of `partitions` is unknown or about to change, so that a view taken afterwards may report it as
-    /// absent. Partition 0 stands for its topic.
-    pub(crate) async fn confirm_partitions(&self, mut partitions: Vec<(&str, i32)>) -> UnconfirmedPartitions {
+    /// Brings this broker's metadata up to date if one of `partitions` is unknown or about to change, so that a later
+    /// lookup can safely report it as absent. To check a whole topic, pass its partition 0.
+    pub(crate) async fn confirm_partitions(
+        &self,
+        mut partitions: Vec<(&str, i32)>,
+    ) -> PartitionsOfUnknownExistence {
         let (broker, view) = (self.broker(AuthorizationGrant::FREE), self.view());
         keep_unsettled(&broker.images, &mut partitions);
         partitions.retain(|(topic, _)| view.may_with_topic(topic, Operation::Describe));
-        UnconfirmedPartitions::after_catching_up(&broker.controller, partitions).await
+        PartitionsOfUnknownExistence::after_catching_up(&broker.controller, partitions).await
     }
 
-    /// Fetches committed offsets from the local coordinator, but none of a topic whose deletion this broker has received.
+    /// Fetches committed offsets from the local coordinator, omitting topics whose deletion this broker has received
+    /// from the controller.
     pub(in crate::service) async fn fetch_current_offsets(
         &self,
         grant: AuthorizationGrant,
@@ -117,10 +125,11 @@ impl ClientService {
     }
 }
 
-/// Repeats `fetch` once the received image is applied, if that deletes a topic of which offsets were returned. The
-/// coordinator's leadership check has refreshed the received image if heartbeat responses are overdue.
+/// Runs `fetch`. If it returns offsets of a topic that is deleted in metadata that was received but not applied yet,
+/// waits until that metadata is applied and runs `fetch` again. If heartbeat responses are overdue, the coordinator's
+/// leadership check has already refreshed the received metadata.
 async fn fetch_after_deletions<F: Future<Output = GroupReply>>(
-    images: &ImageStore,
+    images: &MetadataImageStore,
     fetch: impl Fn() -> F,
 ) -> Result<GroupReply, ErrorCode> {
     let deadline = Instant::now() + FETCH_TIMEOUT;
@@ -143,8 +152,9 @@ async fn fetch_after_deletions<F: Future<Output = GroupReply>>(
     }
 }
 
-/// Keeps the partitions that the applied image lacks, or whose topic the received image deletes.
-fn keep_unsettled(images: &ImageStore, partitions: &mut Vec<(&str, i32)>) {
+/// Keeps only the partitions that are missing from the applied metadata image, or whose topic is deleted in the newer,
+/// received image.
+fn keep_unsettled(images: &MetadataImageStore, partitions: &mut Vec<(&str, i32)>) {
     let (applied, received) = (images.current(), images.received());
     partitions.retain(|&(topic, partition)| {
         let id = topic_id(&applied, topic, partition);

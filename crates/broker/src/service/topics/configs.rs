@@ -5,7 +5,7 @@ use metadata::configs::{self, DescribedConfig};
 use protocol::{BrokerId, ErrorCode, TopicName};
 use security::acl::Operation;
 
-use crate::service::ClientService;
+use crate::service::CallerScopedBrokerService;
 
 /// Why this broker cannot describe a resource's configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -14,13 +14,13 @@ pub(crate) enum DescribeConfigsError {
     NoSuchTopic(TopicName),
     #[error("not authorized")]
     Refused(ErrorCode),
-    /// Only that broker knows its static configuration.
+    /// The resource is another broker, and only that broker knows its static configuration.
     #[error("this is broker {me}; send the request to broker {owner}, whose configuration it asks for")]
     OfAnother { me: BrokerId, owner: BrokerId },
 }
 
-impl ClientService {
-    /// A resource's effective configuration, from this broker's image and static configuration.
+impl CallerScopedBrokerService {
+    /// A resource's effective configuration, from this broker's metadata image and static configuration.
     pub(crate) fn describe_configs(
         &self,
         resource: &ConfigResource,

@@ -11,12 +11,12 @@ use std::collections::BTreeMap;
 use protocol::ErrorCode;
 use security::acl::Operation;
 
-use super::ClientService;
+use super::CallerScopedBrokerService;
 use super::access::AuthorizationGrant;
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// Creates the missing topics that have valid names, if `auto.create.topics.enable` is set. Returns the errors by
-    /// topic name. Created topics are already in this broker's image on return.
+    /// topic name. Created topics are already in this broker's metadata image on return.
     pub(crate) async fn create_missing_topics<'a>(
         &self,
         names: impl Iterator<Item = &'a str>,

@@ -12,12 +12,12 @@ use tonic::Status;
 use crate::context::BrokerContext;
 use crate::monitoring::stats::TopicStatsByName;
 use crate::service::access::AuthorizationGrant;
-use crate::service::{ClientService, ForwardingPolicy};
+use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
 
 /// The timeout for another broker's statistics.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// Statistics for all topics, or only for partitions that this broker leads. The result is unfiltered, so remove
     /// topics that the client may not describe before returning it.
     pub(crate) async fn figures(&self, reach: ForwardingPolicy) -> Arc<TopicStatsByName> {

@@ -72,7 +72,8 @@ impl TransactionAdmin<'_> {
         }
     }
 
-    /// The id's coordinator. No transactional id exists until `__transaction_state` does.
+    /// The coordinator of the transactional id. If `__transaction_state` does not exist yet, the id is reported as not
+    /// found.
     pub(super) fn coordinator_of_transaction(self, transactional_id: &str) -> Result<BrokerId, KafkaError> {
         let image = self.0.images.current();
         if image.topic(TRANSACTION_STATE).is_none() {

@@ -11,25 +11,28 @@ use tonic::{Request, Response, Status};
 
 use super::{PAUSE, RESPONSE, TIMEOUT, TransactionAdmin, coordinators};
 use crate::control_plane::controller_client::MetadataUnconfirmed;
-use crate::control_plane::session::ImageStore;
+use crate::control_plane::session::MetadataImageStore;
 use crate::coordinators::transactions_served;
 use crate::service::ForwardingPolicy;
 
-/// The header by which a broker passes [`MetadataConfirmationMode::Heartbeats`] on to another. Older brokers ignore it.
+/// The header with which a broker tells another that recent controller heartbeats suffice as proof of current metadata
+/// ([`CoordinatorFreshnessCheck::Heartbeats`]). Older brokers ignore it.
 const HEARTBEATS_SUFFICE: &str = "ottla-heartbeats-suffice";
 
-/// How brokers confirm that they know the current coordinators before they report a transaction list as complete.
+/// How a broker checks that its metadata names the current transaction coordinators, before it reports a transaction
+/// list as complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum MetadataConfirmationMode {
-    /// With a request to the controller. This is for callers that act on a transaction's absence.
+pub(crate) enum CoordinatorFreshnessCheck {
+    /// Check that the metadata is current with a request to the controller. This is for callers that act on a
+    /// transaction's absence from the list.
     Controller,
-    /// With recent heartbeat responses, and a request to the controller only if those are stale. This is for lists that
-    /// are only displayed.
+    /// Rely on recent heartbeat responses, and send a request to the controller only if those are stale. This is for
+    /// lists that are only displayed.
     Heartbeats,
 }
 
-impl MetadataConfirmationMode {
-    /// The confirmation that the request's sender requires.
+impl CoordinatorFreshnessCheck {
+    /// Returns how the request's sender requires this broker to check that its metadata is current.
     pub(crate) fn of_request(reach: ForwardingPolicy, headers: &MetadataMap) -> Self {
         if reach == ForwardingPolicy::Here && !headers.contains_key(HEARTBEATS_SUFFICE) {
             Self::Controller
@@ -48,7 +51,7 @@ impl MetadataConfirmationMode {
         request
     }
 
-    fn needs_controller(self, images: &ImageStore) -> bool {
+    fn needs_controller(self, images: &MetadataImageStore) -> bool {
         self == Self::Controller
             || !images.is_in_contact()
             || coordinators(&images.current()) != coordinators(&images.received())
@@ -61,7 +64,7 @@ impl TransactionAdmin<'_> {
         self,
         request: ListTransactionsRequest,
         reach: ForwardingPolicy,
-        confirmation: MetadataConfirmationMode,
+        confirmation: CoordinatorFreshnessCheck,
     ) -> Result<ListTransactionsResponse, Status> {
         let filter = filter(&request)?;
         if reach == ForwardingPolicy::Here {
@@ -108,7 +111,7 @@ impl TransactionAdmin<'_> {
 
     async fn confirm_coordinators(
         self,
-        confirmation: MetadataConfirmationMode,
+        confirmation: CoordinatorFreshnessCheck,
     ) -> Result<(), MetadataUnconfirmed> {
         if confirmation.needs_controller(&self.0.images) {
             self.0.controller.current_image().await?;
@@ -120,7 +123,7 @@ impl TransactionAdmin<'_> {
         self,
         id: BrokerId,
         request: ListTransactionsRequest,
-        confirmation: MetadataConfirmationMode,
+        confirmation: CoordinatorFreshnessCheck,
     ) -> ListTransactionsResponse {
         let reply = if id == self.0.config.node_id {
             self.list_all_here(&request, confirmation).await
@@ -142,7 +145,7 @@ impl TransactionAdmin<'_> {
     async fn list_all_here(
         self,
         request: &ListTransactionsRequest,
-        confirmation: MetadataConfirmationMode,
+        confirmation: CoordinatorFreshnessCheck,
     ) -> Result<ListTransactionsResponse, Status> {
         Ok(self.list_transactions_here(filter(request)?, confirmation).await)
     }
@@ -150,7 +153,7 @@ impl TransactionAdmin<'_> {
     async fn list_transactions_here(
         self,
         filter: ListFilter,
-        confirmation: MetadataConfirmationMode,
+        confirmation: CoordinatorFreshnessCheck,
     ) -> ListTransactionsResponse {
         let me = self.0.config.node_id;
         // An unlisted transaction counts as hanging, so this broker must know every shard that is assigned to it.
@@ -222,31 +225,31 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_displayed_list_needs_the_controller_only_in_doubt() {
-        let images = ImageStore::new();
+        let images = MetadataImageStore::new();
         images.publish(image(1, &[]));
         assert!(
-            MetadataConfirmationMode::Heartbeats.needs_controller(&images),
+            CoordinatorFreshnessCheck::Heartbeats.needs_controller(&images),
             "no heartbeat yet"
         );
         images.note_contact(SessionTimings {
             heartbeat: Duration::from_secs(1),
             timeout: Duration::from_secs(60),
         });
-        assert!(!MetadataConfirmationMode::Heartbeats.needs_controller(&images));
-        assert!(MetadataConfirmationMode::Controller.needs_controller(&images));
+        assert!(!CoordinatorFreshnessCheck::Heartbeats.needs_controller(&images));
+        assert!(CoordinatorFreshnessCheck::Controller.needs_controller(&images));
         images.receive(&image(2, &[(TRANSACTION_STATE, 7)]));
         assert!(
-            MetadataConfirmationMode::Heartbeats.needs_controller(&images),
+            CoordinatorFreshnessCheck::Heartbeats.needs_controller(&images),
             "new coordinators"
         );
 
         for confirmation in [
-            MetadataConfirmationMode::Controller,
-            MetadataConfirmationMode::Heartbeats,
+            CoordinatorFreshnessCheck::Controller,
+            CoordinatorFreshnessCheck::Heartbeats,
         ] {
             let passed_on = confirmation.pass_on(());
             assert_eq!(
-                MetadataConfirmationMode::of_request(ForwardingPolicy::Here, passed_on.metadata()),
+                CoordinatorFreshnessCheck::of_request(ForwardingPolicy::Here, passed_on.metadata()),
                 confirmation
             );
         }

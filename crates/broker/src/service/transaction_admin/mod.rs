@@ -20,8 +20,8 @@ use security::acl::Operation;
 
 use tonic::Status;
 
-pub(crate) use self::list::MetadataConfirmationMode;
-use super::{ClientService, ForwardingPolicy};
+pub(crate) use self::list::CoordinatorFreshnessCheck;
+use super::{CallerScopedBrokerService, ForwardingPolicy};
 use crate::context::BrokerContext;
 use crate::relay::kafka_error;
 
@@ -36,13 +36,13 @@ const PAUSE: Duration = Duration::from_millis(100);
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TransactionAdmin<'a>(pub(crate) &'a Arc<BrokerContext>);
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// Lists the transactional ids that match the filters. Fails if a filter names an unknown state.
     pub(crate) async fn list_every_transaction(
         &self,
         request: ListTransactionsRequest,
         reach: ForwardingPolicy,
-        confirmation: MetadataConfirmationMode,
+        confirmation: CoordinatorFreshnessCheck,
     ) -> Result<ListTransactionsResponse, Status> {
         let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
         TransactionAdmin(self.broker(grant))

@@ -16,7 +16,7 @@ use crate::service::TransactionAdmin;
 /// The interval between checks. Coordinators are queried only about transactions older than the maximum timeout.
 const INTERVAL: Duration = Duration::from_secs(30);
 
-/// Measures until `stop`.
+/// Periodically checks for hanging transactions and reports them, until `stop` is cancelled.
 pub(crate) async fn watch(broker: Arc<BrokerContext>, stop: CancellationToken) {
     let mut clock = tokio::time::interval(INTERVAL);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -69,7 +69,7 @@ fn notify(
     hanging.iter().map(place).collect()
 }
 
-/// Topic, partition, first offset.
+/// Identifies a hanging transaction by its topic, partition and first offset.
 type HangingTransactionKey = (String, i32, i64);
 
 fn place(open: &HangingTransaction) -> HangingTransactionKey {

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use crate::coordinators::transactions_served;
 use crate::relay::write_markers_locally;
 use crate::service::access::AuthorizationGrant;
-use crate::service::{ClientService, TopicRef};
+use crate::service::{CallerScopedBrokerService, TopicRef};
 
 /// A transaction marker for one partition.
 #[derive(Clone, Debug)]
@@ -19,7 +19,7 @@ pub(crate) struct ClientTransactionMarker {
     pub(crate) end: EndTransaction,
 }
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// The timestamp for new markers.
     pub(crate) fn timestamp(&self) -> i64 {
         self.broker(AuthorizationGrant::FREE).clock.stamp_ms()

@@ -14,11 +14,11 @@ use protocol::batch::{TransactionEnd, TransactionVersion};
 use protocol::{CONSUMER_OFFSETS, ErrorCode, ProducerId, TopicName};
 use security::acl::Operation;
 
-use super::ClientService;
+use super::CallerScopedBrokerService;
 use super::access::AuthorizationGrant;
 use crate::coordinators::transactions_served;
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// Allocates a new producer id. The caller needs Write on some topic, or `IdempotentWrite` on the cluster.
     pub(crate) async fn fresh_producer_id(&self) -> Result<ProducerId, ErrorCode> {
         let grant = if self.may_with_some_topic(Operation::Write) {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use coordinator::group::{GroupReply, GroupRequest};
-use coordinator::runtime::{TransactionWriter, placement};
+use coordinator::runtime::{TransactionalProducerContext, placement};
 use coordinator::transaction::{ProducerIdAndEpoch, TransactionPartitions};
 use kafka_protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
@@ -13,16 +13,16 @@ use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use metadata::configs::verifies_partitions;
 use protocol::batch::TransactionVersion;
 use protocol::{CONSUMER_OFFSETS, ErrorCode, ProducerEpoch, ProducerId, TopicPartition};
-use replication::{PartitionAppendError, TransactionPermit, TransactionVerification};
+use replication::{PartitionAppendError, TransactionBeginPermission, TransactionVerification};
 use security::acl::Operation;
 
 use crate::coordinators::transactions_served;
 use crate::relay::{AddOrVerifyPartitions, join};
 use crate::service::access::AuthorizationGrant;
 use crate::service::groups::exists;
-use crate::service::{ClientService, mismatch};
+use crate::service::{CallerScopedBrokerService, mismatch};
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// Commits offsets that take effect when the producer's transaction commits. The response lists every topic and
     /// partition in request order.
     pub(crate) async fn commit_offsets_in_transaction(
@@ -71,13 +71,13 @@ impl ClientService {
         TxnOffsetCommitResponse::default().with_topics(response)
     }
 
-    /// Verifies that the group's partition is in the transaction, or adds it.
+    /// Verifies that the group's `__consumer_offsets` partition is in the transaction, or adds it.
     async fn writer_for(
         &self,
         grant: AuthorizationGrant,
         version: TransactionVersion,
         request: &TxnOffsetCommitRequest,
-    ) -> Result<TransactionWriter, ErrorCode> {
+    ) -> Result<TransactionalProducerContext, ErrorCode> {
         let (broker, image) = (self.broker(grant), self.image());
         transactions_served(&image)?;
         if request.group_id.is_empty() {
@@ -96,8 +96,8 @@ impl ClientService {
         let nobody_asks =
             version == TransactionVersion::V1 && !verifies_partitions(&image, &broker.config.node_defaults);
         let permit = match joining.map_err(code_for_group)? {
-            TransactionVerification::Open => TransactionPermit::Inside,
-            TransactionVerification::Ask(_) if nobody_asks => TransactionPermit::Unverified,
+            TransactionVerification::Open => TransactionBeginPermission::Inside,
+            TransactionVerification::Ask(_) if nobody_asks => TransactionBeginPermission::Unverified,
             TransactionVerification::Ask(guard) => {
                 let requested = AddOrVerifyPartitions {
                     transactional_id: request.transactional_id.as_str().into(),
@@ -110,10 +110,10 @@ impl ClientService {
                 if !missing.is_empty() {
                     return Err(ErrorCode::TransactionAbortable);
                 }
-                TransactionPermit::Begin(guard)
+                TransactionBeginPermission::Begin(guard)
             }
         };
-        Ok(TransactionWriter {
+        Ok(TransactionalProducerContext {
             producer_id: producer.id,
             epoch: producer.epoch,
             permit,
@@ -122,7 +122,7 @@ impl ClientService {
 
     async fn commit_as(
         &self,
-        writer: TransactionWriter,
+        writer: TransactionalProducerContext,
         api_version: i16,
         body: TxnOffsetCommitRequest,
     ) -> Result<TxnOffsetCommitResponse, ErrorCode> {

@@ -5,10 +5,10 @@ use protocol::{ErrorCode, PartitionIndex, ProducerId, TopicName, TopicPartition}
 use replication::{ProducerEntry, RoleError};
 use security::acl::Operation;
 
-use crate::service::ClientService;
+use crate::service::CallerScopedBrokerService;
 use crate::service::access::AuthorizationGrant;
 
-impl ClientService {
+impl CallerScopedBrokerService {
     /// Describes a transactional id, if this broker coordinates it.
     pub(crate) async fn describe_transaction(
         &self,

@@ -39,7 +39,8 @@ pub(super) async fn gather(config: &ClientConfig, addresses: &[String]) -> Docto
     }
 }
 
-/// Ranks a bootstrap server by how much it can report about its cluster. Lower is better; `None` means nothing.
+/// Ranks a bootstrap server by how much it can report about its cluster. Lower is better, and `None` means that it can
+/// report nothing.
 fn rank(contact: &ProbedAddress) -> Option<u8> {
     match contact.outcome {
         ProbeOutcome::Answered(ref listener, _) if contact.cluster_id().is_some() => {

@@ -49,7 +49,7 @@ pub(super) struct ClusterObservation {
     pub(super) advertised: BTreeMap<BrokerId, Option<ProbedAddress>>,
     pub(super) brokers: Result<Vec<BrokerNode>, CallError>,
     pub(super) health: Result<DescribeHealthResponse, CallError>,
-    /// Moves of replicas that cannot start or finish.
+    /// The replica reassignments that cannot start or finish.
     pub(super) stuck: Result<Vec<StuckReplica>, CallError>,
     pub(super) diagnoses: BTreeMap<BrokerId, Result<DiagnoseBrokerResponse, CallError>>,
 }

@@ -75,7 +75,8 @@ pub(super) enum FindingSeverity {
 pub(super) struct Finding {
     pub(super) level: FindingSeverity,
     pub(super) check: CheckKind,
-    /// The affected resource. With `check`, it identifies the problem across observations while its numbers change.
+    /// The affected resource. Together with `check`, it identifies the same problem in two observations, even if the
+    /// numbers in its description change.
     pub(super) subject: String,
     pub(super) problem: String,
     pub(super) next_step: String,
@@ -121,7 +122,8 @@ impl DoctorReport {
         });
     }
 
-    /// Keeps the findings that `earlier` also has. A new finding may be transient, but rules out a "healthy" verdict.
+    /// Keeps only the findings that the `earlier` report also has. A new finding may be transient, so it is listed as a
+    /// skipped check, which still rules out a "healthy" verdict.
     pub(super) fn confirmed_by(mut self, earlier: &Self) -> Self {
         for finding in std::mem::take(&mut self.findings) {
             let mut seen = earlier.findings.iter();

@@ -84,7 +84,7 @@ impl ResetOffsetsArgs {
     }
 }
 
-/// `topic` or `topic:0,1`.
+/// Parses a `--topic` argument of the form `topic` or `topic:0,1`.
 fn topic(text: &str) -> anyhow::Result<AssignedTopic> {
     let (topic, partitions) = text.split_once(':').unwrap_or((text, ""));
     let partitions = partitions.split(',').filter(|part| !part.is_empty()).map(|part| {

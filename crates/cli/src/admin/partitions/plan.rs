@@ -37,7 +37,7 @@ fn parse(text: &str) -> anyhow::Result<Vec<PartitionTarget>> {
     let plan: ReassignmentPlan = serde_json::from_str(text.trim_start_matches('\u{feff}'))?;
     ensure!(
         plan.version == first_version(),
-        "its version is {}; only version 1 is supported",
+        "the plan's version is {}; only version 1 is supported",
         plan.version
     );
     let targets = plan.partitions.into_iter().map(|entry| {

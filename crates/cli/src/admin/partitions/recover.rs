@@ -146,8 +146,8 @@ impl RecoverPartitionArgs {
     }
 }
 
-/// Spreads the partitions whose brokers are all unregistered over the running brokers, emptiest first. A registered broker
-/// may come back with its records, so its partitions get no substitute.
+/// Chooses a running broker to host an empty replica for each partition whose brokers are all unregistered, starting
+/// with the emptiest broker. A registered broker may come back with its records, so its partitions get no substitute.
 fn choose_substitutes(cases: &mut [LeaderlessPartition], mut brokers: Vec<BrokerNode>, drained: &[i32]) {
     for case in cases.iter_mut().filter(|case| case.choice().is_none()) {
         if brokers
@@ -230,7 +230,7 @@ impl LeaderlessPartition {
     /// of an earlier epoch ends in records that were never acknowledged or were already truncated. If no broker has a
     /// log, the leader starts with an empty one.
     ///
-    /// A log that retention has emptied competes by the epoch of its last deleted record: electing a stale log instead
+    /// A log that retention has emptied is ranked by the epoch of its last deleted record: electing a stale log instead
     /// would bring deleted records back and reuse offsets. If that epoch is unknown, a log with records wins.
     fn choice(&self) -> Option<(i32, &ReplicaState)> {
         let rank = |found: &ReplicaState| match found {

@@ -25,12 +25,12 @@ pub(super) struct BrokerCandidates {
 }
 
 /// A working connection, with its listener's description unless the broker runs an older release.
-type VerifiedConnection = (BrokerConnection, Option<DescribeListenerResponse>);
+type ConnectionWithListenerInfo = (BrokerConnection, Option<DescribeListenerResponse>);
 
 /// The delay before using a broker that has lost contact with the controllers, so that other brokers can respond first.
 const STALE_BROKER_DELAY: std::time::Duration = std::time::Duration::from_millis(500);
 
-fn is_stale((_, listener): &VerifiedConnection) -> bool {
+fn is_stale((_, listener): &ConnectionWithListenerInfo) -> bool {
     listener.as_ref().is_some_and(|listener| listener.stale_metadata)
 }
 
@@ -60,7 +60,7 @@ impl BrokerCandidates {
         Ok(self.current.insert(connection).clone())
     }
 
-    async fn connect_to_any(&self) -> Result<VerifiedConnection, String> {
+    async fn connect_to_any(&self) -> Result<ConnectionWithListenerInfo, String> {
         let brokers = self.listener.iter().flat_map(|listener| &listener.brokers);
         let advertised = brokers.filter_map(|broker| broker.address.as_ref());
         let addresses: BTreeSet<&String> = advertised.chain(&self.bootstrap).collect();
@@ -70,7 +70,7 @@ impl BrokerCandidates {
         select_ok(attempts).await.map(|(verified, _)| verified)
     }
 
-    async fn connect_to(&self, address: &str) -> Result<VerifiedConnection, String> {
+    async fn connect_to(&self, address: &str) -> Result<ConnectionWithListenerInfo, String> {
         let verified = match connect(&self.config, address).await {
             Ok(client) => {
                 self.verify(BrokerConnection {
@@ -87,7 +87,7 @@ impl BrokerCandidates {
         verified.map_err(|why| format!("cannot use {address}: {why}"))
     }
 
-    async fn verify(&self, mut connection: BrokerConnection) -> Result<VerifiedConnection, String> {
+    async fn verify(&self, mut connection: BrokerConnection) -> Result<ConnectionWithListenerInfo, String> {
         let listener = match call(connection.client.describe_listener(DescribeListenerRequest {})).await {
             Ok(listener) => listener,
             // If another broker has served this call before, skip one that cannot: it may still be starting.

@@ -17,13 +17,13 @@ use super::snapshot::{ClusterSnapshot, GroupLagTrend};
 use crate::admin::AuthenticatedAdminClient;
 use crate::admin::bootstrap::call;
 
-/// Coordinators measure lag every ten seconds.
+/// How long a group's polled lag counts as current. Coordinators measure lag every ten seconds.
 const LAG_FRESH_FOR: Duration = Duration::from_secs(5);
 /// The maximum number of groups whose lag is polled in one refresh. Each needs its own request, so they are polled in
 /// rotation.
 const LAGS_PER_ROUND: usize = 100;
 const LAGS_AT_ONCE: usize = 8;
-/// The time budget for lag requests in one round, so that a hanging coordinator does not delay other updates.
+/// The time budget for lag requests in one refresh, so that a hanging coordinator does not delay other updates.
 const LAGS_FOR: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(

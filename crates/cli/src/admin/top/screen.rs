@@ -145,7 +145,7 @@ fn footer(view: &ViewState) -> Line<'static> {
     }
 }
 
-/// The problems and notes, if there are any, and the top of each table.
+/// Draws the overview page: any problems and notes, and the first rows of each table.
 fn overview(frame: &mut Frame<'_>, area: Rect, known: &ClusterSnapshot, view: &mut ViewState) {
     let health = known.health.last.iter();
     let problems: Vec<_> = health

@@ -19,14 +19,14 @@ const ENDING_SIGNALS: [SignalKind; 4] = [
     SignalKind::terminate(),
 ];
 
-/// The settings to go back to. Not in a guard, as termion has them: a panic prints its message before guards are dropped,
-/// and it would vanish with the alternate screen.
+/// The terminal settings to restore on exit. They are not kept in a drop guard, as termion does, because a panic prints
+/// its message before guards are dropped, and the message would vanish with the alternate screen.
 static ORIGINAL: Mutex<Option<Termios>> = Mutex::new(None);
 
 pub(super) enum TerminalEvent {
     Key(Key),
     Resized,
-    /// A signal, or the end of the input.
+    /// The program must exit with this code, because it received a signal or its input ended.
     End(ExitCode),
 }
 
@@ -35,7 +35,7 @@ pub(super) struct Terminal {
     screen: ratatui::Terminal<TermionBackend<Stdout>>,
     keys: mpsc::Receiver<Key>,
     resized: Signal,
-    /// In the order of [`ENDING_SIGNALS`].
+    /// The streams of the signals that end the program, in the order of [`ENDING_SIGNALS`].
     endings: Vec<Signal>,
 }
 
@@ -91,7 +91,7 @@ impl Drop for Terminal {
     }
 }
 
-/// Failures are ignored: they mean that the terminal is gone.
+/// Restores the terminal's original settings. Failures are ignored, because they mean that the terminal is gone.
 fn restore() {
     let Some(original) = ORIGINAL.lock().unwrap_or_else(PoisonError::into_inner).take() else {
         return;

@@ -13,7 +13,8 @@ pub(super) enum Page {
     Nodes,
 }
 
-/// The pages in their order, with their titles and the key that follows `g`, as in the console.
+/// The pages in display order, each with its title and its shortcut key, which is pressed after `g` as in the web
+/// console.
 pub(super) const PAGES: [(Page, &str, char); 4] = [
     (Page::Overview, "Overview", 'o'),
     (Page::Topics, "Topics", 't'),

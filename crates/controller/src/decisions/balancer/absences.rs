@@ -10,16 +10,18 @@ use std::time::Duration;
 use metadata::ClusterImage;
 use protocol::BrokerId;
 
-use super::{DownBroker, MonotonicTime, MoveObstacle, ReplicaMoveReason, operators};
+use super::{DownBroker, MonotonicTime, ReassignmentObstacle, ReplicaMoveReason, operators};
 
-/// How long a broker is expected to come back if the recovery delay is disabled. This is the delay's default.
+/// How long a broker that is down is still expected to come back, if automatic replica recovery is disabled. It equals
+/// the default recovery delay.
 const BRIEF_MS: u64 = 900_000;
-/// How long a copy waits for a destination that is down. Restarting the copy elsewhere costs little.
+/// How long a replica reassignment waits for a destination broker that is down. Restarting the copy on another broker
+/// costs little.
 const DESTINATION_TIMEOUT_MS: u64 = 60_000;
 
 #[derive(Debug, Default)]
 pub(super) struct DowntimeTracker {
-    /// The recovery delay; `None` if recovery is disabled.
+    /// How long a broker may be down before its replicas are rebuilt elsewhere. `None` if this recovery is disabled.
     delay_ms: Option<u64>,
     away: BTreeMap<BrokerId, BrokerDowntime>,
     is_outage: bool,
@@ -32,7 +34,7 @@ struct BrokerDowntime {
     back_since: Option<MonotonicTime>,
     /// Whether the broker's replicas are being rebuilt elsewhere. Later failures of other brokers do not stop that.
     given_up: bool,
-    /// The previous controller had already started to replace its replicas.
+    /// Whether the previous active controller had already started to replace the broker's replicas.
     inherited: bool,
     /// Whether the broker was already down when this controller became active.
     found_down: bool,
@@ -84,7 +86,7 @@ impl DowntimeTracker {
         }
     }
 
-    /// Brokers whose replicas must be rebuilt elsewhere. The delay does not apply to unregistered brokers.
+    /// The brokers whose replicas must be rebuilt elsewhere. The recovery delay does not apply to unregistered brokers.
     pub(super) fn gone(&self, image: &ClusterImage) -> impl Iterator<Item = BrokerId> {
         let given_up = self.absent().filter(|(_, away)| away.given_up);
         let unregistered = unregistered(image).filter(|_| self.delay_ms.is_some());
@@ -96,16 +98,16 @@ impl DowntimeTracker {
         &self,
         image: &ClusterImage,
         now: MonotonicTime,
-    ) -> Vec<(BrokerId, MoveObstacle)> {
+    ) -> Vec<(BrokerId, ReassignmentObstacle)> {
         if self.delay_ms.is_none() {
             return unregistered(image)
-                .map(|id| (id, MoveObstacle::RecoveryOff))
+                .map(|id| (id, ReassignmentObstacle::RecoveryOff))
                 .collect();
         }
         self.absent()
             .filter(|(_, away)| !away.given_up && away.recovery_in_ms(self.delay_ms, now) == Some(0))
             .filter(|(id, _)| !metadata::configs::is_drained(image, *id))
-            .map(|(id, _)| (id, MoveObstacle::Outage))
+            .map(|(id, _)| (id, ReassignmentObstacle::Outage))
             .collect()
     }
 
@@ -120,7 +122,7 @@ impl DowntimeTracker {
         away.is_none_or(|away| now < away.since.plus(self.brief_ms()))
     }
 
-    /// Whether the broker has been down for too long to keep a copy waiting for it.
+    /// Whether the broker has been down for so long that reassignments to it should stop waiting for it.
     pub(super) fn is_lost_destination(&self, broker: BrokerId, now: MonotonicTime) -> bool {
         let timeout = DESTINATION_TIMEOUT_MS.min(self.brief_ms());
         let away = self.away.get(&broker).filter(|away| away.back_since.is_none());
@@ -183,7 +185,7 @@ impl BrokerDowntime {
     }
 }
 
-/// Brokers whose replicas are being replaced by recovery moves.
+/// The brokers whose replicas are being rebuilt elsewhere by automatic reassignments.
 fn being_replaced(image: &ClusterImage) -> BTreeSet<BrokerId> {
     let reassigned = image.reassigned.iter().copied();
     reassigned

@@ -3,15 +3,15 @@
 use metadata::{BrokerRegistration, PartitionRegistration};
 use protocol::{BrokerId, TopicPartition};
 
-use super::{BalancingRound, MoveObstacle, operators};
+use super::{BalancingRound, ReassignmentObstacle, operators};
 use crate::decisions::free_space::DiskSpaceFit;
 
 /// Why no broker can take a replica now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum NoDestination {
-    /// A suitable broker has to finish other copies first.
+pub(super) enum NoDestinationReason {
+    /// A suitable broker exists, but must first finish copying other replicas.
     Busy,
-    Blocked(MoveObstacle),
+    Blocked(ReassignmentObstacle),
 }
 
 /// A replica that needs another broker.
@@ -23,12 +23,12 @@ pub(super) struct ReplicaToReplace<'a> {
     pub(super) replaced: BrokerId,
 }
 
-/// Chooses a broker for a replica that must move. It shares a rack with another replica only if no other rack can take
-/// the replica and no broker in another rack is merely restarting.
+/// Chooses the destination broker for a replica that must be reassigned. The replica shares a rack with another replica
+/// only if no other rack can take it and no broker in another rack is merely restarting.
 pub(super) fn choose(
     round: &BalancingRound<'_>,
     vacancy: &ReplicaToReplace<'_>,
-) -> Result<BrokerId, NoDestination> {
+) -> Result<BrokerId, NoDestinationReason> {
     let (new_racks, used_racks) = candidates(round, vacancy);
     if let Some(decided) = best(round, vacancy, &new_racks, |_| true) {
         return decided;
@@ -37,23 +37,25 @@ pub(super) fn choose(
         broker.rack.is_some() && !broker.is_eligible() && round.absences.is_brief(broker.id, round.now)
     };
     if let Some(broker) = new_racks.iter().find(is_restarting) {
-        return Err(NoDestination::Blocked(MoveObstacle::RackUnavailable(broker.id)));
+        return Err(NoDestinationReason::Blocked(
+            ReassignmentObstacle::RackUnavailable(broker.id),
+        ));
     }
     best(round, vacancy, &used_racks, |_| true).unwrap_or_else(|| {
         let all = [new_racks, used_racks].concat();
-        Err(NoDestination::Blocked(obstacle(round, vacancy, &all)))
+        Err(NoDestinationReason::Blocked(obstacle(round, vacancy, &all)))
     })
 }
 
-/// Chooses a broker in a rack that has no replica of the partition yet, for a move that is not urgent.
+/// Chooses a broker in a rack that has no replica of the partition yet, for a reassignment that is not urgent.
 pub(super) fn choose_in_new_rack(
     round: &BalancingRound<'_>,
     vacancy: &ReplicaToReplace<'_>,
-) -> Result<BrokerId, NoDestination> {
+) -> Result<BrokerId, NoDestinationReason> {
     let (new_racks, _) = candidates(round, vacancy);
     let allowed = |id| round.allows_optional_move(vacancy.tp, vacancy.replaced, id);
     best(round, vacancy, &new_racks, allowed)
-        .unwrap_or_else(|| Err(NoDestination::Blocked(obstacle(round, vacancy, &new_racks))))
+        .unwrap_or_else(|| Err(NoDestinationReason::Blocked(obstacle(round, vacancy, &new_racks))))
 }
 
 /// The brokers that could hold the replica, whether up or down, in two lists: those in racks without a remaining
@@ -83,7 +85,7 @@ fn best(
     vacancy: &ReplicaToReplace<'_>,
     brokers: &[&BrokerRegistration],
     allowed: impl Fn(BrokerId) -> bool,
-) -> Option<Result<BrokerId, NoDestination>> {
+) -> Option<Result<BrokerId, NoDestinationReason>> {
     let ReplicaToReplace { tp, partition, .. } = *vacancy;
     let live = || {
         let live = brokers.iter().filter(|broker| broker.is_eligible());
@@ -113,10 +115,10 @@ fn best(
     match ranked.min() {
         // A nearly full disk must not get replicas just because the brokers with ample space are busy.
         Some((DiskSpaceFit::Tight, ..)) if busy().any(|fit| fit == DiskSpaceFit::Ample) => {
-            Some(Err(NoDestination::Busy))
+            Some(Err(NoDestinationReason::Busy))
         }
         Some((.., id)) => Some(Ok(id)),
-        None => busy().next().map(|_| Err(NoDestination::Busy)),
+        None => busy().next().map(|_| Err(NoDestinationReason::Busy)),
     }
 }
 
@@ -125,24 +127,24 @@ fn obstacle(
     round: &BalancingRound<'_>,
     vacancy: &ReplicaToReplace<'_>,
     brokers: &[&BrokerRegistration],
-) -> MoveObstacle {
+) -> ReassignmentObstacle {
     let ReplicaToReplace { tp, partition, .. } = *vacancy;
     let others = brokers.iter().filter(|broker| broker.id != vacancy.replaced);
     let (live, down): (Vec<&BrokerRegistration>, Vec<_>) =
         others.copied().partition(|broker| broker.is_eligible());
     let is_destination_full = round.without_space.contains(&(tp, vacancy.replaced));
     if is_destination_full || live.iter().any(|broker| round.can_open_files(broker.id)) {
-        MoveObstacle::NoSpace
+        ReassignmentObstacle::NoSpace
     } else if let Some(broker) = live.first() {
-        MoveObstacle::FileLimit(broker.id)
+        ReassignmentObstacle::FileLimit(broker.id)
     } else if let Some(broker) = down.first() {
-        MoveObstacle::BrokerDown(broker.id)
+        ReassignmentObstacle::BrokerDown(broker.id)
     } else if partition.adding.contains(&vacancy.replaced) && !round.leaving.contains(&vacancy.replaced) {
-        MoveObstacle::BrokerDown(vacancy.replaced)
+        ReassignmentObstacle::BrokerDown(vacancy.replaced)
     } else if partition.adding.contains(&vacancy.replaced) && operators::is_reassigning(round.view.image, tp)
     {
-        MoveObstacle::DestinationGone(vacancy.replaced)
+        ReassignmentObstacle::DestinationGone(vacancy.replaced)
     } else {
-        MoveObstacle::NoBroker
+        ReassignmentObstacle::NoBroker
     }
 }

@@ -15,7 +15,7 @@ use protocol::{BrokerId, TopicPartition};
 
 use super::{BalancingRound, MonotonicTime, ReplicaMoveReason};
 
-/// The minimum difference between the most and the least loaded broker.
+/// The load differences between the most and the least loaded broker at which balancing starts and stops.
 #[derive(Clone, Copy)]
 struct ImbalanceMargin {
     /// The difference at which balancing starts.
@@ -33,13 +33,13 @@ const BYTES: ImbalanceMargin = ImbalanceMargin {
     noticeable: 10 << 30,
     worth: 1 << 30,
 };
-/// The maximum number of moves per round that balance replica counts.
+/// The maximum number of reassignments that one balancer pass starts to even out replica counts.
 const MOVES: usize = 10;
-/// The maximum number of moves per round that balance bytes. Each copies a lot of data.
+/// The maximum number of reassignments that one balancer pass starts to even out disk usage. Each copies a lot of data.
 const LARGE_MOVES: usize = 3;
-/// Smaller replicas are not worth moving to even out bytes.
+/// The minimum size of a replica that is reassigned to even out disk usage.
 const LARGE_BYTES: u64 = 64 << 20;
-/// The maximum number of preferred leader changes per round. They copy no data.
+/// The maximum number of preferred leader changes in one balancer pass. They copy no data.
 const LEADERS: usize = 100;
 /// The maximum number of a broker's partitions that one step considers.
 const LOOKED_AT: usize = 1_000;
@@ -79,8 +79,8 @@ impl LoadSpreadTracker {
 }
 
 impl LoadBalancingState {
-    /// Starts moves that balance replica counts, or else leaders, or else bytes. A broker's byte total counts only if
-    /// it was reported after `since`.
+    /// Starts reassignments that balance replica counts, or else leader counts, or else disk usage. A broker's disk
+    /// usage is used only if it was reported after `since`.
     pub(super) fn even_out(
         &mut self,
         round: &mut BalancingRound<'_>,
@@ -131,8 +131,8 @@ fn held_by(image: &ClusterImage, broker: BrokerId) -> u64 {
     }
 }
 
-/// The fullest broker's partitions that can be changed now and for which `helps` is true. The limit is applied last, so
-/// that partitions that are already balanced do not hide the rest.
+/// The partitions of the most loaded broker that can be reassigned now and for which `helps` is true. The limit on
+/// their number is applied last, so that partitions that are already balanced do not hide the rest.
 fn movable<'a>(
     round: &BalancingRound<'a>,
     fullest: BrokerId,
@@ -148,13 +148,14 @@ fn movable<'a>(
         .collect()
 }
 
-/// The brokers that would still have less than `limit` with one more.
+/// The brokers whose load would still be below `limit` after taking one more replica or leadership.
 fn takers(loads: &[BrokerLoad], limit: u64) -> BTreeSet<BrokerId> {
     let light = loads.iter().filter(|(load, _)| load + 1 < limit);
     light.map(|&(_, id)| id).collect()
 }
 
-/// Returns the partition if it has a leader and a full ISR, is not being reassigned, and has not moved in this round.
+/// Returns the partition if it has a leader and a full ISR, is not being reassigned, and was not already changed in
+/// this balancer pass.
 fn unchanging<'a>(round: &BalancingRound<'a>, tp: TopicPartition) -> Option<&'a PartitionRegistration> {
     let partition = round.view.image.partition(tp)?;
     let is_whole = partition.leader.is_some() && partition.isr.len() == partition.replicas.len();
@@ -176,7 +177,7 @@ fn fits(
         && round.allows_optional_move(tp, from, to)
 }
 
-/// The replicas with `to` in the place of `from`.
+/// Returns the replica list with broker `from` replaced by `to`.
 fn with_instead(partition: &PartitionRegistration, from: BrokerId, to: BrokerId) -> Vec<BrokerId> {
     let replace = |&id: &BrokerId| if id == from { to } else { id };
     partition.replicas.iter().map(replace).collect()
@@ -285,7 +286,7 @@ fn move_one(
     false
 }
 
-/// Whether the partition is in at least as many racks after the move.
+/// Whether the partition's replicas span at least as many racks after the reassignment as before.
 fn spares_racks(
     image: &ClusterImage,
     partition: &PartitionRegistration,

@@ -33,17 +33,20 @@ use protocol::{BrokerId, TopicPartition, features::REASSIGNMENT};
 
 use self::absences::DowntimeTracker;
 use self::operators::ReplicasPinnedToDownBrokers;
-pub use self::report::{BalancerStatus, DownBroker, MoveObstacle, ReplicaMove, ReplicaMoveReason, StuckMove};
+pub use self::report::{
+    BalancerStatus, DownBroker, ReassignmentObstacle, ReplicaMove, ReplicaMoveReason, StuckReassignment,
+};
 use self::round::BalancingRound;
 pub use self::stalls::stalled_reassignments;
 use super::{ControllerResult, DecisionContext, MonotonicTime};
 
-/// How long a replica or leadership that was moved for balance stays on its new broker.
+/// How long the balancer leaves a replica or leadership on its new broker before it may move it again.
 const REST_MS: u64 = 3_600_000;
-/// How long a partition avoids a broker whose disk it filled, if that broker does not report its free space.
+/// How long the balancer avoids assigning a partition to a broker whose disk filled up while copying it, if that broker
+/// does not report its free space.
 const AVOID_MS: u64 = 600_000;
 
-/// The balancer's in-memory state, which lasts as long as one claim.
+/// The balancer's in-memory state, which lasts for one term of this controller as the active controller.
 #[derive(Debug, Default)]
 pub struct Balancer {
     absences: DowntimeTracker,
@@ -56,15 +59,15 @@ pub struct Balancer {
     under_replicated: BTreeSet<TopicPartition>,
     racks: racks::RackSpread,
     evenness: evenness::LoadBalancingState,
-    stuck: Vec<StuckMove>,
-    /// When a copy was last in progress. Brokers' byte totals from before then are stale.
+    stuck: Vec<StuckReassignment>,
+    /// When a replica was last being copied for a reassignment. Disk usage that brokers reported before then is stale.
     copied_at: MonotonicTime,
-    /// The image of the last round.
+    /// The metadata image that the previous balancer pass saw.
     seen: ClusterImage,
 }
 
 impl Balancer {
-    /// Decides which moves to start, redirect or withdraw now. `seed` breaks ties.
+    /// Runs one balancer pass, which decides which reassignments to start, redirect or cancel now. `seed` breaks ties.
     pub fn tick(
         &mut self,
         view: DecisionContext<'_>,
@@ -84,7 +87,7 @@ impl Balancer {
         }
         if image.metadata_version() < REASSIGNMENT {
             for broker in round.leaving.clone() {
-                round.report_all_stuck(broker, MoveObstacle::FeatureLevel);
+                round.report_all_stuck(broker, ReassignmentObstacle::FeatureLevel);
             }
         } else if view.disks.is_complete(image) {
             for &tp in self
@@ -129,7 +132,8 @@ impl Balancer {
         }
     }
 
-    /// Updates the per-partition state. The cost is proportional to the changes since the last round.
+    /// Updates the per-partition state from the metadata changes since the last balancer pass. The cost is proportional
+    /// to those changes.
     fn follow_changes(&mut self, image: &ClusterImage, now: MonotonicTime) {
         let delta = ImageDelta::between(&self.seen, image);
         if !delta.removed_topics.is_empty() {

@@ -14,12 +14,13 @@ pub(super) fn automatic_reason(image: &ClusterImage, tp: TopicPartition) -> Opti
     ReplicaMoveReason::from_record(image.assignment_origins.get(&tp)?.reason)
 }
 
-/// Whether an operator's reassignment is in progress. One that an older controller started counts as an operator's.
+/// Whether a reassignment that an operator requested is in progress. A reassignment that an older controller version
+/// started counts as requested by an operator.
 pub(super) fn is_reassigning(image: &ClusterImage, tp: TopicPartition) -> bool {
     image.reassigned.contains(&tp) && automatic_reason(image, tp).is_none()
 }
 
-/// The brokers that an operator named for the partition.
+/// The brokers that an operator explicitly assigned to the partition. The balancer treats their replicas as pinned.
 pub(super) fn pinned(image: &ClusterImage, tp: TopicPartition) -> Vec<BrokerId> {
     match image.assignment_origins.get(&tp) {
         Some(origin) => origin.pinned.clone(),
@@ -36,27 +37,30 @@ pub(super) fn is_pinned(image: &ClusterImage, tp: TopicPartition, broker: Broker
     pinned(image, tp).contains(&broker)
 }
 
-/// The brokers that an operator gave a replica of the partition although they were drained.
+/// The brokers to which an operator assigned a replica of the partition even though they were marked as drained.
 pub(super) fn named_while_drained(image: &ClusterImage, tp: TopicPartition) -> &[BrokerId] {
     let origin = image.assignment_origins.get(&tp);
     origin.map_or(&[], |origin| &origin.named_while_drained)
 }
 
-/// Brokers that were already down when an operator named them. The operator expects them back, so their recovery
-/// delay starts again for that partition.
+/// Tracks, per partition, the brokers that were already down when an operator assigned the partition to them. The
+/// operator expects them to return, so the delay before their replicas are rebuilt elsewhere restarts for that
+/// partition.
 ///
-/// A new active controller does not know when a broker went down, and assumes this of every pinned broker that is down.
+/// A new active controller does not know when a broker went down. If a broker is down and has a replica that an
+/// operator assigned to it, the controller assumes that it was already down at that assignment.
 #[derive(Debug, Default)]
-pub(super) struct ReplicasPinnedToDownBrokers(BTreeMap<TopicPartition, GracePeriod>);
+pub(super) struct ReplicasPinnedToDownBrokers(BTreeMap<TopicPartition, DownBrokerGracePeriod>);
 
 #[derive(Debug)]
-struct GracePeriod {
+struct DownBrokerGracePeriod {
     brokers: Vec<BrokerId>,
     ends: MonotonicTime,
 }
 
 impl ReplicasPinnedToDownBrokers {
-    /// Updates the grace period of a partition that differs between the two images.
+    /// Updates the grace period of a partition that changed between the metadata images `before` and `image`. An
+    /// operator's reassignment to brokers that are down starts a new grace period.
     pub(super) fn observe(
         &mut self,
         before: &ClusterImage,
@@ -77,7 +81,7 @@ impl ReplicasPinnedToDownBrokers {
         if brokers.is_empty() {
             self.0.remove(&tp);
         } else {
-            self.0.insert(tp, GracePeriod { brokers, ends });
+            self.0.insert(tp, DownBrokerGracePeriod { brokers, ends });
         }
     }
 
@@ -86,7 +90,8 @@ impl ReplicasPinnedToDownBrokers {
             .retain(|&tp, grace| now < grace.ends || is_reassigning(image, tp));
     }
 
-    /// When the broker's restarted delay ends, if the operator named it while it was down.
+    /// The end of the grace period before the broker's replica is rebuilt elsewhere, if an operator assigned the
+    /// replica while the broker was down.
     pub(super) fn grace_ends(&self, tp: TopicPartition, broker: BrokerId) -> Option<MonotonicTime> {
         let grace = self.0.get(&tp)?;
         grace.brokers.contains(&broker).then_some(grace.ends)

@@ -6,15 +6,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use metadata::PartitionRegistration;
 use protocol::{BrokerId, TopicPartition};
 
-use super::destinations::{self, NoDestination, ReplicaToReplace};
-use super::{BalancingRound, MoveObstacle, ReplicaMoveReason, operators};
+use super::destinations::{self, NoDestinationReason, ReplicaToReplace};
+use super::{BalancingRound, ReassignmentObstacle, ReplicaMoveReason, operators};
 
 #[derive(Debug, Default)]
 pub(super) struct RackSpread {
-    /// The racks of the brokers that stay, as of the last round. Empty while one of them has no rack: during a rolling
-    /// restart that introduces racks, the first broker with a rack would get a replica of every partition.
+    /// The rack of each broker that is not leaving the cluster, as of the last balancing round. The map is empty while
+    /// any of these brokers has no rack. Otherwise, during a rolling restart that introduces racks, the first broker
+    /// with a rack would get a replica of every partition.
     racks: BTreeMap<BrokerId, String>,
-    /// Partitions that may be in too few racks. No others are checked.
+    /// Partitions whose replicas may be spread over too few racks. Only these partitions are checked.
     suspects: BTreeSet<TopicPartition>,
 }
 
@@ -26,8 +27,8 @@ impl RackSpread {
         }
     }
 
-    /// Starts the moves that brokers have capacity for. Unless `balancing` is enabled, it only corrects the
-    /// balancer's own placements.
+    /// Starts reassignments that spread replicas across racks, as far as the brokers have capacity. Unless `balancing`
+    /// is enabled, it only corrects placements that the balancer itself made.
     pub(super) fn restore(&mut self, round: &mut BalancingRound<'_>, balancing: bool) {
         let image = round.view.image;
         self.follow_racks(round);
@@ -94,13 +95,13 @@ fn separate(
     if !image.assignment_origins.contains_key(&tp) {
         round
             .stuck
-            .push(tp, replaced, MoveObstacle::SharedRackUnknownOrigin);
+            .push(tp, replaced, ReassignmentObstacle::SharedRackUnknownOrigin);
         return;
     }
     if !balancing && operators::automatic_reason(image, tp).is_none() {
         round
             .stuck
-            .push(tp, replaced, MoveObstacle::SharedRackBalancingOff);
+            .push(tp, replaced, ReassignmentObstacle::SharedRackBalancingOff);
         return;
     }
     let vacancy = ReplicaToReplace {
@@ -115,11 +116,11 @@ fn separate(
             let target: Vec<_> = replicas.iter().map(replace).collect();
             round.reassign(tp, &target, ReplicaMoveReason::RackSpread);
         }
-        Err(NoDestination::Busy) => {}
-        Err(NoDestination::Blocked(why)) => {
+        Err(NoDestinationReason::Busy) => {}
+        Err(NoDestinationReason::Blocked(why)) => {
             let why = match why {
-                MoveObstacle::BrokerDown(id) => MoveObstacle::RackUnavailable(id),
-                _ => MoveObstacle::SharedRackNoSpace,
+                ReassignmentObstacle::BrokerDown(id) => ReassignmentObstacle::RackUnavailable(id),
+                _ => ReassignmentObstacle::SharedRackNoSpace,
             };
             round.stuck.push(tp, replaced, why);
         }

@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use metadata::{PartitionRegistration, configs::is_drained};
 use protocol::{BrokerId, TopicPartition};
 
-use super::destinations::{self, NoDestination, ReplicaToReplace};
+use super::destinations::{self, NoDestinationReason, ReplicaToReplace};
 use super::operators::{self, ReplicasPinnedToDownBrokers};
-use super::{BalancingRound, MoveObstacle, ReplicaMoveReason};
+use super::{BalancingRound, ReassignmentObstacle, ReplicaMoveReason};
 
-/// Starts as many moves as the brokers can take, first for the partitions with the smallest ISR.
+/// Starts as many reassignments off lost or drained brokers as the destination brokers have capacity for. Partitions
+/// with the smallest ISR go first.
 pub(super) fn recover(round: &mut BalancingRound<'_>, named_while_down: &ReplicasPinnedToDownBrokers) {
     let image = round.view.image;
     let on_leaving = round
@@ -33,7 +34,8 @@ pub(super) fn recover(round: &mut BalancingRound<'_>, named_while_down: &Replica
     }
 }
 
-/// Whether the balancer is replacing a broker that came back and is in sync before its replacement.
+/// Whether the balancer's reassignment is no longer needed, because the broker being replaced has returned and is in
+/// sync before its replacement.
 fn is_obsolete(round: &BalancingRound<'_>, tp: TopicPartition, partition: &PartitionRegistration) -> bool {
     let in_sync = |id: &BrokerId| partition.isr.contains(id);
     let is_back = |id: &BrokerId| in_sync(id) && !round.leaving.contains(id);
@@ -56,12 +58,14 @@ fn repair(
     for &id in &before {
         if overrides_drain(round, tp, id) {
             unusable.retain(|&other| other != id);
-            round.stuck.push(tp, id, MoveObstacle::PinnedToDrained(id));
+            round
+                .stuck
+                .push(tp, id, ReassignmentObstacle::PinnedToDrained(id));
         }
     }
     if partition.leader.is_none() {
         for id in unusable {
-            round.stuck.push(tp, id, MoveObstacle::NoLeader);
+            round.stuck.push(tp, id, ReassignmentObstacle::NoLeader);
         }
         return;
     }
@@ -85,7 +89,7 @@ fn repair(
             match chosen.or_else(|none| last_resort(round, &vacancy, none).ok_or(none)) {
                 Ok(destination) => Some(destination),
                 Err(none) => {
-                    if let NoDestination::Blocked(why) = none {
+                    if let NoDestinationReason::Blocked(why) = none {
                         round.stuck.push(tp, source.unwrap_or(replaced), why);
                     }
                     // A copy that cannot complete would only fill its broker.
@@ -114,17 +118,18 @@ fn overrides_drain(round: &BalancingRound<'_>, tp: TopicPartition, id: BrokerId)
     operators::named_while_drained(image, tp).contains(&id) && is_drained(image, id) && !is_gone()
 }
 
-/// A replica that an operator is removing takes the place of a lost one if no other broker can, and the reassignment
-/// has nothing left to copy. It would never complete otherwise.
+/// Keeps a replica that an operator's reassignment is removing, as the replacement for a lost replica. This applies
+/// only if no other broker can take the replica and the reassignment has nothing left to copy, because the reassignment
+/// would otherwise never complete.
 fn last_resort(
     round: &BalancingRound<'_>,
     vacancy: &ReplicaToReplace<'_>,
-    none: NoDestination,
+    none: NoDestinationReason,
 ) -> Option<BrokerId> {
     let partition = vacancy.partition;
     let is_temporary = matches!(
         none,
-        NoDestination::Busy | NoDestination::Blocked(MoveObstacle::RackUnavailable(_))
+        NoDestinationReason::Busy | NoDestinationReason::Blocked(ReassignmentObstacle::RackUnavailable(_))
     );
     let is_copying = |id: &BrokerId| !partition.isr.contains(id) && round.view.is_eligible(*id);
     if is_temporary || partition.adding.contains(&vacancy.replaced) || partition.adding.iter().any(is_copying)

@@ -8,14 +8,14 @@ use protocol::{BrokerId, TopicPartition, features::REASSIGNMENT, grpc::v1::MoveR
 /// The maximum number of stuck replicas reported per broker, which is enough to diagnose the problem.
 const STUCK_PER_BROKER: usize = 100;
 
-/// Why replicas are moved.
+/// The reason why the balancer reassigns a partition's replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicaMoveReason {
-    /// Their broker is gone.
+    /// The replicas' broker is unregistered or has been down for longer than the recovery delay.
     Recovery,
-    /// Their broker is drained.
+    /// The replicas' broker is being drained.
     Drain,
-    /// Their broker came back before they were rebuilt elsewhere.
+    /// The replicas' original broker returned before they were rebuilt elsewhere.
     Returned,
     /// Another broker holds far fewer replicas.
     EvenReplicas,
@@ -23,9 +23,10 @@ pub enum ReplicaMoveReason {
     EvenLeaders,
     /// Another broker's disks hold far fewer bytes.
     EvenBytes,
-    /// Two of them share a rack while another rack holds none.
+    /// Two of the partition's replicas share a rack while another rack holds none.
     RackSpread,
-    /// The move's destination is down or out of space, so the replicas stay where they were.
+    /// The reassignment is reverted because its destination broker is down or out of space, so the replicas stay where
+    /// they were.
     Withdrawn,
 }
 
@@ -48,7 +49,7 @@ impl ReplicaMoveReason {
         }
     }
 
-    /// `None` unless the balancer made the move.
+    /// Converts the reason in a metadata record. Returns `None` unless the balancer made the reassignment.
     pub(super) fn from_record(reason: MoveReason) -> Option<Self> {
         Some(match reason {
             MoveReason::Operator | MoveReason::Created => return None,
@@ -92,20 +93,20 @@ pub struct ReplicaMove {
     pub reason: ReplicaMoveReason,
 }
 
-/// A move that cannot start or finish.
+/// A replica reassignment that cannot start or finish.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StuckMove {
+pub struct StuckReassignment {
     /// The partition.
     pub partition: TopicPartition,
     /// The broker that the replica must leave or, if no replica leaves, the broker that the move waits for.
     pub broker: BrokerId,
     /// The obstacle that blocks the move.
-    pub why: MoveObstacle,
+    pub why: ReassignmentObstacle,
 }
 
 /// The reason why a replica reassignment cannot start or finish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum MoveObstacle {
+pub enum ReassignmentObstacle {
     /// The partition has no leader to copy from.
     #[error("the partition has no leader to copy from")]
     NoLeader,
@@ -115,8 +116,8 @@ pub enum MoveObstacle {
     /// Every possible destination would become full.
     #[error("no broker that could take the replica has enough free disk space")]
     NoSpace,
-    /// Every possible destination is at its file limit; this is one of them.
-    #[error("broker {0} cannot open the files of another replica")]
+    /// Every possible destination broker has reached its open file limit. The variant holds one of these brokers.
+    #[error("broker {0} cannot host another replica: it has reached its open file limit")]
     FileLimit(BrokerId),
     /// The move needs this broker, which is down.
     #[error("the move needs broker {0}, which is down")]
@@ -124,20 +125,24 @@ pub enum MoveObstacle {
     /// Any other destination would put two replicas into one rack.
     #[error("waiting for broker {0}, which is down, so that the replicas are in separate racks")]
     RackUnavailable(BrokerId),
-    /// The copy on this broker cannot complete.
+    /// This destination broker has too little disk space to finish copying the replica.
     #[error("broker {0} does not have enough free disk space for its replica")]
     DestinationFull(BrokerId),
-    /// An operator's reassignment names this broker, and the balancer does not replace it.
-    #[error("its destination, broker {0}, is down, drained or unregistered")]
+    /// An operator's reassignment targets this broker, which is down, drained or unregistered, and the balancer does
+    /// not replace it.
+    #[error("the reassignment's destination, broker {0}, is down, drained or unregistered")]
     DestinationGone(BrokerId),
-    /// The copy on this broker is on a failed disk.
+    /// The new replica on this broker is in an offline log directory.
     #[error("the replica's log directory on broker {0} is offline")]
     DirectoryOffline(BrokerId),
     /// Too many brokers went down together.
     #[error("replicas are not rebuilt while a third of the brokers, or a whole rack, is down")]
     Outage,
     /// The broker is unregistered, and recovery is turned off.
-    #[error("its broker is unregistered, and ottla.replica.recovery.delay.ms=-1 turns rebuilding off")]
+    #[error(
+        "the replica's broker is unregistered, and ottla.replica.recovery.delay.ms=-1 disables rebuilding \
+     replicas on other brokers"
+    )]
     RecoveryOff,
     /// The cluster's `metadata.version` does not support reassignments.
     #[error("moving replicas needs metadata.version {REASSIGNMENT}")]
@@ -148,15 +153,18 @@ pub enum MoveObstacle {
     /// Replicas share a rack, and the other racks are full.
     #[error("two replicas share a rack, and no broker in another rack has room for one")]
     SharedRackNoSpace,
-    /// Replicas share a rack, and it is not known who placed them.
-    #[error("two replicas share a rack, and an operator may have placed them there before the upgrade")]
+    /// Replicas share a rack, and the metadata does not record whether an operator placed them there deliberately.
+    #[error(
+        "two replicas share a rack, but are not moved automatically, because an operator may have placed them \
+     there before the cluster was upgraded"
+    )]
     SharedRackUnknownOrigin,
     /// An operator's reassignment conflicts with this broker's drain.
     #[error("an operator reassigned the replica to broker {0} while that broker was drained")]
     PinnedToDrained(BrokerId),
 }
 
-impl MoveObstacle {
+impl ReassignmentObstacle {
     /// The action that an operator can take. The suggested commands name the given partition.
     pub fn next_step(self, topic: &str, partition: i32) -> String {
         let reassign =
@@ -211,17 +219,23 @@ impl MoveObstacle {
     }
 }
 
-/// Stuck moves, limited per broker so that one broker's cannot hide another's.
+/// A list of stuck replica reassignments. It is limited per broker, so that one broker's entries cannot crowd out those
+/// of other brokers.
 #[derive(Debug, Default)]
-pub(super) struct StuckMoveList(BTreeMap<BrokerId, Vec<StuckMove>>);
+pub(super) struct StuckReassignmentList(BTreeMap<BrokerId, Vec<StuckReassignment>>);
 
-impl StuckMoveList {
+impl StuckReassignmentList {
     /// Adds a stuck move unless the broker has reached the limit. Returns whether it was added.
-    pub(super) fn push(&mut self, partition: TopicPartition, broker: BrokerId, why: MoveObstacle) -> bool {
+    pub(super) fn push(
+        &mut self,
+        partition: TopicPartition,
+        broker: BrokerId,
+        why: ReassignmentObstacle,
+    ) -> bool {
         let listed = self.0.entry(broker).or_default();
         let has_room = listed.len() < STUCK_PER_BROKER;
         if has_room {
-            listed.push(StuckMove {
+            listed.push(StuckReassignment {
                 partition,
                 broker,
                 why,
@@ -230,7 +244,7 @@ impl StuckMoveList {
         has_room
     }
 
-    pub(super) fn into_vec(self) -> Vec<StuckMove> {
+    pub(super) fn into_vec(self) -> Vec<StuckReassignment> {
         self.0.into_values().flatten().collect()
     }
 }
@@ -258,18 +272,18 @@ pub struct BalancerStatus {
     pub unregistered: Vec<BrokerId>,
     /// How many partitions have replicas that an operator placed.
     pub pinned_partitions: usize,
-    /// The balancer's moves in progress.
+    /// The reassignments that the balancer started and that are still in progress.
     pub moves: Vec<ReplicaMove>,
     /// The moves that wait for disk space, each with the destination brokers whose disks are full.
     pub lack_room: BTreeMap<TopicPartition, Vec<BrokerId>>,
     /// The moves that cannot start or finish.
-    pub stuck: Vec<StuckMove>,
+    pub stuck: Vec<StuckReassignment>,
 }
 
 impl BalancerStatus {
     /// Adds stalled reassignments, except those that the balancer has already reported as stuck.
-    pub fn add_stalled(&mut self, stalled: Vec<StuckMove>) {
-        let key = |stuck: &StuckMove| (stuck.partition, stuck.broker);
+    pub fn add_stalled(&mut self, stalled: Vec<StuckReassignment>) {
+        let key = |stuck: &StuckReassignment| (stuck.partition, stuck.broker);
         let listed: BTreeSet<_> = self.stuck.iter().map(key).collect();
         self.stuck
             .extend(stalled.into_iter().filter(|stuck| !listed.contains(&key(stuck))));

@@ -7,8 +7,8 @@ use protocol::grpc::v1::{MetadataRecord, MoveReason};
 use protocol::{BrokerId, TopicPartition};
 
 use super::absences::DowntimeTracker;
-use super::report::StuckMoveList;
-use super::{MoveObstacle, ReplicaMove, ReplicaMoveReason, operators};
+use super::report::StuckReassignmentList;
+use super::{ReassignmentObstacle, ReplicaMove, ReplicaMoveReason, operators};
 use crate::decisions::{
     DecisionContext, MonotonicTime, ReplicaPlacer, free_space::copies_without_space, reassignments::reassign,
 };
@@ -29,12 +29,13 @@ pub(super) struct BalancingRound<'a> {
     avoided: &'a BTreeMap<(TopicPartition, BrokerId), MonotonicTime>,
     /// The number of copies that are making progress, by destination, including those that operators started.
     copies: BTreeMap<BrokerId, usize>,
-    /// The number of replicas assigned to each broker in this round. The view does not include them.
+    /// The number of replicas newly assigned to each broker in this balancing round. The metadata image does not
+    /// include them yet.
     added: BTreeMap<BrokerId, usize>,
     moved: BTreeSet<TopicPartition>,
     pub(super) moves: Vec<ReplicaMove>,
     pub(super) records: Vec<MetadataRecord>,
-    pub(super) stuck: StuckMoveList,
+    pub(super) stuck: StuckReassignmentList,
 }
 
 impl<'a> BalancingRound<'a> {
@@ -73,7 +74,7 @@ impl<'a> BalancingRound<'a> {
             moved: BTreeSet::new(),
             moves: Vec::new(),
             records: Vec::new(),
-            stuck: StuckMoveList::default(),
+            stuck: StuckReassignmentList::default(),
         }
     }
 
@@ -138,7 +139,7 @@ impl<'a> BalancingRound<'a> {
         copies.is_none_or(|&copies| copies < COPIES_PER_BROKER)
     }
 
-    /// The broker's replicas, including those it got in this round.
+    /// The number of replicas on the broker, including those assigned to it in this balancing round.
     pub(super) fn replica_count(&self, broker: BrokerId) -> usize {
         let held = match self.view.image.partitions_by_broker.get(&broker) {
             Some(held) => held.len(),
@@ -166,7 +167,7 @@ impl<'a> BalancingRound<'a> {
     }
 
     /// Reports that none of the broker's replicas can leave it.
-    pub(super) fn report_all_stuck(&mut self, broker: BrokerId, why: MoveObstacle) {
+    pub(super) fn report_all_stuck(&mut self, broker: BrokerId, why: ReassignmentObstacle) {
         for &tp in self
             .view
             .image

@@ -5,14 +5,15 @@ use std::collections::BTreeSet;
 use metadata::PartitionRegistration;
 use protocol::{BrokerId, TopicPartition};
 
-use super::report::StuckMoveList;
-use super::{MoveObstacle, StuckMove, operators};
+use super::report::StuckReassignmentList;
+use super::{ReassignmentObstacle, StuckReassignment, operators};
 use crate::decisions::{DecisionContext, free_space::copies_without_space};
 
-/// The reassignments that wait for something other than their copies.
-pub fn stalled_reassignments(view: DecisionContext<'_>) -> Vec<StuckMove> {
+/// Returns the reassignments that are blocked by something other than the time it takes to copy data, such as a broker
+/// that is down.
+pub fn stalled_reassignments(view: DecisionContext<'_>) -> Vec<StuckReassignment> {
     let without_space = copies_without_space(view);
-    let mut stuck = StuckMoveList::default();
+    let mut stuck = StuckReassignmentList::default();
     for &tp in &view.image.reassigned {
         let Some(partition) = view.image.partition(tp) else {
             continue;
@@ -36,11 +37,11 @@ fn stall(
     tp: TopicPartition,
     partition: &PartitionRegistration,
     without_space: &BTreeSet<(TopicPartition, BrokerId)>,
-) -> Option<(BrokerId, MoveObstacle)> {
+) -> Option<(BrokerId, ReassignmentObstacle)> {
     let mut lagging = partition.target();
     lagging.retain(|id| !partition.isr.contains(id));
     if partition.leader.is_none() {
-        return Some((*lagging.first()?, MoveObstacle::NoLeader));
+        return Some((*lagging.first()?, ReassignmentObstacle::NoLeader));
     }
     // While new replicas are being copied, the reassignment may well complete without the other lagging ones.
     if lagging.iter().any(|id| partition.adding.contains(id)) {
@@ -50,13 +51,13 @@ fn stall(
         let is_named_destination =
             partition.adding.contains(&id) && operators::is_reassigning(view.image, tp);
         let why = if !view.is_eligible(id) && is_named_destination {
-            MoveObstacle::DestinationGone(id)
+            ReassignmentObstacle::DestinationGone(id)
         } else if !view.is_eligible(id) {
-            MoveObstacle::BrokerDown(id)
+            ReassignmentObstacle::BrokerDown(id)
         } else if view.image.is_replica_offline(partition, id) {
-            MoveObstacle::DirectoryOffline(id)
+            ReassignmentObstacle::DirectoryOffline(id)
         } else if without_space.contains(&(tp, id)) || view.disks.full.holds(partition, id) {
-            MoveObstacle::DestinationFull(id)
+            ReassignmentObstacle::DestinationFull(id)
         } else {
             return None;
         };

@@ -7,15 +7,15 @@ use protocol::grpc::v1::metadata_record::Record;
 use protocol::grpc::v1::{FeatureRecord, MetadataRecord};
 use protocol::{ClusterId, LineageId};
 
-use crate::first_credentials::FirstCredentials;
+use crate::first_credentials::InitialScramCredentials;
 
-/// Returns the missing bootstrap records. `lineage` is a new random id, used if the log has none and its
-/// `metadata.version` allows one. `credentials` are used only for an empty log.
+/// Returns the bootstrap records that the metadata log lacks. `lineage` is a new random id that identifies the log,
+/// used if the log has no such id and its `metadata.version` allows one. `credentials` are used only for an empty log.
 pub(super) fn missing(
     image: &ClusterImage,
     cluster_id: &ClusterId,
     lineage: LineageId,
-    credentials: &FirstCredentials,
+    credentials: &InitialScramCredentials,
 ) -> Vec<MetadataRecord> {
     let fresh = is_fresh(image);
     let may_have_lineage = fresh || image.metadata_version() >= NUMBERED_ENTRIES;
@@ -37,8 +37,8 @@ pub(super) fn missing(
         .collect()
 }
 
-/// Whether the log has no decisions yet. Only such a log may start at the highest feature levels, because any other
-/// cluster may have nodes of an older version.
+/// Whether the metadata log has no metadata records yet. Only such a log may start at the highest feature levels,
+/// because any other cluster may have nodes of an older version.
 pub(super) fn is_fresh(image: &ClusterImage) -> bool {
     image.cluster_id.is_none()
         && image.features.is_empty()
@@ -58,14 +58,14 @@ mod tests {
         ClusterId::new("founding").expect("valid")
     }
 
-    fn credentials() -> FirstCredentials {
+    fn credentials() -> InitialScramCredentials {
         let credential = ScramCredential {
             salt: vec![1],
             stored_key: vec![2; 32],
             server_key: vec![3; 32],
             iterations: 4096,
         };
-        FirstCredentials::new([("admin", ScramMechanism::Sha256, &credential)])
+        InitialScramCredentials::new([("admin", ScramMechanism::Sha256, &credential)])
     }
 
     fn founded(image: &ClusterImage, lineage: LineageId) -> ClusterImage {

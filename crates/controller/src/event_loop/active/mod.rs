@@ -19,12 +19,12 @@ use protocol::{BrokerId, ClaimId, ClusterId, DirectoryId, IncarnationId, LeaderE
 use super::batch::{BatchedProposal, DecisionRecords};
 use super::operation::{CommitOutcome, ControllerOperation, OperationDecision};
 use super::session_messages::{AppliedOffsetsByBroker, OpenSessionRequest, SessionEndReason};
-use super::waiting::{CommitWaiter, SessionLink};
+use super::waiting::{BrokerSessionHandle, CommitWaiter};
 use crate::decisions::{
     self, Balancer, BalancerStatus, BrokerError, ClusterClock, ControllerResult, DecisionContext, DiskUsage,
     MonotonicTime, ReplicaLimits, SessionAction, SessionId, SessionTracker,
 };
-use crate::first_credentials::FirstCredentials;
+use crate::first_credentials::InitialScramCredentials;
 
 /// The maximum number of preferred leader elections in one round of rebalancing.
 const REBALANCE_MAX: usize = 1000;
@@ -48,39 +48,42 @@ pub(super) enum EventLoopAction {
     },
 }
 
-/// A claim that has been committed and applied.
-pub(super) struct LeadershipClaim {
+/// The details of a committed and applied leadership claim, the log entry with which a Raft leader becomes the active
+/// controller.
+pub(super) struct CommittedLeadershipRecord {
     /// The Raft term.
     pub(super) epoch: LeaderEpoch,
     pub(super) id: ClaimId,
-    /// A new random id, used if the log has no lineage.
+    /// A new random id that identifies the metadata log (its lineage id), used only if the log has none yet.
     pub(super) lineage: LineageId,
-    /// Written only to an empty log.
-    pub(super) first_credentials: FirstCredentials,
+    /// The cluster's initial SCRAM credentials, which are written only to an empty metadata log.
+    pub(super) first_credentials: InitialScramCredentials,
 }
 
-/// The state of one claim.
+/// The state that a controller keeps while it is the active controller.
 pub(super) struct ActiveControllerState {
     /// The Raft term.
     pub(super) epoch: LeaderEpoch,
-    /// The id that every entry of this claim carries.
+    /// The id of this controller's leadership claim, the log entry that made it active. Every metadata entry that it
+    /// proposes carries this id.
     pub(super) claim: ClaimId,
     cluster_id: ClusterId,
-    /// A new random id, used if the log has no lineage.
+    /// A new random id that identifies the metadata log (its lineage id), used only if the log has none yet.
     lineage: LineageId,
-    /// Written only to an empty log.
-    first_credentials: FirstCredentials,
+    /// The cluster's initial SCRAM credentials, which are written only to an empty metadata log.
+    first_credentials: InitialScramCredentials,
     defaults: NodeDefaults,
     speculative: ClusterImage,
     tracker: SessionTracker,
     clocks: ClusterClock,
-    links: BTreeMap<BrokerId, SessionLink>,
+    links: BTreeMap<BrokerId, BrokerSessionHandle>,
     replica_limits: ReplicaLimits,
     balancer: Balancer,
     decided: Vec<DecisionRecords<CommitWaiter>>,
     /// Entries that are to be proposed, in order.
     packed: VecDeque<BatchedProposal<CommitWaiter>>,
-    /// The sequence number of the claim's last proposed entry; 0 while its entries are not numbered.
+    /// The sequence number of the last entry proposed since this controller's leadership claim (the log entry that made
+    /// it active); 0 while entries are not numbered.
     sequence: u64,
     effects: Vec<EventLoopAction>,
     /// Log directories whose failure this process has already logged.
@@ -89,9 +92,10 @@ pub(super) struct ActiveControllerState {
 }
 
 impl ActiveControllerState {
-    /// Starts from the committed image that contains the claim.
+    /// Creates the state of a newly active controller, from the committed metadata image that contains its leadership
+    /// claim (the log entry that made it active).
     pub(super) fn new(
-        claim: LeadershipClaim,
+        claim: CommittedLeadershipRecord,
         defaults: NodeDefaults,
         cluster_id: &ClusterId,
         session_timeout_ms: u64,
@@ -122,14 +126,15 @@ impl ActiveControllerState {
         active
     }
 
-    /// Makes the first decisions of every claim.
+    /// Queues the records that a controller writes first when it becomes active: any missing bootstrap records, and the
+    /// cluster-wide default of `min.insync.replicas`.
     fn begin(&mut self) {
         self.complete_bootstrap();
         let ControllerResult { records, .. } = decisions::publish_agreed_defaults(self.view());
         self.take(records, CommitWaiter::Nobody);
     }
 
-    /// Takes the effects that have accumulated since the last call.
+    /// Takes the actions for the event loop that have accumulated since the last call.
     pub(super) fn take_effects(&mut self) -> Vec<EventLoopAction> {
         std::mem::take(&mut self.effects)
     }
@@ -139,7 +144,7 @@ impl ActiveControllerState {
         self.tracker.next_deadline()
     }
 
-    /// Decides a request.
+    /// Runs a request against the speculative metadata image, and queues the resulting records.
     pub(super) fn operate(&mut self, operation: Box<dyn ControllerOperation>) {
         let OperationDecision { records, response } = operation.decide(self.view());
         self.take(records, CommitWaiter::ResponseCallback(response));
@@ -228,7 +233,8 @@ impl ActiveControllerState {
         }
     }
 
-    /// Steps down. Ends every session and fails the decisions that were not proposed.
+    /// Steps down as the active controller. Ends every broker session, and fails the requests whose records have not
+    /// been proposed to Raft yet.
     pub(super) fn depose(&mut self, active: Option<&ControllerAddress>) {
         for link in std::mem::take(&mut self.links).into_values() {
             link.end(SessionEndReason::NotActive(active.cloned()));
@@ -300,7 +306,8 @@ impl ActiveControllerState {
                 self.decided.push(DecisionRecords { records, waiting });
             }
             Err(error) => {
-                tracing::error!(%error, "dropping a decision whose records conflict with the metadata");
+                tracing::error!(%error, "discarding a metadata change whose records conflict with the current \
+                 metadata image");
                 waiting.fail(CommitOutcome::Contradiction(error.to_string()));
             }
         }

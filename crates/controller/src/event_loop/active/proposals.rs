@@ -19,12 +19,13 @@ pub(in crate::event_loop) enum Next {
     Nothing,
     /// Propose this entry, and notify these waiters of the outcome.
     Propose(Box<MetadataEntry>, Vec<CommitWaiter>),
-    /// The decisions have no records, but these waiters must wait until the entries in flight are committed.
+    /// The queued requests produced no records, but their responses must wait until the entries in flight are
+    /// committed.
     Unchanged(Vec<CommitWaiter>),
 }
 
 impl ActiveControllerState {
-    /// Returns the next step, in the order of the decisions.
+    /// Returns the event loop's next step for the queued decisions, in the order in which they were made.
     pub(in crate::event_loop) fn next(&mut self, committed: &ClusterImage, nothing_in_flight: bool) -> Next {
         let numbered = self.sequence > 0
             || committed.metadata_version() >= NUMBERED_ENTRIES

@@ -8,13 +8,15 @@ use super::ActiveControllerState;
 use crate::decisions::MonotonicTime;
 
 impl ActiveControllerState {
-    /// Drops every decision that is not in `committed`. None of them is proposed later.
+    /// Discards the uncommitted changes, that is, every decision that is not in the metadata image `committed`. They
+    /// are never proposed again.
     pub(in crate::event_loop) fn drop_speculation(&mut self, committed: &ClusterImage) {
         self.speculative = committed.clone();
         self.fail_decided();
     }
 
-    /// Continues under a new claim, from the committed image that contains it.
+    /// Resumes as the active controller after committing a new leadership claim (the log entry that makes a Raft leader
+    /// active), from the committed metadata image that contains that entry.
     pub(in crate::event_loop) fn resume(
         &mut self,
         claim: ClaimId,

@@ -12,13 +12,14 @@ use tokio::sync::watch;
 use super::{ActiveControllerState, EventLoopAction};
 use crate::decisions::{self, ControllerResult, MonotonicTime, ProbeResult, RegistrationResult, SessionId};
 use crate::event_loop::session_messages::{
-    OpenSessionError, OpenSessionRequest, OpenedSession, SessionEndReason, SessionSignal,
+    BrokerSessionStatusUpdate, OpenSessionError, OpenSessionRequest, OpenedSession, SessionEndReason,
 };
-use crate::event_loop::waiting::{CommitWaiter, PendingSession, SessionLink};
+use crate::event_loop::waiting::{BrokerSessionHandle, CommitWaiter, PendingSession};
 
 impl ActiveControllerState {
-    /// Handles a broker's request for a session. `next_offset` is a lower bound for the next entry's offset.
-    /// `duplicate_is_gone` is true if a probe has shown that the previous process with this id is gone.
+    /// Handles a broker's request to register and open a session. `next_offset` is a lower bound for the next metadata
+    /// entry's offset. `duplicate_is_gone` is true if a probe has shown that the previous process with this broker id
+    /// is gone.
     pub(in crate::event_loop) fn register(
         &mut self,
         open: OpenSessionRequest,
@@ -93,7 +94,7 @@ impl ActiveControllerState {
             .send(Err(OpenSessionError::Refused(decisions::kafka_error(&error))));
     }
 
-    /// Starts the session of a committed registration.
+    /// Starts a broker's session once its registration is committed.
     pub(in crate::event_loop) fn begin_session(
         &mut self,
         pending: PendingSession,
@@ -120,7 +121,7 @@ impl ActiveControllerState {
             committed_at,
             now,
         );
-        let signal = watch::Sender::new(SessionSignal::default());
+        let signal = watch::Sender::new(BrokerSessionStatusUpdate::default());
         let opened = OpenedSession {
             broker,
             session,
@@ -129,7 +130,7 @@ impl ActiveControllerState {
             controller_epoch: self.epoch,
             signal: signal.subscribe(),
         };
-        let link = SessionLink {
+        let link = BrokerSessionHandle {
             session,
             broker_epoch: epoch,
             catch_up_to: committed_at,
@@ -226,7 +227,7 @@ impl ActiveControllerState {
         }
     }
 
-    /// Handles the end of a session's stream.
+    /// Handles the end of the gRPC stream that carries a broker's session.
     pub(in crate::event_loop) fn disconnected(
         &mut self,
         broker: BrokerId,
@@ -283,7 +284,7 @@ impl ActiveControllerState {
     pub(super) fn state_of(
         &self,
         broker: BrokerId,
-        link: &SessionLink,
+        link: &BrokerSessionHandle,
         committed: &ClusterImage,
     ) -> BrokerState {
         let registered = committed

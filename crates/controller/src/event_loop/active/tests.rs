@@ -6,7 +6,7 @@ use protocol::grpc::v1::{BrokerChangeRecord, MetadataEntry, RegisterBrokerRecord
 use tokio::sync::oneshot;
 
 use super::*;
-use crate::event_loop::operation::{AwaitedOperation, CallError, CallResult};
+use crate::event_loop::operation::{CallError, CallResult, OperationWithReplyChannel};
 
 const EPOCH: LeaderEpoch = LeaderEpoch(3);
 
@@ -16,11 +16,11 @@ fn cluster() -> ClusterId {
 
 fn active(image: &ClusterImage) -> ActiveControllerState {
     let defaults = NodeDefaults::default();
-    let claim = LeadershipClaim {
+    let claim = CommittedLeadershipRecord {
         epoch: EPOCH,
         id: image.claim,
         lineage: LineageId::random(),
-        first_credentials: FirstCredentials::default(),
+        first_credentials: InitialScramCredentials::default(),
     };
     ActiveControllerState::new(claim, defaults, &cluster(), 3000, image, MonotonicTime(0))
 }
@@ -34,14 +34,15 @@ fn claimed(records: Vec<MetadataRecord>) -> ClusterImage {
 
 /// Sets a cluster-wide key, and returns the receiver of the result.
 fn set(active: &mut ActiveControllerState, key: &'static str) -> oneshot::Receiver<CallResult<()>> {
-    let (operation, result) = AwaitedOperation::new(move |_: DecisionContext<'_>| ControllerResult {
-        records: vec![records::config_record(
-            &ConfigResource::ClusterDefault,
-            key,
-            Some("1"),
-        )],
-        reply: (),
-    });
+    let (operation, result) =
+        OperationWithReplyChannel::new(move |_: DecisionContext<'_>| ControllerResult {
+            records: vec![records::config_record(
+                &ConfigResource::ClusterDefault,
+                key,
+                Some("1"),
+            )],
+            reply: (),
+        });
     active.operate(operation);
     result
 }

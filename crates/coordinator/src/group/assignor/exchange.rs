@@ -22,7 +22,8 @@ use super::{
     racks::{RackIndex, RackTable},
 };
 
-/// The racks in which a unit is local, each with the number of local partitions. All units use the same rack order.
+/// The racks that hold replicas of an assignment unit (one partition, or co-partitioned partitions), each with the
+/// number of the unit's partitions that it holds. All units use the same rack order.
 pub(super) type RackLocality = Vec<(RackIndex, u32)>;
 
 /// The smallest unit of assignment: one partition, or co-partitioned partitions of several topics.
@@ -32,11 +33,12 @@ pub(super) struct AssignmentUnit {
     pub(super) owner: MemberIndex,
     /// The unit's owner in the previous assignment.
     pub(super) former: Option<MemberIndex>,
-    /// The racks in which the unit is local.
+    /// The racks that hold replicas of the unit's partitions.
     pub(super) near: RackLocality,
 }
 
-/// Swaps units between their owners to maximize locality. Every member keeps the same number of units.
+/// Swaps assignment units (partitions, or sets of co-partitioned partitions) between members so that as many partitions
+/// as possible have a replica in their consumer's rack. Every member keeps the same number of units.
 pub(super) fn exchange(units: &mut [AssignmentUnit], racks: &RackTable<'_>) {
     if units.windows(2).all(|pair| pair[0].near == pair[1].near) {
         return;
@@ -50,8 +52,9 @@ pub(super) fn exchange(units: &mut [AssignmentUnit], racks: &RackTable<'_>) {
     distribute(units, rack_swaps.racks(), racks);
 }
 
-/// Distributes the units that moved into each rack among the rack's members, so that each member receives as many as it
-/// gave away. A unit goes to its previous owner if possible, and otherwise to the first member with room.
+/// Distributes the assignment units (partitions, or sets of co-partitioned partitions) that moved into each rack among
+/// the rack's members, so that each member receives as many as it gave away. A unit goes to its previous owner if
+/// possible, and otherwise to the first member with room.
 fn distribute(units: &mut [AssignmentUnit], now_in: impl Iterator<Item = RackIndex>, racks: &RackTable<'_>) {
     let came = units.iter_mut().zip(now_in);
     let mut came: Vec<(&mut AssignmentUnit, RackIndex)> = came
@@ -76,7 +79,7 @@ fn distribute(units: &mut [AssignmentUnit], now_in: impl Iterator<Item = RackInd
     }
 }
 
-/// Assigns a unit to a member that has room for it.
+/// Gives an assignment unit (a partition, or a set of co-partitioned partitions) to a member that has room for it.
 fn give(unit: &mut AssignmentUnit, to: MemberIndex, room: &mut BTreeMap<MemberIndex, usize>) {
     unit.owner = to;
     if let Some(left) = room.get_mut(&to) {

@@ -43,7 +43,8 @@ pub struct MemberSpec<'a> {
     pub instance: Option<&'a InstanceId>,
     /// The member's `client.rack`.
     pub rack: Option<&'a str>,
-    /// The subscribed topics, with patterns resolved. Topics that are missing from the topics view are ignored.
+    /// The subscribed topics, with patterns resolved. Topics that are missing from the coordinator's topic metadata are
+    /// ignored.
     pub topics: &'a BTreeSet<TopicId>,
     /// The member's previous target assignment.
     pub assigned: &'a Assignment,

@@ -19,23 +19,28 @@ use std::collections::{BTreeMap, BinaryHeap};
 
 use super::racks::RackIndex;
 
-/// An assignment unit that could move from one rack to another. Candidates are ordered by their gain in locality.
+/// An assignment unit (a partition, or a set of co-partitioned partitions) that could move from one rack's consumers to
+/// another's. Candidates are ordered by their gain in rack locality.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct RackSwapCandidate {
-    /// The unit's value in the receiving rack minus its value in the current rack.
+    /// The change in rack locality: the unit's locality score in the receiving rack minus its score in the current
+    /// rack.
     gain: i64,
-    /// Breaks ties in favor of the last unit, which keeps ranges contiguous for longer.
+    /// The index of the assignment unit (a partition, or a set of co-partitioned partitions). It breaks ties in favor
+    /// of the last unit, which keeps partition ranges contiguous for longer.
     unit: AssignmentUnitIndex,
 }
 
-/// A unit's index, in the order in which the units were added.
+/// The index of an assignment unit (a partition, or a set of co-partitioned partitions), in the order in which the
+/// units were added.
 type AssignmentUnitIndex = usize;
 
 #[derive(Debug)]
 struct ScoredAssignmentUnit {
-    /// The rack that currently has the unit.
+    /// The rack whose consumers currently have the assignment unit (a partition, or a set of co-partitioned
+    /// partitions).
     rack: RackIndex,
-    /// The unit's value by rack. It is positive in the listed racks and zero in all others.
+    /// The unit's locality score in each rack. The score is positive in the listed racks and zero in all others.
     value: BTreeMap<RackIndex, i64>,
 }
 
@@ -45,27 +50,35 @@ impl ScoredAssignmentUnit {
     }
 }
 
-/// A rack's offers, best first. The heaps may still contain units that have left the rack.
+/// The assignment units (partitions, or sets of co-partitioned partitions) that one rack's consumers could pass to
+/// other racks, ordered by highest locality gain. The heaps may still contain units that have left the rack.
 #[derive(Clone, Debug)]
 struct RackSwapCandidates {
-    /// Every unit, valued as if it were worth nothing in any other rack.
+    /// Every assignment unit (a partition, or a set of co-partitioned partitions) in the rack, with the locality gain
+    /// of moving it to a rack in which its locality score is zero.
     to_any: BinaryHeap<RackSwapCandidate>,
-    /// For each receiving rack, the units that have a positive value there.
+    /// For each receiving rack, the assignment units (partitions, or sets of co-partitioned partitions) that have a
+    /// positive locality score there.
     to: Vec<BinaryHeap<RackSwapCandidate>>,
 }
 
-/// The state of the search: the racks, their units and their prices.
+/// The state of the Bellman-Ford search for cyclic swaps of partitions between racks that improve locality. For each
+/// rack it holds the assignment units (partitions, or sets of co-partitioned partitions) and a price, which is the
+/// locality gain of the best known path to that rack.
 #[derive(Debug)]
 pub(super) struct RackSwapSearch {
     units: Vec<ScoredAssignmentUnit>,
-    /// Indexed by rack, like the fields below.
+    /// The assignment units (partitions, or sets of co-partitioned partitions) that each rack could pass to another
+    /// rack. It is indexed by rack, like the fields below.
     offers_by_rack: Vec<RackSwapCandidates>,
     prices: Vec<i64>,
-    /// The rack whose offer set this rack's price. It is cleared when that rack's offers change.
+    /// Each rack's predecessor in the Bellman-Ford search: the rack whose swap candidate last raised this rack's best
+    /// known gain. It is cleared when the predecessor's candidates change.
     raised_by: Vec<Option<RackIndex>>,
-    /// Whether the rack may have a paying offer and must be scanned.
+    /// For each rack, whether it must be scanned because one of its swap candidates may raise another rack's best known
+    /// gain.
     may_pay: Vec<bool>,
-    /// The number of offers examined so far.
+    /// The number of swap candidates examined so far.
     examined: u64,
 }
 
@@ -85,8 +98,10 @@ impl RackSwapSearch {
         }
     }
 
-    /// Adds a unit that is currently in `rack`. `near` lists the racks in which it is local, with the number of local
-    /// partitions. `is_kept` says that the unit is still with its previous owner, which makes `rack` its home rack.
+    /// Adds an assignment unit (a partition, or a set of co-partitioned partitions) that is currently assigned to a
+    /// consumer in `rack`. `near` lists the racks that hold its replicas, with the number of its partitions in each.
+    /// `is_kept` says that the unit is still with its previous owner, in which case the search prefers to leave it in
+    /// `rack`.
     pub(super) fn add(&mut self, rack: RackIndex, near: &[(RackIndex, u32)], is_kept: bool) {
         // One local partition outweighs all the units that a cycle could return to their home racks.
         let local_weight = self.offers_by_rack.len() as i64 + 1;
@@ -101,9 +116,10 @@ impl RackSwapSearch {
         self.put(self.units.len() - 1, rack);
     }
 
-    /// Swaps units between racks until no cycle has a gain.
+    /// Swaps assignment units (partitions, or sets of co-partitioned partitions) between racks until no cycle of swaps
+    /// improves rack locality.
     ///
-    /// Returns the number of offers examined, as a measure of the cost.
+    /// Returns the number of swap candidates examined, as a measure of the cost.
     pub(super) fn settle(&mut self) -> u64 {
         while self.may_pay.contains(&true) {
             for rack in 0..self.may_pay.len() {
@@ -115,12 +131,14 @@ impl RackSwapSearch {
         self.examined
     }
 
-    /// Returns each unit's rack, in the order in which the units were added.
+    /// Returns the rack of each assignment unit (a partition, or a set of co-partitioned partitions), in the order in
+    /// which the units were added.
     pub(super) fn racks(&self) -> impl Iterator<Item = RackIndex> {
         self.units.iter().map(|unit| unit.rack)
     }
 
-    /// Moves a unit into a rack and pushes its offers from there.
+    /// Moves an assignment unit (a partition, or a set of co-partitioned partitions) into a rack, and adds it to that
+    /// rack's swap candidates.
     fn put(&mut self, number: AssignmentUnitIndex, rack: RackIndex) {
         let unit = &mut self.units[number];
         unit.rack = rack;
@@ -136,7 +154,8 @@ impl RackSwapSearch {
         }
     }
 
-    /// Returns the best offer from one rack to another, or `None` if the rack has no units.
+    /// Returns the assignment unit (a partition, or a set of co-partitioned partitions) that gains the most locality by
+    /// moving from one rack to another, or `None` if the giving rack has none.
     fn best(&mut self, from: RackIndex, to: RackIndex) -> Option<RackSwapCandidate> {
         self.examined += 1;
         let rack_offers = &mut self.offers_by_rack[from];
@@ -153,7 +172,8 @@ impl RackSwapSearch {
         to_any.max(to_this)
     }
 
-    /// Raises the price of each rack for which `from` has a paying offer, or applies the first cycle that it finds.
+    /// Performs the Bellman-Ford relaxation step for rack `from`: raises the best known gain (price) of each rack that
+    /// a candidate from `from` improves. If that closes a cycle, it applies the cycle and returns.
     fn scan_offers(&mut self, from: RackIndex) {
         let raised = std::iter::successors(Some(from), |&rack| self.raised_by[rack]);
         let raised: Vec<RackIndex> = raised.collect();
@@ -174,7 +194,8 @@ impl RackSwapSearch {
         }
     }
 
-    /// Applies a cycle for as long as it has a gain. Each rack passes one unit to the next.
+    /// Repeats a cyclic swap for as long as it improves rack locality. In each swap, every rack in the cycle passes one
+    /// assignment unit (a partition, or a set of co-partitioned partitions) to the next rack.
     fn apply_cycle(&mut self, cycle: Vec<RackIndex>) {
         while let Some(units) = self.units_to_swap(&cycle) {
             for (step, unit) in units.into_iter().enumerate() {
@@ -189,7 +210,8 @@ impl RackSwapSearch {
         }
     }
 
-    /// Returns the unit that each rack in a cycle should pass on, or `None` if the cycle has no gain.
+    /// Returns the assignment unit (a partition, or a set of co-partitioned partitions) that each rack in a cycle
+    /// should pass to the next, or `None` if the cycle does not improve rack locality.
     fn units_to_swap(&mut self, cycle: &[RackIndex]) -> Option<Vec<AssignmentUnitIndex>> {
         let mut gain = 0;
         let mut units = Vec::with_capacity(cycle.len());

@@ -25,8 +25,9 @@ use super::{
 };
 use crate::group::{ids::MemberId, topics::TopicsView};
 
-/// The maximum number of passes over all topics in step 3. Disjoint or identical subscriptions need one pass, plus one
-/// that finds nothing to move. For other subscriptions, each pass roughly halves the imbalance.
+/// The maximum number of passes over all topics in the step that evens out the members' loads. Disjoint or identical
+/// subscriptions need one pass, plus one that finds nothing to move. For other subscriptions, each pass roughly halves
+/// the imbalance.
 pub(super) const PASSES: usize = 16;
 
 pub(super) fn assign(spec: &GroupSpec<'_>) -> BTreeMap<MemberId, Assignment> {
@@ -46,7 +47,8 @@ pub(super) fn assign(spec: &GroupSpec<'_>) -> BTreeMap<MemberId, Assignment> {
     }
 }
 
-/// Returns each partition's previous owner. If several members claim a partition, the first one wins.
+/// Returns each partition's previous owner. If a partition is in the previous assignments of several members, the first
+/// member wins.
 pub(super) fn former_owners(members: &[MemberSpec<'_>]) -> BTreeMap<TopicPartition, MemberIndex> {
     let mut owners = BTreeMap::new();
     for (place, member) in members.iter().enumerate() {

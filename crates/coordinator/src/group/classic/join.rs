@@ -199,7 +199,7 @@ impl ClassicGroup {
             // The leader received the old member id and would assign partitions to that id.
             ClassicGroupState::CompletingRebalance => self.prepare_rebalance(fx),
             ClassicGroupState::PreparingRebalance { .. } | ClassicGroupState::Empty => {
-                self.complete_join_if_ready(fx)
+                self.complete_join_if_ready(fx);
             }
         }
     }

@@ -64,7 +64,7 @@ impl ClassicGroup {
         if anyone {
             match self.state {
                 ClassicGroupState::Stable | ClassicGroupState::CompletingRebalance => {
-                    self.prepare_rebalance(fx)
+                    self.prepare_rebalance(fx);
                 }
                 ClassicGroupState::PreparingRebalance { .. } => self.complete_join_if_ready(fx),
                 ClassicGroupState::Empty => {}

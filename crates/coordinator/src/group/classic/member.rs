@@ -48,7 +48,7 @@ pub(super) struct ClassicMember {
     pub(super) protocols: Vec<SupportedProtocol>,
     pub(super) assignment: Bytes,
     /// Whether the member has not been part of a generation yet. Such a member does not know its id and cannot
-    /// heartbeat, so its session can expire even while its request is parked.
+    /// heartbeat, so its session can expire even while its JoinGroup request waits for a response.
     pub(super) is_new: bool,
     pub(super) awaiting_join: Option<ParkedRequest>,
     pub(super) awaiting_sync: Option<ParkedRequest>,

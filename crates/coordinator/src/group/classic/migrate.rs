@@ -38,7 +38,7 @@ pub(in super::super) struct FormerConsumerMember {
 }
 
 impl FormerConsumerMember {
-    /// Converts it to a classic member with these protocols.
+    /// Converts this former consumer group member to a classic member with these protocols.
     fn member(&self, protocols: Vec<SupportedProtocol>) -> ClassicMember {
         ClassicMember {
             id: self.id.clone(),
@@ -150,9 +150,9 @@ impl ClassicGroup {
         self.cancel_pending_syncs(fx);
     }
 
-    /// Creates the classic group that remains when the last KIP-848 member leaves. The `going` members are included in
-    /// its record, like any member that leaves between two generations. If the coordinator fails over before the next
-    /// generation, their sessions expire and the group rebalances.
+    /// Creates the classic group that remains when the last KIP-848 member leaves. `going` lists the departing members.
+    /// They are included in the group's record, like any member that leaves between two generations. If the coordinator
+    /// fails over before the next generation, their sessions expire and the group rebalances.
     pub(in super::super) fn from_consumer_group(
         id: GroupId,
         generation: GenerationId,
@@ -180,7 +180,8 @@ impl ClassicGroup {
         group
     }
 
-    /// Starts a downgraded group: writes the inherited generation, removes the `going` members and starts a rebalance.
+    /// Starts a group that was downgraded to the classic protocol: writes the inherited generation, removes the
+    /// departing members in `going`, and starts a rebalance.
     pub(in super::super) fn begin(&mut self, going: &[FormerConsumerMember], fx: &mut GroupEventContext<'_>) {
         let fits = self.write_generation(Some(fx.now.wall_ms), fx);
         debug_assert!(fits, "the record size was checked before the downgrade");

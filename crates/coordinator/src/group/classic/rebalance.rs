@@ -27,7 +27,7 @@ impl ClassicGroup {
         match self.state {
             ClassicGroupState::PreparingRebalance { .. } => self.complete_join_if_ready(fx),
             ClassicGroupState::Empty | ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable => {
-                self.prepare_rebalance(fx)
+                self.prepare_rebalance(fx);
             }
         }
     }
@@ -37,7 +37,7 @@ impl ClassicGroup {
         match self.state {
             ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable => self.prepare_rebalance(fx),
             ClassicGroupState::PreparingRebalance { .. } | ClassicGroupState::Empty => {
-                self.after_pending_removal(fx)
+                self.after_pending_removal(fx);
             }
         }
     }

@@ -21,7 +21,7 @@ use super::{
     ConsumerGroup,
     error::ConsumerGroupError,
     milliseconds,
-    slot::{ClassicMemberIdentity, MemberSlot},
+    slot::{ClassicMemberIdentity, JoiningMemberKind},
 };
 use crate::group::{
     classic::{self, JoinContext},
@@ -100,7 +100,7 @@ impl ConsumerGroup {
         // This is a cooperative member that does not know that it was removed, and others may own its partitions by
         // now. A member that was just given its id does know, whatever it reports. Rejecting it again would keep it out
         // forever.
-        if slot == MemberSlot::New && !is_new_member && !owned.is_empty() && !fx.is_set(&handed_out) {
+        if slot == JoiningMemberKind::New && !is_new_member && !owned.is_empty() && !fx.is_set(&handed_out) {
             return Err(refused(ErrorCode::UnknownMemberId));
         }
         let member_info = MemberSubscription {
@@ -170,20 +170,20 @@ impl ConsumerGroup {
         id: &MemberId,
         is_new_member: bool,
         instance: Option<&str>,
-    ) -> Result<MemberSlot, ErrorCode> {
+    ) -> Result<JoiningMemberKind, ErrorCode> {
         let Some(instance) = instance else {
             // Accept an unknown id: it was either just issued, or belongs to a removed member that may rejoin.
             return Ok(if self.has_member(id.as_str()) {
-                MemberSlot::Existing
+                JoiningMemberKind::Existing
             } else {
-                MemberSlot::New
+                JoiningMemberKind::New
             });
         };
         match self.store.static_member(instance) {
-            None if is_new_member => Ok(MemberSlot::New),
+            None if is_new_member => Ok(JoiningMemberKind::New),
             None => Err(ErrorCode::UnknownMemberId),
-            Some(holder) if is_new_member => Ok(MemberSlot::Replaces(holder.clone())),
-            Some(holder) if holder == id => Ok(MemberSlot::Existing),
+            Some(holder) if is_new_member => Ok(JoiningMemberKind::Replaces(holder.clone())),
+            Some(holder) if holder == id => Ok(JoiningMemberKind::Existing),
             Some(_) => Err(ErrorCode::FencedInstanceId),
         }
     }
@@ -279,7 +279,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether other members still hold partitions of this member's target assignment.
+    /// Whether other members still own partitions that are in this member's target assignment.
     fn waits_for_others(&self, id: &MemberId) -> bool {
         let current = self.store.current(id.as_str());
         let target = self.store.target(id.as_str());

@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
 use protocol::{PartitionIndex, TopicId};
 use uuid::Uuid;
 
-use super::{ConsumerGroup, error::ConsumerGroupError, patterns::NewPattern, slot::MemberSlot};
+use super::{ConsumerGroup, error::ConsumerGroupError, patterns::NewPattern, slot::JoiningMemberKind};
 use crate::group::{
     assignor::Assignment,
     config::GroupConfig,
@@ -129,14 +129,15 @@ impl ConsumerGroup {
         let (id, owned) = (beat.member_id(), beat.owned());
         let slot = self.find_slot(beat, &id, owned.as_ref(), fx.config)?;
         let before = match &slot {
-            MemberSlot::New => None,
-            MemberSlot::Existing => Some(&id),
-            MemberSlot::Replaces(holder) => Some(holder),
+            JoiningMemberKind::New => None,
+            JoiningMemberKind::Existing => Some(&id),
+            JoiningMemberKind::Replaces(holder) => Some(holder),
         };
         let had = before.map(|id| self.store.current(id.as_str()));
         let before = before.and_then(|id| self.store.subscription(id.as_str()));
         let spoke_classic = before.is_some_and(|before| before.classic.is_some());
-        let repeats = slot == MemberSlot::Existing && before.is_some_and(|before| beat.repeats(before));
+        let repeats =
+            slot == JoiningMemberKind::Existing && before.is_some_and(|before| beat.repeats(before));
         let member_info = (!repeats).then(|| beat.member_info(before.map(AsRef::as_ref)));
         let mut changed = match member_info {
             Some(member_info) => {
@@ -172,14 +173,15 @@ impl ConsumerGroup {
             .with_assignment(assignment))
     }
 
-    /// Determines the slot of the member that sent a heartbeat, or rejects the member.
+    /// Determines whether a heartbeat's sender is a new member, an existing member or the replacement of a static
+    /// member, or rejects it.
     pub(super) fn find_slot(
         &self,
         beat: &HeartbeatContext<'_>,
         id: &MemberId,
         owned: Option<&Assignment>,
         config: &GroupConfig,
-    ) -> Result<MemberSlot, ConsumerGroupError> {
+    ) -> Result<JoiningMemberKind, ConsumerGroupError> {
         if !self.has_member(id.as_str()) {
             check_room(self.members(), config)?;
         }
@@ -190,16 +192,16 @@ impl ConsumerGroup {
     pub(super) fn admit(
         &mut self,
         id: &MemberId,
-        slot: MemberSlot,
+        slot: JoiningMemberKind,
         member_info: MemberSubscription,
         fx: &mut GroupEventContext<'_>,
     ) -> Result<bool, ConsumerGroupError> {
         let before = match &slot {
-            MemberSlot::New => None,
-            MemberSlot::Existing => self.store.subscription(id.as_str()),
-            MemberSlot::Replaces(holder) => self.store.subscription(holder.as_str()),
+            JoiningMemberKind::New => None,
+            JoiningMemberKind::Existing => self.store.subscription(id.as_str()),
+            JoiningMemberKind::Replaces(holder) => self.store.subscription(holder.as_str()),
         };
-        if slot == MemberSlot::Existing && before.is_some_and(|before| **before == member_info) {
+        if slot == JoiningMemberKind::Existing && before.is_some_and(|before| **before == member_info) {
             return Ok(false);
         }
         // A rack change may change the member's target assignment.
@@ -215,8 +217,8 @@ impl ConsumerGroup {
             ));
         }
         match slot {
-            MemberSlot::New | MemberSlot::Existing => self.write(member, fx),
-            MemberSlot::Replaces(holder) => {
+            JoiningMemberKind::New | JoiningMemberKind::Existing => self.write(member, fx),
+            JoiningMemberKind::Replaces(holder) => {
                 let target = self.store.target(holder.as_str()).cloned();
                 let current = CurrentAssignment {
                     epoch: GroupEpoch::JOINING,

@@ -52,7 +52,7 @@ pub(super) use self::{
     validate::validation_error,
 };
 
-use self::{patterns::CompiledPatterns, store::RecordStore};
+use self::{patterns::CompiledPatterns, store::ConsumerGroupRecordStore};
 use super::{
     effects::GroupEventContext,
     ids::{GroupId, MemberId},
@@ -88,12 +88,14 @@ impl ConsumerGroupState {
 #[derive(Clone, Debug)]
 pub(super) struct ConsumerGroup {
     id: GroupId,
-    store: RecordStore,
-    /// The version of the topics view that the group epoch reflects. `None` after a load.
+    store: ConsumerGroupRecordStore,
+    /// The version of the topic metadata snapshot that the group epoch reflects. It is `None` after the group is loaded
+    /// from the log.
     topics_seen: Option<u64>,
     /// A cache of compiled regular expressions, so that each is compiled only once.
     compiled: CompiledPatterns,
-    /// The version of the topics view that the patterns were last resolved against, and the time of that refresh.
+    /// The version of the topic metadata snapshot against which the regular expressions were last resolved, and the
+    /// time of that refresh.
     patterns_seen: Option<(u64, u64)>,
     /// The earliest time for the next target assignment. See [`ConsumerGroup::assign_if_due`].
     assigns_not_before_ms: u64,
@@ -104,7 +106,7 @@ impl ConsumerGroup {
     pub(super) fn new(id: GroupId) -> Self {
         Self {
             id,
-            store: RecordStore::default(),
+            store: ConsumerGroupRecordStore::default(),
             topics_seen: None,
             compiled: CompiledPatterns::default(),
             patterns_seen: None,

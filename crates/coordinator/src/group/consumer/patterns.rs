@@ -49,8 +49,8 @@ fn resolve(pattern: &TopicPattern, fx: &GroupEventContext<'_>) -> ResolvedPatter
 }
 
 /// Compiles and resolves a heartbeat's regular expression, if it is new to the group. Fails if the expression is
-/// invalid. It also fails if the member would be rejected, so that such requests cannot cause this work. The function
-/// changes nothing, so it can run before any change that a rejected request must not cause.
+/// invalid. It also fails if the member would be rejected, so that rejected requests cannot trigger a compilation. The
+/// function has no side effects, so it can run before the request changes the group.
 pub(in super::super) fn fresh(
     id: &GroupId,
     group: Option<&ConsumerGroup>,

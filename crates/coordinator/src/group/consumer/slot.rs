@@ -10,9 +10,10 @@ use crate::group::{
     records::CurrentAssignment,
 };
 
-/// The membership slot that a request's sender takes in the group.
+/// How a request's sender relates to the group: as a new member, an existing member, or the replacement of a static
+/// member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum MemberSlot {
+pub(super) enum JoiningMemberKind {
     /// The sender is a new member.
     New,
     /// The sender is an existing member.
@@ -28,13 +29,14 @@ pub(super) struct ClassicMemberIdentity<'a> {
 }
 
 impl ConsumerGroup {
-    /// Determines the slot of the member that sent a heartbeat.
+    /// Determines whether a heartbeat's sender is a new member, an existing member or the replacement of a static
+    /// member.
     pub(super) fn slot_of(
         &self,
         id: &MemberId,
         body: &ConsumerGroupHeartbeatRequest,
         owned: Option<&Assignment>,
-    ) -> Result<MemberSlot, ConsumerGroupError> {
+    ) -> Result<JoiningMemberKind, ConsumerGroupError> {
         let epoch = GroupEpoch(body.member_epoch);
         let Some(instance) = body.instance_id.as_deref() else {
             return self.own_slot(id, epoch, owned);
@@ -55,10 +57,10 @@ impl ConsumerGroup {
                     .is_some_and(|holder| holder.classic.is_some());
                 let is_away = self.store.current(holder.as_str()).epoch == GroupEpoch::STATIC_LEAVING;
                 if uses_classic_protocol || is_away {
-                    Ok(MemberSlot::Replaces(holder.clone()))
+                    Ok(JoiningMemberKind::Replaces(holder.clone()))
                 } else if holder == id {
                     // The response to its join was lost, or it was fenced and is rejoining.
-                    Ok(MemberSlot::Existing)
+                    Ok(JoiningMemberKind::Existing)
                 } else {
                     Err(ConsumerGroupError::new(
                         ErrorCode::UnreleasedInstanceId,
@@ -82,17 +84,17 @@ impl ConsumerGroup {
         id: &MemberId,
         epoch: GroupEpoch,
         owned: Option<&Assignment>,
-    ) -> Result<MemberSlot, ConsumerGroupError> {
+    ) -> Result<JoiningMemberKind, ConsumerGroupError> {
         if self.has_member(id.as_str()) {
             // A joining member has abandoned all its partitions, whatever its recorded epoch. It may have been fenced,
             // and need not wait for its own session to expire (KAFKA-19233).
             if epoch == GroupEpoch::JOINING {
-                return Ok(MemberSlot::Existing);
+                return Ok(JoiningMemberKind::Existing);
             }
             check_epoch(&self.store.current(id.as_str()), epoch, owned)?;
-            Ok(MemberSlot::Existing)
+            Ok(JoiningMemberKind::Existing)
         } else if epoch == GroupEpoch::JOINING {
-            Ok(MemberSlot::New)
+            Ok(JoiningMemberKind::New)
         } else {
             Err(ConsumerGroupError::unknown_member(id.as_str()))
         }

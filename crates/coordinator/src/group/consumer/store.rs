@@ -51,7 +51,7 @@ impl MemberRecords {
 
 /// A consumer group's records, with indexes for frequent lookups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct RecordStore {
+pub(super) struct ConsumerGroupRecordStore {
     records: ConsumerGroupRecords,
     /// How many members there are.
     members: usize,
@@ -82,12 +82,12 @@ fn count<K: Ord + Clone>(counts: &mut BTreeMap<K, usize>, key: &K, more: bool) {
     }
 }
 
-impl RecordStore {
+impl ConsumerGroupRecordStore {
     pub(super) fn records(&self) -> &ConsumerGroupRecords {
         &self.records
     }
 
-    /// Whether the group has no records left.
+    /// Whether the group has no records left in `__consumer_offsets`.
     pub(super) fn is_blank(&self) -> bool {
         self.records == ConsumerGroupRecords::default()
     }

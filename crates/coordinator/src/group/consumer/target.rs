@@ -12,7 +12,7 @@ use super::{
     error::ConsumerGroupError,
     patterns::NewPattern,
     reconcile::{MustRejoin, ReconciliationStep},
-    slot::MemberSlot,
+    slot::JoiningMemberKind,
 };
 use crate::group::{
     assignor::{Assignment, AssignorKind, GroupSpec, MemberSpec},
@@ -33,8 +33,9 @@ const FRAMING: usize = 64;
 
 /// The number of members plus partitions up to which the cost of computing an assignment is negligible.
 const SMALL: usize = 2_000;
-/// The number of members plus partitions per millisecond of pause. Each takes at most a microsecond to assign, so the
-/// pause is at least a hundred times as long as the computation.
+/// The number of members plus partitions that adds one millisecond to the pause between two target assignments. Each
+/// member or partition takes at most a microsecond to assign, so the pause is at least a hundred times as long as the
+/// computation.
 const PER_MS_OF_PAUSE: usize = 10;
 
 /// Returns the minimum delay in milliseconds between an assignment of this size and the next one.
@@ -167,7 +168,7 @@ impl ConsumerGroup {
     pub(super) fn check_assignment_size(
         &self,
         id: &MemberId,
-        slot: &MemberSlot,
+        slot: &JoiningMemberKind,
         member_info: &MemberSubscription,
         fresh: Option<&NewPattern>,
         fx: &GroupEventContext<'_>,
@@ -185,7 +186,7 @@ impl ConsumerGroup {
         }
         // The subscribed partitions would not all fit, but the member's share may. This is rare enough for a trial run.
         let mut tried = self.clone();
-        if let MemberSlot::Replaces(holder) = slot {
+        if let JoiningMemberKind::Replaces(holder) = slot {
             let target = self.store.target(holder.as_str()).cloned();
             tried.apply(ConsumerGroupChange::Member(holder.clone(), None));
             tried.apply(ConsumerGroupChange::Target(holder.clone(), None));

@@ -48,7 +48,7 @@ pub struct MemberMetadata {
     pub assignment: Bytes,
 }
 
-/// A value version, with methods that tell which fields it has.
+/// The schema version of a group metadata record's value, with methods that report which fields it has.
 #[derive(Clone, Copy)]
 struct GroupMetadataVersion(i16);
 

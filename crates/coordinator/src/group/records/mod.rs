@@ -26,7 +26,7 @@ use super::ids::GroupId;
 pub use crate::runtime::CoordinatorRecord;
 use crate::wire::{WireError, WireReader, WireWriter};
 
-/// Why a record cannot be decoded. Its key keeps the state from the preceding records.
+/// Why a `__consumer_offsets` record cannot be decoded. The state for its key stays as the preceding records left it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     /// The bytes do not match the schema.
@@ -56,7 +56,7 @@ pub enum RecordError {
 
 /// Counts the new target assignments of KIP-848 groups in these records.
 pub fn new_targets(records: &[CoordinatorRecord]) -> u64 {
-    /// `ConsumerGroupTargetAssignmentMetadataKey`.
+    /// The encoded key version of `ConsumerGroupTargetAssignmentMetadataKey`.
     const TARGET_EPOCH: [u8; 2] = 6_i16.to_be_bytes();
     let begins =
         |record: &&CoordinatorRecord| record.key.starts_with(&TARGET_EPOCH) && record.value.is_some();

@@ -80,7 +80,7 @@ impl TopicPattern {
         &self.pattern
     }
 
-    /// Whether it matches the whole name.
+    /// Whether the pattern matches the whole topic name.
     pub fn matches(&self, topic: &str) -> bool {
         self.whole_name.is_match(topic.as_bytes())
     }

@@ -24,9 +24,9 @@ use protocol::{ErrorCode, TopicId, TopicName};
 use uuid::Uuid;
 
 use crate::group::{
-    AddressedGroupReply, CoordinatorRecord, EventTime, GroupClient, GroupConfig, GroupOutcome, GroupReply,
-    GroupRequest, GroupShard, ReleaseCondition, ReplyToken, TopicView, TopicsView, VisibleTopics,
-    embedded::Subscription, records::new_targets, shard::Group,
+    CoordinatorRecord, DeferredGroupResponse, EventTime, GroupClient, GroupConfig, GroupCoordinatorResult,
+    GroupReply, GroupRequest, GroupShard, ReplyToken, ResponseSendCondition, TopicView, TopicsView,
+    VisibleTopics, embedded::Subscription, records::new_targets, shard::Group,
 };
 
 pub(super) const SESSION_MS: i32 = 10_000;
@@ -178,7 +178,7 @@ pub(super) struct Bench {
     pub(super) events: Vec<usize>,
     view: Arc<TopicsView>,
     /// The responses, each with the log length that it waits for.
-    pub(super) answers: BTreeMap<ReplyToken, (AddressedGroupReply, usize)>,
+    pub(super) answers: BTreeMap<ReplyToken, (DeferredGroupResponse, usize)>,
     versions: BTreeMap<ReplyToken, i16>,
     /// The number of target assignments computed.
     pub(super) targets: u64,
@@ -219,7 +219,7 @@ impl Bench {
         }
     }
 
-    fn absorb(&mut self, outcome: GroupOutcome) {
+    fn absorb(&mut self, outcome: GroupCoordinatorResult) {
         let before = self.log.len();
         self.events
             .extend(outcome.events.iter().map(|begin| before + begin));
@@ -250,7 +250,7 @@ impl Bench {
     }
 
     /// Records a response. It must be the only one for its request, and must encode in the request's version.
-    fn take(&mut self, response: AddressedGroupReply) {
+    fn take(&mut self, response: DeferredGroupResponse) {
         encode(&response.reply, self.versions[&response.token]);
         check_barrier(&response);
         let token = response.token;
@@ -504,7 +504,7 @@ fn compare_at_rest(wrote: &GroupShard, replayed: &GroupShard) {
 }
 
 /// Checks that a response that depends on records waits for their commit.
-fn check_barrier(response: &AddressedGroupReply) {
+fn check_barrier(response: &DeferredGroupResponse) {
     let shows_records = match &response.reply {
         GroupReply::Join(_)
         | GroupReply::Sync(_)
@@ -521,7 +521,7 @@ fn check_barrier(response: &AddressedGroupReply) {
         | GroupReply::Delete(_) => error_of(&response.reply) == ErrorCode::None,
     };
     if shows_records {
-        assert_eq!(response.after, ReleaseCondition::Committed, "{response:?}");
+        assert_eq!(response.after, ResponseSendCondition::Committed, "{response:?}");
     }
 }
 

@@ -11,7 +11,8 @@ use super::{
     replica::Replica,
 };
 use crate::group::{
-    GroupConfig, GroupId, GroupReply, GroupRequest, ReleaseCondition, ReplyToken, records::GroupStateChange,
+    GroupConfig, GroupId, GroupReply, GroupRequest, ReplyToken, ResponseSendCondition,
+    records::GroupStateChange,
 };
 
 /// The partitions that the leader assigns, one per letter.
@@ -275,7 +276,7 @@ impl World {
             .iter()
             .filter(|(token, (response, upto))| {
                 !self.delivered.contains(token)
-                    && response.after == ReleaseCondition::Committed
+                    && response.after == ResponseSendCondition::Committed
                     && *upto > self.committed
             })
             .map(|(token, _)| *token)
@@ -306,7 +307,7 @@ impl World {
             .iter()
             .filter(|(token, (response, upto))| {
                 !self.delivered.contains(token)
-                    && (response.after == ReleaseCondition::Now || *upto <= self.committed)
+                    && (response.after == ResponseSendCondition::Now || *upto <= self.committed)
             })
             .map(|(token, (response, upto))| (*token, response.reply.clone(), *upto))
             .collect();

@@ -13,7 +13,7 @@ use support::{Broker, Cluster, ONE, TWO, eventually, replicate};
 use super::super::journal;
 use super::*;
 use crate::group::records::{GroupStateChange, OffsetKey, OffsetValue};
-use crate::group::{GroupOutcome, GroupShard};
+use crate::group::{GroupCoordinatorResult, GroupShard};
 use crate::group_runtime::GroupContext;
 use crate::runtime::CoordinatorRecord;
 use crate::runtime::clock::tests::UnknownWallClock;
@@ -46,9 +46,9 @@ async fn append(partition: &Partition, record: CoordinatorRecord) {
 }
 
 async fn append_all(partition: &Partition, records: Vec<CoordinatorRecord>) {
-    let outcome = GroupOutcome {
+    let outcome = GroupCoordinatorResult {
         records,
-        ..GroupOutcome::default()
+        ..GroupCoordinatorResult::default()
     };
     journal::append(partition, EPOCH, 1, &outcome)
         .await

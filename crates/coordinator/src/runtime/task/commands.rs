@@ -11,7 +11,8 @@ use super::super::loader::tests::support::{Broker, Cluster, ONE, TWO, eventually
 use super::super::shard::{EventTime, LogRecord};
 use super::*;
 
-/// A shard that produces one record, one immediate command and one command that waits for the commit, per request.
+/// A test shard. For each request it produces one record, one immediate command, and one command that waits until the
+/// record is committed.
 #[derive(Debug)]
 struct CommandTestShard;
 
@@ -19,7 +20,7 @@ impl CoordinatorShard for CommandTestShard {
     const TOPIC: &'static str = CONSUMER_OFFSETS;
     type Request = ();
     type Reply = ();
-    type Command = ReleaseCondition;
+    type Command = ResponseSendCondition;
     type Context = ();
     type RecordError = Infallible;
 
@@ -39,19 +40,25 @@ impl CoordinatorShard for CommandTestShard {
         true
     }
 
-    fn handle(&mut self, _: EventTime, token: ReplyToken, (): ()) -> CoordinatorResult<(), ReleaseCondition> {
+    fn handle(
+        &mut self,
+        _: EventTime,
+        token: ReplyToken,
+        (): (),
+    ) -> CoordinatorResult<(), ResponseSendCondition> {
         let record = CoordinatorRecord {
             key: Bytes::from_static(b"key"),
             value: None,
         };
-        let commands = [ReleaseCondition::Committed, ReleaseCondition::Now].map(|after| DeferredCommand {
-            command: after,
-            after,
-        });
+        let commands =
+            [ResponseSendCondition::Committed, ResponseSendCondition::Now].map(|after| DeferredCommand {
+                command: after,
+                after,
+            });
         let response = DeferredResponse {
             token,
             reply: (),
-            after: ReleaseCondition::Now,
+            after: ResponseSendCondition::Now,
         };
         CoordinatorResult {
             records: vec![record],
@@ -65,11 +72,11 @@ impl CoordinatorShard for CommandTestShard {
         None
     }
 
-    fn tick(&mut self, _: EventTime) -> CoordinatorResult<(), ReleaseCondition> {
+    fn tick(&mut self, _: EventTime) -> CoordinatorResult<(), ResponseSendCondition> {
         CoordinatorResult::default()
     }
 
-    fn topics_deleted(&mut self, _: EventTime, _: &[String]) -> CoordinatorResult<(), ReleaseCondition> {
+    fn topics_deleted(&mut self, _: EventTime, _: &[String]) -> CoordinatorResult<(), ResponseSendCondition> {
         CoordinatorResult::default()
     }
 
@@ -89,8 +96,9 @@ async fn an_order_leaves_once_its_records_are_committed() {
         broker.catch_up().await;
     }
     let sent = Arc::new([AtomicUsize::new(0), AtomicUsize::new(0)]);
-    let count =
-        |after: ReleaseCondition| sent[usize::from(after == ReleaseCondition::Now)].load(Ordering::Acquire);
+    let count = |after: ResponseSendCondition| {
+        sent[usize::from(after == ResponseSendCondition::Now)].load(Ordering::Acquire)
+    };
     let (queue, receiver) = mpsc::channel(1);
     let (_context, context) = watch::channel(());
     let counted = Arc::clone(&sent);
@@ -105,7 +113,7 @@ async fn an_order_leaves_once_its_records_are_committed() {
         context,
         wall_clock: Arc::new(UnknownWallClock),
         commands: Arc::new(move |_, after| {
-            counted[usize::from(after == ReleaseCondition::Now)].fetch_add(1, Ordering::AcqRel);
+            counted[usize::from(after == ResponseSendCondition::Now)].fetch_add(1, Ordering::AcqRel);
         }),
         commit_timeout: Duration::from_secs(30),
         stop: stop.clone(),
@@ -119,17 +127,17 @@ async fn an_order_leaves_once_its_records_are_committed() {
     assert!(queue.send(job).await.is_ok());
     assert_eq!(responded.await, Ok(Ok(())));
     eventually("the order that waits for nothing", || {
-        count(ReleaseCondition::Now) == 1
+        count(ResponseSendCondition::Now) == 1
     })
     .await;
     assert_eq!(
-        count(ReleaseCondition::Committed),
+        count(ResponseSendCondition::Committed),
         0,
         "the follower has not got the record"
     );
     replicate(&one, &two, tp).await;
     eventually("the order that waited", || {
-        count(ReleaseCondition::Committed) == 1
+        count(ResponseSendCondition::Committed) == 1
     })
     .await;
     stop.cancel();

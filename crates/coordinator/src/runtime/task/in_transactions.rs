@@ -7,15 +7,15 @@
 use std::collections::VecDeque;
 
 use protocol::{Offset, ProducerId};
-use replication::{AppendTicket, EndTransaction, PartitionAppendError};
+use replication::{EndTransaction, PartitionAppendError, PendingAppendHandle};
 use tokio::sync::oneshot;
 
 use super::{ROUND_BYTES, ServingShard, ShardJob, journal, pop_if, reject};
 use crate::runtime::shard::{CoordinatorShard, LogRecord};
-use crate::runtime::{CoordinatorRecord, DeferredResponse, ReplyToken, TransactionWriter};
+use crate::runtime::{CoordinatorRecord, DeferredResponse, ReplyToken, TransactionalProducerContext};
 
 impl<S: CoordinatorShard> ShardJob<S> {
-    /// Whether it writes in a producer's transaction, or ends one.
+    /// Whether the job writes in a producer's transaction, or ends a transaction.
     pub(super) fn is_transactional(&self) -> bool {
         match self {
             Self::Request { request, .. } => S::writer(request).is_some(),
@@ -27,11 +27,11 @@ impl<S: CoordinatorShard> ShardJob<S> {
 
 /// An append that has been queued but has not completed.
 struct PendingAppend<S: CoordinatorShard> {
-    ticket: AppendTicket,
-    what: AppendKind<S>,
+    ticket: PendingAppendHandle,
+    what: TransactionalAppendKind<S>,
 }
 
-enum AppendKind<S: CoordinatorShard> {
+enum TransactionalAppendKind<S: CoordinatorShard> {
     Records {
         producer: ProducerId,
         token: ReplyToken,
@@ -40,7 +40,7 @@ enum AppendKind<S: CoordinatorShard> {
     },
     Marker {
         end: EndTransaction,
-        marked: oneshot::Sender<Result<AppendTicket, PartitionAppendError>>,
+        marked: oneshot::Sender<Result<PendingAppendHandle, PartitionAppendError>>,
     },
 }
 
@@ -75,7 +75,7 @@ impl<S: CoordinatorShard> ServingShard<'_, S> {
         for PendingAppend { mut ticket, what } in appending {
             let appended = ticket.appended().await;
             match what {
-                AppendKind::Marker { end, marked } => {
+                TransactionalAppendKind::Marker { end, marked } => {
                     if let Ok(appended) = &appended {
                         self.end = appended.base_offset.next();
                         self.shard.transaction_ended(end.producer_id, end.marker.end);
@@ -83,7 +83,7 @@ impl<S: CoordinatorShard> ServingShard<'_, S> {
                     // The marker's sender may have stopped waiting.
                     let _ = marked.send(appended.map(|_| ticket));
                 }
-                AppendKind::Records {
+                TransactionalAppendKind::Records {
                     producer,
                     token,
                     records,
@@ -102,18 +102,19 @@ impl<S: CoordinatorShard> ServingShard<'_, S> {
     fn queue_marker(
         &self,
         end: EndTransaction,
-        marked: oneshot::Sender<Result<AppendTicket, PartitionAppendError>>,
+        marked: oneshot::Sender<Result<PendingAppendHandle, PartitionAppendError>>,
     ) -> PendingAppend<S> {
         PendingAppend {
             ticket: journal::append_marker(&self.task.partition, self.task.epoch, &end),
-            what: AppendKind::Marker { end, marked },
+            what: TransactionalAppendKind::Marker { end, marked },
         }
     }
 
-    /// Handles a transactional request and queues its records. Returns `None` if there are none, after responding.
+    /// Handles a transactional request and queues its records. If the request produces no records, it sends the
+    /// response and returns `None`.
     fn queue_records(
         &mut self,
-        writer: TransactionWriter,
+        writer: TransactionalProducerContext,
         token: ReplyToken,
         request: S::Request,
         bytes: &mut usize,
@@ -129,7 +130,7 @@ impl<S: CoordinatorShard> ServingShard<'_, S> {
         let (partition, epoch) = (&self.task.partition, self.task.epoch);
         Some(PendingAppend {
             ticket: journal::append_in_transaction(partition, epoch, now.wall_ms, writer, &outcome.records),
-            what: AppendKind::Records {
+            what: TransactionalAppendKind::Records {
                 producer: writer.producer_id,
                 token,
                 records: outcome.records,

@@ -12,7 +12,7 @@ use super::super::clock::tests::UnknownWallClock;
 use super::super::loader::tests::sole_leader;
 use super::*;
 use crate::group::{GroupClient, GroupReply, GroupRequest, GroupShard, VisibleTopics};
-use crate::group_runtime::{GroupCall, GroupContext};
+use crate::group_runtime::{GroupContext, GroupRequestWithCaller};
 
 const DEADLINE: Duration = Duration::from_secs(30);
 
@@ -73,7 +73,7 @@ fn commit() -> (
         api_version: 8,
         topics: VisibleTopics::All,
     };
-    let request = Box::new(GroupCall {
+    let request = Box::new(GroupRequestWithCaller {
         caller,
         request: GroupRequest::CommitOffsets(body),
     });

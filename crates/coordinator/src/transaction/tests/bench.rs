@@ -3,11 +3,11 @@
 use protocol::batch::{TransactionEnd, TransactionVersion};
 use protocol::{CoordinatorEpoch, ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicName};
 
-use crate::runtime::{CoordinatorRecord, EventTime, ReleaseCondition, ReplyToken};
+use crate::runtime::{CoordinatorRecord, EventTime, ReplyToken, ResponseSendCondition};
 use crate::transaction::{
     AddPartitions, EndTransaction, InitializeProducer, MarkerCommand, MarkerReport, MarkerResult,
     ProducerIdAndEpoch, TransactionConfig, TransactionFeatureLevel, TransactionMetadata,
-    TransactionPartitions, TransactionReply, TransactionRequest, TransactionResult, TransactionShard,
+    TransactionPartitions, TransactionReply, TransactionReplyResult, TransactionRequest, TransactionShard,
     TransactionStatus, TransactionView, TransactionalId, record,
 };
 
@@ -74,7 +74,7 @@ pub(super) struct Bench {
     /// Marker commands that have not been reported yet.
     pub(super) commands: Vec<MarkerCommand>,
     /// The barrier of the last response.
-    pub(super) barrier: ReleaseCondition,
+    pub(super) barrier: ResponseSendCondition,
     epoch: i32,
 }
 
@@ -100,7 +100,7 @@ impl Bench {
             now,
             log: Vec::new(),
             commands: Vec::new(),
-            barrier: ReleaseCondition::Now,
+            barrier: ResponseSendCondition::Now,
             epoch: 0,
         }
     }
@@ -149,14 +149,14 @@ impl Bench {
         }
     }
 
-    pub(super) fn ask(&mut self, request: TransactionRequest) -> TransactionResult {
+    pub(super) fn ask(&mut self, request: TransactionRequest) -> TransactionReplyResult {
         let token = ReplyToken(self.log.len() as u64);
         let mut outcome = self.shard.handle(self.now, token, request);
         self.log.extend(outcome.records);
         for command in outcome.commands {
             assert_eq!(
                 command.after,
-                ReleaseCondition::Committed,
+                ResponseSendCondition::Committed,
                 "markers rest on a decision"
             );
             self.commands.push(command.command);

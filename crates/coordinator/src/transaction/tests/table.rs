@@ -9,7 +9,7 @@ use protocol::batch::TransactionEnd::{Abort, Commit};
 use protocol::batch::TransactionVersion::{self, V1, V2};
 
 use super::bench::{Bench, FRESH, add, end, id, initialize, partitions, producer};
-use crate::runtime::ReleaseCondition;
+use crate::runtime::ResponseSendCondition;
 use crate::transaction::{
     ProducerIdAndEpoch, TransactionMetadata, TransactionReply, TransactionRequest, TransactionStatus,
 };
@@ -430,7 +430,7 @@ fn every_cell() {
         assert_eq!(says(&mut bench, asks), response, "{cell}");
         // A final response must not depend on state that a failover could undo.
         let is_retried = response == Code(ConcurrentTransactions) && records == 0;
-        assert_eq!(bench.barrier == ReleaseCondition::Now, is_retried, "{cell}");
+        assert_eq!(bench.barrier == ResponseSendCondition::Now, is_retried, "{cell}");
         assert_eq!(bench.log.len() - 1, records, "{cell}");
         assert_eq!(bench.status(), after, "{cell}");
     }

@@ -20,7 +20,8 @@ use transport::check_caller;
 
 /// The maximum time to wait for brokers. It is longer than the longest pause between a broker's probes.
 const LISTEN_FOR: Duration = Duration::from_secs(2);
-/// Limits the memory that callers can make the command use. One broker is enough to find the rest.
+/// The maximum number of calling brokers that are recorded, which bounds the command's memory. One broker is enough to
+/// discover the others.
 const MAX_BROKERS: usize = 1_000;
 const MAX_ADDRESS_BYTES: usize = 300;
 const NOT_RUNNING: &str = "this controller is being recovered";

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use controller::quorum_recovery::selection::MetadataSourceNode;
-use controller::quorum_recovery::{MetadataSurvey, RecoveryPlan};
+use controller::quorum_recovery::{MetadataSurvey, QuorumRecoveryPlan};
 use metadata::{ClusterImage, MetadataPosition};
 use protocol::BrokerId;
 
 /// One line for each node, with its metadata position or the fact that it did not respond.
-pub(super) fn nodes(survey: &MetadataSurvey, plan: Option<&RecoveryPlan>) -> String {
+pub(super) fn nodes(survey: &MetadataSurvey, plan: Option<&QuorumRecoveryPlan>) -> String {
     let describe = |image: Option<&ClusterImage>, source| {
         let Some((image, at)) = image.and_then(|image| Some((image, MetadataPosition::of(image)?))) else {
             return "no metadata".to_owned();
@@ -69,7 +69,7 @@ pub(super) fn nodes(survey: &MetadataSurvey, plan: Option<&RecoveryPlan>) -> Str
 }
 
 /// Describes the effects of the recovery and the possible data loss.
-pub(super) fn consequences(own: BrokerId, survey: &MetadataSurvey, plan: &RecoveryPlan) -> String {
+pub(super) fn consequences(own: BrokerId, survey: &MetadataSurvey, plan: &QuorumRecoveryPlan) -> String {
     let mut lines = vec![format!(
         "Controller {own} becomes the only voter. Changes that none of the nodes above has are lost. The other controllers \
          lose their votes. Brokers keep their data."
@@ -113,13 +113,13 @@ fn brokers<'a>(ids: impl Iterator<Item = &'a BrokerId>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use controller::quorum_recovery::{BrokerMetadata, BrokerReport};
+    use controller::quorum_recovery::{BrokerMetadata, BrokerSurveyResult};
 
     use super::*;
 
     #[test]
     fn every_silent_node_is_named() {
-        let report = |metadata| BrokerReport {
+        let report = |metadata| BrokerSurveyResult {
             address: "host:1".to_owned(),
             metadata,
         };

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::{LogDirMoveSignals, ReplicaManager};
 use crate::log_dir_move::{FutureLogCopyProgress, LogDirMoveError, settle, take_step};
-use crate::{AssignError, Partition, disk::DiskQueueFull};
+use crate::{DirectoryAssignmentError, Partition, disk::DiskQueueFull};
 
 /// The delay before a retry when disk space, file descriptors or disk threads are exhausted.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -40,13 +40,13 @@ enum LogDirMoveOutcome {
     Failed(LogDirMoveError),
 }
 
-/// Whether the metadata names the directory that the controller was asked to assign.
+/// The outcome of asking the controller to record a replica's new log directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum DirectoryAssignmentOutcome {
     Yes,
-    /// The only attempt was rejected.
+    /// The controller rejected the first and only request, so the directory is not recorded.
     Rejected(ErrorCode),
-    /// The last attempt was rejected, but an earlier one had no response.
+    /// The controller rejected the last request, but an earlier request got no response and may have been recorded.
     RejectedAfterUnknown(ErrorCode),
     /// The broker stops, or the replica is removed, before there is a response.
     Unknown,
@@ -118,7 +118,8 @@ impl LogDirMoveTask {
         }
     }
 
-    /// Copies until only a small remainder is missing or not durable, or until the move is cancelled.
+    /// Copies records to the future log until only a small remainder is not yet copied or flushed, or until the log
+    /// directory move is cancelled.
     async fn fill(&self, unsynced: &mut u32) -> Result<Result<(), LogDirMoveError>, DiskQueueFull> {
         loop {
             if let Some(full) = self.future.full_disk() {
@@ -272,11 +273,13 @@ impl LogDirMoveTask {
             };
             match noted {
                 Ok(()) => return DirectoryAssignmentOutcome::Yes,
-                Err(AssignError::Refused(code)) if is_retry => {
+                Err(DirectoryAssignmentError::Refused(code)) if is_retry => {
                     return DirectoryAssignmentOutcome::RejectedAfterUnknown(code);
                 }
-                Err(AssignError::Refused(code)) => return DirectoryAssignmentOutcome::Rejected(code),
-                Err(AssignError::Unknown) => is_retry = true,
+                Err(DirectoryAssignmentError::Refused(code)) => {
+                    return DirectoryAssignmentOutcome::Rejected(code);
+                }
+                Err(DirectoryAssignmentError::Unknown) => is_retry = true,
             }
             tokio::select! {
                 () = stop.cancelled() => return DirectoryAssignmentOutcome::Unknown,

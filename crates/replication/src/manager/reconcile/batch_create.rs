@@ -4,7 +4,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use metadata::ClusterImage;
 use protocol::{DirectoryId, TopicId, TopicPartition};
-use storage::{LogConfig, NewLog};
+use storage::{LogConfig, LogCreationRequest};
 
 use super::super::ReplicaManager;
 
@@ -25,12 +25,12 @@ impl ReplicaManager {
         image: &ClusterImage,
         configs: &HashMap<TopicId, LogConfig>,
     ) {
-        let mut by_directory = HashMap::<DirectoryId, Vec<NewLog>>::new();
+        let mut by_directory = HashMap::<DirectoryId, Vec<LogCreationRequest>>::new();
         for &partition in partitions {
             if let Some((topic, record)) = self.wanted(image, partition)
                 && let Some(home) = record.directory_of(self.shared.broker)
             {
-                by_directory.entry(home).or_default().push(NewLog {
+                by_directory.entry(home).or_default().push(LogCreationRequest {
                     partition,
                     topic: topic.name.clone(),
                     config: configs[&partition.topic_id].clone(),

@@ -31,7 +31,7 @@ impl EncodedChunks {
         self.closed.push_back(piece);
     }
 
-    /// Returns the end of the queue for writing.
+    /// Returns the buffer at the end of the queue, to which new bytes are written.
     pub(super) fn end(&mut self) -> &mut impl BufMut {
         &mut self.open
     }
@@ -66,7 +66,7 @@ impl Buf for EncodedChunks {
         self.open.advance(count);
     }
 
-    /// Copies only if the bytes span more than one chunk.
+    /// Takes the next bytes from the queue. They are copied only if they span more than one chunk.
     fn copy_to_bytes(&mut self, len: usize) -> Bytes {
         match self.closed.front() {
             None => self.open.split_to(len).freeze(),

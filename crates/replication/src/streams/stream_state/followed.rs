@@ -7,7 +7,7 @@ use protocol::batch::{BatchError, BatchHeader};
 use protocol::{ErrorCode, LeaderEpoch, Offset, StreamGeneration};
 use storage::{CompactionProgress, TombstoneRemovalBounds};
 
-use super::work::LogRepair;
+use super::work::FollowerTruncation;
 use crate::MonotonicTime;
 use crate::exchange::LogPosition;
 use crate::streams::wire::{PartitionUpdate, PartitionUpdateBody};
@@ -17,32 +17,32 @@ const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum SessionPhase {
-    /// The next message opens a session.
+pub(super) enum FollowerFetchSessionPhase {
+    /// The next message to the leader opens a replication session for the partition.
     Starting,
-    /// A session is open.
+    /// The partition's replication session with the leader is open.
     Open,
-    /// The session has ended. Appends in flight must finish first, because they move the position at which the next one
-    /// starts.
-    Draining(ActionAfterDrain),
+    /// The partition's replication session has ended, but its appends are still in flight. They must finish first,
+    /// because they advance the log position at which the next session starts.
+    Draining(ActionAfterPendingAppends),
     /// The log is being truncated or restarted.
     Repairing,
-    /// The session failed. The partition backs off until this time.
+    /// The partition's replication session failed. The follower waits until this time before it opens another.
     BackingOff(MonotonicTime),
 }
 
-/// The action to take when a closed session's appends have finished.
+/// The action that the follower takes once the appends of a partition's closed replication session have finished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ActionAfterDrain {
+pub(super) enum ActionAfterPendingAppends {
     Start,
     Backoff,
-    Repair(LogRepair),
+    Repair(FollowerTruncation),
     Move,
 }
 
 #[derive(Debug)]
 pub(super) struct FollowedPartition {
-    pub(super) phase: SessionPhase,
+    pub(super) phase: FollowerFetchSessionPhase,
     pub(super) generation: StreamGeneration,
     pub(super) leader_epoch: LeaderEpoch,
     /// The log end offset after the appends in flight have finished.
@@ -55,11 +55,12 @@ pub(super) struct FollowedPartition {
     pub(super) paused: bool,
     /// The time at which to check whether the pause is over.
     pub(super) recheck_at: Option<MonotonicTime>,
-    /// The last report of compaction to the leader.
+    /// The compaction progress that was last reported to the leader.
     pub(super) compaction: CompactionProgress,
-    /// The leader's latest bounds.
+    /// The leader's latest bounds for removing tombstones and transaction markers.
     removal: TombstoneRemovalBounds,
-    /// The bounds that the replica was last given in this session.
+    /// The leader's offset limits for removing tombstones, as last applied to the replica in the partition's current
+    /// replication session.
     pub(super) applied_removal: Option<TombstoneRemovalBounds>,
     /// Whether the partition is in the queue of partitions to report to the leader.
     pub(super) queued: bool,
@@ -73,10 +74,11 @@ pub(super) struct FollowedPartition {
 }
 
 impl FollowedPartition {
-    /// Creates the state of a partition whose session starts once no work is in flight for it.
+    /// Creates the follower's state for a partition. Its replication session starts once no log operation is in flight
+    /// for it.
     pub(super) fn new(leader_epoch: LeaderEpoch, generation: StreamGeneration) -> Self {
         Self {
-            phase: SessionPhase::Draining(ActionAfterDrain::Start),
+            phase: FollowerFetchSessionPhase::Draining(ActionAfterPendingAppends::Start),
             generation,
             leader_epoch,
             expected: Offset::ZERO,
@@ -113,13 +115,14 @@ impl FollowedPartition {
         self.diverged_at = None;
     }
 
-    /// The leader's bounds, unless the replica has them already.
+    /// Returns the leader's tombstone removal bounds, unless they have already been applied to the replica.
     pub(super) fn take_removal(&mut self) -> Option<TombstoneRemovalBounds> {
         (self.applied_removal.replace(self.removal) != Some(self.removal)).then_some(self.removal)
     }
 
-    /// Whether the log is empty at an offset above the leader's log start, and provably not in sync. Leaders of
-    /// older releases do not reset such a follower: they reject it until their log has passed it, and then accept it.
+    /// Whether the follower's log is empty, starts above the leader's log start offset, and is provably out of sync.
+    /// The follower must detect this itself, because a leader of an older release does not reset it: that leader
+    /// rejects its fetches until the leader's log has grown past the follower's offset, and then accepts them.
     fn is_empty_above_leader_start(&self, update: &PartitionUpdate) -> bool {
         let is_out_of_sync = match update.content {
             PartitionUpdateBody::Closed(code) => code == ErrorCode::OffsetOutOfRange,
@@ -131,36 +134,36 @@ impl FollowedPartition {
         is_out_of_sync && self.reported.log_start == self.expected && update.log_start < self.expected
     }
 
-    /// Validates an update of this session. If it cannot be applied, the error is the action to take after closing the
-    /// session.
-    pub(super) fn validate(&mut self, update: &PartitionUpdate) -> Result<(), ActionAfterDrain> {
+    /// Validates an update from the leader for the partition's current replication session. If the update cannot be
+    /// applied, the error is the action to take after closing the session.
+    pub(super) fn validate(&mut self, update: &PartitionUpdate) -> Result<(), ActionAfterPendingAppends> {
         if update.leader_epoch != self.leader_epoch {
-            return Err(ActionAfterDrain::Backoff);
+            return Err(ActionAfterPendingAppends::Backoff);
         }
         if self.is_empty_above_leader_start(update) {
-            return Err(ActionAfterDrain::Repair(LogRepair::Truncate {
+            return Err(ActionAfterPendingAppends::Repair(FollowerTruncation::Truncate {
                 epoch: None,
                 end_offset: update.log_start,
             }));
         }
         match &update.content {
             PartitionUpdateBody::Closed(ErrorCode::OffsetOutOfRange) if update.log_start > self.expected => {
-                return Err(ActionAfterDrain::Repair(LogRepair::Restart {
+                return Err(ActionAfterPendingAppends::Repair(FollowerTruncation::Restart {
                     log_start: update.log_start,
                 }));
             }
             PartitionUpdateBody::Closed(ErrorCode::IneligibleReplica)
                 if update.log_start < self.reported.log_start =>
             {
-                return Err(ActionAfterDrain::Repair(LogRepair::LeaveElr));
+                return Err(ActionAfterPendingAppends::Repair(FollowerTruncation::LeaveElr));
             }
-            PartitionUpdateBody::Closed(_) => return Err(ActionAfterDrain::Backoff),
+            PartitionUpdateBody::Closed(_) => return Err(ActionAfterPendingAppends::Backoff),
             &PartitionUpdateBody::Diverged { epoch, end_offset } => {
                 // A truncation that changed nothing would get the same response forever.
                 if self.diverged_at.replace(self.expected) == Some(self.expected) {
-                    return Err(ActionAfterDrain::Backoff);
+                    return Err(ActionAfterPendingAppends::Backoff);
                 }
-                return Err(ActionAfterDrain::Repair(LogRepair::Truncate {
+                return Err(ActionAfterPendingAppends::Repair(FollowerTruncation::Truncate {
                     epoch,
                     end_offset,
                 }));
@@ -180,7 +183,7 @@ impl FollowedPartition {
                     {
                         self.expected = end;
                     }
-                    _ => return Err(ActionAfterDrain::Backoff),
+                    _ => return Err(ActionAfterPendingAppends::Backoff),
                 }
             }
             PartitionUpdateBody::Positions => {}
@@ -216,7 +219,7 @@ mod tests {
     fn empty_follower_receives(
         content: PartitionUpdateBody,
         high_watermark: i64,
-    ) -> Result<(), ActionAfterDrain> {
+    ) -> Result<(), ActionAfterPendingAppends> {
         let mut followed = FollowedPartition::new(LeaderEpoch(1), StreamGeneration(1));
         (followed.expected, followed.reported.log_start) = (Offset(100), Offset(100));
         followed.validate(&PartitionUpdate {
@@ -232,7 +235,7 @@ mod tests {
 
     #[test]
     fn an_empty_follower_resets_itself_if_an_older_leader_does_not() {
-        let reset = Err(ActionAfterDrain::Repair(LogRepair::Truncate {
+        let reset = Err(ActionAfterPendingAppends::Repair(FollowerTruncation::Truncate {
             epoch: None,
             end_offset: Offset::ZERO,
         }));
@@ -251,7 +254,7 @@ mod tests {
         );
         assert_eq!(
             empty_follower_receives(PartitionUpdateBody::Closed(ErrorCode::NotLeaderOrFollower), 0),
-            Err(ActionAfterDrain::Backoff)
+            Err(ActionAfterPendingAppends::Backoff)
         );
     }
 }

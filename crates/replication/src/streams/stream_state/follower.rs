@@ -7,13 +7,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use protocol::{BrokerId, LeaderEpoch, StreamGeneration, TopicPartition};
 
-use super::followed::{ActionAfterDrain, FollowedPartition, SessionPhase};
+use super::followed::{ActionAfterPendingAppends, FollowedPartition, FollowerFetchSessionPhase};
 use super::work::{
-    FollowerAppendJob, FollowerPartitionLookup, LogOperation, LogRepairJob, ReplicationLane, StreamMessage,
+    FollowerAppendJob, FollowerPartitionLookup, FollowerTruncationJob, LogOperation, ReplicationStreamKind,
+    StreamMessage,
 };
 use crate::MonotonicTime;
 use crate::exchange::FollowerFetch;
-use crate::streams::wire::{PartitionUpdate, PartitionUpdateBody, SessionFetch};
+use crate::streams::wire::{PartitionFetchInSession, PartitionUpdate, PartitionUpdateBody};
 use crate::streams::{HEARTBEAT, IDLE_TIMEOUT};
 
 /// The maximum number of fetches in one message, about 30 KiB. The leader counts only complete messages as a sign of
@@ -29,10 +30,11 @@ const FETCHES_MAX: usize = 512;
 #[derive(Debug)]
 pub struct FollowerStream {
     leader: BrokerId,
-    lane: ReplicationLane,
+    lane: ReplicationStreamKind,
     window: u64,
     partitions: BTreeMap<TopicPartition, FollowedPartition>,
-    /// The number of log operations in flight for each partition. They outlive sessions and assignments.
+    /// The number of log operations in flight for each partition. An operation can outlive the partition's replication
+    /// session and its assignment to this stream.
     in_flight: BTreeMap<TopicPartition, u32>,
     /// The total size of the appends in flight.
     appending_bytes: u64,
@@ -42,10 +44,11 @@ pub struct FollowerStream {
     /// The partitions that are paused, ordered by when the pause is checked again.
     paused: BTreeSet<(MonotonicTime, TopicPartition)>,
     work: VecDeque<LogOperation>,
-    /// Partitions that go to the other lane after their next batch, or once the leader has nothing to send.
+    /// Partitions that switch between the in-sync and the catch-up replication stream after their next batch, or once
+    /// the leader has nothing to send.
     moving: BTreeSet<TopicPartition>,
     moves: Vec<TopicPartition>,
-    /// Credit that has been freed but not yet granted to the leader again.
+    /// Flow-control credit, in bytes, that has been freed but not yet granted to the leader again.
     returned: u64,
     generation: u64,
     connected: bool,
@@ -56,7 +59,7 @@ pub struct FollowerStream {
 impl FollowerStream {
     /// Creates the state of a stream to `leader` that holds at most `window` bytes of batches, plus one batch. Nothing
     /// is sent before [`FollowerStream::connected`].
-    pub fn new(leader: BrokerId, lane: ReplicationLane, window: u64, now: MonotonicTime) -> Self {
+    pub fn new(leader: BrokerId, lane: ReplicationStreamKind, window: u64, now: MonotonicTime) -> Self {
         Self {
             leader,
             lane,
@@ -89,7 +92,8 @@ impl FollowerStream {
         self.partitions.len()
     }
 
-    /// Starts following the partition in this epoch, from its current log position. Any earlier session is discarded.
+    /// Starts following the partition in this leader epoch, from its current log position. Any earlier replication
+    /// session of the partition is discarded.
     pub fn assign(&mut self, partition: TopicPartition, leader_epoch: LeaderEpoch) {
         self.forget(partition);
         let followed = FollowedPartition::new(leader_epoch, StreamGeneration(self.generation));
@@ -104,13 +108,17 @@ impl FollowerStream {
         }
     }
 
-    /// Asks for the partition to move to the other lane, or takes that back.
+    /// Requests that the partition switch between the in-sync and the catch-up replication stream, or cancels that
+    /// request.
     ///
-    /// Moving discards the batches in transit. A batch that takes longer than `replica.lag.time.max.ms` makes the
-    /// replica leave and rejoin the ISR, and would never arrive if each of those changes moved it at once.
+    /// The switch is deferred because it discards the batches in transit. A batch whose transfer takes longer than
+    /// `replica.lag.time.max.ms` makes the replica leave and rejoin the ISR, and would never arrive if each of those
+    /// changes switched streams immediately.
     pub fn set_moving(&mut self, partition: TopicPartition, is_moving: bool, now: MonotonicTime) {
         match self.partitions.get(&partition).map(|followed| followed.phase) {
-            Some(SessionPhase::Starting) if is_moving => self.close(partition, ActionAfterDrain::Move, now),
+            Some(FollowerFetchSessionPhase::Starting) if is_moving => {
+                self.close(partition, ActionAfterPendingAppends::Move, now);
+            }
             Some(_) if is_moving => {
                 self.moving.insert(partition);
             }
@@ -120,15 +128,15 @@ impl FollowerStream {
         }
     }
 
-    /// The leader has sent a heartbeat: no batch is in transit.
+    /// Handles a heartbeat from the leader, which means that no batch is in transit.
     pub fn on_leader_idle(&mut self, now: MonotonicTime) {
         let is_open = |partition: &TopicPartition| {
             self.partitions
                 .get(partition)
-                .is_some_and(|followed| followed.phase == SessionPhase::Open)
+                .is_some_and(|followed| followed.phase == FollowerFetchSessionPhase::Open)
         };
         for partition in self.moving.iter().copied().filter(is_open).collect::<Vec<_>>() {
-            self.close(partition, ActionAfterDrain::Move, now);
+            self.close(partition, ActionAfterPendingAppends::Move, now);
         }
     }
 
@@ -136,7 +144,7 @@ impl FollowerStream {
         self.moving.remove(&partition);
         match self.partitions.remove(&partition) {
             Some(FollowedPartition {
-                phase: SessionPhase::BackingOff(until),
+                phase: FollowerFetchSessionPhase::BackingOff(until),
                 ..
             }) => {
                 self.backing_off.remove(&(until, partition));
@@ -146,7 +154,8 @@ impl FollowerStream {
         }
     }
 
-    /// Handles a new connection. The whole window can be granted again, and every session restarts.
+    /// Handles a new connection to the leader. The whole flow-control window can be granted again, and every
+    /// partition's replication session restarts.
     pub fn connected(&mut self, now: MonotonicTime) {
         self.returned = self.window.saturating_sub(self.appending_bytes);
         self.stop.clear();
@@ -158,8 +167,8 @@ impl FollowerStream {
             let Some(followed) = self.partitions.get_mut(&partition) else {
                 continue;
             };
-            if followed.phase == SessionPhase::Open {
-                followed.phase = SessionPhase::Draining(ActionAfterDrain::Start);
+            if followed.phase == FollowerFetchSessionPhase::Open {
+                followed.phase = FollowerFetchSessionPhase::Draining(ActionAfterPendingAppends::Start);
                 self.settle(partition, now);
             }
         }
@@ -186,7 +195,7 @@ impl FollowerStream {
         let bytes = update.batch_bytes() as u64;
         let partition = update.partition;
         let current = self.partitions.get_mut(&partition).filter(|followed| {
-            followed.phase == SessionPhase::Open && followed.generation == update.generation
+            followed.phase == FollowerFetchSessionPhase::Open && followed.generation == update.generation
         });
         let Some(followed) = current else {
             self.returned += bytes;
@@ -257,21 +266,21 @@ impl FollowerStream {
             return;
         };
         match followed.phase {
-            SessionPhase::Draining(_) if last => self.settle(partition, now),
-            SessionPhase::Open if followed.generation == generation => {
+            FollowerFetchSessionPhase::Draining(_) if last => self.settle(partition, now),
+            FollowerFetchSessionPhase::Open if followed.generation == generation => {
                 if !appended {
-                    self.close(partition, ActionAfterDrain::Backoff, now);
+                    self.close(partition, ActionAfterPendingAppends::Backoff, now);
                     return;
                 }
                 followed.reset_backoff();
                 // A replica without disk space cannot join the ISR, and its records must not delay those of in-sync
                 // replicas.
                 let has_caught_up = last
-                    && self.lane == ReplicationLane::CatchingUp
+                    && self.lane == ReplicationStreamKind::CatchingUp
                     && !followed.behind
                     && !followed.lacks_room;
                 if has_caught_up || bytes > 0 && self.moving.contains(&partition) {
-                    self.close(partition, ActionAfterDrain::Move, now);
+                    self.close(partition, ActionAfterPendingAppends::Move, now);
                     return;
                 }
                 let held = if last { followed.held.take() } else { None };
@@ -309,11 +318,11 @@ impl FollowerStream {
     pub fn on_repaired(&mut self, partition: TopicPartition, repaired: bool, now: MonotonicTime) {
         self.ended(partition);
         if let Some(followed) = self.partitions.get_mut(&partition) {
-            if followed.phase == SessionPhase::Repairing {
-                followed.phase = SessionPhase::Draining(if repaired {
-                    ActionAfterDrain::Start
+            if followed.phase == FollowerFetchSessionPhase::Repairing {
+                followed.phase = FollowerFetchSessionPhase::Draining(if repaired {
+                    ActionAfterPendingAppends::Start
                 } else {
-                    ActionAfterDrain::Backoff
+                    ActionAfterPendingAppends::Backoff
                 });
             }
             if !repaired {
@@ -328,7 +337,7 @@ impl FollowerStream {
     /// Handles a change of the replica's durable offset, log start offset, compaction progress or disk status.
     pub fn on_progress(&mut self, partition: TopicPartition) {
         if let Some(followed) = self.partitions.get_mut(&partition)
-            && followed.phase == SessionPhase::Open
+            && followed.phase == FollowerFetchSessionPhase::Open
             && !followed.queued
         {
             followed.queued = true;
@@ -353,9 +362,9 @@ impl FollowerStream {
             }
             self.backing_off.pop_first();
             if let Some(followed) = self.partitions.get_mut(&partition)
-                && followed.phase == SessionPhase::BackingOff(until)
+                && followed.phase == FollowerFetchSessionPhase::BackingOff(until)
             {
-                followed.phase = SessionPhase::Draining(ActionAfterDrain::Start);
+                followed.phase = FollowerFetchSessionPhase::Draining(ActionAfterPendingAppends::Start);
                 self.settle(partition, now);
             }
         }
@@ -375,7 +384,8 @@ impl FollowerStream {
         self.work.pop_front()
     }
 
-    /// Returns the partitions that must move to the other lane. This stream no longer follows them.
+    /// Returns the partitions that must switch between the in-sync and the catch-up replication stream. This stream no
+    /// longer follows them.
     pub fn take_moves(&mut self) -> Vec<TopicPartition> {
         std::mem::take(&mut self.moves)
     }
@@ -416,7 +426,7 @@ impl FollowerStream {
         partition: TopicPartition,
         now: MonotonicTime,
         view: &dyn FollowerPartitionLookup,
-    ) -> Option<SessionFetch> {
+    ) -> Option<PartitionFetchInSession> {
         let followed = self.partitions.get_mut(&partition)?;
         if !std::mem::take(&mut followed.queued) {
             return None;
@@ -426,20 +436,23 @@ impl FollowerStream {
             .filter(|at| at.leader == self.leader && at.leader_epoch == followed.leader_epoch);
         let lacks_room = following.is_some_and(|at| at.lacks_room);
         let compaction = following.map(|at| at.compaction).unwrap_or_default();
-        let is_talking = matches!(followed.phase, SessionPhase::Starting | SessionPhase::Open);
+        let is_talking = matches!(
+            followed.phase,
+            FollowerFetchSessionPhase::Starting | FollowerFetchSessionPhase::Open
+        );
         let pause = match self.lane {
-            ReplicationLane::CatchingUp => view.paused_for(partition),
+            ReplicationStreamKind::CatchingUp => view.paused_for(partition),
             // The disk is full and the replica is outside the ISR, so it moves to the other lane and pauses there.
-            ReplicationLane::InSync
+            ReplicationStreamKind::InSync
                 if is_talking
                     && lacks_room
                     && following.is_some_and(|at| !at.in_sync)
                     && !view.paused_for(partition).is_zero() =>
             {
-                self.close(partition, ActionAfterDrain::Move, now);
+                self.close(partition, ActionAfterPendingAppends::Move, now);
                 return None;
             }
-            ReplicationLane::InSync => Duration::ZERO,
+            ReplicationStreamKind::InSync => Duration::ZERO,
         };
         let paused = !pause.is_zero();
         if paused && followed.recheck_at.is_none() {
@@ -448,22 +461,22 @@ impl FollowerStream {
             self.paused.insert((at, partition));
         }
         match followed.phase {
-            SessionPhase::Starting => {
+            FollowerFetchSessionPhase::Starting => {
                 let Some(following) = following else {
                     // The role is changing. Wait for the next assignment or the next retry.
-                    self.close(partition, ActionAfterDrain::Backoff, now);
+                    self.close(partition, ActionAfterPendingAppends::Backoff, now);
                     return None;
                 };
                 self.generation += 1;
                 followed.generation = StreamGeneration(self.generation);
-                followed.phase = SessionPhase::Open;
+                followed.phase = FollowerFetchSessionPhase::Open;
                 followed.expected = following.position.log_end;
                 followed.held = None;
                 followed.applied_removal = None;
                 followed.behind = true;
                 followed.reported = following.position;
             }
-            SessionPhase::Open => {
+            FollowerFetchSessionPhase::Open => {
                 let (position, reported) = (following?.position, followed.reported);
                 let has_changes = position.durable > reported.durable
                     || position.log_start > reported.log_start
@@ -480,7 +493,7 @@ impl FollowerStream {
         followed.lacks_room = lacks_room;
         followed.paused = paused;
         followed.compaction = compaction;
-        Some(SessionFetch {
+        Some(PartitionFetchInSession {
             partition,
             generation: followed.generation,
             fetch: FollowerFetch {
@@ -493,10 +506,10 @@ impl FollowerStream {
         })
     }
 
-    /// Closes the session. The action `after` is taken once no append is in flight.
-    fn close(&mut self, partition: TopicPartition, after: ActionAfterDrain, now: MonotonicTime) {
+    /// Closes the partition's replication session. The action `after` is taken once no append is in flight.
+    fn close(&mut self, partition: TopicPartition, after: ActionAfterPendingAppends, now: MonotonicTime) {
         if let Some(followed) = self.partitions.get_mut(&partition) {
-            followed.phase = SessionPhase::Draining(after);
+            followed.phase = FollowerFetchSessionPhase::Draining(after);
             self.settle(partition, now);
         }
     }
@@ -508,33 +521,33 @@ impl FollowerStream {
         let Some(followed) = self.partitions.get_mut(&partition) else {
             return;
         };
-        let SessionPhase::Draining(after) = followed.phase else {
+        let FollowerFetchSessionPhase::Draining(after) = followed.phase else {
             return;
         };
         let (leader_epoch, validated) = (followed.leader_epoch, followed.reported);
         match after {
-            ActionAfterDrain::Start => {
-                followed.phase = SessionPhase::Starting;
+            ActionAfterPendingAppends::Start => {
+                followed.phase = FollowerFetchSessionPhase::Starting;
                 if !std::mem::replace(&mut followed.queued, true) {
                     self.to_report.push_back(partition);
                 }
             }
-            ActionAfterDrain::Backoff => {
+            ActionAfterPendingAppends::Backoff => {
                 let until = now.after(followed.next_backoff());
-                followed.phase = SessionPhase::BackingOff(until);
+                followed.phase = FollowerFetchSessionPhase::BackingOff(until);
                 self.backing_off.insert((until, partition));
             }
-            ActionAfterDrain::Repair(repair) => {
-                followed.phase = SessionPhase::Repairing;
+            ActionAfterPendingAppends::Repair(repair) => {
+                followed.phase = FollowerFetchSessionPhase::Repairing;
                 self.in_flight.insert(partition, 1);
-                self.work.push_back(LogOperation::Repair(LogRepairJob {
+                self.work.push_back(LogOperation::Repair(FollowerTruncationJob {
                     partition,
                     leader_epoch,
                     validated,
                     repair,
                 }));
             }
-            ActionAfterDrain::Move => {
+            ActionAfterPendingAppends::Move => {
                 self.unassign(partition);
                 self.moves.push(partition);
             }

@@ -8,8 +8,8 @@ use std::time::Duration;
 use protocol::{ErrorCode, LeaderEpoch, Offset, StreamGeneration, TopicPartition};
 use storage::{CompactionProgress, TombstoneRemovalBounds};
 
-use crate::exchange::{FollowerFetch, FollowerFetchDecision, LeaderOffsets, ReplicaRead};
-use crate::streams::wire::{PartitionUpdate, PartitionUpdateBody, SessionFetch};
+use crate::exchange::{BatchesForFollower, FollowerFetch, FollowerFetchDecision, LeaderOffsets};
+use crate::streams::wire::{PartitionFetchInSession, PartitionUpdate, PartitionUpdateBody};
 
 /// The maximum size of one read, unless its first batch is larger. After one read, it is the next partition's turn.
 pub(crate) const READ_BYTES: usize = 1 << 20;
@@ -19,8 +19,8 @@ const CREDIT_MAX: i64 = 64 << 20;
 
 /// The partitions that this broker leads, as a stream sees them.
 pub trait LeaderPartitionLookup {
-    /// Handles a follower's fetch as an acknowledgement, and returns how replication continues. An error ends the
-    /// partition's session.
+    /// Handles a follower's fetch, which acknowledges the records that it has, and returns how replication continues.
+    /// An error ends the partition's replication session.
     fn fetch(
         &self,
         partition: TopicPartition,
@@ -47,7 +47,8 @@ pub trait LeaderPartitionLookup {
         Duration::ZERO
     }
 
-    /// Returns how many of the open sessions one heartbeat applies to. The sessions take turns.
+    /// A follower's heartbeat counts as a repeat of its last fetch. Returns for how many of the stream's partitions
+    /// (`sessions`) each heartbeat does so. The partitions take turns.
     fn share_of_heartbeat(&self, sessions: usize) -> usize {
         sessions
     }
@@ -67,20 +68,20 @@ pub enum LeaderAction {
 pub struct FollowerReadRequest {
     /// The partition.
     pub partition: TopicPartition,
-    /// The generation of the session that the read is for.
+    /// The number that identifies the partition's replication session that the read is for.
     pub generation: StreamGeneration,
     /// The offset to read from.
     pub from: Offset,
     /// The maximum number of bytes to read, unless the first batch is larger.
     pub max_bytes: usize,
-    /// The epoch that must still be the leader's.
+    /// The leader epoch of the read. The read is valid only while this broker still leads in that epoch.
     pub leader_epoch: LeaderEpoch,
 }
 
 #[derive(Debug)]
-struct PartitionSession {
+struct LeaderFetchSession {
     generation: StreamGeneration,
-    /// The latest fetch, which a heartbeat repeats.
+    /// The follower's latest fetch. A heartbeat counts as a repetition of it.
     acked: FollowerFetch,
     /// Whether the follower has reported a full disk.
     lacks_room: bool,
@@ -88,11 +89,14 @@ struct PartitionSession {
     paused: bool,
     /// The follower's last compaction report.
     compaction: CompactionProgress,
-    /// The leader's removal bounds when the partition last had its turn. Every update carries them.
+    /// The leader's tombstone removal bounds as of the last time that the partition was served. Every update carries
+    /// them.
     removal: TombstoneRemovalBounds,
-    /// The next offset to send. Earlier records were sent, or the follower had them when the session opened.
+    /// The next offset to send. Earlier records were sent, or the follower had them when the partition's replication
+    /// session opened.
     next: Offset,
-    /// Whether the follower was told to truncate. It opens a new session afterwards.
+    /// Whether the leader has instructed the follower to truncate its log. The follower opens a new replication session
+    /// for the partition afterwards.
     diverged: bool,
     /// Whether a read is in flight.
     reading: bool,
@@ -100,7 +104,7 @@ struct PartitionSession {
     moved: bool,
     /// Whether the partition is in the `ready` queue.
     queued: bool,
-    /// Whether the partition is in the `starved` queue.
+    /// Whether the partition is in the `starved` queue, where it waits for flow-control credit.
     starved: bool,
     /// Whether the partition is in the `throttled` list.
     throttled: bool,
@@ -119,7 +123,7 @@ pub struct LeaderStream {
     /// The bytes that may still be sent and are not reserved for a read. It is negative after a batch that was larger
     /// than the remaining credit.
     credit: i64,
-    sessions: BTreeMap<TopicPartition, PartitionSession>,
+    sessions: BTreeMap<TopicPartition, LeaderFetchSession>,
     /// The partitions to serve, in order.
     ready: VecDeque<TopicPartition>,
     /// Partitions that have batches to send and wait for credit.
@@ -128,7 +132,8 @@ pub struct LeaderStream {
     throttled: Vec<TopicPartition>,
     /// The shortest delay of a throttled partition, as of when it was checked.
     wait: Option<Duration>,
-    /// The next heartbeat applies to the sessions after this partition's.
+    /// The last partition for which a heartbeat counted as a repeat of the last fetch. Partitions take turns, so the
+    /// next heartbeat continues with the partitions after this one.
     repeated_to: Option<TopicPartition>,
 }
 
@@ -138,12 +143,12 @@ impl LeaderStream {
         Self::default()
     }
 
-    /// Returns the partitions that have an open session.
+    /// Returns the partitions that have an open replication session on this stream.
     pub fn partitions(&self) -> impl Iterator<Item = TopicPartition> {
         self.sessions.keys().copied()
     }
 
-    /// Whether the partition has an open session.
+    /// Whether the partition has an open replication session on this stream.
     pub fn contains(&self, partition: TopicPartition) -> bool {
         self.sessions.contains_key(&partition)
     }
@@ -166,7 +171,7 @@ impl LeaderStream {
         }
     }
 
-    /// Closes the session of a partition that the follower no longer follows on this stream.
+    /// Closes the replication session of a partition that the follower no longer follows on this stream.
     pub fn on_stop(&mut self, partition: TopicPartition) {
         self.sessions.remove(&partition);
     }
@@ -183,10 +188,11 @@ impl LeaderStream {
         }
     }
 
-    /// Handles a fetch. The first fetch of a generation opens a session, and later ones acknowledge.
+    /// Handles a follower's fetch. The first fetch with a new generation number opens a replication session for the
+    /// partition, and later ones acknowledge records.
     pub fn on_fetch(
         &mut self,
-        fetch: &SessionFetch,
+        fetch: &PartitionFetchInSession,
         view: &dyn LeaderPartitionLookup,
     ) -> Option<PartitionUpdate> {
         let partition = fetch.partition;
@@ -249,8 +255,8 @@ impl LeaderStream {
         }
     }
 
-    /// Handles a heartbeat, which means that the follower's positions are unchanged. It repeats the last fetch of each
-    /// session whose turn it is.
+    /// Handles a follower's heartbeat, which means that its log positions are unchanged. It counts as a repeat of the
+    /// last fetch for some of the partitions, which take turns.
     pub fn on_heartbeat(&mut self, view: &dyn LeaderPartitionLookup) -> Vec<PartitionUpdate> {
         let from = self.repeated_to.map_or(Unbounded, Excluded);
         let mut waiting = self
@@ -287,7 +293,7 @@ impl LeaderStream {
         };
         let diverged = verdict.is_some();
         if opens {
-            let session = PartitionSession {
+            let session = LeaderFetchSession {
                 generation,
                 acked: fetch,
                 lacks_room: false,
@@ -414,11 +420,12 @@ impl LeaderStream {
         None
     }
 
-    /// Handles a read's result, and returns the update to send if the session is still open.
+    /// Handles the result of a log read, and returns the update to send to the follower if the partition's replication
+    /// session is still open.
     pub fn on_read(
         &mut self,
         order: &FollowerReadRequest,
-        outcome: Result<ReplicaRead, ErrorCode>,
+        outcome: Result<BatchesForFollower, ErrorCode>,
         view: &dyn LeaderPartitionLookup,
     ) -> Option<PartitionUpdate> {
         let promised = order.max_bytes as i64;

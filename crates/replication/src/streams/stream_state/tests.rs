@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use protocol::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 
 use self::world::{ACTS, Act, Done, Models, Step, WINDOW, World, partition};
-use super::{LeaderPartitionLookup, LogOperation, ReplicationLane};
+use super::{LeaderPartitionLookup, LogOperation, ReplicationStreamKind};
 use crate::streams::model::PartitionModel;
 use crate::streams::wire::PartitionUpdateBody;
 use crate::{FollowerFetch, FollowerFetchDecision, LeaderOffsets, MonotonicTime};
@@ -22,8 +22,11 @@ fn act() -> impl Strategy<Value = Act> {
     ]
 }
 
-fn lane() -> impl Strategy<Value = ReplicationLane> {
-    prop::sample::select(vec![ReplicationLane::InSync, ReplicationLane::CatchingUp])
+fn lane() -> impl Strategy<Value = ReplicationStreamKind> {
+    prop::sample::select(vec![
+        ReplicationStreamKind::InSync,
+        ReplicationStreamKind::CatchingUp,
+    ])
 }
 
 fn step(partitions: usize) -> impl Strategy<Value = Step> {
@@ -55,7 +58,7 @@ proptest! {
     }
 }
 
-fn run(lane: ReplicationLane, steps: &[Step]) {
+fn run(lane: ReplicationStreamKind, steps: &[Step]) {
     let mut world = World::new(3, lane);
     for step in steps {
         world.step(step);
@@ -73,7 +76,7 @@ fn run(lane: ReplicationLane, steps: &[Step]) {
 /// The leader is deposed during a read for the follower. When the read completes, its log has been truncated and has
 /// the new leader's records. The follower does not know of the new leader.
 fn deposed_while_reading(is_careless: bool) {
-    let lane = ReplicationLane::InSync;
+    let lane = ReplicationStreamKind::InSync;
     let mut world = World::new(1, lane);
     world.with(0, |model| model.is_careless = is_careless);
     let receive = [Act::Read, Act::ToFollower, Act::LogOperation, Act::Done];
@@ -110,10 +113,10 @@ fn a_read_is_of_the_history_that_it_was_validated_by() {
 
 #[test]
 fn without_faults_no_append_is_rejected_and_no_time_is_lost() {
-    let mut world = World::new(1, ReplicationLane::InSync);
+    let mut world = World::new(1, ReplicationStreamKind::InSync);
     world.step(&Step::Produce(0, 50));
     for _ in 0..200 {
-        world.on(ReplicationLane::InSync, &ACTS);
+        world.on(ReplicationStreamKind::InSync, &ACTS);
         world.step(&Step::Flush(0));
     }
     world.with(0, |model| {
@@ -127,11 +130,11 @@ fn without_faults_no_append_is_rejected_and_no_time_is_lost() {
 /// useless.
 #[test]
 fn a_log_that_could_not_be_cut_once_is_cut_later() {
-    let mut world = World::new(1, ReplicationLane::InSync);
+    let mut world = World::new(1, ReplicationStreamKind::InSync);
     world.step(&Step::Produce(0, 10));
     let received = |world: &World| world.with(0, |model| model.follower.len()) == 10;
     while !received(&world) {
-        world.on(ReplicationLane::InSync, &ACTS);
+        world.on(ReplicationStreamKind::InSync, &ACTS);
     }
     world.step(&Step::Elect {
         partition: 0,
@@ -140,23 +143,23 @@ fn a_log_that_could_not_be_cut_once_is_cut_later() {
     let without_work = ACTS.into_iter().filter(|act| *act != Act::LogOperation);
     let without_work: Vec<_> = without_work.collect();
     while !matches!(
-        world.stream(ReplicationLane::InSync).work.front(),
+        world.stream(ReplicationStreamKind::InSync).work.front(),
         Some(LogOperation::Repair(_))
     ) {
         assert!(world.now < MonotonicTime(60_000), "the logs differ");
-        world.on(ReplicationLane::InSync, &without_work);
+        world.on(ReplicationStreamKind::InSync, &without_work);
         world.step(&Step::Pass(50));
     }
-    world.on(ReplicationLane::InSync, &[Act::Reject]);
+    world.on(ReplicationStreamKind::InSync, &[Act::Reject]);
     world.settle();
     world.with(0, |model| assert_eq!(model.follower, model.leader));
 }
 
 #[test]
 fn an_idle_stream_is_kept_alive_and_a_silent_one_is_noticed() {
-    let mut world = World::new(1, ReplicationLane::InSync);
-    world.on(ReplicationLane::InSync, &[Act::Speak]);
-    let (stream, models) = world.stream_and_models(ReplicationLane::InSync);
+    let mut world = World::new(1, ReplicationStreamKind::InSync);
+    world.on(ReplicationStreamKind::InSync, &[Act::Speak]);
+    let (stream, models) = world.stream_and_models(ReplicationStreamKind::InSync);
     let first = stream.to_leader.pop_front().expect("the first message opens");
     assert_eq!(first.credit, WINDOW);
     assert_eq!(first.fetches.len(), 1);
@@ -171,7 +174,7 @@ fn an_idle_stream_is_kept_alive_and_a_silent_one_is_noticed() {
 
 #[test]
 fn the_high_watermark_is_told_without_credit() {
-    let lane = ReplicationLane::InSync;
+    let lane = ReplicationStreamKind::InSync;
     let mut world = World::new(1, lane);
     world.on(lane, &[Act::Speak]);
     let first = world.stream(lane).to_leader.front_mut();
@@ -198,7 +201,7 @@ fn the_high_watermark_is_told_without_credit() {
 /// resumes after its delay without any other event.
 #[test]
 fn a_throttled_copy_holds_nothing_else_up() {
-    let lane = ReplicationLane::CatchingUp;
+    let lane = ReplicationStreamKind::CatchingUp;
     for (leader, follower) in [(true, false), (false, true)] {
         let mut world = World::new(2, lane);
         world.step(&Step::Throttle(0, leader, follower));
@@ -229,7 +232,7 @@ fn a_throttled_copy_holds_nothing_else_up() {
 
 #[test]
 fn leaving_the_isr_does_not_discard_the_batch_in_transit() {
-    let lane = ReplicationLane::InSync;
+    let lane = ReplicationStreamKind::InSync;
     let mut world = World::new(2, lane);
     world.step(&Step::Produce(0, 1));
     world.on(lane, &[Act::Speak, Act::ToLeader, Act::LeaderAction, Act::Read]);
@@ -252,15 +255,15 @@ fn leaving_the_isr_does_not_discard_the_batch_in_transit() {
 
 #[test]
 fn what_was_never_sent_cannot_be_acknowledged() {
-    let mut world = World::new(1, ReplicationLane::InSync);
+    let mut world = World::new(1, ReplicationStreamKind::InSync);
     world.step(&Step::Produce(0, 5));
-    world.on(ReplicationLane::InSync, &[Act::Speak]);
-    let mut fetch = world.stream(ReplicationLane::InSync).to_leader[0].fetches[0];
-    world.on(ReplicationLane::InSync, &[Act::ToLeader]);
+    world.on(ReplicationStreamKind::InSync, &[Act::Speak]);
+    let mut fetch = world.stream(ReplicationStreamKind::InSync).to_leader[0].fetches[0];
+    world.on(ReplicationStreamKind::InSync, &[Act::ToLeader]);
     fetch.fetch.position.log_end = Offset(5);
     fetch.fetch.position.durable = Offset(5);
     fetch.fetch.position.last_epoch = Some(LeaderEpoch::ZERO);
-    let (stream, models) = world.stream_and_models(ReplicationLane::InSync);
+    let (stream, models) = world.stream_and_models(ReplicationStreamKind::InSync);
     let response = stream.leader.on_fetch(&fetch, models);
     assert!(
         response
@@ -274,7 +277,7 @@ fn what_was_never_sent_cannot_be_acknowledged() {
 /// that lane. If it returned, the three could invalidate each other's updates forever.
 #[test]
 fn a_replica_at_the_high_watermark_changes_its_lane_once() {
-    let lane = ReplicationLane::CatchingUp;
+    let lane = ReplicationStreamKind::CatchingUp;
     let mut world = World::new(3, lane);
     world.step(&Step::Produce(0, 6));
     world.on(
@@ -327,31 +330,36 @@ fn a_replica_at_the_high_watermark_changes_its_lane_once() {
     world.on(lane, &[Act::Command, Act::ToFollower]);
     world.settle();
     assert!(world.models.borrow().values().all(PartitionModel::is_settled));
-    assert!(world.stream(ReplicationLane::CatchingUp).follower.is_empty());
-    assert_eq!(world.stream(ReplicationLane::InSync).follower.len(), 3);
+    assert!(
+        world
+            .stream(ReplicationStreamKind::CatchingUp)
+            .follower
+            .is_empty()
+    );
+    assert_eq!(world.stream(ReplicationStreamKind::InSync).follower.len(), 3);
 }
 
 /// The replica leaves the ISR, and its old lane learns that late: the other lane has already repaired the log and
 /// replicated records that are now committed. The leader's earlier divergence response must not truncate them.
 #[test]
 fn a_log_is_not_cut_by_an_answer_from_before_it_was_repaired() {
-    let mut world = World::new(1, ReplicationLane::InSync);
+    let mut world = World::new(1, ReplicationStreamKind::InSync);
     world.step(&Step::Produce(0, 10));
     while world.with(0, |model| model.follower.len()) < 10 {
-        world.on(ReplicationLane::InSync, &ACTS);
+        world.on(ReplicationStreamKind::InSync, &ACTS);
     }
     world.step(&Step::Elect {
         partition: 0,
         lost: 5,
     });
     world.on(
-        ReplicationLane::InSync,
+        ReplicationStreamKind::InSync,
         &[Act::Command, Act::Speak, Act::ToLeader],
     );
-    let response = world.stream(ReplicationLane::InSync).to_follower.back();
+    let response = world.stream(ReplicationStreamKind::InSync).to_follower.back();
     assert!(response.is_some_and(|update| matches!(update.content, PartitionUpdateBody::Diverged { .. })));
 
-    let lane = ReplicationLane::CatchingUp;
+    let lane = ReplicationStreamKind::CatchingUp;
     world.step(&Step::Reassign(0, lane));
     world.on(lane, &[Act::Command]);
     while world.with(0, |model| model.follower != model.leader) {
@@ -374,10 +382,10 @@ fn a_log_is_not_cut_by_an_answer_from_before_it_was_repaired() {
     world.on(lane, &[Act::Speak, Act::ToLeader]);
     world.with(0, |model| assert_eq!(model.high_watermark, 6));
 
-    while !world.stream(ReplicationLane::InSync).to_follower.is_empty() {
-        world.on(ReplicationLane::InSync, &[Act::ToFollower]);
+    while !world.stream(ReplicationStreamKind::InSync).to_follower.is_empty() {
+        world.on(ReplicationStreamKind::InSync, &[Act::ToFollower]);
     }
-    world.on(ReplicationLane::InSync, &[Act::LogOperation, Act::Done]);
+    world.on(ReplicationStreamKind::InSync, &[Act::LogOperation, Act::Done]);
     world.assert_invariants();
     world.settle();
     world.with(0, |model| assert!(model.is_settled()));
@@ -411,9 +419,9 @@ impl LeaderPartitionLookup for RecordingView<'_> {
 
 #[test]
 fn heartbeats_count_for_every_conversation_in_turn() {
-    let mut world = World::new(5, ReplicationLane::InSync);
+    let mut world = World::new(5, ReplicationStreamKind::InSync);
     world.settle();
-    let mut leader = std::mem::take(&mut world.stream(ReplicationLane::InSync).leader);
+    let mut leader = std::mem::take(&mut world.stream(ReplicationStreamKind::InSync).leader);
     let view = RecordingView(&world.models, RefCell::default());
     for heartbeats in [3, 2] {
         for _ in 0..heartbeats {

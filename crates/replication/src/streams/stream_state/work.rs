@@ -7,20 +7,20 @@ use protocol::{LeaderEpoch, Offset, StreamGeneration, TopicPartition};
 use storage::TombstoneRemovalBounds;
 
 use crate::exchange::{FollowerSnapshot, LogPosition};
-use crate::streams::wire::SessionFetch;
+use crate::streams::wire::PartitionFetchInSession;
 
 /// One of the two streams from a follower to a leader. Replicas that are catching up have their own stream and credit,
 /// so that their backlog does not delay an acknowledgement that a producer waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum ReplicationLane {
+pub enum ReplicationStreamKind {
     /// Replicas in the ISR, or at the high watermark.
     InSync,
     /// Replicas that lag the high watermark.
     CatchingUp,
 }
 
-impl ReplicationLane {
-    /// Returns the other lane.
+impl ReplicationStreamKind {
+    /// Returns the catch-up replication stream for the in-sync one, and vice versa.
     pub const fn other(self) -> Self {
         match self {
             Self::InSync => Self::CatchingUp,
@@ -28,7 +28,7 @@ impl ReplicationLane {
         }
     }
 
-    /// Returns the lane's name for logs and metrics.
+    /// Returns the name of this kind of replication stream (in-sync or catch-up), for logs and metrics.
     pub const fn name(self) -> &'static str {
         match self {
             Self::InSync => "in-sync",
@@ -57,26 +57,26 @@ pub enum LogOperation {
     Append(FollowerAppendJob),
     /// Make the log consistent with the leader's. Pass the result to
     /// [`FollowerStream::on_repaired`](super::FollowerStream::on_repaired).
-    Repair(LogRepairJob),
+    Repair(FollowerTruncationJob),
 }
 
-/// A request to repair a follower's log that cannot simply be appended to.
+/// A request to truncate or reset a follower's log, because the leader's batches cannot be appended to it as it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LogRepairJob {
+pub struct FollowerTruncationJob {
     /// The partition.
     pub partition: TopicPartition,
-    /// The epoch that must still be followed.
+    /// The leader epoch of the batches. They are appended only if the replica still follows the leader of that epoch.
     pub leader_epoch: LeaderEpoch,
     /// The log position that the leader validated. A log is truncated only if it still ends there, because the other
-    /// lane may have repaired it since and appended records that are now committed.
+    /// stream to this leader may have truncated it since and appended records that are now committed.
     pub validated: LogPosition,
-    /// The repair to perform.
-    pub repair: LogRepair,
+    /// How the log is to be truncated or reset.
+    pub repair: FollowerTruncation,
 }
 
 /// The way in which a follower's log is made consistent with the leader's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LogRepair {
+pub enum FollowerTruncation {
     /// Truncate the log to the highest offset at which both logs can still match.
     Truncate {
         /// The leader's epoch, as in [`UpdateBody::Diverged`](crate::streams::wire::UpdateBody::Diverged).
@@ -89,7 +89,8 @@ pub enum LogRepair {
         /// The leader's log start.
         log_start: Offset,
     },
-    /// The log lacks the start of the leader's log. It stays untouched until the replica has left the ELR.
+    /// The follower lacks the first records of the leader's log and must be rebuilt. Its log stays untouched until the
+    /// replica has left the eligible leader replicas (ELR).
     LeaveElr,
 }
 
@@ -98,9 +99,9 @@ pub enum LogRepair {
 pub struct FollowerAppendJob {
     /// The partition.
     pub partition: TopicPartition,
-    /// The generation of the session that the batches belong to.
+    /// The number that identifies the partition's replication session that the batches belong to.
     pub generation: StreamGeneration,
-    /// The epoch that must still be followed.
+    /// The leader epoch of the batches. They are appended only if the replica still follows the leader of that epoch.
     pub leader_epoch: LeaderEpoch,
     /// The offset at which the log must end before the append.
     pub previous: Offset,
@@ -110,19 +111,19 @@ pub struct FollowerAppendJob {
     pub high_watermark: Offset,
     /// The leader's log start.
     pub log_start: Offset,
-    /// The leader's removal bounds, if they have changed. They apply before the batches.
+    /// The leader's tombstone removal bounds, if they have changed. They are applied before the batches are appended.
     pub removal: Option<TombstoneRemovalBounds>,
 }
 
 /// A message from a follower to its leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StreamMessage {
-    /// Fetches and acknowledgements.
-    pub fetches: Vec<SessionFetch>,
-    /// Additional credit for the leader, in bytes.
+    /// The per-partition fetches. Each also acknowledges the records that the follower has.
+    pub fetches: Vec<PartitionFetchInSession>,
+    /// Additional flow-control credit for the leader, in bytes.
     pub credit: u64,
     /// Partitions not followed over this stream any more.
     pub stop: Vec<TopicPartition>,
-    /// Whether this is a heartbeat, which confirms the last fetch of every open session.
+    /// Whether this is a heartbeat, which tells the leader that every partition's last fetch position is unchanged.
     pub heartbeat: bool,
 }

@@ -54,9 +54,9 @@ fn claim<T>(found: Option<T>, name: &str) -> Result<T, TokenError> {
     found.ok_or_else(|| TokenError::Claim(name.to_owned()))
 }
 
-/// Seconds since 1970, which may have a fraction.
+/// Reads a JWT time claim, such as `exp`, which is in seconds since 1970 and may have a fraction.
 fn time(claims: &Claims, name: &str) -> Result<Duration, TokenError> {
-    /// The end of the year 9999: later times are mistakes.
+    /// The latest valid time in a claim: the end of the year 9999.
     const LATEST: f64 = 253_402_300_800.0;
     let seconds = claims.get(name).and_then(Value::as_f64);
     let seconds = seconds.filter(|seconds| (0.0..LATEST).contains(seconds));
@@ -67,7 +67,7 @@ fn text<'a>(claims: &'a Claims, name: &str) -> Result<&'a str, TokenError> {
     claim(claims.get(name).and_then(Value::as_str), name)
 }
 
-/// Reads a claim that is a string or an array of strings.
+/// Reads a JWT claim that is a string or an array of strings.
 fn texts(claims: &Claims, name: &str) -> Result<Vec<String>, TokenError> {
     let found = match claims.get(name) {
         Some(Value::String(one)) => Some(vec![one.clone()]),

@@ -8,7 +8,7 @@ use super::{TokenError, ring_provider};
 
 /// Why a key set cannot be used to verify tokens.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum InvalidKeys {
+pub enum InvalidJwksError {
     /// Not a JSON Web Key Set.
     #[error("not a JSON Web Key Set (line {line}, column {column})")]
     Malformed {
@@ -42,14 +42,14 @@ struct RawKeySet {
 
 impl KeySet {
     /// Parses a provider's key set. Skips symmetric keys, keys of unknown types and keys that are not for signatures.
-    pub fn read(json: &[u8]) -> Result<Self, InvalidKeys> {
-        let raw: RawKeySet = serde_json::from_slice(json).map_err(|error| InvalidKeys::Malformed {
+    pub fn read(json: &[u8]) -> Result<Self, InvalidJwksError> {
+        let raw: RawKeySet = serde_json::from_slice(json).map_err(|error| InvalidJwksError::Malformed {
             line: error.line(),
             column: error.column(),
         })?;
         let keys: Vec<_> = raw.keys.into_iter().filter_map(VerificationKey::parse).collect();
         if keys.is_empty() {
-            return Err(InvalidKeys::NoKey);
+            return Err(InvalidJwksError::NoKey);
         }
         Ok(Self(keys))
     }

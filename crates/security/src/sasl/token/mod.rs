@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use jsonwebtoken::AlgorithmFamily;
 
-pub use keys::{InvalidKeys, KeySet};
+pub use keys::{InvalidJwksError, KeySet};
 
 use super::OAuthBearerSettings;
 
@@ -44,7 +44,7 @@ pub enum TokenError {
     /// The signature does not match the key.
     #[error("the token's signature is invalid")]
     Signature,
-    /// A claim is missing or has the wrong type.
+    /// A JWT claim is missing or has the wrong type.
     #[error("the token's claim {0:?} is missing or has the wrong type")]
     Claim(String),
     /// The token has expired.
@@ -54,7 +54,7 @@ pub enum TokenError {
     #[error("the token becomes valid in {0} s")]
     Early(u64),
     /// The issuer is not the expected one.
-    #[error("the token was issued by {0:?}")]
+    #[error("the token has the unexpected issuer {0:?}")]
     Issuer(String),
     /// The audience is not the expected one.
     #[error("the token has the unexpected audience {0:?}")]

@@ -18,7 +18,7 @@ static PROVIDER: CryptoProvider = CryptoProvider {
     key_utils: KeyUtils::new_unimplemented(),
 };
 
-/// Installs the provider for this process. Repeated calls have no effect.
+/// Installs the `ring`-based crypto provider for token verification in this process. Repeated calls have no effect.
 pub(super) fn install() {
     let _ = PROVIDER.install_default();
 }
@@ -67,7 +67,7 @@ impl Verifier<Vec<u8>> for RingVerifier {
     }
 }
 
-/// Strips the leading zeros that providers written in Java add, and that `ring` rejects.
+/// Strips an integer's leading zero bytes, which identity providers written in Java add and `ring` rejects.
 fn without_leading_zeros(number: &[u8]) -> &[u8] {
     let zeros = number.iter().take_while(|&&byte| byte == 0).count();
     &number[zeros..]

@@ -188,13 +188,16 @@ fn only_the_providers_signature_counts() {
 
 #[test]
 fn a_key_set_without_keys_is_none() {
-    assert_eq!(KeySet::read(br#"{"keys": []}"#).err(), Some(InvalidKeys::NoKey));
+    assert_eq!(
+        KeySet::read(br#"{"keys": []}"#).err(),
+        Some(InvalidJwksError::NoKey)
+    );
     assert_eq!(
         KeySet::read(br#"{"keys": [{"kty": "oct", "k": "c2VjcmV0"}]}"#).err(),
-        Some(InvalidKeys::NoKey)
+        Some(InvalidJwksError::NoKey)
     );
     assert!(matches!(
         KeySet::read(b"secret"),
-        Err(InvalidKeys::Malformed { line: 1, .. })
+        Err(InvalidJwksError::Malformed { line: 1, .. })
     ));
 }

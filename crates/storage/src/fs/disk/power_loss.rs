@@ -23,10 +23,10 @@ use std::{
 
 use super::faults;
 
-/// A file, by the order in which files were met: the same in every run.
+/// A file's id, assigned in the order in which files are first seen, so that it is the same in every run.
 type FileId = usize;
 
-/// Which changes to a directory's names may survive without others.
+/// The ordering guarantee for unsynced directory changes (creations, renames and removals) in a simulated power loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DirectoryWriteOrdering {
     /// Changes to different files are lost independently of each other.
@@ -35,7 +35,7 @@ pub(crate) enum DirectoryWriteOrdering {
     Directory,
 }
 
-/// A change to the directory's names that was not synced.
+/// A creation, rename or removal in the directory that has not been synced.
 #[derive(Clone, Debug)]
 enum UnsyncedDirectoryChange {
     Named { file: FileId, name: String },
@@ -51,7 +51,7 @@ impl UnsyncedDirectoryChange {
     }
 }
 
-/// A file's bytes. Shared: a file changes seldom, and is looked at often.
+/// A file's contents. The bytes are reference-counted, because they are captured often and change rarely.
 #[derive(Clone, Debug)]
 struct FileContents {
     now: Rc<[u8]>,
@@ -97,7 +97,7 @@ impl SeededRng {
 }
 
 impl CrashPoint {
-    /// Makes `to` the directory that a power loss at this moment leaves.
+    /// Writes to `to` the directory contents that a power loss at this crash point could leave.
     pub(crate) fn leave(&self, order: DirectoryWriteOrdering, seed: u64, to: &Path) {
         let mut chance = SeededRng(seed);
         fs::create_dir_all(to).expect("create");
@@ -107,7 +107,7 @@ impl CrashPoint {
         }
     }
 
-    /// Makes `to` the directory as it is, as the end of a process leaves it.
+    /// Copies the directory's current contents to `to`, as a process crash without a power loss would leave them.
     pub(crate) fn copy(&self, to: &Path) {
         fs::create_dir_all(to).expect("create");
         for (name, file) in &self.directory.names {
@@ -236,7 +236,8 @@ impl FileContents {
     }
 }
 
-/// Watches one directory while [`super::faults::with`] runs its hook. It must have no subdirectories.
+/// Records the disk operations in one directory through a [`super::faults::with`] hook, to simulate power losses. The
+/// directory must have no subdirectories.
 #[derive(Clone, Debug)]
 pub(crate) struct PowerLossRecorder(Rc<RefCell<PowerLossRecorderState>>);
 
@@ -244,12 +245,13 @@ pub(crate) struct PowerLossRecorder(Rc<RefCell<PowerLossRecorderState>>);
 struct PowerLossRecorderState {
     path: PathBuf,
     directory: SimulatedDirectory,
-    /// The files that have names, by inode. An inode that has none left may be another file's next time.
+    /// The ids of the files that are linked in the directory, by inode. Unlinked files are dropped, because their inode
+    /// numbers may be reused.
     inodes: BTreeMap<u64, FileId>,
     files_met: usize,
     /// The operation in progress, which has completed by the next call.
     begun: Option<(&'static str, PathBuf)>,
-    /// The next sync of a file of this ending fails.
+    /// The file name suffix for which the next sync is made to fail.
     failing: Option<&'static str>,
     /// The recorded crash points, if recording is enabled.
     moments: Option<Vec<CrashPoint>>,
@@ -304,7 +306,7 @@ impl PowerLossRecorder {
         move |operation, path| journal.note(operation, path)
     }
 
-    /// Runs `body`; every moment of it, its end included, at which the power may fail.
+    /// Runs `body`, and returns every crash point at which the power could have failed during it, including its end.
     pub(crate) fn moments(&self, body: impl FnOnce()) -> Vec<CrashPoint> {
         {
             let mut watch = self.0.borrow_mut();
@@ -335,7 +337,7 @@ impl PowerLossRecorderState {
         }
     }
 
-    /// Applies the operation that the previous call began.
+    /// Applies the previously begun file operation, which has completed by now, to the simulated directory.
     fn settle(&mut self) {
         let Some((operation, path)) = self.begun.take() else {
             return;
@@ -380,7 +382,7 @@ impl PowerLossRecorderState {
         self.change(name, FileContents::sync);
     }
 
-    /// Takes in which names there are, and the bytes of files that are new, or named `changed`.
+    /// Rescans the directory's file names, and reads the contents of new files and of the file named `changed`.
     fn look(&mut self, changed: Option<&str>) {
         let entries: Vec<_> = match fs::read_dir(&self.path) {
             Ok(entries) => entries.map(|entry| entry.expect("an entry")).collect(),

@@ -33,8 +33,9 @@ use crate::segment::Segment;
 
 /// The longest that a throttled cleaner sleeps before it checks whether it must stop.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How long a cleaner runs before it yields. Niceness limits its CPU share, but Linux lets it finish a time slice of
-/// milliseconds, which could delay a replicated record at every hand-off. A shorter slice would starve the cleaner.
+/// How long a cleaner thread runs before it yields the CPU. Its nice value limits its CPU share, but Linux lets it
+/// finish a time slice of milliseconds, which could delay replication each time a record passes between threads. A
+/// shorter slice would starve the cleaner.
 const SLICE: Duration = Duration::from_micros(400);
 /// Each producer's epoch and the last offset of its data.
 type LastOffsetByProducer = HashMap<ProducerId, (ProducerEpoch, Option<Offset>)>;
@@ -43,8 +44,8 @@ type LastOffsetByProducer = HashMap<ProducerId, (ProducerEpoch, Option<Offset>)>
 struct LastProducerBatches {
     /// The last batches as of the log end offset.
     at_end: LastOffsetByProducer,
-    /// The last batches as of the cleaning's upper limit, if they may differ. Later batches may be uncommitted, and a
-    /// truncation would make these the last again.
+    /// Each producer's last batch as of the compaction's upper limit, if that may differ from the log end. Later
+    /// batches may be uncommitted, and a truncation would make these batches the last ones again.
     below: LastOffsetByProducer,
 }
 
@@ -174,8 +175,8 @@ impl CompactionRun<'_> {
         }
     }
 
-    /// Calls `each` with every batch of a segment from `position` on, in order, until it breaks. For a batch that
-    /// `is_unwanted`, only the header is passed.
+    /// Calls `each` with every batch of a segment from `position` on, in order, until `each` asks to stop. If
+    /// `is_unwanted` is true for a batch, only its header is passed.
     fn batches(
         &self,
         SealedSegment { segment, end }: &SealedSegment,
@@ -220,7 +221,8 @@ impl CompactionRun<'_> {
         }
     }
 
-    /// The newest offset of each key from the first dirty offset on, as far as the map holds them.
+    /// Builds the map from each key to its newest offset, starting at the first dirty offset and stopping when the map
+    /// is full.
     fn build_map(
         &mut self,
         segments: &[SealedSegment],
@@ -443,7 +445,8 @@ impl CompactionRun<'_> {
         Ok(Some(size))
     }
 
-    /// When another cleaning can remove something because of this batch, even if nothing is appended.
+    /// Returns the time at which a later compaction can remove this batch's tombstones or a related transaction marker,
+    /// even if nothing more is appended.
     fn next_cleaning_ms(
         &self,
         header: &BatchHeader,
@@ -466,7 +469,8 @@ impl CompactionRun<'_> {
             .or_else(|| frees_marker.then_some(filter.horizon_ms))
     }
 
-    /// Computes the facts that apply to a whole batch.
+    /// Determines what applies to the batch as a whole, such as whether its records were aborted and whether its header
+    /// must be retained.
     fn status(
         &self,
         header: &BatchHeader,

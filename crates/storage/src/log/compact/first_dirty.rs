@@ -24,7 +24,7 @@ const UNKNOWN: i64 = -1;
 #[derive(Debug)]
 pub(in crate::log) struct FirstDirtyOffset {
     offset: AtomicI64,
-    /// Checkpointed offsets up to this one are invalid.
+    /// The offset up to which checkpointed first dirty offsets must be ignored, because the log was truncated.
     void: Mutex<Option<Offset>>,
 }
 

@@ -14,12 +14,12 @@ use crate::fs::disk;
 use crate::fs::durable_file::read_if_present;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct StoredRemovalCheckpoint {
+struct TombstoneRemovalFileContents {
     removed_below: Offset,
     pending: Option<PendingTombstoneRemoval>,
 }
 
-impl StoredRemovalCheckpoint {
+impl TombstoneRemovalFileContents {
     fn parse(text: &str) -> Option<Self> {
         let numbers: Option<Vec<i64>> = text.split_whitespace().map(|word| word.parse().ok()).collect();
         let (removed_below, pending) = match numbers?[..] {
@@ -46,10 +46,11 @@ impl StoredRemovalCheckpoint {
     }
 }
 
-/// The file and its copy in memory. Writers hold the log's structure lock; readers never wait for the disk.
+/// The checkpoint of tombstone and marker removal: its file and an in-memory copy. Writers hold the log's structure
+/// lock; readers never wait for the disk.
 #[derive(Debug)]
 pub(in crate::log) struct TombstoneRemovalCheckpoint {
-    stored: Mutex<StoredRemovalCheckpoint>,
+    stored: Mutex<TombstoneRemovalFileContents>,
     /// The time of the last call of [`Self::set_time`], ms since 1970.
     now_ms: Mutex<i64>,
 }
@@ -59,10 +60,10 @@ impl TombstoneRemovalCheckpoint {
     pub(in crate::log) fn open(dir: &Path, log_end: Offset) -> Result<Self, StorageError> {
         let path = dir.join(REMOVAL_CHECKPOINT_FILE);
         let bytes = read_if_present(&path).map_err(StorageError::io("read", &path))?;
-        let stored = bytes.map_or_else(StoredRemovalCheckpoint::default, |bytes| {
+        let stored = bytes.map_or_else(TombstoneRemovalFileContents::default, |bytes| {
             // If the file is damaged, any marker may be missing.
-            StoredRemovalCheckpoint::parse(&String::from_utf8_lossy(&bytes)).unwrap_or(
-                StoredRemovalCheckpoint {
+            TombstoneRemovalFileContents::parse(&String::from_utf8_lossy(&bytes)).unwrap_or(
+                TombstoneRemovalFileContents {
                     removed_below: log_end,
                     pending: None,
                 },
@@ -82,13 +83,14 @@ impl TombstoneRemovalCheckpoint {
         *self.now_ms.lock() = now_ms;
     }
 
-    /// The end of the pending removal, once all of it has expired.
+    /// Returns the offset after the markers and tombstones that await removal, once all of them have expired.
     pub(super) fn expired_below(&self) -> Option<Offset> {
         let pending = self.stored.lock().pending?;
         (pending.due_ms <= *self.now_ms.lock()).then_some(pending.end)
     }
 
-    /// Must return before anything below `offset` is removed.
+    /// Durably records that markers and tombstones below `offset` may be missing. It must return before any of them is
+    /// removed.
     pub(super) fn raise_removed_below(&self, dir: &Path, offset: Offset) -> Result<(), StorageError> {
         self.update(dir, |stored| {
             stored.removed_below = stored.removed_below.max(offset);
@@ -106,7 +108,7 @@ impl TombstoneRemovalCheckpoint {
     fn update(
         &self,
         dir: &Path,
-        change: impl FnOnce(&mut StoredRemovalCheckpoint),
+        change: impl FnOnce(&mut TombstoneRemovalFileContents),
     ) -> Result<(), StorageError> {
         let before = *self.stored.lock();
         let mut after = before;

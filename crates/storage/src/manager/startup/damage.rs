@@ -27,8 +27,9 @@ pub(super) fn log_loss((topic, partition): &PartitionName, log: &Log, recovery_p
     );
 }
 
-/// Closes a log with missing segments before its last ones. It cannot lead, and would never refetch them as a follower,
-/// so it is rebuilt once the cluster no longer depends on it. If it is the last copy, an operator must decide.
+/// Closes a log that is missing segments other than its last ones. Such a replica cannot lead, and would never refetch
+/// the missing records as a follower, so it is rebuilt once the cluster no longer depends on it. If it is the last
+/// copy, an operator must decide whether to accept the loss.
 pub(super) fn reject_holes(
     home: &DataDirectory,
     name: &PartitionName,
@@ -43,7 +44,8 @@ pub(super) fn reject_holes(
     if let Some(missing) = missing.filter(|missing| !missing.is_empty())
         && let Err(error) = closed_segments::note_missing(&dir, &missing)
     {
-        tracing::error!(dir = %dir.display(), ?missing, %error, "cannot record that segments are missing");
+        tracing::error!(dir = %dir.display(), ?missing, %error, "cannot write the partition's marker file that lists missing \
+         segments");
     }
     let Some(reason) = closed_segments::rejection(&dir, name) else {
         return PartitionLoadResult::Open(id, log, report);
@@ -55,7 +57,8 @@ pub(super) fn reject_holes(
     PartitionLoadResult::Failed(id, StorageError::Failed { path: dir, reason })
 }
 
-/// Restores strays that had no topic id and whose file an operator has since restored.
+/// Restores the replicas that became stray because they had no topic id, if an operator has since restored their
+/// `partition.metadata` file.
 pub(super) fn return_identified(home: &DataDirectory, listing: &mut DirectoryListing) {
     listing.suffixed.retain(|(suffix, path)| {
         if *suffix != DirectorySuffix::Stray {
@@ -73,7 +76,8 @@ pub(super) fn return_identified(home: &DataDirectory, listing: &mut DirectoryLis
         {
             return true;
         }
-        tracing::warn!(dir = %dir.display(), "the stray partition has a topic id again; restored it");
+        tracing::warn!(dir = %dir.display(), "a partition directory that was marked as stray for lack of a topic \
+         id has one again; restored the directory");
         forget_reason(&dir);
         listing.partitions.push(name);
         listing.partitions.sort_unstable();
@@ -85,11 +89,11 @@ pub(super) fn return_identified(home: &DataDirectory, listing: &mut DirectoryLis
 pub(super) fn restore_identity(dir: &Path, topic_id: TopicId, reason: &str) -> bool {
     match partition_metadata::store(dir, topic_id) {
         Ok(()) => {
-            tracing::warn!(dir = %dir.display(), reason, %topic_id, "the partition's identity is restored from the checkpoint files");
+            tracing::warn!(dir = %dir.display(), reason, %topic_id, "restored the partition's topic id from the checkpoint files");
             true
         }
         Err(error) => {
-            tracing::error!(dir = %dir.display(), reason, %error, "the partition's identity is lost and cannot be restored");
+            tracing::error!(dir = %dir.display(), reason, %error, "the partition's topic id is lost and cannot be restored");
             false
         }
     }

@@ -8,9 +8,9 @@ use super::*;
 use crate::fs::disk::faults;
 use crate::manager::new_logs::MIN_BATCH_SIZE;
 
-fn orders(count: usize) -> Vec<NewLog> {
+fn orders(count: usize) -> Vec<LogCreationRequest> {
     let topic_id = topic_id();
-    let new = |index| NewLog {
+    let new = |index| LogCreationRequest {
         partition: TopicPartition::new(topic_id, PartitionIndex(index)),
         topic: topic("orders"),
         config: LogConfig::default(),
@@ -31,7 +31,7 @@ fn steps(body: impl FnOnce()) -> Vec<&'static str> {
 }
 
 /// Each takes a record that is still there after a kill, and nothing else is left behind.
-fn assert_usable(manager: Arc<LogManager>, dir: &Path, logs: &[NewLog]) {
+fn assert_usable(manager: Arc<LogManager>, dir: &Path, logs: &[LogCreationRequest]) {
     for new in logs {
         let log = create(&manager, new.partition, "orders");
         append(&log, "a value");
@@ -119,7 +119,7 @@ fn what_is_here_or_lies_aside_is_not_made_again() {
     manager.mark_stray(logs[1].partition).expect("put aside");
     let twice = [logs.clone(), logs.clone()].concat();
     manager.create_together(0, twice).expect("created");
-    let end = |new: &NewLog| manager.get(new.partition).map(|log| log.log_end_offset().0);
+    let end = |new: &LogCreationRequest| manager.get(new.partition).map(|log| log.log_end_offset().0);
     assert_eq!(logs.iter().map(end).collect::<Vec<_>>(), [1, 1, 0].map(Some));
 }
 

@@ -80,9 +80,9 @@ impl Partition {
         Ok(())
     }
 
-    fn guard(&self, version: TransactionVersion, epoch: i16) -> TransactionPermit {
+    fn guard(&self, version: TransactionVersion, epoch: i16) -> TransactionBeginPermission {
         match self.state.join(PRODUCER, ProducerEpoch(epoch), version, LED) {
-            Ok(TransactionVerification::Ask(guard)) => TransactionPermit::Begin(guard),
+            Ok(TransactionVerification::Ask(guard)) => TransactionBeginPermission::Begin(guard),
             other => panic!("{other:?}"),
         }
     }
@@ -110,7 +110,7 @@ const NEW: Result<SequenceCheck, ProducerError> = Ok(SequenceCheck::New);
 fn a_transaction_begins_with_a_guard_and_goes_on_without() {
     let (mut partition, inside) = (
         Partition::default(),
-        AppendOrigin::Client(TransactionPermit::Inside),
+        AppendOrigin::Client(TransactionBeginPermission::Inside),
     );
     assert_eq!(partition.append(inside, TRANSACTIONAL, 0, 0), Err(not_begun()));
     let guard = partition.guard(TransactionVersion::V1, 0);
@@ -283,7 +283,7 @@ fn a_coordinators_batches_are_no_repetitions() {
         partition.append(AppendOrigin::Coordinator(guard), TRANSACTIONAL, 0, 0),
         NEW
     );
-    let inside = AppendOrigin::Coordinator(TransactionPermit::Inside);
+    let inside = AppendOrigin::Coordinator(TransactionBeginPermission::Inside);
     assert_eq!(partition.append(inside, TRANSACTIONAL, 0, 0), NEW);
     partition.end(TransactionVersion::V2, 1, 7).expect("ends");
     assert_eq!(partition.append(inside, TRANSACTIONAL, 0, 0), Err(fenced(1, 0)));
@@ -295,8 +295,8 @@ fn only_markers_are_control_records() {
     let mut partition = Partition::default();
     let refused = Err(TransactionError::ControlRecords.into());
     for origin in [
-        AppendOrigin::Client(TransactionPermit::Unverified),
-        AppendOrigin::Coordinator(TransactionPermit::Unverified),
+        AppendOrigin::Client(TransactionBeginPermission::Unverified),
+        AppendOrigin::Coordinator(TransactionBeginPermission::Unverified),
         AppendOrigin::Marker(TransactionVersion::V1),
     ] {
         assert_eq!(partition.append(origin, CONTROL, 0, -1), refused, "{origin:?}");
@@ -405,7 +405,9 @@ fn a_guard_stays_void_after_its_producer_has_expired() {
         let mut partition = Partition::default();
         let ask = |partition: &Partition| match partition.state.join(PRODUCER, ProducerEpoch(0), version, LED)
         {
-            Ok(TransactionVerification::Ask(guard)) => AppendOrigin::Client(TransactionPermit::Begin(guard)),
+            Ok(TransactionVerification::Ask(guard)) => {
+                AppendOrigin::Client(TransactionBeginPermission::Begin(guard))
+            }
             other => panic!("{other:?}"),
         };
         let before_the_marker = ask(&partition);

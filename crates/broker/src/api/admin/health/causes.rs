@@ -10,40 +10,41 @@ use super::{LogDirsByBroker, argument};
 
 const RECOVERY_RATE: &str = "ottla.replica.recovery.max.bytes.per.second";
 
-/// Why one replica is not in sync, ordered from certain to vague.
+/// Why one replica is not in sync. The variants are ordered from the most certain cause to the least certain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum OutOfSyncCause {
     Down(BrokerId),
     Unregistered(BrokerId),
     ShuttingDown(BrokerId),
     DirectoryLost(BrokerId),
-    /// The broker runs and its partition has no leader, so it has no usable copy.
+    /// The replica's broker is running but the partition has no leader, so the broker has no usable copy.
     NotElected(BrokerId),
     DiskFull(BrokerId),
     Throttled(DynamicReplicationThrottle),
-    /// The topic lists the replica as throttled, and the metadata has no rate. The broker's file may have one.
+    /// The topic lists the replica as throttled, but no throttle rate is set in the metadata. The broker's
+    /// configuration file may set one.
     ListedAsThrottled {
         broker: BrokerId,
         rate_key: &'static str,
         list_key: &'static str,
     },
-    /// A reassignment is adding the replica, and no obstacle is known.
+    /// A reassignment is adding the replica, and nothing is known to block it.
     Added(BrokerId),
     Unknown(BrokerId),
 }
 
-/// A rate that was set at runtime.
+/// A replication throttle rate that was set through dynamic configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct DynamicReplicationThrottle {
     pub(super) bytes_per_second: u64,
     key: &'static str,
     /// The broker that the setting belongs to, or `None` for the cluster-wide default.
     broker: Option<BrokerId>,
-    /// The cluster has a setting too, which applies once the broker's is removed.
+    /// Whether there is also a cluster-wide throttle rate, which applies once the broker's own is removed.
     hides_cluster_setting: bool,
 }
 
-/// Finds causes in the metadata and in the state of the brokers' disks.
+/// Finds out why replicas are out of sync, from the metadata and the state of the brokers' disks.
 pub(super) struct OutOfSyncAnalyzer<'a> {
     image: &'a ClusterImage,
     with_full_disk: BTreeSet<BrokerId>,

@@ -11,9 +11,9 @@ use protocol::grpc::v1::{HealthLevel, HealthProblem, IsrShortfall};
 use super::causes::{OutOfSyncAnalyzer, OutOfSyncCause};
 use super::{argument, named, problem};
 
-/// The most causes that one problem explains.
+/// The maximum number of out-of-sync causes listed for one health problem.
 const MAX_CAUSES: usize = 4;
-/// Below this rate, in bytes per second, a throttled move is worth a note.
+/// The throttle rate, in bytes per second, below which the health report notes a throttled reassignment.
 const LOW_THROTTLE: u64 = 1 << 20;
 
 /// What is wrong with a partition, worst first.

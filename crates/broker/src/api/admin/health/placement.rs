@@ -12,7 +12,8 @@ use protocol::{BrokerId, TopicPartition};
 
 use super::{argument, list, named, problem};
 
-/// Reports an even number of voters, fewer than are `configured`, or a single one for several brokers.
+/// Reports a controller quorum that has an even number of voters, fewer voters than are `configured`, or a single voter
+/// for several brokers.
 pub(super) fn voters(
     image: &ClusterImage,
     voters: &BTreeSet<BrokerId>,
@@ -58,11 +59,12 @@ pub(super) fn voters(
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum SharedRackReason {
     Unintended,
-    /// An operator has pinned every replica that shares a rack.
+    /// An operator has explicitly assigned every replica that shares a rack, so the balancer does not move them.
     Pinned,
 }
 
-/// Reports partitions that use fewer racks than they could. A reassignment counts with its target replicas.
+/// Reports partitions whose replicas are in fewer racks than they could be. A partition that is being reassigned is
+/// judged by its target replicas.
 pub(super) fn shared_racks(image: &ClusterImage) -> Vec<HealthProblem> {
     let staying = || {
         image

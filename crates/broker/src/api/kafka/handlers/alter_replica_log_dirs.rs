@@ -25,8 +25,8 @@ pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::AlterReplicaLogDirs, 1, 2
     run(request, body, handle)
 });
 
-/// The total time to wait for cancelled moves. The request has no timeout field, and clients wait 30 seconds by default
-/// (`request.timeout.ms`).
+/// The total time to wait for cancelled log directory moves to stop. The request has no timeout field, and clients wait
+/// 30 seconds by default (`request.timeout.ms`).
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 async fn handle(request: RequestContext, message: AlterReplicaLogDirsRequest) -> AlterReplicaLogDirsResponse {

@@ -106,7 +106,8 @@ fn requested_changes(message: AlterUserScramCredentialsRequest) -> CredentialCha
     requested_changes
 }
 
-/// The record that sets a credential, with an error if this broker already finds it invalid.
+/// Converts a SCRAM upsertion to its metadata record. Also returns an error if this broker can already tell that the
+/// credential is invalid.
 fn set(upsertion: ScramCredentialUpsertion) -> (ScramCredentialRecord, Option<(ErrorCode, String)>) {
     let iterations = u32::try_from(upsertion.iterations).unwrap_or(0);
     let (salt, salted) = (upsertion.salt, upsertion.salted_password);

@@ -78,7 +78,8 @@ fn finalized((name, &level): (&String, &i16)) -> FinalizedFeatureKey {
         .with_max_version_level(level)
 }
 
-/// KIP-511: begins and ends with a letter or digit, with `-` and `.` between.
+/// Whether a client software name or version is valid (KIP-511): it begins and ends with a letter or digit, and may
+/// also have `-` and `.` in between.
 fn is_software_name(name: &str) -> bool {
     let bytes = name.as_bytes();
     let ends = |b: Option<&u8>| b.is_some_and(u8::is_ascii_alphanumeric);

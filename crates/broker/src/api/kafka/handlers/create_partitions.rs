@@ -64,7 +64,8 @@ async fn handle(request: RequestContext, message: CreatePartitionsRequest) -> Cr
     CreatePartitionsResponse::default().with_results(results)
 }
 
-/// Kafka's assignments list only the new partitions, in order. The controller's include the partition index.
+/// Converts one topic of the request to the controller's format. Kafka's assignments list only the new partitions, in
+/// order, whereas the controller's include the partition index.
 fn new_partitions(topic: CreatePartitionsTopic, first_new: i32) -> NewPartitions {
     let assignments = topic.assignments.unwrap_or_default().into_iter().zip(first_new..);
     NewPartitions {

@@ -93,7 +93,8 @@ fn new_topic(topic: CreatableTopic) -> NewTopic {
     }
 }
 
-/// `own_keys` are the (topic, key) pairs that the request sets.
+/// Converts the controller's result for one topic to Kafka's format. `own_keys` are the (topic, configuration key)
+/// pairs that the request sets.
 fn result(
     request: &RequestContext,
     topic: v1::CreatedTopic,

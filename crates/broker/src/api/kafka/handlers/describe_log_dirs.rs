@@ -12,7 +12,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use protocol::ErrorCode;
-use replication::{LogDirectory, LogInDirectory};
+use replication::{LogDirectory, ReplicaLogDescription};
 
 use crate::api::kafka::RequestContext;
 use crate::api::kafka::api::KafkaApi;
@@ -76,7 +76,7 @@ fn describe(directory: LogDirectory, wanted: &RequestedPartitions, version: i16)
     }
 }
 
-fn topics(logs: Vec<LogInDirectory>, wanted: &RequestedPartitions) -> Vec<DescribeLogDirsTopic> {
+fn topics(logs: Vec<ReplicaLogDescription>, wanted: &RequestedPartitions) -> Vec<DescribeLogDirsTopic> {
     let mut by_topic: BTreeMap<String, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for log in logs {
         let (topic, partition) = (log.topic.to_string(), log.partition.partition.get());

@@ -27,7 +27,8 @@ pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::DescribeQuorum, 0, 2, |re
 /// Kafka's name for the metadata log, which has one partition.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// The request has no timeout field. Clients wait 30 seconds by default (`request.timeout.ms`).
+/// The timeout for the controller call. The request has no timeout field, and clients wait 30 seconds by default
+/// (`request.timeout.ms`).
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 async fn handle(request: RequestContext, message: DescribeQuorumRequest) -> DescribeQuorumResponse {

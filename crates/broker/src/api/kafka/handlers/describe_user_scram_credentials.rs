@@ -55,7 +55,7 @@ async fn handle(
     DescribeUserScramCredentialsResponse::default().with_results(results)
 }
 
-/// The result for a user whom the request names `times` times.
+/// The result for a user who appears `times` times in the request.
 fn described(
     name: StrBytes,
     times: usize,

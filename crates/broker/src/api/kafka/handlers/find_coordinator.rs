@@ -18,7 +18,7 @@ use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::cluster_view::NodeAddress;
 use crate::api::kafka::dispatch::run;
 use crate::api::kafka::{RequestContext, cluster_view};
-use crate::service::{ClientService, CoordinatorType};
+use crate::service::{CallerScopedBrokerService, CoordinatorType};
 
 pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::FindCoordinator, 0, 6, |request, body| {
     run(request, body, handle)
@@ -71,7 +71,7 @@ fn response(
 }
 
 fn address(
-    service: &ClientService,
+    service: &CallerScopedBrokerService,
     of: CoordinatorType,
     image: &ClusterImage,
     key: &str,

@@ -57,7 +57,8 @@ async fn handle(request: RequestContext, message: ListConfigResourcesRequest) ->
     ListConfigResourcesResponse::default().with_config_resources(listed.collect())
 }
 
-/// DescribeConfigs on the cluster does not imply the right to know its topics and groups.
+/// Whether the caller may see this resource in the list. DescribeConfigs on the cluster does not imply permission to
+/// see its topics and groups.
 fn is_visible(view: &AuthorizedMetadataView, kind: i8, name: &str) -> bool {
     let mut operations = [Operation::Describe, Operation::DescribeConfigs].into_iter();
     view.may_with_cluster(Operation::Describe)

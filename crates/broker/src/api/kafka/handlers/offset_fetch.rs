@@ -72,8 +72,9 @@ async fn handle(request: RequestContext, message: OffsetFetchRequest) -> OffsetF
         .with_topics(fetched.topics.into_iter().map(single).collect())
 }
 
-/// The groups that appear more than once in the request, which no real client sends. They are not proxied, because a
-/// response is many times larger than its entry, and proxied responses share no memory.
+/// The groups that appear more than once in the request, which no real client does. Their offset fetches are not
+/// proxied to the coordinator, because each repetition would allocate its own response, many times larger than the
+/// request entry.
 fn named_again(groups: &[OffsetFetchRequestGroup]) -> HashSet<GroupId> {
     let mut named = HashSet::new();
     let again = groups.iter().filter(|group| !named.insert(&group.group_id));

@@ -21,7 +21,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, batch::TransactionVersion};
-use replication::{Acks, AppendResult, AppendTicket};
+use replication::{Acks, AppendResult, PendingAppendHandle};
 use security::acl::Operation;
 use tokio::time::Instant;
 
@@ -47,13 +47,13 @@ pub(crate) const API: KafkaApi = KafkaApi {
     },
 };
 
-/// The first version whose batches add their partitions to the transaction.
+/// The first Produce version in which a transactional batch implicitly adds its partition to the transaction.
 const ADDS_PARTITIONS: i16 = 12;
 
 const BEHIND_A_REJECTION: &str = "the producer's previous batch was rejected and must be retried first";
 
 /// The state of one partition's batch, from arrival to response.
-struct PartitionProduce {
+struct ProducePartitionEntry {
     index: i32,
     /// The batch's sequence range, if its producer is idempotent.
     sequences: Option<BatchSequenceRange>,
@@ -63,7 +63,7 @@ struct PartitionProduce {
 enum PartitionProduceState {
     /// The batch has not been validated yet.
     Arrived(Option<Bytes>),
-    Appending(AppendTicket),
+    Appending(PendingAppendHandle),
     Done(PartitionProduceResult),
 }
 
@@ -88,13 +88,13 @@ impl PartitionProduceResult {
     }
 }
 
-struct TopicProduce {
+struct ProduceTopicEntry {
     name: WireTopicName,
     reference: TopicRef,
-    entries: Vec<PartitionProduce>,
+    entries: Vec<ProducePartitionEntry>,
 }
 
-impl PartitionProduce {
+impl ProducePartitionEntry {
     fn new(request: &RequestContext, topic: &TopicRef, data: PartitionProduceData) -> Self {
         let records = data.records.as_deref();
         let sequences =
@@ -126,7 +126,7 @@ impl PartitionProduce {
         })
     }
 
-    fn validated(&mut self, request: &RequestContext, validated: Result<AppendTicket, AppendError>) {
+    fn validated(&mut self, request: &RequestContext, validated: Result<PendingAppendHandle, AppendError>) {
         let queued =
             validated.and_then(|ticket| ticket.not_queued().map_or(Ok(ticket), |why| Err(why.into())));
         self.state = match queued {
@@ -216,14 +216,14 @@ async fn begin(
     finish(request, topics, acks, deadline)
 }
 
-fn arrive(request: &RequestContext, topics: Vec<TopicProduceData>) -> Vec<TopicProduce> {
+fn arrive(request: &RequestContext, topics: Vec<TopicProduceData>) -> Vec<ProduceTopicEntry> {
     let topics = topics.into_iter().map(|topic| {
         let reference = topic_ref::by_version(request.version >= 13, &topic.name, topic.topic_id);
         let partitions = topic.partition_data.into_iter();
-        TopicProduce {
+        ProduceTopicEntry {
             name: topic.name,
             entries: partitions
-                .map(|data| PartitionProduce::new(request, &reference, data))
+                .map(|data| ProducePartitionEntry::new(request, &reference, data))
                 .collect(),
             reference,
         }
@@ -231,7 +231,7 @@ fn arrive(request: &RequestContext, topics: Vec<TopicProduceData>) -> Vec<TopicP
     topics.collect()
 }
 
-async fn append(request: &RequestContext, topics: &mut [TopicProduce], options: ProduceOptions) {
+async fn append(request: &RequestContext, topics: &mut [ProduceTopicEntry], options: ProduceOptions) {
     let mut turns = CooperativeYieldBudget::default();
     for topic in topics {
         for entry in &mut topic.entries {
@@ -245,7 +245,7 @@ async fn append(request: &RequestContext, topics: &mut [TopicProduce], options: 
 
 async fn append_in_transaction(
     request: &RequestContext,
-    topics: &mut [TopicProduce],
+    topics: &mut [ProduceTopicEntry],
     transaction: ProducerTransaction,
     options: ProduceOptions,
 ) {
@@ -268,7 +268,7 @@ async fn append_in_transaction(
 }
 
 /// Fails every batch because `acks` is not -1, 0 or 1.
-fn reject_acks(topics: &mut [TopicProduce], acks: i16) {
+fn reject_acks(topics: &mut [ProduceTopicEntry], acks: i16) {
     for entry in topics.iter_mut().flat_map(|topic| &mut topic.entries) {
         let why = format!("acks={acks} is invalid; use -1 (all), 0 or 1");
         entry.state = PartitionProduceState::Done(PartitionProduceResult::failed(
@@ -280,7 +280,7 @@ fn reject_acks(topics: &mut [TopicProduce], acks: i16) {
 
 async fn finish(
     request: RequestContext,
-    topics: Vec<TopicProduce>,
+    topics: Vec<ProduceTopicEntry>,
     acks: Option<Acks>,
     deadline: Instant,
 ) -> Result<Option<EncodedResponse>, FatalRequestError> {

@@ -13,7 +13,7 @@ pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::SyncGroup, 0, 5, |request
     run(request, body, handle)
 });
 
-/// The first version in which a member states its generation's protocol (KIP-559).
+/// The first SyncGroup version in which a member sends the protocol type and name of its generation (KIP-559).
 const NAMES_PROTOCOL: i16 = 5;
 
 async fn handle(request: RequestContext, message: SyncGroupRequest) -> SyncGroupResponse {

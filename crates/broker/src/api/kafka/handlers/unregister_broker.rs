@@ -15,7 +15,8 @@ pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::UnregisterBroker, 0, 0, |
     run(request, body, handle)
 });
 
-/// The request has no timeout field. Clients wait 30 seconds by default (`request.timeout.ms`).
+/// The timeout for the controller call. The request has no timeout field, and clients wait 30 seconds by default
+/// (`request.timeout.ms`).
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 async fn handle(request: RequestContext, message: UnregisterBrokerRequest) -> UnregisterBrokerResponse {

@@ -27,7 +27,7 @@ pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::WriteTxnMarkers, 1, 1, |r
     run(request, body, handle)
 });
 
-/// The request has no timeout field, so this matches how long Kafka's tools wait.
+/// The timeout for writing the markers. The request has no timeout field, so this matches how long Kafka's tools wait.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 async fn handle(request: RequestContext, message: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {

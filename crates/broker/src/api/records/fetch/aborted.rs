@@ -8,15 +8,15 @@ use replication::AbortedTransaction;
 
 /// Tracks the aborted transactions of one read while its batches are processed in order.
 #[derive(Debug)]
-pub(in crate::api::records) struct Aborted {
+pub(in crate::api::records) struct AbortedTransactionFilter {
     /// The transactions that have not started yet, sorted by first offset.
     ahead: VecDeque<AbortedTransaction>,
     /// The producers whose current transaction is aborted.
     producers: HashSet<ProducerId>,
 }
 
-impl Aborted {
-    /// Takes the leader's list, sorted by first offset.
+impl AbortedTransactionFilter {
+    /// Creates the tracker from the leader's list of aborted transactions, sorted by first offset.
     pub(in crate::api::records) fn new(transactions: Vec<AbortedTransaction>) -> Self {
         Self {
             ahead: transactions.into(),
@@ -82,7 +82,7 @@ mod tests {
             producer_id: ProducerId(producer_id),
             first_offset: Offset(first_offset),
         };
-        let mut read = Aborted::new(vec![aborted(1, 2), aborted(1, 13)]);
+        let mut read = AbortedTransactionFilter::new(vec![aborted(1, 2), aborted(1, 13)]);
         let log = [
             (data(1, 0, TRANSACTIONAL), false),
             (data(1, 2, TRANSACTIONAL), true),

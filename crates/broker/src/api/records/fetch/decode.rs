@@ -16,7 +16,7 @@ use protocol::{LeaderEpoch, Offset};
 const FRAMING: usize = 32;
 /// The maximum uncompressed size of a returned record, which is held in memory in full.
 const RECORD_BYTES: usize = 64 << 20;
-/// The per-header overhead that counts towards that limit.
+/// The overhead in bytes that each header adds when a record's size is compared with the record size limit.
 const HEADER_BYTES: usize = 64;
 
 /// Records of one batch that go into one message.
@@ -29,13 +29,13 @@ pub(super) struct RecordChunk {
     pub(super) epoch: LeaderEpoch,
     /// An upper bound on the records' encoded size.
     pub(super) bytes: usize,
-    /// Whether this is the batch's last part.
+    /// Whether this is the last chunk of the batch.
     pub(super) ends_batch: bool,
 }
 
 /// A stored batch is corrupt, or has a record that is too large to return.
 #[derive(Debug, thiserror::Error)]
-pub(in crate::api::records) enum Undecodable {
+pub(in crate::api::records) enum BatchDecodeError {
     /// The batch header is invalid.
     #[error(transparent)]
     Batch(#[from] batch::BatchError),
@@ -47,7 +47,7 @@ pub(in crate::api::records) enum Undecodable {
     TooLarge,
 }
 
-impl Undecodable {
+impl BatchDecodeError {
     /// Whether the cause is size rather than corruption.
     pub(super) fn is_too_large(&self) -> bool {
         matches!(
@@ -58,10 +58,13 @@ impl Undecodable {
 }
 
 /// Iterates over a batch's records, decompressing as it goes.
-pub(in crate::api::records) type Walk = RecordIterator<BufReader<Box<dyn Read + Send>>>;
+pub(in crate::api::records) type BatchRecordIterator = RecordIterator<BufReader<Box<dyn Read + Send>>>;
 
-/// Parses a batch's header and opens its records. The walk is `None` if the batch has no records for clients.
-pub(in crate::api::records) fn open_walk(batch: &Bytes) -> Result<(BatchHeader, Option<Walk>), Undecodable> {
+/// Parses a batch's header and creates an iterator over its records. The iterator is `None` if the batch has no records
+/// for clients.
+pub(in crate::api::records) fn open_walk(
+    batch: &Bytes,
+) -> Result<(BatchHeader, Option<BatchRecordIterator>), BatchDecodeError> {
     let header = BatchHeader::parse(batch)?;
     // Clients never see control records, and a batch emptied by compaction has nothing to decompress.
     if header.is_control() || header.record_count == 0 {
@@ -78,21 +81,21 @@ pub(in crate::api::records) fn open_walk(batch: &Bytes) -> Result<(BatchHeader, 
 /// decompressed record is buffered between parts.
 pub(super) struct PartiallyReadBatch {
     header: BatchHeader,
-    /// `None` if no records are left.
-    walk: Option<Walk>,
+    /// The iterator over the remaining records, or `None` if no records are left.
+    walk: Option<BatchRecordIterator>,
     /// Records before this offset are skipped.
     from: Offset,
     /// The record that did not fit in the previous part, and its size.
     waiting: Option<(FetchedRecord, usize)>,
     /// An error to return on the next call.
-    failed: Option<Undecodable>,
+    failed: Option<BatchDecodeError>,
     /// The length at which keys and values are truncated.
     cut_to: Option<usize>,
 }
 
 impl PartiallyReadBatch {
     /// Opens `batch`, starting at offset `from`.
-    pub(super) fn new(batch: &Bytes, from: Offset, cut_to: Option<usize>) -> Result<Self, Undecodable> {
+    pub(super) fn new(batch: &Bytes, from: Offset, cut_to: Option<usize>) -> Result<Self, BatchDecodeError> {
         let (header, walk) = open_walk(batch)?;
         Ok(Self {
             header,
@@ -106,7 +109,7 @@ impl PartiallyReadBatch {
 
     /// Returns the next records that fit in `room` bytes. If `alone` is set, the first record is returned even if it is
     /// larger.
-    pub(super) fn part(&mut self, room: usize, alone: bool) -> Result<RecordChunk, Undecodable> {
+    pub(super) fn part(&mut self, room: usize, alone: bool) -> Result<RecordChunk, BatchDecodeError> {
         let mut part = RecordChunk {
             records: Vec::new(),
             next: self.from,
@@ -144,7 +147,7 @@ impl PartiallyReadBatch {
     }
 
     /// The next record at or after `from`, and its size in a message.
-    fn next_record(&mut self) -> Result<Option<(FetchedRecord, usize)>, Undecodable> {
+    fn next_record(&mut self) -> Result<Option<(FetchedRecord, usize)>, BatchDecodeError> {
         if let Some(waiting) = self.waiting.take() {
             return Ok(Some(waiting));
         }
@@ -161,7 +164,7 @@ impl PartiallyReadBatch {
             }
             let bytes = walk.record();
             if bytes.len() + view.header_count() * HEADER_BYTES > RECORD_BYTES {
-                return Err(Undecodable::TooLarge);
+                return Err(BatchDecodeError::TooLarge);
             }
             let record = fetched(&self.header, &view, bytes, self.cut_to);
             // Use the encoded length, because strings grow when invalid UTF-8 is replaced.
@@ -230,7 +233,7 @@ pub(in crate::api::records) fn fetched(
 
 /// Whether the batch is cheap enough to decode inline.
 pub(super) fn is_brief(batch: &Bytes) -> bool {
-    /// This many bytes are decoded and copied in well under a millisecond.
+    /// The maximum batch size for inline decoding. This many bytes are decoded and copied in well under a millisecond.
     const BRIEF: usize = 64 << 10;
     batch.len() <= BRIEF
         && BatchHeader::parse(batch)
@@ -263,7 +266,7 @@ mod tests {
     }
 
     /// The batch's first part.
-    fn part_of(batch: &Bytes, from: Offset, room: usize) -> Result<RecordChunk, Undecodable> {
+    fn part_of(batch: &Bytes, from: Offset, room: usize) -> Result<RecordChunk, BatchDecodeError> {
         PartiallyReadBatch::new(batch, from, None)?.part(room, true)
     }
 

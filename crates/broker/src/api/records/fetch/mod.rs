@@ -24,10 +24,10 @@ use tonic::{Request, Status};
 
 use super::{RecordsService, deadline, isolation, status};
 use crate::relay::code_of;
-use crate::service::{AuthorizedMetadataView, AuthorizedTopic, ClientService, ForwardingPolicy};
-pub(super) use aborted::Aborted;
-pub(super) use decode::{Undecodable, fetched, open_walk, timestamp};
-pub(super) use prefetch::ReadAhead;
+use crate::service::{AuthorizedMetadataView, AuthorizedTopic, CallerScopedBrokerService, ForwardingPolicy};
+pub(super) use aborted::AbortedTransactionFilter;
+pub(super) use decode::{BatchDecodeError, fetched, open_walk, timestamp};
+pub(super) use prefetch::PrefetchBudget;
 use reader::{FetchStreamOptions, FetchStreamReader};
 
 /// The delay before retrying an offset lookup.
@@ -81,10 +81,11 @@ impl RecordsService {
     }
 }
 
-/// A view that lacks `topic`, or one of its partitions up to `last`, only if the cluster does. UNAVAILABLE if this broker
-/// lacks one and cannot confirm that.
+/// Returns the caller's view of the metadata, after catching up with the controller if `topic` or its partition `last`
+/// is unknown. Anything still missing from the view then really does not exist. Fails with UNAVAILABLE if this broker
+/// cannot confirm that.
 pub(super) async fn confirmed_view(
-    service: &ClientService,
+    service: &CallerScopedBrokerService,
     topic: &str,
     last: Option<i32>,
 ) -> Result<AuthorizedMetadataView, Status> {
@@ -108,7 +109,7 @@ pub(super) fn topic_to_read<'a>(
 
 /// Resolves start positions to offsets at the partitions' leaders.
 async fn resolve(
-    service: &ClientService,
+    service: &CallerScopedBrokerService,
     topic: &str,
     starts: Vec<(PartitionIndex, FetchStartPosition)>,
     isolation: FetchIsolation,
@@ -149,7 +150,7 @@ async fn resolve(
 
 /// Looks up offsets, retrying until every leader has responded or `deadline` passes.
 pub(super) async fn find(
-    service: &ClientService,
+    service: &CallerScopedBrokerService,
     queries: Vec<OffsetQuery>,
     deadline: Instant,
 ) -> Result<Vec<OffsetAnswer>, Status> {

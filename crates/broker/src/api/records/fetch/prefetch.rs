@@ -11,7 +11,7 @@ const HELD_BYTES: usize = 256 << 20;
 
 /// The read-ahead budget of a broker's streams. Clones share the budget.
 #[derive(Clone, Debug)]
-pub(in crate::api::records) struct ReadAhead {
+pub(in crate::api::records) struct PrefetchBudget {
     /// One permit per byte.
     bytes: Arc<Semaphore>,
     /// A separate pool, so that decoding does not take slots from Kafka producers.
@@ -27,7 +27,7 @@ pub(super) struct PrefetchReservation {
     pub(super) waited: bool,
 }
 
-impl ReadAhead {
+impl PrefetchBudget {
     pub(in crate::api::records) fn new() -> Self {
         Self::of(HELD_BYTES)
     }
@@ -71,7 +71,7 @@ mod tests {
 
     #[tokio::test]
     async fn what_is_not_needed_is_there_for_others() {
-        let ahead = ReadAhead::of(100);
+        let ahead = PrefetchBudget::of(100);
         let mut first = ahead.take(80).await;
         assert!(!first.waited);
         let second = ahead.take(50);

@@ -9,9 +9,9 @@ use super::ranges::{OffsetRange, ResultOrder};
 /// The matches in one partition.
 #[derive(Debug)]
 pub(super) struct PartitionMatches {
-    /// The partition's unsearched range before this round.
+    /// The partition's unsearched offset range before the current scan pass.
     pub(super) left: OffsetRange,
-    /// The range that this round searched.
+    /// The offset range that the current scan pass searched.
     pub(super) part: OffsetRange,
     /// The matches, in the requested order.
     pub(super) records: VecDeque<FetchedRecord>,

@@ -33,7 +33,7 @@ use tonic::{Request, Status};
 
 use super::{RecordsService, deadline, fetch, isolation, known, leaders, status};
 use crate::api::records::filter::RecordFilter;
-use crate::service::{ClientService, TopicRef};
+use crate::service::{CallerScopedBrokerService, TopicRef};
 use merge::{PartitionMatches, merge};
 use ranges::{AdaptiveScanSize, OffsetRange, ResultOrder};
 use scan::{RangeMatches, ScanCost, SearchCriteria};
@@ -44,15 +44,15 @@ const RECORDS: (u32, u32) = (50, 1000);
 const CUT_TO: (u32, u32) = (4096, 1 << 20);
 /// The maximum bytes read and the maximum duration of one call.
 const BUDGET: (u64, Duration) = (1 << 30, Duration::from_secs(60));
-/// The number of offsets per partition that the first round of a filtered search scans.
+/// The number of offsets per partition that a filtered search scans in its first pass.
 const FIRST_LOOK: i64 = 1000;
 /// The maximum number of record searches that may scan logs at the same time on one broker.
 const MAX_CONCURRENT_SCANS: usize = 4;
-/// The number of partitions that a round scans concurrently.
+/// The number of partitions that one search scans concurrently.
 const SIDE_BY_SIDE: usize = 4;
 /// The size limit of one read. A larger batch is still read.
 const READ_BYTES: usize = 1 << 20;
-/// The maximum bytes of matches in one round. The rest are found by the next round.
+/// The maximum bytes of matching records collected in one scan pass. The next pass finds the rest.
 const FOUND_BYTES: usize = 32 << 20;
 /// The maximum bytes of records in one response, unless a single record is larger.
 const RESPONSE_BYTES: usize = 1 << 20;
@@ -77,7 +77,7 @@ impl RecordSearchLimits {
 
 /// The state of one search.
 struct RecordSearch {
-    service: ClientService,
+    service: CallerScopedBrokerService,
     searches: RecordSearchLimits,
     topic: TopicId,
     wanted: Arc<SearchCriteria>,
@@ -150,7 +150,8 @@ impl RecordSearch {
         let failure = tokio::select! {
             () = out.closed() => return,
             () = stop.cancelled() => Status::unavailable("this broker is shutting down; continue the search on another \
-             broker, starting from `remaining`"),
+             broker, with the offset ranges in the last response's \
+             `remaining` field"),
             outcome = self.search(&out) => match outcome {
                 Ok(()) => return,
                 Err(failure) => failure,
@@ -312,7 +313,7 @@ impl RecordSearch {
 
 /// Resolves the request's ranges and timestamps to offset ranges at the partitions' leaders.
 async fn find_ranges(
-    service: &ClientService,
+    service: &CallerScopedBrokerService,
     request: &SearchRequest,
     topic: &Topic,
     deadline: Instant,

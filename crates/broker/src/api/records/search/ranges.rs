@@ -23,7 +23,8 @@ impl OffsetRange {
         u64::try_from(self.until.saturating_sub(self.from)).unwrap_or(0)
     }
 
-    /// The next `offsets` offsets to search, taken from the end that `order` starts at.
+    /// The next subrange to search, at most `offsets` long. It is taken from the start or the end of the range,
+    /// depending on `order`.
     pub(super) fn next_part(self, order: ResultOrder, offsets: i64) -> Self {
         match order {
             ResultOrder::NewestFirst => Self {
@@ -73,12 +74,13 @@ impl From<OffsetRange> for SearchRange {
     }
 }
 
-/// The approximate number of bytes that a round should read.
+/// The approximate number of bytes that one scan pass of a search should read.
 const ROUND_BYTES: f64 = (16 << 20) as f64;
-/// The maximum growth factor between rounds, because one read predicts the next poorly.
+/// The maximum factor by which the scan size grows from one pass to the next, because one read predicts the next
+/// poorly.
 const GROWTH: i64 = 8;
 
-/// The number of offsets per partition that a round scans, adapted to the cost of earlier rounds.
+/// The number of offsets per partition that one pass of a search scans, adapted to the cost of earlier passes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct AdaptiveScanSize(i64);
 
@@ -91,7 +93,8 @@ impl AdaptiveScanSize {
         self.0
     }
 
-    /// The pace after a round that read `bytes` bytes for `offsets` offsets, with `partitions` partitions remaining.
+    /// The scan size for the next pass, after a pass that read `bytes` bytes for `offsets` offsets, with `partitions`
+    /// partitions remaining.
     pub(super) fn after(self, bytes: u64, offsets: u64, partitions: usize) -> Self {
         let limit = self.0.saturating_mul(GROWTH);
         if bytes == 0 || offsets == 0 {

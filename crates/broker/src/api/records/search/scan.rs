@@ -7,7 +7,7 @@ use protocol::batch::{BatchHeader, BatchIterator};
 use protocol::grpc::v1::FetchedRecord;
 use replication::FetchedRecords;
 
-use super::super::fetch::{Aborted, Undecodable, fetched, open_walk};
+use super::super::fetch::{AbortedTransactionFilter, BatchDecodeError, fetched, open_walk};
 use super::ranges::{OffsetRange, ResultOrder};
 use crate::api::records::filter::{FilterInput, RecordFilter};
 
@@ -105,9 +105,9 @@ impl RangeMatches {
         &mut self,
         read: FetchedRecords,
         wanted: &SearchCriteria,
-    ) -> Result<i64, Undecodable> {
+    ) -> Result<i64, BatchDecodeError> {
         let mut next = self.part.from;
-        let mut aborted = Aborted::new(read.aborted);
+        let mut aborted = AbortedTransactionFilter::new(read.aborted);
         for batch in BatchIterator::new(read.records) {
             let (header, batch) = batch?;
             if header.base_offset.get() >= self.part.until {
@@ -128,7 +128,7 @@ impl RangeMatches {
         header: &BatchHeader,
         batch: &Bytes,
         wanted: &SearchCriteria,
-    ) -> Result<(), Undecodable> {
+    ) -> Result<(), BatchDecodeError> {
         let (_, Some(mut walk)) = open_walk(batch)? else {
             return Ok(());
         };

@@ -4,7 +4,8 @@ use tokio::time::Instant;
 
 use crate::control_plane::session::SessionTimings;
 
-/// The period in which the last heartbeat response rules out that the broker was fenced for its silence.
+/// The period after a heartbeat response during which the controller cannot have fenced the broker for missed
+/// heartbeats.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ControllerLease {
     from: Instant,
@@ -12,11 +13,11 @@ pub(super) struct ControllerLease {
 }
 
 impl ControllerLease {
-    /// The period after a response that was read at `now`.
+    /// The lease after a heartbeat response that was read at `now`.
     ///
-    /// Extends the lease after a heartbeat response. It ends before the session timeout, because the controller
-    /// measures from the request. After a gap it starts one heartbeat later, because a process that was paused first
-    /// reads old responses from its socket.
+    /// The lease is the period in which this broker can assume that it is not fenced. It ends before the session
+    /// timeout, because the controller measures that from the heartbeat request. If the previous lease has expired, the
+    /// new one starts one heartbeat later, because a process that was paused first reads old responses from its socket.
     pub(super) fn renewed(last: Option<Self>, now: Instant, timings: SessionTimings) -> Self {
         let margin = timings.heartbeat.min(timings.timeout / 4);
         let from = match last {

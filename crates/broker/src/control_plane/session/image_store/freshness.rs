@@ -12,7 +12,8 @@ use protocol::Offset;
 use security::acl::Permission;
 use tokio::time::Instant;
 
-/// Above this many ACLs, any change of them counts as a revocation. Comparing them one by one would delay the session.
+/// The maximum number of ACLs that are compared one by one to detect a revoked permission. With more, any ACL change
+/// counts as a revocation, because the comparison would delay the broker's session with the controller.
 const MAX_COMPARED_ACLS: usize = 10_000;
 
 /// Whether `new` removes or changes a credential, removes an ACL, or adds a DENY.
@@ -37,20 +38,22 @@ pub(super) fn revokes_access(old: &ClusterImage, new: &ClusterImage) -> bool {
 pub(super) struct MetadataFreshness {
     received: Option<Offset>,
     applied: Option<Offset>,
-    /// The offset of the last received image that revoked access.
+    /// The offset of the last received metadata image that revoked access.
     access_changed: Option<Offset>,
-    /// Responses that do not count yet, oldest first. Expired ones are dropped, which bounds the queue.
+    /// The committed offset and expiry of each heartbeat response whose metadata is not in effect yet, oldest first.
+    /// Expired entries are dropped, which bounds the queue.
     pending: VecDeque<(Offset, Instant)>,
     until: Option<Instant>,
 }
 
 impl MetadataFreshness {
-    /// When the image becomes stale; `None` until a response has counted.
+    /// When the metadata becomes stale. `None` until a heartbeat response has confirmed it as fresh.
     pub(super) fn until(&self) -> Option<Instant> {
         self.until
     }
 
-    /// `until` is the heartbeat's send time plus the session timeout.
+    /// Records the committed metadata offset from the controller's heartbeat response. `until` is the heartbeat's send
+    /// time plus the session timeout.
     pub(super) fn on_response(&mut self, committed: Offset, until: Instant, now: Instant) {
         self.pending.push_back((committed, until));
         while self.pending.front().is_some_and(|&(_, until)| until <= now) {

@@ -8,7 +8,8 @@ use protocol::batch::BatchIterator;
 use replication::{ClientReadRequest, FetchIsolation, Partition, PartitionReadError};
 use storage::AbortedTransaction;
 
-/// The sizes of the reads of one search. The first is small because its first batch usually has a record.
+/// The sizes of the successive reads in one search. The first read is small, because the first batch usually has a
+/// matching record.
 const READ_BYTES: [usize; 5] = [1 << 10, 64 << 10, 1 << 20, 1 << 20, 1 << 20];
 
 /// The first offset at or after `from` with a record that is not a marker, aborted or deleted; the high watermark if
@@ -54,7 +55,8 @@ enum FirstRecordScan {
     NoneBefore(Offset),
 }
 
-/// Looks at batch headers only. `aborted` is ordered by first offset.
+/// Scans batches for the first record that is not a marker, aborted or deleted, using only their headers. `aborted` is
+/// ordered by first offset.
 fn scan(batches: Bytes, aborted: &[AbortedTransaction], mut next: Offset) -> FirstRecordScan {
     let mut aborted = aborted.iter().peekable();
     let mut aborting = BTreeSet::new();

@@ -44,15 +44,15 @@ pub(in crate::service) fn image(offset: i64, topics: &[(&str, u128)]) -> Arc<Clu
 }
 
 /// The broker has received, but not applied, an image in which `re-created` has a new id and `new` exists.
-fn lagging() -> ImageStore {
-    let images = ImageStore::new();
+fn lagging() -> MetadataImageStore {
+    let images = MetadataImageStore::new();
     images.publish(image(1, &[("live", 7), ("re-created", 8)]));
     images.receive(&image(2, &[("live", 7), ("re-created", 9), ("new", 10)]));
     images
 }
 
 /// Fetches from a coordinator that has offset 5 for `topic` until image 2 is applied.
-async fn fetched_offset(images: &ImageStore, topic: &'static str) -> Result<i64, ErrorCode> {
+async fn fetched_offset(images: &MetadataImageStore, topic: &'static str) -> Result<i64, ErrorCode> {
     let fetch = || async {
         let offset = if images.current().offset < Some(Offset(2)) {
             5
@@ -93,7 +93,7 @@ async fn without_a_controller_only_doubtful_partitions_fail_and_none_is_reported
     let controller = ControllerClient::new(ControllerLocator::new(Arc::new(me), Vec::new()), images.clone());
     let confirm = async |mut partitions| {
         keep_unsettled(&images, &mut partitions);
-        UnconfirmedPartitions::after_catching_up(&controller, partitions).await
+        PartitionsOfUnknownExistence::after_catching_up(&controller, partitions).await
     };
     assert_eq!(confirm(vec![("live", 0)]).await.check_all(), Ok(()));
 

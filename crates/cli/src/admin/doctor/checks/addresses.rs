@@ -230,7 +230,8 @@ fn wrong_broker(
     Some(fault(source.check(), reason, next_step))
 }
 
-/// gRPC tolerates unneeded credentials and treats all password mechanisms alike. Kafka clients do not.
+/// Reports a client security protocol or SASL mechanism that the listener does not accept. A successful gRPC call does
+/// not rule this out: unlike Kafka clients, it tolerates unneeded credentials and treats all password mechanisms alike.
 fn wrong_security(listener: &DescribeListenerResponse, security: ClientSecurity) -> Option<AddressProblem> {
     let (spoken, requested) = (&listener.security_protocol, security.protocol.name());
     if spoken != requested {
@@ -264,7 +265,8 @@ fn missing_listener(cluster: &ClusterObservation, id: BrokerId) -> Option<Findin
     })
 }
 
-/// Such an address works on the broker's own machine, so a connection attempt would not reveal the problem.
+/// Reports listeners that advertise localhost only because no host was configured. Such an address works on the
+/// broker's own machine, so a connection attempt would not reveal the problem.
 fn localhost_fallbacks(cluster: &ClusterObservation, report: &mut DoctorReport) {
     for (id, diagnosis) in cluster.diagnosed() {
         for listener in diagnosis

@@ -50,7 +50,8 @@ pub(super) fn validate(cluster: &ClusterObservation, report: &mut DoctorReport) 
     }));
 }
 
-/// Whether the balancer says why these replicas stay in one rack, which is the more useful finding.
+/// Whether the balancer already reports why this topic's replicas share a rack. Its report is then the more useful
+/// finding.
 fn is_reported_as_stuck(cluster: &ClusterObservation, problem: &HealthProblem) -> bool {
     let mut stuck = cluster.stuck.iter().flatten();
     stuck.any(|replica| replica.topic == problem.topic && replica.why.contains("share a rack"))

@@ -432,7 +432,7 @@ fn a_shared_rack_is_reported_once() {
     };
     let stuck = StuckReplica {
         topic: "orders".to_owned(),
-        why: controller::decisions::MoveObstacle::SharedRackBalancingOff.to_string(),
+        why: controller::decisions::ReassignmentObstacle::SharedRackBalancingOff.to_string(),
         ..Default::default()
     };
     assert_eq!(checks(Vec::new()), [CheckKind::Rack]);

@@ -54,7 +54,7 @@ pub(super) fn validate(cluster: &ClusterObservation, report: &mut DoctorReport) 
     });
 }
 
-/// The release number without build metadata, in which a registration lists the broker's capabilities, as in
+/// The release number without its build metadata. A broker's registration lists capabilities in that suffix, as in
 /// `0.2.0+dir-epochs`.
 fn release(version: &str) -> &str {
     version.split_once('+').map_or(version, |(release, _)| release)

@@ -7,14 +7,15 @@ use kafka_protocol::messages::{
     txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic},
 };
 use protocol::{ErrorCode, Offset, ProducerEpoch, ProducerId, batch::TransactionEnd};
-use replication::TransactionPermit;
+use replication::TransactionBeginPermission;
 
 use crate::{
     group::{
-        AddressedGroupReply, CoordinatorRecord, EventTime, GroupClient, GroupConfig, GroupOutcome,
-        GroupReply, GroupRequest, GroupShard, ReplyToken, VisibleTopics, tests::bench::text,
+        CoordinatorRecord, DeferredGroupResponse, EventTime, GroupClient, GroupConfig,
+        GroupCoordinatorResult, GroupReply, GroupRequest, GroupShard, ReplyToken, VisibleTopics,
+        tests::bench::text,
     },
-    runtime::TransactionWriter,
+    runtime::TransactionalProducerContext,
 };
 
 /// The entry at one log offset.
@@ -91,13 +92,13 @@ impl TransactionalFixture {
         Offset(offset)
     }
 
-    fn take(&mut self, answers: Vec<AddressedGroupReply>) {
-        for AddressedGroupReply { token, reply, .. } in answers {
+    fn take(&mut self, answers: Vec<DeferredGroupResponse>) {
+        for DeferredGroupResponse { token, reply, .. } in answers {
             assert!(self.answers.insert(token, reply).is_none(), "answered once");
         }
     }
 
-    fn absorb(&mut self, outcome: GroupOutcome) {
+    fn absorb(&mut self, outcome: GroupCoordinatorResult) {
         for record in outcome.records {
             self.append(Entry::Record {
                 transaction_of: None,
@@ -119,7 +120,7 @@ impl TransactionalFixture {
         let writer = request.writer();
         let before = writer.map(|_| self.shard.snapshot());
         let outcome = self.shard.handle(self.now, &caller, token, request);
-        let Some(TransactionWriter { producer_id, .. }) = writer else {
+        let Some(TransactionalProducerContext { producer_id, .. }) = writer else {
             self.absorb(outcome);
             return token;
         };
@@ -153,10 +154,10 @@ impl TransactionalFixture {
 
     /// Commits in a producer's transaction, assuming that the transaction coordinator and the log allow it.
     pub(super) fn commit_as(&mut self, producer: ProducerId, body: TxnOffsetCommitRequest) -> ErrorCode {
-        let writer = TransactionWriter {
+        let writer = TransactionalProducerContext {
             producer_id: producer,
             epoch: ProducerEpoch(0),
-            permit: TransactionPermit::Unverified,
+            permit: TransactionBeginPermission::Unverified,
         };
         let reply = self.ask(5, GroupRequest::CommitInTransaction { body, writer });
         super::super::bench::error_of(&reply)

@@ -12,7 +12,7 @@ use kafka_protocol::protocol::StrBytes;
 use metadata::ClusterImage;
 use protocol::batch::{EndMarker, TransactionEnd, TransactionVersion};
 use protocol::{BrokerId, CoordinatorEpoch, ErrorCode, LeaderEpoch, PartitionIndex, ProducerEpoch};
-use replication::{Partition, TransactionPermit, TransactionVerification};
+use replication::{Partition, TransactionBeginPermission, TransactionVerification};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -26,7 +26,7 @@ use std::time::Duration;
 use super::super::tests::with_jobs;
 use super::*;
 use crate::group::{GroupClient, GroupReply, GroupRequest, GroupShard, GroupShardSnapshot, VisibleTopics};
-use crate::group_runtime::{GroupCall, GroupContext};
+use crate::group_runtime::{GroupContext, GroupRequestWithCaller};
 use crate::runtime::clock::{PausableClock, tests::UnknownWallClock};
 use crate::runtime::loader::tests::support::Broker;
 use crate::runtime::loader::{self, tests::sole_leader_with};
@@ -94,7 +94,7 @@ impl Bench {
             api_version,
             topics: VisibleTopics::All,
         };
-        let call = GroupCall { caller, request };
+        let call = GroupRequestWithCaller { caller, request };
         self.shards.ask(&self.image, "g", call).await
     }
 
@@ -142,10 +142,10 @@ impl Bench {
     async fn commit_in_transaction(
         &self,
         epoch: i16,
-        permit: TransactionPermit,
+        permit: TransactionBeginPermission,
         offset: i64,
     ) -> Result<(), ErrorCode> {
-        let writer = TransactionWriter {
+        let writer = TransactionalProducerContext {
             producer_id: PRODUCER,
             epoch: ProducerEpoch(epoch),
             permit,
@@ -155,7 +155,7 @@ impl Bench {
 
     async fn commit_as(
         &self,
-        writer: TransactionWriter,
+        writer: TransactionalProducerContext,
         partition: i32,
         offset: i64,
     ) -> Result<(), ErrorCode> {
@@ -177,17 +177,22 @@ impl Bench {
     }
 
     /// Obtains the permit that the producer needs before a commit.
-    fn permit(&self, epoch: i16, version: TransactionVersion) -> TransactionPermit {
+    fn permit(&self, epoch: i16, version: TransactionVersion) -> TransactionBeginPermission {
         self.permit_for(PRODUCER, epoch, version)
     }
 
-    fn permit_for(&self, producer: ProducerId, epoch: i16, version: TransactionVersion) -> TransactionPermit {
+    fn permit_for(
+        &self,
+        producer: ProducerId,
+        epoch: i16,
+        version: TransactionVersion,
+    ) -> TransactionBeginPermission {
         let joining = self
             .partition
             .join_transaction(producer, ProducerEpoch(epoch), version);
         match joining.expect("no older epoch") {
-            TransactionVerification::Open => TransactionPermit::Inside,
-            TransactionVerification::Ask(guard) => TransactionPermit::Begin(guard),
+            TransactionVerification::Open => TransactionBeginPermission::Inside,
+            TransactionVerification::Ask(guard) => TransactionBeginPermission::Begin(guard),
         }
     }
 
@@ -251,7 +256,7 @@ async fn offsets_count_from_the_marker_on() {
     // Two commits of the same size. The second must not be treated as a duplicate.
     for offset in [7, 9] {
         let permit = bench.permit(0, V2);
-        assert_eq!(permit == TransactionPermit::Inside, offset == 9);
+        assert_eq!(permit == TransactionBeginPermission::Inside, offset == 9);
         assert_eq!(bench.commit_in_transaction(0, permit, offset).await, Ok(()));
     }
     assert_eq!(bench.fetch(false).await, Ok(3));

@@ -9,12 +9,12 @@ use super::client::{Client, ClientRequest, PARTITIONS};
 use super::partition::{AppendResult, Partition};
 use super::random::SplitMix64;
 use super::{DisabledRule, Violation};
-use crate::runtime::{CoordinatorRecord, EventTime, ReleaseCondition, ReplyToken};
+use crate::runtime::{CoordinatorRecord, EventTime, ReplyToken, ResponseSendCondition};
 use crate::transaction::tests::bench::{TIMEOUT_MS, partitions};
 use crate::transaction::{
     MarkerCommand, MarkerReport, MarkerResult, ProducerIdAndEpoch, TransactionConfig,
-    TransactionFeatureLevel, TransactionMetadata, TransactionOutcome, TransactionReply, TransactionRequest,
-    TransactionResult, TransactionShard, TransactionStatus, record,
+    TransactionCoordinatorResult, TransactionFeatureLevel, TransactionMetadata, TransactionReply,
+    TransactionReplyResult, TransactionRequest, TransactionShard, TransactionStatus, record,
 };
 
 /// The number of steps before fault injection stops.
@@ -49,7 +49,7 @@ pub(super) struct World {
     tokens: u64,
     requested: BTreeMap<ReplyToken, (usize, u64)>,
     /// Responses and commands, each with the log length that it waits for.
-    answers: Vec<(usize, ReplyToken, TransactionResult)>,
+    answers: Vec<(usize, ReplyToken, TransactionReplyResult)>,
     commands: Vec<(usize, MarkerCommand)>,
     /// Marker commands in progress, including those of earlier coordinators.
     tasks: Vec<MarkerCommand>,
@@ -200,7 +200,7 @@ impl World {
     }
 
     /// Takes an event's outcome. Its records are appended but not committed yet.
-    fn absorb(&mut self, outcome: TransactionOutcome) -> Result<(), Violation> {
+    fn absorb(&mut self, outcome: TransactionCoordinatorResult) -> Result<(), Violation> {
         for record in outcome.records {
             let record = self.written(record);
             let read = self.follower.replay(&record.key, record.value.as_deref());
@@ -212,7 +212,7 @@ impl World {
         }
         let end = self.log.len();
         for response in outcome.replies {
-            if response.after == ReleaseCondition::Now
+            if response.after == ResponseSendCondition::Now
                 || self.without == Some(DisabledRule::CommittedResponses)
             {
                 self.on_message(response.token, response.reply)?;
@@ -263,7 +263,7 @@ impl World {
         self.tasks.push(command);
     }
 
-    fn on_message(&mut self, token: ReplyToken, reply: TransactionResult) -> Result<(), Violation> {
+    fn on_message(&mut self, token: ReplyToken, reply: TransactionReplyResult) -> Result<(), Violation> {
         let Some((index, sent)) = self.requested.remove(&token) else {
             return Ok(());
         };

@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::super::leader::READ_BYTES;
 use super::super::{
     FollowerPartitionLookup, FollowerReadRequest, FollowerStream, LeaderAction, LeaderPartitionLookup,
-    LeaderStream, LogOperation, ReplicationLane, StreamMessage,
+    LeaderStream, LogOperation, ReplicationStreamKind, StreamMessage,
 };
 use crate::MonotonicTime;
 use crate::exchange::{FollowerFetch, FollowerFetchDecision, FollowerSnapshot, LeaderOffsets};
@@ -22,7 +22,7 @@ use crate::streams::wire::PartitionUpdate;
 pub(super) const LEADER: BrokerId = BrokerId(1);
 pub(super) const WINDOW: u64 = 400;
 
-const LANES: [ReplicationLane; 2] = [ReplicationLane::InSync, ReplicationLane::CatchingUp];
+const LANES: [ReplicationStreamKind; 2] = [ReplicationStreamKind::InSync, ReplicationStreamKind::CatchingUp];
 
 /// The delay before a throttled partition is checked again.
 const LOOK: Duration = Duration::from_millis(100);
@@ -137,8 +137,8 @@ pub(super) enum Step {
     Throttle(usize, bool, bool),
     Flush(usize),
     /// The metadata assigns the replica to a lane again, in the same leader epoch.
-    Reassign(usize, ReplicationLane),
-    On(ReplicationLane, Act),
+    Reassign(usize, ReplicationStreamKind),
+    On(ReplicationStreamKind, Act),
     /// Milliseconds.
     Pass(u16),
 }
@@ -184,7 +184,7 @@ pub(super) struct Stream {
 }
 
 impl Stream {
-    fn new(lane: ReplicationLane) -> Self {
+    fn new(lane: ReplicationStreamKind) -> Self {
         let mut follower = FollowerStream::new(LEADER, lane, WINDOW, MonotonicTime(0));
         follower.connected(MonotonicTime(0));
         Self {
@@ -290,7 +290,7 @@ pub(super) struct World {
     in_sync: Stream,
     catching_up: Stream,
     /// The lane of each partition, and the serial number of that assignment.
-    places: BTreeMap<TopicPartition, (ReplicationLane, Serial)>,
+    places: BTreeMap<TopicPartition, (ReplicationStreamKind, Serial)>,
     pub(super) now: MonotonicTime,
     serial: u64,
     values: i64,
@@ -298,11 +298,11 @@ pub(super) struct World {
 
 impl World {
     /// Empty partitions, all of them assigned to `lane`.
-    pub(super) fn new(partitions: usize, lane: ReplicationLane) -> Self {
+    pub(super) fn new(partitions: usize, lane: ReplicationStreamKind) -> Self {
         let mut world = Self {
             models: RefCell::default(),
-            in_sync: Stream::new(ReplicationLane::InSync),
-            catching_up: Stream::new(ReplicationLane::CatchingUp),
+            in_sync: Stream::new(ReplicationStreamKind::InSync),
+            catching_up: Stream::new(ReplicationStreamKind::CatchingUp),
             places: BTreeMap::new(),
             now: MonotonicTime(0),
             serial: 0,
@@ -317,14 +317,14 @@ impl World {
         world
     }
 
-    pub(super) fn stream(&mut self, lane: ReplicationLane) -> &mut Stream {
+    pub(super) fn stream(&mut self, lane: ReplicationStreamKind) -> &mut Stream {
         self.stream_and_models(lane).0
     }
 
-    pub(super) fn stream_and_models(&mut self, lane: ReplicationLane) -> (&mut Stream, &Models) {
+    pub(super) fn stream_and_models(&mut self, lane: ReplicationStreamKind) -> (&mut Stream, &Models) {
         let stream = match lane {
-            ReplicationLane::InSync => &mut self.in_sync,
-            ReplicationLane::CatchingUp => &mut self.catching_up,
+            ReplicationStreamKind::InSync => &mut self.in_sync,
+            ReplicationStreamKind::CatchingUp => &mut self.catching_up,
         };
         (stream, &self.models)
     }
@@ -393,7 +393,7 @@ impl World {
     }
 
     /// Runs these actions on one lane, in order.
-    pub(super) fn on(&mut self, lane: ReplicationLane, acts: &[Act]) {
+    pub(super) fn on(&mut self, lane: ReplicationStreamKind, acts: &[Act]) {
         for &act in acts {
             self.step(&Step::On(lane, act));
         }
@@ -418,7 +418,7 @@ impl World {
     }
 
     /// Queues an assignment, which the lane sees with its next command. The lanes are independent.
-    fn assign(&mut self, partition: TopicPartition, lane: ReplicationLane) {
+    fn assign(&mut self, partition: TopicPartition, lane: ReplicationStreamKind) {
         self.serial += 1;
         let serial = Serial(self.serial);
         self.places.insert(partition, (lane, serial));
@@ -434,7 +434,7 @@ impl World {
         }
     }
 
-    fn act(&mut self, lane: ReplicationLane, act: Act) {
+    fn act(&mut self, lane: ReplicationStreamKind, act: Act) {
         let now = self.now;
         let (stream, models) = self.stream_and_models(lane);
         match act {
@@ -481,7 +481,7 @@ impl World {
         }
     }
 
-    fn hear_follower(&mut self, lane: ReplicationLane) {
+    fn hear_follower(&mut self, lane: ReplicationStreamKind) {
         let (stream, _) = self.stream_and_models(lane);
         let Some(message) = stream.to_leader.pop_front() else {
             return;
@@ -505,7 +505,7 @@ impl World {
     }
 
     /// Collects the log operations and lane changes that a lane's follower requests.
-    fn take_wishes(&mut self, lane: ReplicationLane) {
+    fn take_wishes(&mut self, lane: ReplicationStreamKind) {
         let stream = self.stream(lane);
         while let Some(work) = stream.follower.take_work() {
             stream.work.push_back(work);

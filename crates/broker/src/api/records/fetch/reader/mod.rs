@@ -31,11 +31,11 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
-use super::prefetch::{PrefetchReservation, ReadAhead};
+use super::prefetch::{PrefetchBudget, PrefetchReservation};
 use super::status;
 use crate::partitions::read::FetchLimits;
 use crate::relay::PartitionRead;
-use crate::service::{AuthorizationGrant, ClientService};
+use crate::service::{AuthorizationGrant, CallerScopedBrokerService};
 
 /// How long a leader waits for the first record.
 const WAIT: Duration = Duration::from_secs(1);
@@ -64,7 +64,7 @@ pub(super) struct FetchStreamOptions {
     pub(super) max_bytes: usize,
     /// The length at which keys and values are truncated.
     pub(super) cut_to: Option<usize>,
-    pub(super) ahead: ReadAhead,
+    pub(super) ahead: PrefetchBudget,
     /// The client's deadline.
     pub(super) deadline: Option<Instant>,
 }
@@ -83,7 +83,7 @@ struct PartitionCursor {
 }
 
 /// The result of one poll.
-struct PollResult {
+struct LeaderFetchResult {
     leader: BrokerId,
     partitions: Vec<PartitionIndex>,
     found: Vec<Result<FetchedRecords, ErrorCode>>,
@@ -95,14 +95,14 @@ struct PollResult {
 
 /// The task behind one stream.
 pub(super) struct FetchStreamReader {
-    service: ClientService,
+    service: CallerScopedBrokerService,
     reading: FetchStreamOptions,
     /// The positions of the partitions that have not reached their end.
     cursors: BTreeMap<PartitionIndex, PartitionCursor>,
     /// The partitions that are not being polled. Those that returned no records come first.
     idle: VecDeque<PartitionIndex>,
     /// Each poll is its own task, so that a slow client cannot leave data unread on a shared peer connection.
-    polls: FuturesUnordered<AbortOnDropHandle<PollResult>>,
+    polls: FuturesUnordered<AbortOnDropHandle<LeaderFetchResult>>,
     polls_at: HashMap<BrokerId, usize>,
     /// The largest poll result expected so far. A single batch may exceed the requested size.
     largest_poll: usize,
@@ -113,7 +113,7 @@ pub(super) struct FetchStreamReader {
 
 impl FetchStreamReader {
     pub(super) fn new(
-        service: ClientService,
+        service: CallerScopedBrokerService,
         reading: FetchStreamOptions,
         offsets: Vec<(PartitionIndex, Offset)>,
         out: mpsc::Sender<Result<FetchResponse, Status>>,
@@ -269,7 +269,7 @@ impl FetchStreamReader {
         &self,
         leader: BrokerId,
         partitions: Vec<(PartitionIndex, LeaderEpoch)>,
-    ) -> AbortOnDropHandle<PollResult> {
+    ) -> AbortOnDropHandle<LeaderFetchResult> {
         let reads: Vec<PartitionRead> = partitions
             .iter()
             .filter_map(|(partition, _)| {
@@ -304,7 +304,7 @@ impl FetchStreamReader {
             };
             let bytes = found.iter().flatten().map(|found| found.records.len()).sum();
             held.shrink_to(bytes);
-            PollResult {
+            LeaderFetchResult {
                 leader,
                 partitions: partitions.into_iter().map(|(partition, _)| partition).collect(),
                 found,
@@ -316,7 +316,7 @@ impl FetchStreamReader {
     }
 
     /// Sends a poll's records. If the client stops reading, returns the partition at which it stopped.
-    async fn take(&mut self, polled: PollResult) -> Result<Option<PartitionIndex>, Status> {
+    async fn take(&mut self, polled: LeaderFetchResult) -> Result<Option<PartitionIndex>, Status> {
         self.largest_poll = self.largest_poll.max(polled.bytes);
         if let Some(polls) = self.polls_at.get_mut(&polled.leader) {
             *polls -= 1;

@@ -11,8 +11,8 @@ use replication::{FetchIsolation, FetchedRecords};
 use tokio::time::timeout;
 use tonic::Status;
 
-use super::super::aborted::Aborted;
-use super::super::decode::{self, PartiallyReadBatch, RecordChunk, Undecodable};
+use super::super::aborted::AbortedTransactionFilter;
+use super::super::decode::{self, BatchDecodeError, PartiallyReadBatch, RecordChunk};
 use super::super::status;
 use super::{FetchStreamReader, PartitionCursor};
 
@@ -47,7 +47,7 @@ impl FetchStreamReader {
         let (mut message, mut bytes) = (FetchResponse::default(), 0);
         let mut told = (cursor.next, cursor.epoch);
         let mut fault = None;
-        let mut aborted = Aborted::new(found.aborted);
+        let mut aborted = AbortedTransactionFilter::new(found.aborted);
         'batches: for batch in BatchIterator::new(found.records) {
             let (header, batch) = match batch {
                 Ok(batch) => batch,
@@ -113,7 +113,7 @@ impl FetchStreamReader {
         from: Offset,
         room: usize,
         alone: bool,
-    ) -> Result<(PartiallyReadBatch, RecordChunk), Undecodable> {
+    ) -> Result<(PartiallyReadBatch, RecordChunk), BatchDecodeError> {
         let (brief, cut_to) = (decode::is_brief(batch), self.reading.cut_to);
         let batch = batch.clone();
         let work = move || {
@@ -156,7 +156,7 @@ impl FetchStreamReader {
     }
 }
 
-fn undecodable(partition: PartitionIndex, offset: Offset, error: &Undecodable) -> Status {
+fn undecodable(partition: PartitionIndex, offset: Offset, error: &BatchDecodeError) -> Status {
     let why = format!("partition {partition} at offset {offset}: {error}");
     let code = if error.is_too_large() {
         ErrorCode::MessageTooLarge

@@ -12,7 +12,7 @@ use super::super::beats;
 use super::{CLIENTS, Places, World};
 use crate::group::{
     GroupReply, GroupRequest, ReplyToken,
-    embedded::{self, NamedPartitions, Subscription},
+    embedded::{self, PartitionsByTopicName, Subscription},
     tests::bench::{commit, error_of, heartbeat, join, leave, subscription, sync, text, topic_id},
 };
 
@@ -432,7 +432,7 @@ fn decode(bytes: &[u8]) -> Places {
     places(&assignment.partitions)
 }
 
-fn places(named: &NamedPartitions) -> Places {
+fn places(named: &PartitionsByTopicName) -> Places {
     let places = named.iter().flat_map(|(topic, partitions)| {
         let topic = if &**topic == "t" { "t" } else { "u" };
         partitions.iter().map(move |partition| (topic, partition.0))

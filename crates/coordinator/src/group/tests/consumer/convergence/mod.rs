@@ -9,7 +9,7 @@ use proptest::prelude::*;
 
 use self::clients::{Client, KINDS, Phase, SUBSCRIPTIONS, name_of};
 use crate::group::{
-    CoordinatorRecord, GroupConfig, GroupReply, GroupRequest, ReleaseCondition, ReplyToken,
+    CoordinatorRecord, GroupConfig, GroupReply, GroupRequest, ReplyToken, ResponseSendCondition,
     records::{ConsumerGroupChange, GroupStateChange},
     tests::{
         bench::{Bench, text},
@@ -196,7 +196,7 @@ impl World {
             .iter()
             .filter(|(token, (response, upto))| {
                 !self.delivered.contains(token)
-                    && response.after == ReleaseCondition::Committed
+                    && response.after == ResponseSendCondition::Committed
                     && *upto > self.committed
             })
             .map(|(token, _)| *token)
@@ -228,7 +228,7 @@ impl World {
             .iter()
             .filter(|(token, (response, upto))| {
                 !self.delivered.contains(token)
-                    && (response.after == ReleaseCondition::Now || *upto <= self.committed)
+                    && (response.after == ResponseSendCondition::Now || *upto <= self.committed)
             })
             .map(|(token, (response, upto))| (*token, response.reply.clone(), *upto))
             .collect();

@@ -48,7 +48,7 @@ async fn a_compacted_log_loads_the_same() {
             match random.below(10) {
                 0..3 => assert!(bench.commit_at(partition, step as i64).await.is_ok()),
                 3..7 => {
-                    let writer = TransactionWriter {
+                    let writer = TransactionalProducerContext {
                         producer_id: producer,
                         epoch: ProducerEpoch(epochs[at]),
                         permit: bench.permit_for(producer, epochs[at], V2),

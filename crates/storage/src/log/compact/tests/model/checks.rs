@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::{world::Written, *};
-use crate::{CommittedRead, ReadRequest};
+use crate::{ReadCommittedResult, ReadRequest};
 
 /// Logs that are shown to other tools.
 const SHOWN: usize = 8;
@@ -33,7 +33,7 @@ fn dropped_by_consumer(log: &Log, stable: i64) -> Vec<RangeInclusive<i64>> {
             max_bytes: 300,
             min_one_batch: true,
         };
-        let CommittedRead { read, mut aborted } = log.read_committed(request).expect("read");
+        let ReadCommittedResult { read, mut aborted } = log.read_committed(request).expect("read");
         if read.first.is_none() {
             break;
         }

@@ -141,7 +141,7 @@ impl World {
             }
             Step::EndTransaction { producer, commits } => self.end_transaction(producer, commits, crash),
             Step::Roll => self.perform(crash, DirectoryWriteOrdering::Files, |log| {
-                log.roll(0).expect("roll")
+                log.roll(0).expect("roll");
             }),
             Step::Flush => {
                 self.perform(crash, DirectoryWriteOrdering::Files, |log| {

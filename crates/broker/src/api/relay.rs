@@ -11,17 +11,18 @@ use protocol::grpc::v1::{
     RelayJoinTransactionReply, RelayJoinTransactionRequest, RelayReadReply, RelayReadRequest,
     RelayWriteMarkersReply, RelayWriteMarkersRequest,
 };
-use protocol::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
+use protocol::{BrokerId, LeaderEpoch, Offset};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
-use super::{PartitionRead, local, transactions, wire};
 use crate::clients::caller::Caller;
 use crate::context::BrokerContext;
 use crate::control_plane::identity::NodeIdentity;
 use crate::partitions::append::AppendError;
 use crate::partitions::read::FetchLimits;
-use crate::service::ClientService;
+use crate::relay::wire::topic_partition;
+use crate::relay::{PartitionRead, local, transactions, wire};
+use crate::service::CallerScopedBrokerService;
 
 /// The maximum request size. It holds one batch from a client request, whose limit is lower.
 const REQUEST_BYTES: usize = 8 << 20;
@@ -48,24 +49,19 @@ impl RelayService {
         Ok(BrokerId(hello.node_id))
     }
 
-    /// The [`ClientService`] for a request that another broker forwards on behalf of a client.
+    /// The [`CallerScopedBrokerService`] for a request that another broker forwards on behalf of a client.
     fn service<T>(
         &self,
         request: &Request<T>,
         hello: Option<&InternalHello>,
-    ) -> Result<ClientService, Status> {
+    ) -> Result<CallerScopedBrokerService, Status> {
         let caller = Caller::broker(self.send_hello(hello)?, request);
-        Ok(ClientService::new(Arc::clone(&self.broker), caller))
+        Ok(CallerScopedBrokerService::new(Arc::clone(&self.broker), caller))
     }
 }
 
 fn after(ms: u32) -> Instant {
     Instant::now() + Duration::from_millis(ms.into()).min(LONGEST)
-}
-
-pub(super) fn topic_partition(topic_id: &[u8], partition: i32) -> Result<TopicPartition, Status> {
-    let id = TopicId::from_slice(topic_id).ok_or_else(|| Status::invalid_argument("invalid topic id"))?;
-    Ok(TopicPartition::new(id, PartitionIndex(partition)))
 }
 
 #[tonic::async_trait]
