@@ -287,7 +287,7 @@ impl SerialExecutor {
         self.push(
             usize::MAX,
             Box::new(move || {
-                // As in `DiskPool::run`.
+                // As in `DiskThreadPool::run`.
                 let _ = done.send(job());
                 None
             }),

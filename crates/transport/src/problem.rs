@@ -47,7 +47,7 @@ pub enum CertificateProblem {
     MissingUsage(&'static str),
     /// Its chain leads to no CA of the trust store.
     #[error(
-        "is issued by {issuer:?}, which does not lead to a CA in {trust_store}: add the intermediate certificates to the key \
+        "is issued by {issuer:?}, which does not chain to a CA in {trust_store}: add the intermediate certificates to the key \
          store, or use a certificate of a trusted CA. To change the CA, keep both CAs in the trust store until all certificates \
          are replaced"
     )]
@@ -60,7 +60,7 @@ pub enum CertificateProblem {
     /// A client listener's renewed certificate does not chain to a CA in the trust store, although the previous
     /// certificate did.
     #[error(
-        "is issued by {issuer:?}, which does not lead to a CA in {trust_store} as the current certificate does: use a \
+        "is issued by {issuer:?}, which does not chain to a CA in {trust_store} as the current certificate does: use a \
          certificate of that CA with its intermediate certificates, or restart the node if clients trust the new CA"
     )]
     OtherAuthority {

@@ -265,7 +265,7 @@ async fn a_rejected_node_certificate_is_used_in_neither_direction() {
         ),
         (
             read(others.issue("x", "bad", Some(2))),
-            "does not lead to a CA in",
+            "does not chain to a CA in",
         ),
         (elsewhere.key_store().expose().to_owned(), "is not for 127.0.0.1"),
         (
@@ -333,7 +333,7 @@ fn a_listener_renews_only_to_a_certificate_that_is_valid_now() {
 
     let good = fs::read(&keys).expect("readable");
     fs::copy(others.issue("server", "server", None), &keys).expect("copied");
-    assert!(rejection(server.renew()).contains("does not lead to a CA"));
+    assert!(rejection(server.renew()).contains("does not chain to a CA"));
     fs::write(&keys, good).expect("written");
     fs::copy(others.path("ca"), files.path("ca")).expect("copied");
     let expired = rejection(server.renew_at(now + 2 * DAY));

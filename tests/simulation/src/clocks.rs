@@ -1,7 +1,7 @@
 //! A separate simulation of wrong clocks and time-based retention. Weeks pass in it, and there are no other faults.
 //!
 //! Real: how the controller derives the cluster time from the brokers' clocks (`controller::decisions::ClusterClock`),
-//! and how a broker uses the response (`Agreement`). Modelled: delayed heartbeats, controller failovers, broker
+//! and how a broker uses the response (`ClusterTimeEstimate`). Modelled: delayed heartbeats, controller failovers, broker
 //! restarts, and the time before which all records and group offsets are deleted.
 //!
 //! # Invariants

@@ -78,7 +78,7 @@ pub(crate) struct Log {
     pub(crate) verified: usize,
     /// The index of the directory that holds the log.
     pub(crate) home: usize,
-    /// See `LocalCopy::was_assigned`.
+    /// See `LocalReplicaCopy::was_assigned`.
     pub(crate) was_assigned: bool,
     /// A quorum recovery has lost the entry that assigned this copy. Only the checker uses this.
     pub(crate) is_orphan: bool,

@@ -83,7 +83,7 @@ pub enum ElectionError {
     /// The partition cannot get a replica on another broker.
     #[error(transparent)]
     Replacement(#[from] ReassignmentError),
-    /// The partition has changed since the operator compared its replicas.
+    /// The partition epoch has changed since `ottla partitions recover` showed the replicas to the operator.
     #[error(
         "the partition has changed since its replicas were compared (epoch {shown}, now {current}); run the command again"
     )]

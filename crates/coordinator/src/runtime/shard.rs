@@ -55,7 +55,7 @@ pub struct TransactionalProducerContext {
 /// [`lead`](Self::lead) and [`loaded`](Self::loaded). It then delivers events in any order, each with its time. The
 /// shard must apply each change immediately, through the same function that replays it, and return the corresponding
 /// records. If an append fails, the shard is dropped and reloaded, and everything that was waiting at a
-/// [`Barrier`](super::Barrier) is cancelled.
+/// [`ResponseSendCondition`](super::ResponseSendCondition) is cancelled.
 ///
 /// Requests with a transactional [`writer`](Self::writer) are not applied immediately, because a healthy log may still
 /// reject a producer's records. Handling such a request must not change the state. Its records are replayed once they

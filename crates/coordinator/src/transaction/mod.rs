@@ -4,7 +4,7 @@
 //! **Owns** each transactional id's current producer, its transaction's partitions and result, and the delivery of
 //! markers to those partitions. A [`TransactionShard`] takes a request and the current time, and returns an
 //! [`TransactionCoordinatorResult`]: records to append, responses, and commands to write markers. Responses and commands each have a
-//! [`Barrier`](crate::runtime::Barrier) that they wait for.
+//! [`ResponseSendCondition`](crate::runtime::ResponseSendCondition) that they wait for.
 //!
 //! **Never** reads a clock, waits or does I/O. Such inputs (the time, a new producer id, the result of a marker write)
 //! arrive with the event.

@@ -34,7 +34,9 @@ pub(super) async fn start(
     stop: CancellationToken,
 ) -> anyhow::Result<RunningController> {
     let socket = listener::bind(&settings.listen).await?;
-    let address = socket.local_addr().context("the internal port has no address")?;
+    let address = socket
+        .local_addr()
+        .context("cannot read the controller listener's bound address")?;
     warn_of_exposure(&security.controllers, address);
     let value = |key: &str| {
         node.properties

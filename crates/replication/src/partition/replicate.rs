@@ -201,7 +201,7 @@ impl Partition {
     }
 
     /// Truncates the log to the highest offset at which it can still match the leader's (KIP-101, KIP-279). `diverged`
-    /// is the [`crate::FetchVerdict::Diverged`] that the leader of `leader_epoch` returned for a fetch at `validated`. The
+    /// is the [`crate::FollowerFetchDecision::Diverged`] that the leader of `leader_epoch` returned for a fetch at `validated`. The
     /// next fetch either continues or diverges again at a lower offset.
     ///
     /// A log that no longer ends at `validated` is left unchanged. Within one leader epoch, any newer records came from

@@ -17,7 +17,7 @@ use crate::log::{Log, OpenOptions};
 use crate::log_config::LogConfig;
 
 /// The result of looking for an existing replica.
-pub(super) enum ReplicaLookup {
+pub(super) enum ReplicaLookupResult {
     Open(Arc<Log>),
     /// The replica does not exist here and may be created.
     Absent,
@@ -65,7 +65,7 @@ impl LogManager {
         home: Option<DirectoryId>,
         config: &LogConfig,
     ) -> Result<Arc<Log>, StorageError> {
-        if let ReplicaLookup::Open(log) = self.seek(partition, name, home, config)? {
+        if let ReplicaLookupResult::Open(log) = self.seek(partition, name, home, config)? {
             return Ok(log);
         }
         // A preferred directory does not override an offline one that may come back with the log.
@@ -86,14 +86,14 @@ impl LogManager {
         name: &PartitionName,
         home: Option<DirectoryId>,
         config: &LogConfig,
-    ) -> Result<ReplicaLookup, StorageError> {
+    ) -> Result<ReplicaLookupResult, StorageError> {
         self.reject_when_closed()?;
         if let Some(log) = self.found(partition, home)? {
             log.set_config(config.clone());
-            return Ok(ReplicaLookup::Open(log));
+            return Ok(ReplicaLookupResult::Open(log));
         }
         if let Some(log) = self.decide_contest(partition, name, home, config)? {
-            return Ok(ReplicaLookup::Open(log));
+            return Ok(ReplicaLookupResult::Open(log));
         }
         let offline = self.replicas.read().offline.get(&partition).cloned();
         match offline {
@@ -103,7 +103,7 @@ impl LogManager {
             Some(offline) => {
                 return self
                     .open_again(partition, offline, config.clone())
-                    .map(ReplicaLookup::Open);
+                    .map(ReplicaLookupResult::Open);
             }
             None => {}
         }
@@ -112,7 +112,7 @@ impl LogManager {
             if home == Some(directory) {
                 let log = self.finish_swap(partition)?;
                 log.set_config(config.clone());
-                return Ok(ReplicaLookup::Open(log));
+                return Ok(ReplicaLookupResult::Open(log));
             }
             // The future log's source is absent. If its directory is only offline, the replica is offline too.
             self.home_for(home)?;
@@ -129,7 +129,7 @@ impl LogManager {
         }
         self.reject_what_vanished(partition, name, home)?;
         let taken_back = self.take_back(partition, name, home, config)?;
-        Ok(taken_back.map_or(ReplicaLookup::Absent, ReplicaLookup::Open))
+        Ok(taken_back.map_or(ReplicaLookupResult::Absent, ReplicaLookupResult::Open))
     }
 
     /// Whether the offline replica is a future log (the copy made by a log directory move) without a current log.

@@ -14,7 +14,7 @@ use protocol::{DirectoryId, TopicName, TopicPartition};
 
 use super::{
     LogManager, OfflineReplica,
-    create::{ReplicaLookup, options},
+    create::{ReplicaLookupResult, options},
     names::{DirectorySuffix, suffixed_dir},
 };
 use crate::error::StorageError;
@@ -138,7 +138,7 @@ impl LogManager {
         let home = Some(self.directories[directory].id());
         matches!(
             self.seek(log.partition, &name, home, &log.config),
-            Ok(ReplicaLookup::Absent)
+            Ok(ReplicaLookupResult::Absent)
         )
     }
 

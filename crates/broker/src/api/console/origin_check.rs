@@ -4,7 +4,7 @@
 //!
 //! - `Host` is the name that the browser resolved. An attacker's DNS can point a name at this broker but cannot change
 //!   the header.
-//! - `Origin` identifies the calling page.
+//! - `ClientTlsSource` identifies the calling page.
 //! - A custom header on a cross-site request requires a CORS preflight, which this server never grants.
 
 use std::sync::Arc;

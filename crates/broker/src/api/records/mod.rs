@@ -1,7 +1,7 @@
 //! The records API for programs without a Kafka client (`proto/ottla/v1/records.proto`), on the client port of every
 //! broker.
 //!
-//! Any broker can serve a call. It converts between records and batches, and the [`CallerScopedBrokerService`] forwards appends, reads
+//! Any broker can serve a call. It converts between records and batches, and the `CallerScopedBrokerService` forwards appends, reads
 //! and commits to the leader or coordinator. The call's state, such as a stream's offsets or a producer's sequence
 //! numbers, stays on the serving broker. A call therefore survives leader changes, but ends if that broker stops.
 

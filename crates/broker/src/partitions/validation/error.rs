@@ -31,7 +31,7 @@ pub enum RecordError {
         /// The limit.
         limit: usize,
     },
-    /// The batch decompresses to more than its [bounds](protocol::records::OpenBounds) allow.
+    /// The batch decompresses to more than its [bounds](protocol::records::DecompressionLimits) allow.
     #[error("the batch decompresses to more than {limit} bytes")]
     OpensTooLarge {
         /// The limit in bytes.

@@ -1,7 +1,7 @@
 //! Validates produced record batches before they are appended to the log.
 //!
 //! [`validate`] checks a partition's records as Kafka's `LogValidator` and `UnifiedLog` do. It decompresses batches
-//! within [bounds](protocol::records::OpenBounds), and recompresses them if the topic's `compression.type` requires it.
+//! within [bounds](protocol::records::DecompressionLimits), and recompresses them if the topic's `compression.type` requires it.
 //! Record decoding and the codecs are in [`protocol::records`].
 //!
 //! This is all in-memory CPU work. [`BatchValidator`] moves expensive cases off the async workers.

@@ -35,7 +35,7 @@ const MAX_TIMESTAMP_AT: std::ops::Range<usize> = 35..43;
 /// batch, as Produce requires from version 3.
 ///
 /// The checks and their order follow Kafka's `ProduceRequest`, `UnifiedLog` and `LogValidator`. Three checks are added:
-/// record offsets must be 0, 1, 2, … in uncompressed batches too, the decompressed size is [bounded](OpenBounds), and
+/// record offsets must be 0, 1, 2, … in uncompressed batches too, the decompressed size is [bounded](DecompressionLimits), and
 /// producers may not set the `LogAppendTime` timestamp type.
 ///
 /// A compression format that only some clients can read is recompressed, so that one producer cannot make a partition

@@ -1,6 +1,6 @@
 //! `ottla top`: the console's health, nodes, topics and groups, live in a terminal.
 //!
-//! `poll` publishes a `Snapshot`, keys change the `View`, and `screen` draws the two.
+//! `poll` publishes a `Snapshot`, keys change the `ViewState`, and `screen` draws the two.
 
 mod connection;
 mod pages;

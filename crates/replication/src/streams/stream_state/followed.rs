@@ -115,7 +115,7 @@ impl FollowedPartition {
         self.diverged_at = None;
     }
 
-    /// Returns the leader's tombstone removal bounds, unless they have already been applied to the replica.
+    /// Returns the leader's offset limits for removing tombstones, unless they have already been applied to the replica.
     pub(super) fn take_removal(&mut self) -> Option<TombstoneRemovalBounds> {
         (self.applied_removal.replace(self.removal) != Some(self.removal)).then_some(self.removal)
     }

@@ -89,7 +89,7 @@ struct LeaderFetchSession {
     paused: bool,
     /// The follower's last compaction report.
     compaction: CompactionProgress,
-    /// The leader's tombstone removal bounds as of the last time that the partition was served. Every update carries
+    /// The leader's offset limits for removing tombstones as of the last time that the partition was served. Every update carries
     /// them.
     removal: TombstoneRemovalBounds,
     /// The next offset to send. Earlier records were sent, or the follower had them when the partition's replication

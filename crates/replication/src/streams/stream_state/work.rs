@@ -79,7 +79,7 @@ pub struct FollowerTruncationJob {
 pub enum FollowerTruncation {
     /// Truncate the log to the highest offset at which both logs can still match.
     Truncate {
-        /// The leader's epoch, as in [`UpdateBody::Diverged`](crate::streams::wire::UpdateBody::Diverged).
+        /// The leader's epoch, as in [`PartitionUpdateBody::Diverged`](crate::streams::wire::PartitionUpdateBody::Diverged).
         epoch: Option<LeaderEpoch>,
         /// That epoch's end offset on the leader.
         end_offset: Offset,
@@ -111,7 +111,7 @@ pub struct FollowerAppendJob {
     pub high_watermark: Offset,
     /// The leader's log start.
     pub log_start: Offset,
-    /// The leader's tombstone removal bounds, if they have changed. They are applied before the batches are appended.
+    /// The leader's offset limits for removing tombstones, if they have changed. They are applied before the batches are appended.
     pub removal: Option<TombstoneRemovalBounds>,
 }
 
