@@ -445,14 +445,17 @@ mod tests {
     #[test]
     fn a_protected_broker_fails_instead_of_opening_a_port() {
         for (settings, needle) in [
-            ("listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:10001", "no room"),
+            (
+                "listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:10001",
+                "no internal port",
+            ),
             (
                 "listeners=PLAINTEXT://:1,SASL_PLAINTEXT://127.0.0.1:10001",
-                "no room",
+                "no internal port",
             ),
             (
                 "listeners=PLAINTEXT://:60000 authorizer.class.name=kafka.security.authorizer.AclAuthorizer",
-                "no room",
+                "no internal port",
             ),
             (
                 "listeners=SASL_PLAINTEXT://:1,INTERNAL://:2 security.inter.broker.protocol=SASL_PLAINTEXT \

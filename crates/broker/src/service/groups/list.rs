@@ -312,6 +312,8 @@ mod tests {
             "{refused}"
         );
         let refused = listed(&[], &["share"]).expect_err("not here");
-        assert!(refused.contains("\"share\" is no type") && refused.contains("classic, consumer"));
+        assert!(
+            refused.contains("\"share\" is not a valid group type") && refused.contains("classic, consumer")
+        );
     }
 }
