@@ -267,7 +267,10 @@ async fn a_rejected_node_certificate_is_used_in_neither_direction() {
             read(others.issue("x", "bad", Some(2))),
             "does not chain to a CA in",
         ),
-        (elsewhere.key_store().expose().to_owned(), "is not for 127.0.0.1"),
+        (
+            elsewhere.key_store().expose().to_owned(),
+            "is not valid for 127.0.0.1",
+        ),
         (
             second.key.expose().to_owned() + &elsewhere.certificate,
             "does not match the private key",

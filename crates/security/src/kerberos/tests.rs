@@ -276,7 +276,7 @@ fn each_defect_of_a_ticket_or_authenticator_is_named() {
                 authenticator_client: "admin@HOME",
                 ..VALID
             },
-            "another client",
+            "differs from that in the ticket",
         ),
         (
             TestLogin {
