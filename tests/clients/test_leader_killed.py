@@ -71,12 +71,16 @@ class JavaLoad:
         place = ["--bootstrap-server", bootstrap, "--topic", self.name, "--throughput", "400"]
         self.acknowledged = {}
         self.errors = []
+        self._unsent = []
         self._tool = java_tools.Running("kafka-verifiable-producer", *place, config=config, each=self._take)
 
     def _take(self, line):
         event = json.loads(line)
         if event["name"] == "producer_send_success":
             self.acknowledged[int(event["value"])] = event["offset"]
+        elif event["name"] == "producer_send_error" and "after producer has been closed" in str(event["message"]):
+            # The tool's shutdown hook closes the producer while its main thread may still call send.
+            self._unsent.append(int(event["value"]))
         elif event["name"] == "producer_send_error":
             self.errors.append(line)
         elif event["name"] == "tool_data":
@@ -85,7 +89,7 @@ class JavaLoad:
     def stop(self):
         """Returns how many records were sent, once every one of them was reported."""
         assert self._tool.end(), f"it did not end: {self._tool.log[-10:]}"
-        return self._sent
+        return min([self._sent, *self._unsent])
 
 
 class LibrdkafkaReader:
