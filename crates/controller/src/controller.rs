@@ -31,13 +31,13 @@ use crate::quorum_recovery::AppliedMetadataService;
 use crate::raft::{RaftNode, RaftSettings, RaftStartError, StartupScramCredentials};
 use crate::session_service::SessionService;
 
-/// The largest request from a broker.
+/// The maximum size of a request from a broker, in bytes.
 const MAX_MESSAGE: usize = 16 << 20;
 
 /// The configuration of a controller.
 #[derive(Clone, Debug)]
 pub struct ControllerConfig {
-    /// Its `node.id`.
+    /// The controller's `node.id`.
     pub node_id: BrokerId,
     /// The expected cluster id. `None` accepts the id stored in the log directory.
     pub cluster_id: Option<ClusterId>,
@@ -45,11 +45,11 @@ pub struct ControllerConfig {
     pub incarnation: IncarnationId,
     /// The formatted directory that holds the vote and the metadata log.
     pub log_dir: PathBuf,
-    /// `controller.quorum.voters`: each voter's id and `host:port` of its internal port.
+    /// `controller.quorum.voters`: each voter's id and the `host:port` of its controller listener.
     pub voters: Vec<(BrokerId, String)>,
     /// `controller.quorum.bootstrap.servers`, as `host:port`. With manual formatting, they are used only if `voters` is empty.
     pub bootstrap_servers: Vec<String>,
-    /// Who formats `log_dir` if it is empty.
+    /// Whether an operator formats an empty `log_dir`, or the node formats it automatically.
     pub formatting: StorageFormatMode,
     /// The `host:port` at which other nodes reach this controller.
     pub address: String,
@@ -101,7 +101,7 @@ pub enum StartError {
     Raft(#[from] RaftStartError),
 }
 
-/// Starts controllers.
+/// The entry point for starting a controller. It has no state; a running controller is a [`ControllerHandle`].
 #[derive(Debug)]
 pub struct Controller;
 
@@ -254,7 +254,8 @@ impl ControllerHandle {
         self.waits.clone()
     }
 
-    /// Watches whether this controller, after a quorum recovery, needs only the brokers' responses to become active.
+    /// Watches whether this controller, rebuilt by `ottla quorum recover`, is only waiting for the brokers to accept
+    /// the recovered quorum before it becomes active.
     pub fn awaits_brokers(&self) -> watch::Receiver<bool> {
         self.awaits_brokers.clone()
     }
@@ -264,7 +265,8 @@ impl ControllerHandle {
         self.voters.clone()
     }
 
-    /// The users that other nodes can log in as until this controller's committed metadata image has caught up.
+    /// The SCRAM users against which other nodes authenticate until this controller's committed metadata image has
+    /// caught up with its log.
     pub fn startup_users(&self) -> StartupScramCredentials {
         self.startup_users.clone()
     }

@@ -59,7 +59,8 @@ pub(crate) struct ControllerService {
     started: Instant,
 }
 
-/// A decision's outcome, or the error that rejects the whole request.
+/// The metadata records and the response that the controller computed for a request, or the error that rejects the
+/// whole request.
 type DecisionResult<R> = Result<ControllerResult<R>, KafkaError>;
 
 impl ControllerService {
@@ -82,7 +83,8 @@ impl ControllerService {
         }
     }
 
-    /// Runs `decision` in the event loop and waits for the commit. If there is no result, the header has the error.
+    /// Runs `decision`, which computes a request's metadata records and response, in the event loop, and waits for the
+    /// records to commit. On failure, the response header carries the error.
     async fn decide<R: Send + 'static>(
         &self,
         decision: impl FnOnce(DecisionContext<'_>) -> DecisionResult<R> + Send + 'static,
@@ -118,7 +120,7 @@ impl ControllerService {
         }
     }
 
-    /// Like [`Self::decide`], but also waits until every live broker has applied the result.
+    /// Like [`Self::decide`], but also waits until every live broker has applied the request's metadata records.
     async fn decide_visibly<R: Default + Send + 'static>(
         &self,
         timeout_ms: u32,

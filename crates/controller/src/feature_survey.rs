@@ -14,7 +14,7 @@ use crate::decisions::{FeatureSupportByNode, SupportedFeatureLevels};
 use crate::identity::NodeIdentity;
 use crate::raft::QuorumView;
 
-/// A node that takes longer to respond counts as down.
+/// The timeout for asking a node which feature levels it supports. A node that takes longer counts as down.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Asks the nodes for their supported feature levels. Returns every node's response, including this node's.

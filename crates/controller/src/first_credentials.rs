@@ -17,7 +17,7 @@ use protocol::grpc::v1::{MetadataEntry, MetadataRecord, metadata_record::Record}
 use security::scram::{ScramCredential, ScramMechanism};
 use tokio::sync::watch;
 
-/// The file's name within the directory of the metadata log.
+/// The name of the file, in the metadata log's directory, that stores the initial SCRAM credentials.
 pub const FILE_NAME: &str = "first-credentials";
 
 /// The SCRAM credentials that a new cluster starts with.
@@ -85,7 +85,7 @@ impl InitialScramCredentials {
             .ok_or(InitialScramCredentialsError::Malformed { path })
     }
 
-    /// The records to write together with the cluster id.
+    /// The SCRAM credential records, which are written to the metadata log together with the cluster id at bootstrap.
     pub(crate) fn records(&self) -> &[MetadataRecord] {
         &self.0
     }
@@ -97,7 +97,7 @@ impl InitialScramCredentials {
         })
     }
 
-    /// Deletes the file once any controller has bootstrapped the cluster.
+    /// Deletes the initial credentials file once any controller has bootstrapped the cluster.
     pub(crate) async fn forget_after_bootstrap(
         self,
         dir: PathBuf,

@@ -6,12 +6,12 @@ use protocol::hello::{HandshakeMismatch, LocalNode};
 use protocol::{BrokerId, ClusterId, DirectoryId, IncarnationId};
 use transport::{Dialer, NodeIdMismatch, check_caller};
 
-/// The identity of one run of one controller.
+/// The identity that a controller process presents to other nodes: its cluster, node, directory and incarnation ids.
 #[derive(Clone, Debug)]
 pub struct NodeIdentity {
-    /// The cluster it was formatted for.
+    /// The cluster that the controller's directory was formatted for.
     pub cluster_id: ClusterId,
-    /// Its `node.id`.
+    /// The controller's `node.id`.
     pub node_id: BrokerId,
     /// The id of the directory that stores this controller's Raft vote and metadata log.
     pub directory_id: DirectoryId,
@@ -38,7 +38,7 @@ pub enum HandshakeError {
         "node {0} uses this controller's own node.id; node.id must be unique among all brokers and controllers"
     )]
     OwnId(BrokerId),
-    /// One of the ids is not sixteen bytes.
+    /// An id in the peer's handshake message is not 16 bytes long.
     #[error("node {0} sent an id that is not 16 bytes long")]
     MalformedId(BrokerId),
     /// The calling controller's directory id differs from the one that the quorum has recorded for that voter.
@@ -104,11 +104,11 @@ impl From<HandshakeError> for tonic::Status {
 /// A peer whose handshake message has been validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VerifiedPeer {
-    /// Its `node.id`.
+    /// The peer's `node.id`.
     pub node_id: BrokerId,
     /// The peer's directory id.
     pub directory_id: DirectoryId,
-    /// The id of its current process.
+    /// The incarnation id of the peer's current process.
     pub incarnation: IncarnationId,
 }
 

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use protocol::BrokerId;
 
-/// The file's name within the directory of the metadata log.
+/// The name of the file, in the metadata log's directory, that lists the initial voters.
 pub const FILE_NAME: &str = "initial-controllers";
 const VERSION: &str = "version=1";
 

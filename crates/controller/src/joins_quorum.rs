@@ -5,7 +5,8 @@
 use std::io;
 use std::path::Path;
 
-/// The file's name within the directory of the metadata log.
+/// The name of the marker file, in the metadata log's directory, that makes a controller join an existing quorum
+/// instead of bootstrapping one.
 const FILE_NAME: &str = "joins-quorum";
 
 /// Whether a controller with an empty metadata log may bootstrap a new quorum or must join an existing one.
@@ -38,9 +39,10 @@ pub enum StorageFormatMode {
     #[default]
     Manual,
     /// The node formats its own empty directory. Before it bootstraps a quorum, every bootstrap server must report that
-    /// it has no metadata log, and a sole voter first waits for calls from an existing quorum.
+    /// it has no metadata log, and a sole voter first waits in case an existing quorum contacts it.
     Automatic,
-    /// Like `Automatic`, but no other machine can call the controller, so it waits only if it has bootstrap servers.
+    /// Like `Automatic`, but the controller listens only on loopback, so no quorum on another machine can contact it.
+    /// It waits before bootstrapping only if it has bootstrap servers.
     AutomaticOnLoopback,
 }
 

@@ -21,7 +21,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// session a moment before its port starts to refuse connections.
 const ASK_AGAIN: Duration = Duration::from_millis(5);
 
-/// Probes `address` for the process `incarnation` of `broker`.
+/// Checks whether the process `incarnation` of `broker` is still running, by connecting to `address` and asking for its
+/// identity.
 pub(crate) async fn probe(
     identity: &NodeIdentity,
     broker: BrokerId,

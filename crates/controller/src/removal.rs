@@ -4,16 +4,18 @@
 use std::io;
 use std::path::Path;
 
-/// The file's name within the directory of the metadata log.
+/// The name of the marker file, in the metadata log's directory, that records this controller's removal from the
+/// quorum.
 const FILE_NAME: &str = "removed-from-quorum";
 
-/// Loads the last stored reason for the removal; `None` if the controller is not removed. Blocking.
+/// Loads the stored reason why this controller was removed from the quorum; `None` if it was not. Blocking.
 pub(crate) fn load(dir: &Path) -> io::Result<Option<String>> {
     let text = storage::read_if_present(&dir.join(FILE_NAME))?;
     Ok(text.map(|text| String::from_utf8_lossy(&text).trim_end().to_owned()))
 }
 
-/// Durably stores the reason for the removal, or clears it if `why` is `None`. Blocking.
+/// Durably stores the reason why this controller was removed from the quorum, or clears it if `why` is `None`.
+/// Blocking.
 pub(crate) fn remember(dir: &Path, why: Option<&str>) -> io::Result<()> {
     let path = dir.join(FILE_NAME);
     if let Some(why) = why {

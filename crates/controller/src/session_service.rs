@@ -308,7 +308,7 @@ struct MetadataSender<'a> {
     images: watch::Receiver<Arc<ClusterImage>>,
     active: watch::Receiver<ActiveControllerView>,
     epoch: LeaderEpoch,
-    /// The offset that the broker needs next.
+    /// The offset of the next metadata log entry to send to the broker.
     next: Offset,
     outbound: &'a ControllerMessageSender,
 }
@@ -320,8 +320,8 @@ impl MetadataSender<'_> {
     }
 
     /// Tells the broker whether it is fenced. An unfenced state lets the broker lead for another session timeout, so it
-    /// is sent only while no other controller can be active (see the event loop's leadership). Otherwise the broker's
-    /// heartbeat gets only a keepalive in response.
+    /// is sent only while no other controller can be active. Otherwise the broker's heartbeat gets only a keepalive in
+    /// response.
     async fn state(&self, state: BrokerState) -> Result<(), StreamClosed> {
         if state.fenced || self.active.borrow().is_sole() {
             return self.log_message(ToBroker::State(state)).await;

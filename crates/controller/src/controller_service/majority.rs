@@ -16,7 +16,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl ControllerService {
-    /// Decides whether a node with both roles may shut down.
+    /// Decides whether a combined broker and controller node may shut down without costing the quorum its majority.
     pub(super) async fn allow_shutdown(&self, node: BrokerId) -> ControllerReplyHeader {
         let mut stopping = self.stopping.lock().await;
         let image = self.images.borrow().clone();

@@ -23,19 +23,21 @@ use crate::identity::VerifiedPeer;
 use crate::prober;
 use crate::raft::{QuorumChangeError, Voter, VoterChangeError};
 
-/// How long a voter change waits for earlier changes and for its own commit.
+/// The timeout for adding or removing a quorum voter, which covers waiting for earlier membership changes and for this
+/// one to commit.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum time that adding a voter waits for the new controller.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// How long the new controller has to respond to the probe. It may still be starting.
+/// How long a controller that is being added to the quorum has to respond to the identity probe. It may still be
+/// starting.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 const ASK_AGAIN: Duration = Duration::from_millis(200);
 
 /// The error that rejects a request.
 type VoterRequestError = KafkaError;
 
-/// A controller that may be added.
+/// A controller that an operator has asked to add to the quorum as a voter.
 struct CandidateVoter {
     raft_id: u64,
     voter: Voter,
@@ -135,7 +137,7 @@ impl ControllerService {
         }
     }
 
-    /// Probes the request's address and validates the controller that responds.
+    /// Connects to the address in the add-voter request and validates the identity of the controller that responds.
     async fn introduce(
         &self,
         image: &ClusterImage,

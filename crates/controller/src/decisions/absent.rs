@@ -20,8 +20,8 @@ const TAG_AT: u32 = 64;
 const TAG: u128 = 0xF0F0;
 const MAY_BE_REPAIRED: u128 = 1;
 const EPOCH_AT: u32 = 80;
-/// The epoch value in a placeholder id that means "unknown". The returning directory is then accepted whatever its
-/// broker epoch.
+/// The broker epoch value that means "unknown" in the placeholder id for a missing log directory. If that directory
+/// reappears, it is accepted whatever broker epoch it was last used in.
 const NOT_KNOWN: u64 = (1 << 48) - 1;
 
 /// The placeholder id for a missing log `directory` that was last used in broker epoch `epoch`, if that is known. An id
@@ -37,7 +37,7 @@ pub(super) fn absent(directory: DirectoryId, epoch: Option<BrokerEpoch>) -> Dire
     DirectoryId(Uuid::from_u128(id))
 }
 
-/// Like [`absent`], but for a broker with an unusable disk, which may hold the directory.
+/// Like [`absent`], but for a log directory that may be on a disk which the broker currently cannot use.
 pub(super) fn unusable(directory: DirectoryId, epoch: Option<BrokerEpoch>) -> DirectoryId {
     let id = absent(directory, epoch).0.as_u128() | MAY_BE_REPAIRED << TAG_AT;
     DirectoryId(Uuid::from_u128(id))
@@ -48,17 +48,19 @@ pub(super) fn is_absent(id: DirectoryId) -> bool {
     id.0.as_u128() >> TAG_AT & 0xFFFF & !MAY_BE_REPAIRED == TAG
 }
 
-/// Whether the replica should be rebuilt elsewhere as soon as the partition has a leader to copy from.
+/// Whether `id` is a placeholder for a missing log directory whose replica should be rebuilt in another directory as
+/// soon as the partition has a leader to copy from.
 pub(super) fn is_to_be_replaced(id: DirectoryId) -> bool {
     id.0.as_u128() >> TAG_AT & 0xFFFF == TAG
 }
 
-/// Whether `id` is a placeholder for `directory`, with any epoch.
+/// Whether `id` is the placeholder that the metadata stores for the missing log `directory`, whatever broker epoch it
+/// contains.
 pub(super) fn stands_for(id: DirectoryId, directory: DirectoryId) -> bool {
     is_absent(id) && half(id) == half(directory)
 }
 
-/// The broker epoch in which the placeholder's directory was last used.
+/// The broker epoch in which a missing log directory was last used, read from the placeholder id that stands for it.
 pub(super) fn last_epoch(id: DirectoryId) -> Option<BrokerEpoch> {
     let epoch = u64::try_from(id.0.as_u128() >> EPOCH_AT).ok();
     let epoch = epoch.filter(|&epoch| epoch != NOT_KNOWN)?;

@@ -151,7 +151,8 @@ fn registration(request: &Register, epoch: BrokerEpoch) -> Result<BrokerRegistra
     .map_err(RegisterError::Malformed)
 }
 
-/// The broker's static flush configuration, which is not in the metadata.
+/// The flush settings from the broker's configuration file, as sent in its registration request. The metadata does not
+/// otherwise contain them.
 fn static_flush(request: &Register) -> BTreeMap<String, String> {
     let set = (request.static_flush_messages != 0).then(|| request.static_flush_messages.to_string());
     set.map(|value| ("log.flush.interval.messages".to_owned(), value))

@@ -14,7 +14,8 @@ const EARLIEST_MS: i64 = 1_735_689_600_000;
 /// with the same host whose clocks differ by more count as separate machines.
 const SAME_CLOCK_MS: i64 = 2_000;
 
-/// How long the agreed time is extrapolated before the clocks are compared again.
+/// How long the cluster time (the time that a majority of the brokers' clocks have reached) is extrapolated before it
+/// is recomputed, in milliseconds.
 const FRESH_MS: u64 = 200;
 
 /// The brokers' clocks, as reported in this controller epoch.
@@ -53,8 +54,9 @@ impl ClusterClock {
         }
     }
 
-    /// The cluster time in milliseconds since the Unix epoch, or `None` if it is unknown. `image` supplies the
-    /// registered brokers, and `controller_ms` is the controller's own clock.
+    /// The cluster time, which is the latest time that a majority of the brokers' clocks have reached, in milliseconds
+    /// since the Unix epoch; `None` if it is unknown. `image` supplies the registered brokers, and `controller_ms` is
+    /// the controller's own clock.
     pub fn agreed_ms(&mut self, image: &ClusterImage, controller_ms: i64, now: MonotonicTime) -> Option<i64> {
         let fresh = |&(at, _): &(MonotonicTime, Option<i64>)| now < at.plus(FRESH_MS);
         let ahead_ms = match self.agreed.filter(fresh) {
@@ -77,7 +79,7 @@ impl ClusterClock {
     }
 }
 
-/// The host part of the broker's internal address.
+/// The host part of the broker's inter-broker address.
 fn host(broker: &BrokerRegistration) -> &str {
     let address = broker.internal_address.as_str();
     address.rsplit_once(':').map_or(address, |(host, _)| host)
@@ -109,8 +111,8 @@ fn max_say<'a>(clocks: impl Iterator<Item = (&'a str, Option<i64>)>, controller_
     voices.get(voices.len() / 2).copied().flatten()
 }
 
-/// The clock readings that one host contributes to the cluster time. Reported clocks count as one reading if they
-/// agree, and each broker that has not reported adds a `None`.
+/// The votes of one host in computing the time that a majority of clocks have reached. The clocks that its brokers
+/// reported count as one vote if they agree, and each broker that has not reported adds a `None`.
 fn voices_of_host(mut clocks: Vec<Option<i64>>) -> Vec<Option<i64>> {
     clocks.sort_unstable();
     let silent = clocks.iter().filter(|clock| clock.is_none()).count();

@@ -22,7 +22,8 @@ use super::{
     kafka_error, partition_change::PartitionChange, success,
 };
 
-/// Keys that determine who may be elected, so controllers and leaders must agree on their values.
+/// The configuration keys that determine which replicas may be elected leader. Controllers and partition leaders must
+/// agree on their values.
 const ELECTION_KEYS: [&str; 2] = [MIN_ISR, "unclean.leader.election.enable"];
 const MIN_ISR: &str = "min.insync.replicas";
 /// The internal configuration key that stores the cluster-wide default of [`MIN_ISR`] as last read from a controller's
@@ -167,8 +168,8 @@ fn alter(
     Ok(changed)
 }
 
-/// Validates the cleaner's thread count against its memory. Only dynamic settings are checked, because the controller
-/// does not know the brokers' configuration files.
+/// Validates that the log cleaner's configured memory is enough for its thread count. Only dynamic settings are
+/// checked, because the controller does not know the brokers' configuration files.
 fn check_cleaner(
     before: &ClusterImage,
     after: &ClusterImage,

@@ -52,7 +52,7 @@ impl DirectoryReplicaCounts {
         self.take_best(|_| ())
     }
 
-    /// [`Self::take_emptiest`] among the directories with the lowest `rank`.
+    /// Like [`Self::take_emptiest`], but chooses only among the log directories with the lowest `rank`.
     pub(super) fn take_best<R: Ord>(&mut self, rank: impl Fn(DirectoryId) -> R) -> DirectoryId {
         let emptiest = self
             .0

@@ -16,7 +16,8 @@ pub struct DiskUsage {
     /// Log directories that reject produce requests for lack of space.
     pub full: FullDirectories,
     brokers: BTreeMap<BrokerId, BrokerDiskUsage>,
-    /// Brokers that were alive when this controller became active and have not sent it a heartbeat yet.
+    /// The brokers whose first disk usage report is outstanding: they were alive when this controller became active and
+    /// have not sent it a heartbeat yet.
     awaited: BTreeSet<BrokerId>,
 }
 
@@ -30,8 +31,8 @@ struct BrokerDiskUsage {
     /// The sizes of stray replicas: logs that are on the broker's disk but not assigned to it. The broker reuses such a
     /// log if its partition is assigned to the broker.
     strays: HashMap<(TopicPartition, DirectoryId), u64>,
-    /// Stray replicas reported since the last report of replica sizes. A stray that is reused is in neither `strays`
-    /// nor `replicas` until the next sizes arrive.
+    /// The sizes of unassigned (stray) logs that the broker has reported since its last report of replica sizes. A
+    /// stray log that is reused for a new replica is in neither `strays` nor `replicas` until the next sizes arrive.
     recent_strays: HashMap<TopicPartition, u64>,
 }
 
@@ -39,7 +40,7 @@ struct BrokerDiskUsage {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct DiskSpace {
     pub(super) total: u64,
-    /// Free space above the reserve.
+    /// The free bytes, minus the reserve that the broker keeps free on the disk.
     pub(super) usable: u64,
     /// The value of `usable` when replica sizes were last reported. Sizes are reported less often than free space, so
     /// comparing them with the current `usable` would count the bytes copied since then twice.
@@ -63,7 +64,7 @@ impl DiskUsage {
         }
     }
 
-    /// Records the sizes and the free space in a heartbeat.
+    /// Records the replica sizes and the free disk space that a broker's heartbeat reports.
     pub fn on_heartbeat(&mut self, broker: BrokerId, heartbeat: &Heartbeat, now: MonotonicTime) {
         self.awaited.remove(&broker);
         let usage = self.brokers.entry(broker).or_default();
@@ -130,7 +131,8 @@ impl DiskUsage {
         usage.is_some_and(|usage| !usage.directories.is_empty())
     }
 
-    /// The bytes on each of the brokers; `None` unless all of them have reported after `since`.
+    /// The total replica bytes on each of the given brokers; `None` unless all of them have reported their disk usage
+    /// after `since`.
     pub(super) fn totals(
         &self,
         brokers: &BTreeSet<BrokerId>,
@@ -143,7 +145,7 @@ impl DiskUsage {
         brokers.iter().map(total).collect()
     }
 
-    /// The broker's replicas with a size in the range, largest first.
+    /// The broker's replicas whose size in bytes is within the given range, largest first.
     pub(super) fn largest(
         &self,
         broker: BrokerId,

@@ -23,9 +23,9 @@ pub enum BrokerError {
     StaleEpoch {
         /// The broker.
         broker: BrokerId,
-        /// The epoch in the request.
+        /// The broker epoch in the request.
         presented: BrokerEpoch,
-        /// The epoch in the image.
+        /// The broker's current epoch in the metadata image.
         current: BrokerEpoch,
     },
 }
@@ -36,7 +36,7 @@ pub enum RegisterError {
     /// Two processes run with the same `node.id`.
     #[error("node.id {broker} is in use: another process with this id has a live session")]
     Duplicate {
-        /// The id.
+        /// The duplicated `node.id`.
         broker: BrokerId,
     },
     /// A field of the request is invalid.
@@ -45,7 +45,7 @@ pub enum RegisterError {
     /// The broker does not support a finalized feature level, so it would misread the metadata log.
     #[error("broker {broker} cannot join the cluster: {why}")]
     FeatureLevel {
-        /// The id.
+        /// The id of the rejected broker.
         broker: BrokerId,
         /// A message that names the feature level that the broker does not support, and the remedy.
         why: String,
@@ -74,7 +74,8 @@ pub enum ElectionError {
          unregister {0}` and recover the partition again"
     )]
     ReplicaRegistered(BrokerId),
-    /// The cluster's `metadata.version` is too low for a recovery with an empty log.
+    /// The cluster's `metadata.version` is too low to force the election of a broker that has no replica, which would
+    /// restart the partition with an empty log.
     #[error(
         "`ottla partitions recover` with an empty log needs metadata.version {LOG_RESET}, and the cluster is at \
          {0}: once every node runs this version, run `ottla features upgrade`"
@@ -83,14 +84,15 @@ pub enum ElectionError {
     /// The partition cannot get a replica on another broker.
     #[error(transparent)]
     Replacement(#[from] ReassignmentError),
-    /// The partition epoch has changed since `ottla partitions recover` showed the replicas to the operator.
+    /// The partition has changed since `ottla partitions recover` showed the operator its replicas' log end offsets, so
+    /// the operator's choice of leader may be out of date.
     #[error(
         "the partition has changed since its replicas were compared (epoch {shown}, now {current}); run the command again"
     )]
     ChangedSince {
-        /// The epoch that the operator saw.
+        /// The partition epoch that `ottla partitions recover` showed to the operator.
         shown: PartitionEpoch,
-        /// The epoch in the image.
+        /// The current partition epoch in the metadata image.
         current: PartitionEpoch,
     },
 }
@@ -110,17 +112,17 @@ pub enum AlterPartitionError {
     /// The request's leader epoch is stale.
     #[error("leader epoch {presented} is stale; the current epoch is {current}")]
     FencedLeaderEpoch {
-        /// The epoch in the request.
+        /// The leader epoch in the request.
         presented: LeaderEpoch,
-        /// The epoch in the image.
+        /// The current leader epoch in the metadata image.
         current: LeaderEpoch,
     },
     /// The request's partition epoch is stale.
     #[error("partition epoch {presented} is stale; the current epoch is {current}")]
     OldPartitionEpoch {
-        /// The epoch in the request.
+        /// The partition epoch in the request.
         presented: PartitionEpoch,
-        /// The epoch in the image.
+        /// The current partition epoch in the metadata image.
         current: PartitionEpoch,
     },
     /// The request contradicts itself or the partition.
@@ -132,7 +134,7 @@ pub enum AlterPartitionError {
     /// A proposed ISR member is unregistered, fenced or shutting down, or has registered again since it caught up.
     #[error("broker {broker} is not eligible for the ISR: {why}")]
     Ineligible {
-        /// The member.
+        /// The broker that is not eligible for the ISR.
         broker: BrokerId,
         /// The reason why the broker is not eligible for the ISR.
         why: &'static str,
@@ -154,7 +156,7 @@ pub enum ReassignmentError {
     /// The request names the partition twice.
     #[error("the request names the partition twice")]
     NamedTwice,
-    /// There is nothing to cancel.
+    /// The request cancels a reassignment, but the partition has none in progress.
     #[error("no reassignment of the partition is in progress")]
     NotInProgress,
     /// The replica assignment is invalid.
@@ -268,7 +270,7 @@ pub enum TopicError {
         /// The name.
         name: TopicName,
     },
-    /// The name is taken.
+    /// A topic with this name already exists.
     #[error("topic {0:?} already exists")]
     Exists(TopicName),
     /// The name is reserved for an internal topic.
@@ -280,7 +282,7 @@ pub enum TopicError {
     /// No topic has this id.
     #[error("no topic has the id {0}")]
     UnknownId(String),
-    /// `delete.topic.enable=false`.
+    /// Topic deletion is disabled by `delete.topic.enable=false`.
     #[error("topics cannot be deleted: delete.topic.enable is false")]
     DeletionDisabled,
     /// The topic is internal: a coordinator stores its state in it.
@@ -342,12 +344,12 @@ pub enum AlterConfigsError {
     /// A configuration key has a null value.
     #[error("configuration {0} has no value")]
     NullValue(String),
-    /// An operation of an unknown kind.
+    /// The configuration change has an unknown operation type.
     #[error("unknown operation {op} on configuration {key}")]
     UnknownOperation {
         /// The key.
         key: String,
-        /// The operation's number.
+        /// The unknown operation type from the request.
         op: i32,
     },
     /// An append or subtract operation on a key that is not a list.
@@ -388,7 +390,7 @@ pub enum AccessControlChangeError {
     /// The request names the same user and mechanism twice.
     #[error("the request names {0} twice")]
     NamedTwice(String),
-    /// The mechanism's number is unknown.
+    /// The request names an unknown SCRAM mechanism.
     #[error("{0}")]
     Mechanism(String),
     /// The request has more changes than the limit per request.

@@ -17,14 +17,14 @@ use super::{ControllerResult, DecisionContext, success};
 /// The feature levels that a node reported as supported.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SupportedFeatureLevels {
-    /// The process that responded.
+    /// The incarnation id of the node process that reported these levels.
     pub incarnation: IncarnationId,
     /// The features that the node supports. The list is empty for a node that runs the release at commit b4c8e7f, which
     /// reports none.
     pub features: Vec<SupportedFeature>,
 }
 
-/// The response of each broker and controller that was asked; `None` if it did not respond.
+/// The feature levels that each broker and controller reported as supported; `None` for a node that did not respond.
 pub type FeatureSupportByNode = BTreeMap<BrokerId, Option<SupportedFeatureLevels>>;
 
 /// The finalized level of a feature. If the log has none, it is 1 for `metadata.version` and 0 for any other feature.
@@ -82,11 +82,11 @@ pub fn update_features(
     }
 }
 
-/// The effect of a valid update.
+/// The effect of a valid request to update a feature level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum FeatureLevelChange {
     Finalize,
-    /// The level is finalized already.
+    /// Nothing changes, because the requested feature level is already finalized.
     Nothing,
 }
 

@@ -49,7 +49,7 @@ struct ReportedDirectory {
     is_copy: bool,
 }
 
-/// The log directories of a broker that registers.
+/// The log directories that a broker reports in its registration request.
 pub(super) struct ReportedDirectories {
     found: Vec<ReportedDirectory>,
     /// The broker epoch of the previous registration, if that process recorded its epoch in its log directories.
@@ -58,7 +58,8 @@ pub(super) struct ReportedDirectories {
 }
 
 impl ReportedDirectories {
-    /// Reads the directories from `request`. `known` is the previous registration and `registration` the new one.
+    /// Reads the broker's log directories from its registration `request`. `known` is its previous registration and
+    /// `registration` the new one.
     pub(super) fn of(
         request: &Register,
         registration: &BrokerRegistration,
@@ -113,7 +114,8 @@ impl ReportedDirectories {
 }
 
 impl ReportedDirectory {
-    /// Whether this directory is in the state that the metadata expects for a replica in `assigned`.
+    /// Whether this log directory is the one that the metadata refers to as `assigned`, and is up to date rather than a
+    /// stale copy such as a restored backup.
     fn is_as_left(&self, assigned: DirectoryId) -> bool {
         if is_absent(assigned) {
             let wanted = last_epoch(assigned);

@@ -7,8 +7,9 @@ use protocol::{BrokerId, DirectoryId, TopicPartition};
 
 use super::DecisionContext;
 
-/// The divisor that gives the headroom for a new replica: copying it must leave the disk's size divided by this value
-/// free above the reserve, up to [`MAX_HEADROOM`]. The other partitions on the disk grow during the copy.
+/// Determines how much space must stay free after a new replica is copied to a disk: the disk's size divided by this
+/// value, up to [`MAX_HEADROOM`], on top of the broker's disk reserve. The disk's other partitions grow during the
+/// copy.
 const HEADROOM_DIVISOR: u64 = 20;
 const MAX_HEADROOM: u64 = 1 << 30;
 /// The percentage of free space that counts as ample. A disk with less gets a new replica only if no equally suitable
@@ -31,11 +32,11 @@ pub(super) enum DiskSpaceFit {
 #[derive(Debug)]
 pub(super) struct FreeSpace<'a> {
     view: DecisionContext<'a>,
-    /// Bytes yet to be copied into each file system.
+    /// The bytes that out-of-sync replicas have yet to copy, by broker and file system.
     pending: BTreeMap<(BrokerId, DirectoryId), u64>,
 }
 
-/// A replica that is not in sync, on a live broker.
+/// An out-of-sync replica on a live broker. The data that it still has to fetch needs disk space.
 struct PendingReplicaCopy {
     broker: BrokerId,
     directory: DirectoryId,
@@ -55,7 +56,7 @@ impl<'a> FreeSpace<'a> {
         space
     }
 
-    /// Accounts for what the partition's out-of-sync replicas still have to fetch.
+    /// Subtracts from the free space the bytes that the partition's out-of-sync replicas still have to fetch.
     pub(super) fn reserve_for_lagging_replicas(&mut self, tp: TopicPartition) {
         for copy in pending_copies(self.view, tp) {
             self.reserve(copy.broker, copy.directory, copy.remaining);
@@ -83,7 +84,8 @@ impl<'a> FreeSpace<'a> {
         }
     }
 
-    /// The bytes that a new replica of the partition adds to the directory. A stray replica there is reused.
+    /// The bytes that a new replica of the partition would add to the log directory. An unassigned (stray) log of the
+    /// partition in that directory is reused, which reduces the amount.
     pub(super) fn needed(&self, broker: BrokerId, directory: DirectoryId, tp: TopicPartition) -> u64 {
         let disks = self.view.disks;
         let partition = self.view.image.partition(tp);
@@ -140,7 +142,8 @@ impl<'a> FreeSpace<'a> {
         registration.flat_map(|registration| registration.log_dirs.iter().copied())
     }
 
-    /// The usable bytes that a replica of `size` would leave, and the disk's size; `None` if they are unknown.
+    /// The usable bytes that would remain on the log directory's disk after adding a replica of `size` bytes, and the
+    /// disk's total size; `None` if the broker has not reported them.
     fn left(&self, broker: BrokerId, directory: DirectoryId, size: u64) -> Option<(u64, u64)> {
         let space = self.view.disks.space(broker, directory)?;
         let file_system = self.view.disks.file_system(broker, directory);

@@ -99,7 +99,8 @@ pub struct DecisionContext<'a> {
     pub disks: &'a DiskUsage,
 }
 
-/// The result of a decision: the records to commit, and the response to send once they are committed.
+/// The result of handling a controller request: the metadata records to commit, and the response to send once they are
+/// committed.
 #[derive(Clone, Debug, PartialEq)]
 #[must_use = "the decision has no effect unless its records are committed"]
 pub struct ControllerResult<R> {
@@ -110,7 +111,7 @@ pub struct ControllerResult<R> {
 }
 
 impl<R> ControllerResult<R> {
-    /// A decision that changes nothing.
+    /// A result with a response but no metadata records.
     pub(crate) fn unchanged(reply: R) -> Self {
         Self {
             records: Vec::new(),
@@ -120,7 +121,7 @@ impl<R> ControllerResult<R> {
 }
 
 impl<'a> DecisionContext<'a> {
-    /// Whether the broker may lead partitions and join in-sync sets (KIP-841).
+    /// Whether the broker may lead partitions and join ISRs (KIP-841).
     pub(crate) fn is_eligible(self, id: BrokerId) -> bool {
         self.image
             .brokers

@@ -95,7 +95,7 @@ impl<'a> PartitionChange<'a> {
         self.without(broker)
     }
 
-    /// Moves replicas to these directories.
+    /// Assigns the partition's replicas to these log directories.
     pub(super) fn with_directories(mut self, directories: Vec<DirectoryId>) -> Self {
         self.new.directories = directories;
         self
@@ -145,7 +145,7 @@ impl<'a> PartitionChange<'a> {
         self
     }
 
-    /// Restores the replicas from before the reassignment.
+    /// Restores the replica list that the partition had before the reassignment in progress.
     pub(super) fn with_original(mut self) -> Self {
         self.keep_replicas(self.old.original(), &mut |_| DirectoryId::ZERO);
         self.new.adding.clear();
@@ -289,8 +289,8 @@ impl<'a> PartitionChange<'a> {
         self.new.directories = directories;
     }
 
-    /// Chooses the directory in which a replica is rebuilt. It prefers an older copy of the absent directory, if the
-    /// broker has one.
+    /// Chooses the log directory in which to rebuild a replica whose own directory is missing. It prefers a stale copy
+    /// of the missing directory, such as a restored backup, if the broker has one.
     fn place_instead(&self, broker: &BrokerRegistration, waited_for: DirectoryId) -> Option<DirectoryId> {
         let copy = broker.log_dirs.iter().find(|&&id| stands_for(waited_for, id));
         // Spread by partition index, which is roughly even without counting replicas.
@@ -299,7 +299,7 @@ impl<'a> PartitionChange<'a> {
         copy.or_else(any).copied()
     }
 
-    /// Whether a member of ISR or ELR other than `broker` can lead now.
+    /// Whether a member of the ISR or ELR other than `broker` can lead now.
     pub(super) fn can_do_without(&self, broker: BrokerId) -> bool {
         let members = self.old.isr.iter().chain(&self.old.elr);
         members
@@ -351,8 +351,8 @@ impl<'a> PartitionChange<'a> {
             .collect()
     }
 
-    /// Returns the new state and its record, or `None` if nothing changed. Removing a replica bumps the leader epoch to
-    /// fence it.
+    /// Returns the partition's new state and the metadata record for the change, or `None` if nothing changed. Removing
+    /// a replica bumps the leader epoch to fence it.
     fn difference(self, unclean: bool) -> Option<(PartitionRegistration, MetadataRecord)> {
         let Self { old, mut new, tp, .. } = self;
         let recorded = self.view.image.assignment_origins.get(&tp);

@@ -51,7 +51,7 @@ pub struct ReplicaPlacer<'a> {
 struct CandidateBroker {
     id: BrokerId,
     rack: Option<String>,
-    /// Neither fenced nor shutting down.
+    /// Whether the broker is neither fenced nor shutting down.
     live: bool,
     /// No log directory has space for even an empty replica.
     full: bool,
@@ -211,7 +211,7 @@ impl<'a> ReplicaPlacer<'a> {
         directory
     }
 
-    /// Each broker's share of the topic, in the order of `brokers`.
+    /// The load that the topic's existing partitions (`held`) put on each broker, in the order of `brokers`.
     fn topic_loads(&self, held: &[Vec<BrokerId>]) -> Vec<PlacementLoad> {
         let share = |candidate: &CandidateBroker| PlacementLoad {
             leaders: held

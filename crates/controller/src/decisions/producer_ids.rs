@@ -20,7 +20,7 @@ pub struct ProducerIdBlock {
     pub count: i32,
 }
 
-/// Allocates the next block to the sender.
+/// Allocates the next block of producer ids to the requesting broker.
 pub fn allocate_producer_ids(
     view: DecisionContext<'_>,
     request: &AllocateProducerIdsRequest,

@@ -39,15 +39,16 @@ pub struct SessionId(pub u64);
 /// An action that the broker session tracker asks the controller to take: probe, fence or unfence a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SessionAction {
-    /// Probe the broker's internal port for its identity, and pass the result to [`SessionTracker::probe_result`].
+    /// Connect to the broker's inter-broker listener to check whether its process is still running, and pass the result
+    /// to [`SessionTracker::probe_result`].
     Probe {
         /// The broker to probe.
         broker: BrokerId,
-        /// The `host:port` of the broker's internal port.
+        /// The `host:port` of the broker's inter-broker listener.
         address: String,
-        /// The expected incarnation.
+        /// The incarnation id of the registered broker process, which the probe expects to find.
         incarnation: IncarnationId,
-        /// The session that was disconnected, or that the broker has not opened yet.
+        /// The id of the broker session that was disconnected, or that the broker has not opened yet.
         session: SessionId,
     },
     /// Fence the broker and end its session, if it has one. A live broker then opens a new session.
@@ -56,16 +57,17 @@ pub enum SessionAction {
     Unfence(BrokerId, BrokerEpoch),
 }
 
-/// The result of probing a broker's internal port.
+/// The result of a liveness probe: a connection to a broker's inter-broker listener that checks whether its process is
+/// still running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProbeResult {
     /// The connection was refused: no process listens.
     Refused,
-    /// A different process responded.
+    /// A different process from the registered one responded at the broker's address.
     OtherIncarnation,
     /// The expected broker process responded to the probe, so it is running and will open a session.
     Alive,
-    /// There was no response.
+    /// The liveness probe timed out without a response.
     Silent,
 }
 
@@ -74,7 +76,7 @@ pub enum ProbeResult {
 #[error("the broker's session has ended")]
 pub struct SessionEnded;
 
-/// How long after an unsuccessful probe the next one follows, in milliseconds.
+/// The delay before a broker's liveness probe is repeated after an inconclusive result, in milliseconds.
 const PROBE_INTERVAL_MS: u64 = 100;
 
 /// How long a new controller waits before it probes brokers that have not connected, in milliseconds. A live broker
@@ -102,7 +104,7 @@ struct TrackedBroker {
     session: SessionId,
     epoch: BrokerEpoch,
     incarnation: IncarnationId,
-    /// The `host:port` of the broker's internal port.
+    /// The `host:port` of the broker's inter-broker listener.
     address: String,
     state: SessionConnectionState,
 }
@@ -329,7 +331,7 @@ impl SessionTracker {
             .count()
     }
 
-    /// Starts the probes that are due.
+    /// Starts the liveness probes that are due for brokers without a connected session.
     fn probe_due(&mut self, now: MonotonicTime) -> Vec<SessionAction> {
         let free = PROBES_AT_ONCE.saturating_sub(self.probes_under_way());
         let mut due: Vec<_> = self

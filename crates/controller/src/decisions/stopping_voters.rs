@@ -15,7 +15,8 @@ impl StoppingVoters {
     /// its permission to shut down.
     const EXPIRY_MS: u64 = 300_000;
 
-    /// Notes that the node's current process is about to stop.
+    /// Records that the combined broker and controller node has been allowed to shut down, so that its current process
+    /// no longer counts towards the quorum's majority.
     pub fn insert(&mut self, image: &ClusterImage, node: BrokerId, now_ms: u64) {
         let epoch = image.brokers.get(&node).map(|broker| broker.epoch);
         self.0.insert(node, (epoch, now_ms));

@@ -26,7 +26,7 @@ pub const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;
 /// The name under which tools see the metadata log. No topic may have it.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// Topics that their coordinators create for themselves.
+/// The internal topics, which the coordinators create when they first need them.
 const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
 
 /// Creates the request's topics, each separately, so that a rejected topic does not affect the others. `seed` breaks
@@ -406,7 +406,7 @@ impl<'a> TopicRequestState<'a> {
         self.assigned(&assignments)
     }
 
-    /// Checks assignments against the brokers and each other.
+    /// Validates a request's explicit replica assignments against the registered brokers and against each other.
     fn assigned(&self, assignments: &[ReplicaAssignment]) -> Result<Vec<Vec<BrokerId>>, TopicError> {
         let mut placed: Vec<Vec<BrokerId>> = Vec::with_capacity(assignments.len());
         for assignment in assignments {

@@ -8,7 +8,7 @@ use protocol::grpc::v1::{BeginTransactionRecord, EndTransactionRecord, MetadataR
 
 /// The maximum bytes of records in one entry. It leaves room for framing below the metadata log's limit of 1 MiB.
 pub(crate) const ENTRY_BYTES: usize = 768 << 10;
-/// The bytes of a record's field tag and length.
+/// The encoding overhead of one metadata record in a log entry (its protobuf field tag and length), in bytes.
 const RECORD_OVERHEAD: usize = 6;
 
 /// The metadata records that one controller decision produced, and the waiter to notify when they are committed.
@@ -20,7 +20,7 @@ pub(crate) struct DecisionRecords<T> {
     pub(crate) waiting: T,
 }
 
-/// One entry to be proposed.
+/// A batch of metadata records that is proposed to Raft as one log entry, with the waiters to notify of its outcome.
 #[derive(Debug)]
 pub(crate) struct BatchedProposal<T> {
     /// The entry's records.
@@ -65,7 +65,8 @@ fn close<T>(open: &mut BatchedProposal<T>, entries: &mut Vec<BatchedProposal<T>>
     });
 }
 
-/// Splits a decision that does not fit one entry, and wraps it in a transaction so that no image shows only part of it.
+/// Splits a request's metadata records that do not fit one log entry across several, and wraps them in a metadata
+/// transaction so that no image shows only some of them.
 fn transaction<T>(group: DecisionRecords<T>, limit: usize) -> Vec<BatchedProposal<T>> {
     let begin = record(Record::BeginTransaction(BeginTransactionRecord {
         reason: format!("{} records", group.records.len()),

@@ -25,7 +25,7 @@ impl EventLoopClock {
         }
     }
 
-    /// The time at `now`; it never goes back.
+    /// Advances the clock to `now` and returns its reading, which never decreases.
     pub(super) fn read(&mut self, now: Instant) -> MonotonicTime {
         let passed = now.saturating_duration_since(self.read_at).min(Self::STEP);
         self.read_at = now;

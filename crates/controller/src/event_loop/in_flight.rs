@@ -65,7 +65,7 @@ impl<W> InFlightProposals<W> {
             .insert(number, InFlightProposal { waiting, committed });
     }
 
-    /// Adds waiters to the newest proposal. Returns them if nothing is in flight.
+    /// Makes the waiters wait for the newest Raft proposal in flight. Returns them if there is none.
     pub(super) fn wait_for_newest(&mut self, waiting: Vec<W>) -> Result<(), Vec<W>> {
         match self.entries.last_entry() {
             Some(mut newest) => {

@@ -65,7 +65,7 @@ impl LeadershipState {
         }
     }
 
-    /// The active state, if this controller may make decisions.
+    /// The active controller's state, if this controller may currently change metadata.
     pub(super) fn deciding(&mut self) -> Option<&mut ActiveControllerState> {
         match self {
             Self::Active(active) => Some(active),
@@ -135,7 +135,7 @@ impl EventLoop {
         };
     }
 
-    /// Stops making decisions and rejects the requests that wait for one.
+    /// Stops acting as the active controller, and rejects the requests that are still queued.
     pub(super) fn step_down(&mut self) {
         let mut leadership = std::mem::replace(&mut self.leadership, LeadershipState::Standby);
         if let Some(epoch) = leadership.epoch() {

@@ -60,7 +60,7 @@ use crate::raft::{LogPosition, ProposalError, RaftNode};
 
 /// The capacity of the event queue. Senders wait while it is full.
 pub(crate) const EVENT_QUEUE: usize = 1024;
-/// The maximum number of events that are decided before their records are proposed.
+/// The maximum number of events that the loop handles before it proposes their metadata records to Raft.
 const EVENTS_PER_ROUND: usize = 512;
 /// The maximum number of requests that are held while the quorum does not respond. Further ones are rejected.
 const HELD: usize = 4096;
@@ -76,7 +76,7 @@ const BALANCE: Duration = Duration::from_secs(1);
 
 /// An input to the event loop.
 pub(crate) enum ControllerEvent {
-    /// A request.
+    /// A request that may change metadata, such as creating a topic.
     Operation(Box<dyn ControllerOperation>),
     /// A broker requests to register and open a session with this controller.
     Open(OpenSessionRequest),
@@ -102,17 +102,18 @@ pub(crate) struct EventLoopSettings {
     pub(crate) first_credentials: InitialScramCredentials,
 }
 
-/// The state that the loop publishes.
+/// The watch channels on which the controller's event loop publishes its state to other tasks.
 pub(crate) struct EventLoopPublishers {
     /// The active controller.
     pub(crate) active: watch::Receiver<ActiveControllerView>,
-    /// The offset that each live broker has applied, while this controller is active.
+    /// The metadata offset that each live broker has applied, while this controller is active.
     pub(crate) applied: watch::Receiver<AppliedOffsetsByBroker>,
     /// The balancer's report, while this controller is active.
     pub(crate) balance: watch::Receiver<BalancerStatus>,
 }
 
-/// The loop's state. See the module documentation.
+/// The controller's event loop, which handles requests and broker sessions one at a time and proposes the resulting
+/// metadata records to Raft.
 pub(crate) struct EventLoop {
     node: RaftNode,
     settings: EventLoopSettings,
@@ -121,7 +122,7 @@ pub(crate) struct EventLoop {
     own_events: mpsc::WeakSender<ControllerEvent>,
     images: watch::Receiver<Arc<ClusterImage>>,
     leadership: LeadershipState,
-    /// See [`crate::raft::RaftRole::lease_until`].
+    /// When this controller's Raft leader lease expires. See [`crate::raft::RaftRole::lease_until`].
     lease_until: Option<Instant>,
     in_flight: InFlightProposals<CommitWaiter>,
     /// Requests that are queued because they arrived while the controller was briefly unable to handle them.
@@ -450,7 +451,7 @@ impl EventLoop {
         }
     }
 
-    /// Proposes the queued decisions.
+    /// Proposes the queued metadata records to Raft.
     async fn propose(&mut self) {
         let committed = self.images.borrow().clone();
         if self.leadership.deciding().is_none() {

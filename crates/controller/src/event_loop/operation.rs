@@ -9,32 +9,32 @@ use tokio::sync::oneshot;
 
 use crate::decisions::{ControllerResult, DecisionContext};
 
-/// The outcome of the log entry that carries a decision.
+/// The outcome of committing a request's metadata records to the Raft log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum CommitOutcome {
-    /// The decision is committed and is visible in every image at or after this offset.
+    /// The records are committed, and are visible in every metadata image at or after this offset.
     Committed(Offset),
-    /// The decision never reached the log.
+    /// The records never reached the log, because this controller is not the active one.
     NotController,
-    /// Leadership was lost while the decision was in flight, so it may or may not be committed.
+    /// Leadership was lost while the records were in flight, so they may or may not be committed.
     Unknown,
-    /// The decision's records conflict with the metadata image, which is a bug. Nothing was proposed.
+    /// The records conflict with the metadata image, which is a bug. Nothing was proposed.
     Contradiction(String),
 }
 
-/// Why a request has no result.
+/// Why a request to the controller's event loop failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CallError {
-    /// The request had no effect: no decision was made, or none of its records reached the log.
+    /// This controller is not the active one. The request had no effect, because none of its records reached the log.
     #[error("this controller is not the active one")]
     NotController,
-    /// The decision may or may not be committed.
+    /// The request's metadata records may or may not be committed.
     #[error(
         "the controller lost leadership before the metadata change was known to be committed; its outcome is \
      unknown"
     )]
     OutcomeUnknown,
-    /// The decision contradicts the metadata, which is a bug.
+    /// The request's records conflict with the metadata image, which is a bug.
     #[error("the controller's records conflict with the metadata: {0}")]
     Contradiction(String),
     /// The controller is stopping.
@@ -42,7 +42,7 @@ pub(crate) enum CallError {
     Stopping,
 }
 
-/// Sends a request's response once the outcome of its decision is known.
+/// Sends a request's response once it is known whether its metadata records were committed.
 pub(crate) type ResponseCallback = Box<dyn FnOnce(CommitOutcome) + Send>;
 
 /// The records and the response callback that an operation produced.
@@ -66,7 +66,7 @@ pub(crate) trait ControllerOperation: Send {
 /// The result of an [`OperationWithReplyChannel`], with the metadata offset from which its changes are visible.
 pub(crate) type CallResult<R> = Result<(R, Offset), CallError>;
 
-/// An operation whose result goes to one waiting task.
+/// A controller request that returns its result to the calling task through a oneshot channel.
 pub(crate) struct OperationWithReplyChannel<D, R> {
     decide: D,
     reply: oneshot::Sender<CallResult<R>>,

@@ -39,7 +39,8 @@ pub(crate) enum OpenSessionError {
     Refused(KafkaError),
 }
 
-/// The state that a session's stream sends to the broker. Only the latest value matters.
+/// The latest status that the controller must send to a broker over its session stream. A newer value replaces one that
+/// has not been sent yet.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct BrokerSessionStatusUpdate {
     /// The number of heartbeats processed so far. Each gets a response, even if nothing else changed.
@@ -78,7 +79,7 @@ pub(crate) struct AppliedOffsetsByBroker {
 }
 
 impl AppliedOffsetsByBroker {
-    /// Whether every live broker has applied `offset`.
+    /// Whether every live broker has applied the metadata log up to `offset`.
     pub(crate) fn everywhere(&self, offset: Offset) -> bool {
         self.brokers.values().all(|&applied| applied >= offset)
     }

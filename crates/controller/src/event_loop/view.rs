@@ -18,7 +18,7 @@ pub struct ActiveControllerView {
     pub epoch: LeaderEpoch,
     /// The reason, if Raft has stopped permanently on this controller.
     pub failed: Option<String>,
-    /// See [`RaftRole::lease_until`].
+    /// When this controller's Raft leader lease expires. See [`RaftRole::lease_until`].
     pub(crate) lease_until: Option<Instant>,
 }
 
@@ -34,7 +34,7 @@ impl ActiveControllerView {
 pub struct ActiveController {
     /// The active controller's `node.id`.
     pub node_id: BrokerId,
-    /// The `host:port` of the active controller's internal port.
+    /// The `host:port` of the active controller's listener.
     pub address: String,
     /// The term in which it is active.
     pub epoch: LeaderEpoch,

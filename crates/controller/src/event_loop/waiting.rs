@@ -7,7 +7,7 @@ use super::operation::{CommitOutcome, ResponseCallback};
 use super::session_messages::{BrokerSessionStatusUpdate, OpenSessionError, OpenedSession, SessionEndReason};
 use crate::decisions::{RegistrationResult, SessionId};
 
-/// The party to notify when the outcome of a group of records is known.
+/// The party to notify once a group of metadata records has been committed or has failed.
 pub(super) enum CommitWaiter {
     /// There is no waiter.
     Nobody,
@@ -18,7 +18,8 @@ pub(super) enum CommitWaiter {
 }
 
 impl CommitWaiter {
-    /// Notifies the waiter that there is no result, and why.
+    /// Notifies the waiting request or broker session that its metadata records failed to commit, or that their outcome
+    /// is unknown.
     pub(super) fn fail(self, settled: CommitOutcome) {
         match self {
             Self::Nobody => {}

@@ -12,10 +12,11 @@ use serde::{Deserialize, Serialize};
 
 use super::MetadataSurvey;
 
-/// The state that `ottla quorum recover` stores for the controller's first start.
+/// A quorum recovery that the brokers have not accepted yet. `ottla quorum recover` stores it on disk, and the
+/// recovered controller completes it when it starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PendingQuorumRecovery {
-    /// The cluster's brokers and their internal addresses.
+    /// The cluster's brokers and their inter-broker addresses.
     pub brokers: BTreeMap<BrokerId, String>,
     /// The brokers that responded to `ottla quorum recover`. All of them must accept the recovery before it becomes
     /// active. If the set is empty, a majority of `brokers` must accept it.
@@ -24,7 +25,7 @@ pub struct PendingQuorumRecovery {
     pub excluded: BTreeSet<BrokerId>,
     /// The other controllers that were known when `ottla quorum recover` ran.
     pub controllers: BTreeSet<(BrokerId, String)>,
-    /// The start offsets of all earlier recoveries that the command saw.
+    /// The metadata log offsets at which all earlier quorum recoveries known to `ottla quorum recover` started.
     pub replaces: BTreeSet<i64>,
 }
 
@@ -45,7 +46,7 @@ pub enum ProbedNodeState {
     },
 }
 
-/// Why a recovery is not active yet.
+/// Why a controller that was rebuilt by `ottla quorum recover` cannot become active yet.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecoveryActivationBlocked {
     /// These brokers have not responded.
@@ -61,7 +62,7 @@ pub enum RecoveryActivationBlocked {
          this controller and run `ottla quorum recover` again"
     )]
     AcceptFailed(BrokerId, String),
-    /// A running node does not respond, and the brokers that do are not a majority.
+    /// This node is running but does not respond, and the brokers that do respond are not a majority.
     #[error(
         "the recovery waits for node {0}, which accepts connections but does not respond. Resume or stop that node"
     )]
@@ -124,8 +125,8 @@ impl PendingQuorumRecovery {
         }
     }
 
-    /// The brokers to ask for acceptance, in an order that is the same for every recovery. `image` is the recovered
-    /// image.
+    /// The brokers that must be asked to accept the recovered quorum, in an order that is the same for every quorum
+    /// recovery. `image` is the recovered metadata image.
     pub fn brokers_to_ask(
         &self,
         image: &ClusterImage,

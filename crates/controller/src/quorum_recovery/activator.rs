@@ -31,7 +31,7 @@ struct PendingQuorumRecoveryFile {
 pub(crate) struct QuorumRecoveryActivator {
     file: PathBuf,
     peers: RecoveryPeerClient,
-    /// `None` once the recovery is active, or if there was none.
+    /// The quorum recovery that the brokers have yet to accept; `None` once it is active, or if there was none.
     pending: Mutex<Option<PendingQuorumRecovery>>,
 }
 
@@ -74,7 +74,7 @@ impl QuorumRecoveryActivator {
         })
     }
 
-    /// Whether the brokers have yet to accept the recovery.
+    /// Whether the brokers have yet to accept the quorum that `ottla quorum recover` created.
     pub(crate) fn is_pending(&self) -> bool {
         self.pending.lock().is_some()
     }

@@ -39,7 +39,7 @@ use crate::removal;
 /// The configuration of the controller that becomes the only voter of the recovered quorum.
 #[derive(Clone, Debug)]
 pub struct SurvivingControllerConfig {
-    /// Its `node.id`.
+    /// The controller's `node.id`.
     pub node_id: BrokerId,
     /// The directory of its metadata log. It may be empty or missing.
     pub log_dir: PathBuf,
@@ -51,7 +51,7 @@ pub struct SurvivingControllerConfig {
     pub dialer: Dialer,
 }
 
-/// A stopped controller, with whatever is left of its directory.
+/// The stopped controller on which `ottla quorum recover` rebuilds the quorum. Its metadata log may be missing.
 pub struct SurvivingController {
     config: SurvivingControllerConfig,
     properties: Option<MetaProperties>,
@@ -78,7 +78,7 @@ pub enum QuorumRecoveryError {
     /// No node's metadata can be chosen as the base of the recovery.
     #[error(transparent)]
     Selection(#[from] MetadataSelectionError),
-    /// The old quorum may still work.
+    /// The recovery is rejected because these controllers of the old quorum are running and may still elect a leader.
     #[error(
         "the quorum may still work: {}. If most controllers are lost for good, stop the remaining ones and run the command again",
         .0.iter().map(|(id, address)| format!("controller {id} responds at {address}")).collect::<Vec<_>>().join(", ")
@@ -93,9 +93,9 @@ pub enum QuorumRecoveryError {
     OtherCluster {
         /// The controller's directory.
         log_dir: PathBuf,
-        /// The cluster of the metadata.
+        /// The cluster id in the newest metadata.
         found: ClusterId,
-        /// The cluster of the directory.
+        /// The cluster id that the directory is formatted with.
         formatted: ClusterId,
     },
     /// Neither the metadata nor the directory names a cluster.

@@ -19,7 +19,7 @@ use transport::Dialer;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout of a call that transfers a whole image, or waits for a disk.
 const SLOW_CALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// The largest snapshot chunk.
+/// The maximum size of a message that carries a chunk of a metadata snapshot, in bytes.
 const MAX_MESSAGE: usize = 16 << 20;
 /// How many nodes are called at the same time.
 pub(super) const CONCURRENT_CALLS: usize = 32;
@@ -37,7 +37,7 @@ impl RecoveryPeerClient {
         Self { dialer, hello }
     }
 
-    /// Returns a client for the same requests to brokers.
+    /// Returns a copy of this client that calls brokers instead of controllers.
     pub(super) fn brokers(&self) -> Self {
         Self::new(self.dialer.to_brokers(), self.hello.clone())
     }
@@ -122,7 +122,8 @@ impl RecoveryPeerClient {
         .await
     }
 
-    /// Asks a broker to accept a recovery. Returns false if it has accepted a different one.
+    /// Asks a broker to accept the recovered controller quorum. Returns false if it has already accepted a different
+    /// quorum recovery.
     pub(super) async fn accept_recovery(
         &self,
         broker: BrokerId,

@@ -10,21 +10,21 @@ use std::sync::Arc;
 use metadata::ClusterImage;
 use protocol::{BrokerId, LeaderEpoch, Offset};
 
-/// The node whose metadata is used.
+/// The broker or controller whose copy of the metadata a quorum recovery starts from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MetadataSourceNode {
-    /// A broker.
+    /// The metadata comes from this broker.
     Broker(BrokerId),
-    /// A controller.
+    /// The metadata comes from this controller.
     Controller(BrokerId),
 }
 
-/// The chosen metadata.
+/// The metadata that was chosen as the starting point of a recovered quorum, and the node that it came from.
 #[derive(Clone, Debug)]
 pub struct SelectedMetadata {
     /// The node from which the metadata was read.
     pub source: MetadataSourceNode,
-    /// The metadata.
+    /// The metadata image from which the recovered quorum starts.
     pub image: Arc<ClusterImage>,
 }
 
@@ -51,7 +51,7 @@ impl ControllerMetadata {
     }
 }
 
-/// Why no metadata can be chosen.
+/// Why no node's metadata can be chosen as the starting point of a quorum recovery.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MetadataSelectionError {
     /// No node has metadata.

@@ -14,7 +14,8 @@ use tonic::{Request, Response, Status};
 
 use crate::identity::NodeIdentity;
 
-/// The AppliedMetadata service of a controller.
+/// The gRPC service through which other nodes read the metadata that this controller has applied, for example during
+/// `ottla quorum recover`.
 #[derive(Debug)]
 pub(crate) struct AppliedMetadataService {
     identity: Arc<NodeIdentity>,

@@ -25,7 +25,8 @@ const FILE_NAME: &str = "superseded-by";
 const BROKERS_PER_ROUND: usize = 16;
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Whether a node that reports `status` follows a recovery which replaces the quorum of `image`.
+/// Whether a node that reports `status` follows a newer quorum, created by `ottla quorum recover`, that replaces the
+/// quorum which wrote `image`.
 fn supersedes(status: &MetadataStatus, image: &ClusterImage) -> bool {
     let (Some(position), Some(theirs)) = (MetadataPosition::from_status(status), &status.recovery) else {
         return false;
@@ -42,7 +43,7 @@ fn supersedes(status: &MetadataStatus, image: &ClusterImage) -> bool {
         }
 }
 
-/// Watches for a recovery that replaces this controller's quorum.
+/// Detects whether `ottla quorum recover` has created a new quorum that replaces this controller's quorum.
 #[derive(Debug)]
 pub(crate) struct QuorumReplacementWatcher {
     file: PathBuf,

@@ -19,7 +19,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The nodes and metadata that are known before a quorum recovery starts to query the cluster's nodes.
 #[derive(Clone, Debug, Default)]
 pub struct KnownNodes {
-    /// Internal addresses of brokers, with their ids where those are known.
+    /// The brokers' inter-broker addresses, with their ids if those are known.
     pub brokers: BTreeSet<(Option<BrokerId>, String)>,
     /// Metadata that was read from the disks of stopped brokers.
     pub stored: Vec<(BrokerId, Arc<ClusterImage>)>,
@@ -64,9 +64,9 @@ pub struct BrokerMetadata {
 /// The result of asking one broker for its metadata.
 #[derive(Clone, Debug)]
 pub struct BrokerSurveyResult {
-    /// Its internal address; empty if none is known.
+    /// The broker's inter-broker address; empty if none is known.
     pub address: String,
-    /// Its metadata, or why it did not respond.
+    /// The broker's metadata, or why it did not respond.
     pub metadata: Result<BrokerMetadata, String>,
 }
 
@@ -84,7 +84,7 @@ pub struct RunningController {
 /// The metadata found on the cluster's nodes.
 #[derive(Clone, Debug, Default)]
 pub struct MetadataSurvey {
-    /// The result for every broker that the configuration, the operator or any node's metadata names.
+    /// The metadata, or the error, from every broker that the configuration, the operator or any node's metadata names.
     pub brokers: BTreeMap<BrokerId, BrokerSurveyResult>,
     /// Addresses without a known broker id that did not respond, each with the error.
     pub silent_addresses: Vec<(String, String)>,
@@ -255,7 +255,7 @@ impl MetadataSurvey {
         brokers.filter_map(|(id, report)| Some((*id, report.metadata.as_ref().ok()?)))
     }
 
-    /// Every image that was read.
+    /// Every metadata image that was read from a broker or a controller.
     pub(super) fn images(&self) -> impl Iterator<Item = &Arc<ClusterImage>> {
         let brokers = self.responded().filter_map(|(_, applied)| applied.image.as_ref());
         let running = self.running.values().filter_map(|running| running.image.as_ref());

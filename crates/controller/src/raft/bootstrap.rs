@@ -37,7 +37,7 @@ pub(crate) struct QuorumStatus {
     pub(crate) has_log: bool,
     /// The voters that it knows, with their directory ids if known.
     pub(crate) voters: BTreeMap<BrokerId, Option<DirectoryId>>,
-    /// The controllers that are being added.
+    /// The controllers that are being added to the quorum, with their directory ids if known.
     pub(crate) joining: BTreeMap<BrokerId, Option<DirectoryId>>,
     /// The log offset at which this voter set took effect.
     pub(crate) voters_offset: i64,
@@ -304,7 +304,7 @@ pub(crate) struct LocalQuorumStatus {
     /// Whether the controller is a member of the latest membership in its own log, which is at `voters_offset`.
     pub(crate) is_member: bool,
     pub(crate) voters_offset: i64,
-    /// The offset of its last entry.
+    /// The offset of the last entry in the controller's metadata log.
     pub(crate) last: i64,
     pub(crate) leads: bool,
 }
@@ -312,9 +312,10 @@ pub(crate) struct LocalQuorumStatus {
 /// Whether a controller that has a log is still a member, according to the other voters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum MembershipCheck {
-    /// It is in the quorum, or is being added.
+    /// The controller is in the quorum, or is being added.
     Member,
-    /// It is missing from a membership that is at least as new as its own.
+    /// The controller has been removed: another voter reports a membership without it that is at least as new as its
+    /// own.
     Removed(BootstrapWaitReason),
     /// No responding voter has newer information than this controller.
     NoResponse,

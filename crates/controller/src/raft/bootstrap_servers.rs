@@ -50,7 +50,8 @@ pub(super) fn check_all_blank(
     Ok(())
 }
 
-/// The voters and their addresses, if the servers can bootstrap a quorum that includes `own`.
+/// Returns the bootstrap servers as the initial voters, with their addresses, if they can bootstrap a quorum that
+/// includes the controller `own`.
 pub(super) fn voters(
     own: BrokerId,
     probes: &[BootstrapServerProbeResult],

@@ -6,7 +6,8 @@ use std::io;
 use rustix::io::Errno;
 use storage::{AppendError, StorageError};
 
-/// Whether the error is resource exhaustion, in which case the operation may be retried.
+/// Whether the error means that file descriptors or disk space have run out, in which case the operation may be
+/// retried.
 pub(super) fn is_exhaustion(error: &(dyn Error + 'static)) -> bool {
     if let Some(error) = error.downcast_ref::<StorageError>() {
         return error.is_exhaustion();

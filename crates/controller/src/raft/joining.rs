@@ -20,7 +20,7 @@ use super::voter_change::{self, VoterChangeError};
 /// The maximum lag, in log entries, at which a learner is promoted to voter. The learner can fetch that many entries in
 /// one or two round trips.
 const MAX_LAG: u64 = 100;
-/// The polling interval while a change waits for the quorum.
+/// The polling interval while a membership change waits for the quorum.
 const ASK_AGAIN: Duration = Duration::from_millis(20);
 
 /// Formats the part of an error message that names the unresponsive controllers and says what to do.
@@ -52,7 +52,7 @@ pub(crate) enum QuorumChangeError {
         not_responding(.0)
     )]
     NoMajority(Vec<BrokerId>),
-    /// An earlier change is not committed, or this leader has committed nothing yet.
+    /// An earlier membership change is not committed yet, or this leader has not committed an entry in its term.
     #[error("another quorum membership change is in progress")]
     Busy,
     /// The new controller is a learner and has not caught up yet.

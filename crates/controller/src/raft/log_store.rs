@@ -37,7 +37,7 @@ const TAIL_BYTES: usize = 8 << 20;
 const MESSAGE_BYTES: usize = 1 << 20;
 /// Bytes that are read from the log at a time.
 const READ_BYTES: usize = 4 << 20;
-/// The delay between read attempts while the process is out of file descriptors.
+/// The delay between attempts to read the metadata log while the process is out of file descriptors.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 
 /// Why the metadata log could not be opened.
@@ -107,7 +107,7 @@ impl Debug for LogStore {
     }
 }
 
-/// The newest entries, without gaps up to the last one.
+/// An in-memory cache of the newest metadata log entries. It is contiguous and ends with the last entry.
 #[derive(Default)]
 struct RecentEntryCache {
     entries: VecDeque<Entry>,
@@ -268,7 +268,8 @@ impl LogStore {
         self.writer.run(LogWriterJob::Close).await
     }
 
-    /// See [`LogWriter::end_timeout`].
+    /// Stops retrying writes that fail for lack of file descriptors or disk space, because the process is shutting
+    /// down. See [`LogWriter::end_timeout`].
     pub(crate) fn end_timeout(&self) {
         self.writer.end_timeout();
     }
@@ -294,8 +295,8 @@ impl LogStore {
         Ok(())
     }
 
-    /// This controller's stored Raft id. `None` means that its `node.id` is its Raft id, unless it has never voted or
-    /// stored an entry.
+    /// This controller's stored Raft member id. `None` means that it uses its `node.id` as that id or, if it has never
+    /// voted or stored an entry, that it has not chosen one yet.
     pub(crate) fn raft_id(&self) -> Option<u64> {
         self.shared.view.lock().raft_id
     }
@@ -407,7 +408,7 @@ fn read_disk(log: &Log, (start, end): (u64, u64), max_bytes: usize) -> io::Resul
     Ok(found)
 }
 
-/// Reads whole entries once, and returns them with the next offset to read. Blocking.
+/// Performs one read of whole entries from the metadata log, and returns them with the next offset to read. Blocking.
 fn read_log(log: &Log, from: Offset, upper: Offset, max_bytes: usize) -> io::Result<(Vec<Entry>, Offset)> {
     let outcome = log
         .read(ReadRequest {

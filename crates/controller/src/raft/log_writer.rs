@@ -70,7 +70,8 @@ pub(crate) struct LogWriter {
 }
 
 impl LogWriter {
-    /// Starts the thread, which holds `lock` until it ends. `durable` is called with the index up to which appends are on disk.
+    /// Starts the writer thread, which holds the log's `lock` file until it ends. `durable` is called with the Raft
+    /// index up to which appends are on disk.
     pub(crate) fn start(
         log: Arc<Log>,
         directory: PathBuf,

@@ -35,14 +35,14 @@ use crate::identity::NodeIdentity;
 
 /// Bytes of a snapshot that travel in one message.
 const SNAPSHOT_CHUNK: usize = 512 << 10;
-/// Snapshot messages that are read ahead of the network.
+/// The number of snapshot chunks that are read from disk ahead of being sent.
 const SNAPSHOT_AHEAD: usize = 4;
 /// The maximum size of a message between controllers, in bytes. It must hold the log entries of one replication
 /// request.
 pub(crate) const MAX_MESSAGE: usize = 64 << 20;
 /// The connect timeout. The calls have their own, shorter timeouts.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// The minimum interval between warnings that a controller rejects calls.
+/// The minimum interval between warnings that another controller rejects this one's Raft requests.
 const WARN_INTERVAL: Duration = Duration::from_secs(10);
 
 type RpcError = RPCError<TypeConfig>;
@@ -104,7 +104,7 @@ pub(crate) struct RaftPeerClient {
     target: BrokerId,
     /// The target's Raft id.
     raft_id: u64,
-    /// The address of `channel`.
+    /// The peer address that `channel` is connected to.
     address: String,
     channel: Result<Channel, String>,
     next_log_at: Instant,

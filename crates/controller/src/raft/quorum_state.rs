@@ -25,7 +25,7 @@ const FILE_NAME: &str = "quorum-state";
 /// The name of the spare file to which a new quorum state is written before it replaces the current one. Opening the
 /// log removes it, like any other temporary file that a crash left behind.
 const SPARE_NAME: &str = "quorum-state.tmp";
-/// The newest format.
+/// The newest format version of the quorum state file.
 const FORMAT_VERSION: u32 = 2;
 /// The format version of a state without `raft_id`, which commit b4c8e7f can read. That release must not read a state
 /// with a `raft_id`, because it would vote as a different member.
@@ -67,13 +67,13 @@ pub(crate) struct QuorumState {
     /// This controller's Raft id; `None` means that its `node.id` is used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) raft_id: Option<u64>,
-    /// The last vote given, with its term.
+    /// The last Raft vote that this controller granted, with its term.
     pub(crate) vote: Option<Vote>,
     /// The last entry that was removed from the front of the log.
     pub(crate) purged: Option<LogId>,
     /// An entry known to be committed, up to which a restart may apply the log. It may lag the real commit index.
     pub(crate) committed: Option<LogId>,
-    /// The known directories of the voters.
+    /// The voters' directory ids, as far as they are known.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) voters: Vec<StoredVoterDirectory>,
 }

@@ -28,7 +28,7 @@ pub(crate) struct ReplicaView {
     pub(crate) directory_id: DirectoryId,
     pub(crate) voter: bool,
     pub(crate) log_end: Offset,
-    /// The time since its last response.
+    /// The time since the member last responded to the leader.
     pub(crate) last_seen: Option<Duration>,
 }
 

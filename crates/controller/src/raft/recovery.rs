@@ -119,7 +119,8 @@ pub(crate) struct RecoveredLogState {
     pub(crate) address: String,
     /// The metadata image from which the recovered quorum starts.
     pub(crate) base: Arc<ClusterImage>,
-    /// The last entry of every node that was asked. The new log begins beyond all of them.
+    /// The position of the last metadata entry on every node that was queried. The recovered log begins beyond all of
+    /// them.
     pub(crate) positions: Vec<MetadataPosition>,
     /// The earlier quorum recoveries that any node reported. The new recovery gets a later timestamp than all of them,
     /// regardless of this machine's clock.
@@ -128,7 +129,7 @@ pub(crate) struct RecoveredLogState {
 }
 
 impl RecoveredLogState {
-    /// Replaces `old` with this log. Returns the path at which the old log is kept.
+    /// Writes the recovered metadata log to disk in place of `old`. Returns the path at which the old log is kept.
     pub(crate) async fn write(
         self,
         log_dir: &Path,
@@ -200,7 +201,7 @@ fn staging_directory(log_dir: &Path) -> PathBuf {
     log_dir.join(format!("{LOG_NAME}.recovered"))
 }
 
-/// Replaces `current` with `new`, and returns the path at which the old log is kept.
+/// Replaces the metadata log directory `current` with `new`, and returns the path at which the old log is kept.
 fn exchange(log_dir: &Path, new: &Path, current: &Path) -> io::Result<PathBuf> {
     let kept = free_name(log_dir);
     match renameat_with(CWD, new, CWD, current, RenameFlags::EXCHANGE) {

@@ -25,7 +25,8 @@ use super::types::SnapshotMeta;
 const MAGIC: &[u8; 8] = b"OTTLSNAP";
 const FORMAT_VERSION: u32 = 1;
 const END: u32 = u32::MAX;
-/// The maximum frame length, far above the largest entry that is written.
+/// The maximum length of one length-prefixed frame in a snapshot file, in bytes. It is far above the largest entry that
+/// is written.
 const MAX_FRAME: u32 = 64 << 20;
 const EXTENSION: &str = "checkpoint";
 const INCOMING: &str = "incoming-snapshot";
@@ -172,7 +173,7 @@ pub(crate) struct SnapshotDirectory {
 }
 
 impl SnapshotDirectory {
-    /// Uses the metadata log's directory.
+    /// Creates a handle for the snapshot files in `directory`, which is the metadata log's directory.
     pub(crate) fn new(directory: PathBuf) -> Self {
         Self { directory }
     }
@@ -192,7 +193,7 @@ impl SnapshotDirectory {
         self.publish(&temp, meta)
     }
 
-    /// A file for a snapshot that arrives over the network.
+    /// Creates a temporary file for a snapshot that is being received from the leader.
     pub(crate) fn incoming(&self) -> Result<IncomingSnapshot, SnapshotFileError> {
         let path = self.temp_path();
         match File::create(&path) {

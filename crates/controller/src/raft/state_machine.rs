@@ -24,7 +24,7 @@ use super::types::{Applied, Entry, LogId, Payload, Snapshot, SnapshotMeta, Store
 /// Counts records that were skipped because they contradict the image (Kafka: `MetadataErrorCount`).
 const CONTRADICTIONS: &str = "ottla_controller_metadata_errors_total";
 
-/// The state machine of this controller.
+/// The controller's Raft state machine, which applies committed log entries to the metadata image.
 #[derive(Debug)]
 pub(crate) struct StateMachine {
     applied: StateMachineState,
@@ -33,7 +33,7 @@ pub(crate) struct StateMachine {
     published: watch::Sender<Arc<ClusterImage>>,
 }
 
-/// The image at one log id. A clone is cheap.
+/// The metadata image as of one Raft log id. It is cheap to clone.
 #[derive(Clone, Debug, Default)]
 struct StateMachineState {
     last: Option<LogId>,
@@ -192,7 +192,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 }
 
-/// Writes one state as a snapshot file.
+/// Writes the state machine's metadata image, as of one Raft log id, to a snapshot file.
 #[derive(Debug)]
 pub(crate) struct SnapshotFileBuilder {
     state: StateMachineState,

@@ -10,7 +10,7 @@ use protocol::{BrokerId, DirectoryId};
 use serde::{Deserialize, Serialize};
 
 openraft::declare_raft_types!(
-    /// Binds openraft to the metadata log.
+    /// The openraft type configuration for the metadata log.
     pub(crate) TypeConfig:
         D = Command,
         R = Applied,
@@ -31,7 +31,7 @@ pub(crate) type Snapshot = alias::SnapshotOf<TypeConfig, super::snapshot::Snapsh
 pub(crate) type Raft = openraft::Raft<TypeConfig, super::state_machine::StateMachine>;
 pub(crate) type Responder<T> = ProgressResponder<TypeConfig, T>;
 
-/// The payload of a Raft log entry: an encoded `MetadataEntry` and the time of the decision.
+/// The payload of a Raft log entry: an encoded `MetadataEntry` and the time at which the controller proposed it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Command {
     /// The record's timestamp, in milliseconds since 1970 on the proposer's clock. It is informational only.
@@ -66,9 +66,10 @@ impl fmt::Display for Applied {
 /// change within Raft's membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Voter {
-    /// `host:port` of its internal port.
+    /// The `host:port` of the voter's controller listener.
     pub address: String,
-    /// The voter's directory. It is zero in a quorum bootstrapped by commit b4c8e7f, which did not record directories.
+    /// The id of the voter's metadata directory. It is zero in a quorum bootstrapped by commit b4c8e7f, which did not
+    /// record directory ids.
     pub directory_id: DirectoryId,
     /// The voter's `node.id`; `None` if its `node.id` equals its Raft id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -82,9 +83,9 @@ impl Voter {
     }
 }
 
-/// The Raft id of the controller on this directory. A reformatted disk is a different member, because a controller that
-/// returned without its log would have forgotten its votes and could elect itself with an outdated voter set. The top
-/// bit separates these ids from node ids, which commit b4c8e7f uses as Raft ids.
+/// Derives a controller's Raft member id from the id of its metadata directory. A reformatted disk is a different
+/// member, because a controller that returned without its log would have forgotten its votes and could elect itself
+/// with an outdated voter set. The top bit separates these ids from node ids, which commit b4c8e7f uses as Raft ids.
 pub(crate) fn raft_id_of(directory: DirectoryId) -> u64 {
     let (high, low) = directory.0.as_u64_pair();
     (high ^ low) | (1 << 63)

@@ -22,7 +22,7 @@ pub enum VoterChangeError {
     Duplicate {
         /// The new controller's id.
         node_id: BrokerId,
-        /// The directory of the existing member.
+        /// The directory id of the existing member.
         directory: String,
     },
     /// The controller to remove is not a member.

@@ -50,14 +50,15 @@ const WARN_INTERVAL: Duration = Duration::from_secs(30);
 const SUPERSEDED: &str = "the quorum was recovered without this controller, which no longer votes. To use it again, format \
     it with --no-initial-controllers and add it with `ottla quorum add`";
 
-/// Maintains this controller's knowledge of the voters. Clones share their state.
+/// Probes the other controllers to learn the voters' addresses and directory ids, to bootstrap the quorum, and to
+/// detect this controller's removal from it. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct VoterDiscovery {
     identity: Arc<NodeIdentity>,
     bootstrap_mode: BootstrapMode,
     checks: Arc<BootstrapChecks>,
     started: Instant,
-    /// The directory that records this controller's removal from the quorum.
+    /// The directory in which a marker file is written if this controller is removed from the quorum.
     log_dir: Arc<Path>,
     raft: Raft,
     store: LogStore,
@@ -117,7 +118,8 @@ impl VoterDiscovery {
         self.awaits_brokers.subscribe()
     }
 
-    /// Records the internal address from a broker's probe.
+    /// Records a broker's inter-broker address, taken from a probe request that it sent, so that a pending quorum
+    /// recovery can reach it.
     pub(crate) fn on_broker_address(&self, broker: BrokerId, address: &str) {
         self.activator.update_address(broker, address);
     }
@@ -302,7 +304,8 @@ impl VoterDiscovery {
         }
     }
 
-    /// Returns once the brokers have accepted the pending recovery, if there is one.
+    /// Waits until the brokers have accepted the quorum that `ottla quorum recover` created. Returns immediately if no
+    /// quorum recovery is pending.
     async fn activate_recovery(&self) {
         let mut pause = PAUSE;
         while self.activator.is_pending() {
@@ -407,8 +410,9 @@ impl VoterDiscovery {
         Ok(false)
     }
 
-    /// Stops leading a quorum that this controller bootstrapped alone, if an older quorum calls its predecessor. Returns
-    /// whether that is the case. It is not stored, so that an operator can stop the older quorum and copy records out.
+    /// Stops leading a quorum that this controller bootstrapped alone, if an older quorum still sends Raft messages to
+    /// a member with this node id and an earlier disk. Returns whether that is the case. This is not persisted, so that
+    /// an operator can stop the older quorum and then copy records out of this one.
     fn leave_second_quorum(&self) -> bool {
         // After a replacement or a recovery, stale controllers may rightly call the predecessor. Both change the membership.
         let is_as_bootstrapped = self.members().log_id().is_some_and(|id| id.index == 0);

@@ -39,11 +39,12 @@ pub(crate) struct VoterRegistry {
 struct KnownVoters {
     /// The node id for each Raft id, from the log.
     names: BTreeMap<u64, BrokerId>,
-    /// The members' directories, from the log.
+    /// The members' directory ids, as recorded in the metadata log.
     logged: BTreeMap<BrokerId, DirectoryId>,
     /// The locally stored directory ids of the voters whose directory id the metadata log does not record.
     pinned: BTreeMap<BrokerId, DirectoryId>,
-    /// Nodes that respond with a voter's id but a different directory.
+    /// The nodes that respond with a voter's node id but a different directory id, with the directory id that they
+    /// report.
     strangers: BTreeMap<BrokerId, DirectoryId>,
     places: BTreeMap<BrokerId, VoterAddresses>,
     /// The controllers that responded at the bootstrap servers while this controller's metadata log is empty.
@@ -153,7 +154,8 @@ impl VoterRegistry {
         }
     }
 
-    /// Resolves once, for one waiter, after the first such message.
+    /// Wakes one waiter, once, when a Raft message first arrives that is addressed to an earlier quorum member with
+    /// this controller's node id and a different disk.
     pub(crate) async fn first_call_for_predecessor(&self) {
         self.predecessor_called.notified().await;
     }
@@ -172,7 +174,7 @@ impl VoterRegistry {
         self.known.lock().discovered = voters.keys().copied().collect();
     }
 
-    /// The directories of members, as far as they are known.
+    /// The members' directory ids, as far as they are known.
     pub(crate) fn directories(&self) -> BTreeMap<BrokerId, DirectoryId> {
         let known = self.known.lock();
         let mut all = known.pinned.clone();

@@ -41,17 +41,17 @@ struct AppendEntriesHeader {
     leader_commit: Option<LogId>,
 }
 
-/// Encodes a message other than an append.
+/// Encodes a Raft message other than AppendEntries.
 pub(crate) fn to_payload(message: &impl Serialize) -> Result<Bytes, WireError> {
     Ok(serde_json::to_vec(message)?.into())
 }
 
-/// Decodes a message other than an append.
+/// Decodes a Raft message other than AppendEntries.
 pub(crate) fn from_payload<T: DeserializeOwned>(payload: &[u8]) -> Result<T, WireError> {
     Ok(serde_json::from_slice(payload)?)
 }
 
-/// Encodes an append.
+/// Encodes an AppendEntries request.
 pub(crate) fn append_to_payload(request: &AppendEntriesRequest<TypeConfig>) -> Result<Bytes, WireError> {
     let head = serde_json::to_vec(&AppendEntriesHeader {
         vote: request.vote,
@@ -67,7 +67,7 @@ pub(crate) fn append_to_payload(request: &AppendEntriesRequest<TypeConfig>) -> R
     Ok(payload.freeze())
 }
 
-/// Decodes an append; its entries share the payload's memory.
+/// Decodes an AppendEntries request. Its entries share the payload's memory.
 pub(crate) fn append_from_payload(payload: &Bytes) -> Result<AppendEntriesRequest<TypeConfig>, WireError> {
     let length: [u8; 4] = payload
         .get(..4)

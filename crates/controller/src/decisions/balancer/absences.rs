@@ -12,11 +12,11 @@ use protocol::BrokerId;
 
 use super::{DownBroker, MonotonicTime, ReassignmentObstacle, ReplicaMoveReason, operators};
 
-/// How long a broker that is down is still expected to come back, if automatic replica recovery is disabled. It equals
-/// the default recovery delay.
+/// How long a broker that is down is still expected to come back if automatic replica recovery is disabled, in
+/// milliseconds. It equals the default delay before a down broker's replicas are rebuilt elsewhere.
 const BRIEF_MS: u64 = 900_000;
-/// How long a replica reassignment waits for a destination broker that is down. Restarting the copy on another broker
-/// costs little.
+/// How long the balancer waits for a reassignment's destination broker that is down before it chooses another, in
+/// milliseconds. Restarting the copy on another broker costs little.
 const DESTINATION_TIMEOUT_MS: u64 = 60_000;
 
 #[derive(Debug, Default)]
@@ -86,7 +86,8 @@ impl DowntimeTracker {
         }
     }
 
-    /// The brokers whose replicas must be rebuilt elsewhere. The recovery delay does not apply to unregistered brokers.
+    /// The brokers whose replicas must be rebuilt elsewhere: those that are unregistered, or have been down for longer
+    /// than the configured delay.
     pub(super) fn gone(&self, image: &ClusterImage) -> impl Iterator<Item = BrokerId> {
         let given_up = self.absent().filter(|(_, away)| away.given_up);
         let unregistered = unregistered(image).filter(|_| self.delay_ms.is_some());
@@ -178,7 +179,8 @@ impl DowntimeTracker {
 }
 
 impl BrokerDowntime {
-    /// The remaining recovery delay; `None` if recovery is disabled.
+    /// The time left until this down broker's replicas are rebuilt elsewhere, in milliseconds; `None` if automatic
+    /// rebuilding is disabled.
     fn recovery_in_ms(&self, delay_ms: Option<u64>, now: MonotonicTime) -> Option<u64> {
         let left = self.since.plus(delay_ms?).0.saturating_sub(now.0);
         Some(if self.inherited { 0 } else { left })

@@ -9,7 +9,7 @@ use crate::decisions::free_space::DiskSpaceFit;
 /// Why no broker can take a replica now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NoDestinationReason {
-    /// A suitable broker exists, but must first finish copying other replicas.
+    /// A suitable destination broker exists, but must first finish copying other replicas.
     Busy,
     Blocked(ReassignmentObstacle),
 }
@@ -79,7 +79,8 @@ fn candidates<'a>(
         .partition(|broker| !racks.contains(&&broker.rack))
 }
 
-/// Chooses the best of `brokers`. Returns `None` if none can take the replica, even after finishing its other copies.
+/// Chooses the best destination for the replica among `brokers`. Returns `None` if none can take it, even after
+/// finishing the copies that it has in progress.
 fn best(
     round: &BalancingRound<'_>,
     vacancy: &ReplicaToReplace<'_>,

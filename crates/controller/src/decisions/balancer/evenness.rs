@@ -24,7 +24,7 @@ struct ImbalanceMargin {
     worth: u64,
 }
 
-/// The margin for replica counts and leader counts.
+/// The thresholds at which the balancer starts and stops evening out the brokers' replica counts and leader counts.
 const COUNTS: ImbalanceMargin = ImbalanceMargin {
     noticeable: 10,
     worth: 2,
@@ -41,10 +41,10 @@ const LARGE_MOVES: usize = 3;
 const LARGE_BYTES: u64 = 64 << 20;
 /// The maximum number of preferred leader changes in one balancer pass. They copy no data.
 const LEADERS: usize = 100;
-/// The maximum number of a broker's partitions that one step considers.
+/// The maximum number of a broker's partitions that the balancer examines when it looks for one to move.
 const LOOKED_AT: usize = 1_000;
 
-/// A broker's load in replicas, leaders or bytes.
+/// A broker's load (its replica count, leader count or bytes on disk), paired with its id.
 type BrokerLoad = (u64, BrokerId);
 
 #[derive(Debug, Default)]
@@ -61,7 +61,8 @@ struct LoadSpreadTracker {
 }
 
 impl LoadSpreadTracker {
-    /// Returns whether these loads need balancing, and remembers the result.
+    /// Returns whether the brokers' `loads` differ enough to need balancing. The result is remembered, because
+    /// balancing stops at a lower threshold than it starts.
     fn asks(&mut self, loads: &[BrokerLoad], margin: ImbalanceMargin) -> bool {
         let (Some((least, _)), Some((limit, _))) = (loads.iter().min(), loads.iter().max()) else {
             return false;

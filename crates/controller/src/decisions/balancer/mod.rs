@@ -40,7 +40,7 @@ use self::round::BalancingRound;
 pub use self::stalls::stalled_reassignments;
 use super::{ControllerResult, DecisionContext, MonotonicTime};
 
-/// How long the balancer leaves a replica or leadership on its new broker before it may move it again.
+/// How long the balancer leaves a replica or leadership on its new broker before it may move it again, in milliseconds.
 const REST_MS: u64 = 3_600_000;
 /// How long the balancer avoids assigning a partition to a broker whose disk filled up while copying it, if that broker
 /// does not report its free space.
@@ -60,7 +60,7 @@ pub struct Balancer {
     racks: racks::RackSpread,
     evenness: evenness::LoadBalancingState,
     stuck: Vec<StuckReassignment>,
-    /// When a replica was last being copied for a reassignment. Disk usage that brokers reported before then is stale.
+    /// When a reassignment was last seen copying a replica. Disk usage that brokers reported before then is stale.
     copied_at: MonotonicTime,
     /// The metadata image that the previous balancer pass saw.
     seen: ClusterImage,
@@ -174,7 +174,7 @@ impl Balancer {
         }
     }
 
-    /// The state of balancing, for operators. See also [`stalled_reassignments`].
+    /// Builds the balancer's status report for operators. See also [`stalled_reassignments`].
     pub fn report(&self, view: DecisionContext<'_>, now: MonotonicTime) -> BalancerStatus {
         let image = view.image;
         let brokers = image.brokers.keys().copied();

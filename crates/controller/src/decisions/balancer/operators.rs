@@ -20,7 +20,8 @@ pub(super) fn is_reassigning(image: &ClusterImage, tp: TopicPartition) -> bool {
     image.reassigned.contains(&tp) && automatic_reason(image, tp).is_none()
 }
 
-/// The brokers that an operator explicitly assigned to the partition. The balancer treats their replicas as pinned.
+/// The brokers that an operator explicitly assigned to the partition. The balancer does not move their replicas to even
+/// out load.
 pub(super) fn pinned(image: &ClusterImage, tp: TopicPartition) -> Vec<BrokerId> {
     match image.assignment_origins.get(&tp) {
         Some(origin) => origin.pinned.clone(),

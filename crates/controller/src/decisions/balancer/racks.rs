@@ -20,7 +20,7 @@ pub(super) struct RackSpread {
 }
 
 impl RackSpread {
-    /// Marks a partition to be checked again because its replicas have changed.
+    /// Marks a partition to have its spread across racks checked again, because its replicas have changed.
     pub(super) fn recheck(&mut self, tp: TopicPartition) {
         if !self.racks.is_empty() {
             self.suspects.insert(tp);

@@ -11,17 +11,19 @@ const STUCK_PER_BROKER: usize = 100;
 /// The reason why the balancer reassigns a partition's replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicaMoveReason {
-    /// The replicas' broker is unregistered or has been down for longer than the recovery delay.
+    /// The replicas' broker is unregistered, or has been down for longer than the configured delay, so they are rebuilt
+    /// elsewhere.
     Recovery,
     /// The replicas' broker is being drained.
     Drain,
-    /// The replicas' original broker returned before they were rebuilt elsewhere.
+    /// The broker that was being replaced came back before its replicas were rebuilt elsewhere, so the reassignment is
+    /// reverted.
     Returned,
-    /// Another broker holds far fewer replicas.
+    /// The move evens out replica counts, because another broker holds far fewer replicas.
     EvenReplicas,
-    /// Another broker leads far fewer partitions.
+    /// The move evens out leader counts, because another broker leads far fewer partitions.
     EvenLeaders,
-    /// Another broker's disks hold far fewer bytes.
+    /// The move evens out disk usage, because another broker holds far fewer bytes.
     EvenBytes,
     /// Two of the partition's replicas share a rack while another rack holds none.
     RackSpread,
@@ -110,7 +112,7 @@ pub enum ReassignmentObstacle {
     /// The partition has no leader to copy from.
     #[error("the partition has no leader to copy from")]
     NoLeader,
-    /// The replication factor is as high as the number of brokers left.
+    /// No broker is left to take the replica, because every remaining broker already has a replica of the partition.
     #[error("every remaining broker already has a replica of the partition")]
     NoBroker,
     /// Every possible destination would become full.
@@ -135,10 +137,10 @@ pub enum ReassignmentObstacle {
     /// The new replica on this broker is in an offline log directory.
     #[error("the replica's log directory on broker {0} is offline")]
     DirectoryOffline(BrokerId),
-    /// Too many brokers went down together.
+    /// So many brokers went down together that the balancer assumes an outage and does not rebuild their replicas.
     #[error("replicas are not rebuilt while a third of the brokers, or a whole rack, is down")]
     Outage,
-    /// The broker is unregistered, and recovery is turned off.
+    /// The broker is unregistered, and automatic rebuilding of its replicas on other brokers is disabled.
     #[error(
         "the replica's broker is unregistered, and ottla.replica.recovery.delay.ms=-1 disables rebuilding \
      replicas on other brokers"
@@ -159,7 +161,7 @@ pub enum ReassignmentObstacle {
      there before the cluster was upgraded"
     )]
     SharedRackUnknownOrigin,
-    /// An operator's reassignment conflicts with this broker's drain.
+    /// An operator's reassignment keeps the replica on this broker, which is being drained.
     #[error("an operator reassigned the replica to broker {0} while that broker was drained")]
     PinnedToDrained(BrokerId),
 }
@@ -261,7 +263,8 @@ pub struct DownBroker {
     pub recovery_in_ms: Option<u64>,
 }
 
-/// The balancer's current inputs and moves.
+/// The balancer's status report: the brokers that are down, drained or unregistered, and the reassignments that are
+/// running or stuck.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BalancerStatus {
     /// Brokers that are down.

@@ -13,8 +13,8 @@ use crate::decisions::{
     DecisionContext, MonotonicTime, ReplicaPlacer, free_space::copies_without_space, reassignments::reassign,
 };
 
-/// The maximum number of concurrent copies to one broker: enough to keep its disk busy, and few enough that each
-/// finishes soon.
+/// The maximum number of replicas that reassignments copy to one broker at a time: enough to keep its disk busy, and
+/// few enough that each finishes soon.
 const COPIES_PER_BROKER: usize = 10;
 
 pub(super) struct BalancingRound<'a> {
@@ -24,10 +24,11 @@ pub(super) struct BalancingRound<'a> {
     pub(super) placer: ReplicaPlacer<'a>,
     /// Brokers that replicas must leave: down for longer than the recovery delay, unregistered or drained.
     pub(super) leaving: BTreeSet<BrokerId>,
-    /// Copies in progress that do not fit on their destination.
+    /// The replicas being copied by reassignments that do not fit on their destination broker's disk.
     pub(super) without_space: BTreeSet<(TopicPartition, BrokerId)>,
     avoided: &'a BTreeMap<(TopicPartition, BrokerId), MonotonicTime>,
-    /// The number of copies that are making progress, by destination, including those that operators started.
+    /// The number of replicas that each destination broker is actively copying, including those of reassignments that
+    /// operators started.
     copies: BTreeMap<BrokerId, usize>,
     /// The number of replicas newly assigned to each broker in this balancing round. The metadata image does not
     /// include them yet.
@@ -133,7 +134,8 @@ impl<'a> BalancingRound<'a> {
         !self.copies.is_empty()
     }
 
-    /// Whether a broker can start another copy now.
+    /// Whether a broker is below its limit of concurrent replica copies, so that it can be the destination of another
+    /// reassignment.
     pub(super) fn has_capacity(&self, broker: BrokerId) -> bool {
         let copies = self.copies.get(&broker);
         copies.is_none_or(|&copies| copies < COPIES_PER_BROKER)

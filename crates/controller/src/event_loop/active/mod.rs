@@ -32,7 +32,8 @@ const REBALANCE_MAX: usize = 1000;
 /// An action that the event loop must carry out.
 #[derive(Debug)]
 pub(super) enum EventLoopAction {
-    /// Probe the broker's internal port, and report the result with [`ActiveControllerState::probed`].
+    /// Check whether the broker's process is still running by connecting to its inter-broker listener, and report the
+    /// result with [`ActiveControllerState::probed`].
     Probe {
         broker: BrokerId,
         address: String,
@@ -80,7 +81,7 @@ pub(super) struct ActiveControllerState {
     replica_limits: ReplicaLimits,
     balancer: Balancer,
     decided: Vec<DecisionRecords<CommitWaiter>>,
-    /// Entries that are to be proposed, in order.
+    /// The batches of metadata records that are waiting to be proposed to Raft, one per log entry, in order.
     packed: VecDeque<BatchedProposal<CommitWaiter>>,
     /// The sequence number of the last entry proposed since this controller's leadership claim (the log entry that made
     /// it active); 0 while entries are not numbered.
@@ -150,14 +151,14 @@ impl ActiveControllerState {
         self.take(records, CommitWaiter::ResponseCallback(response));
     }
 
-    /// Handles expired deadlines.
+    /// Handles the broker session timeouts and liveness probes that are due.
     pub(super) fn tick(&mut self, now: MonotonicTime) {
         self.complete_bootstrap();
         let actions = self.tracker.tick(now);
         self.act(actions);
     }
 
-    /// Adds any bootstrap records that the log lacks.
+    /// Queues any of the cluster's initial records, such as its id and feature levels, that the metadata log lacks.
     fn complete_bootstrap(&mut self) {
         let records = bootstrap::missing(
             &self.speculative,
@@ -295,7 +296,8 @@ impl ActiveControllerState {
         }
     }
 
-    /// Applies a decision's records to the speculative image and queues them for the next proposal.
+    /// Applies a request's metadata records to the speculative image (the committed metadata plus uncommitted changes),
+    /// and queues them for the next Raft proposal.
     fn take(&mut self, records: Vec<MetadataRecord>, waiting: CommitWaiter) {
         if records.is_empty() && matches!(waiting, CommitWaiter::Nobody) {
             return;

@@ -13,7 +13,7 @@ use crate::event_loop::batch::{BatchedProposal, ENTRY_BYTES, pack};
 use crate::event_loop::operation::CommitOutcome;
 use crate::event_loop::waiting::CommitWaiter;
 
-/// The event loop's next step with the queued decisions.
+/// What the event loop should do next with the metadata records that are queued for proposal to Raft.
 pub(in crate::event_loop) enum Next {
     /// There is nothing to propose now.
     Nothing,
@@ -25,7 +25,8 @@ pub(in crate::event_loop) enum Next {
 }
 
 impl ActiveControllerState {
-    /// Returns the event loop's next step for the queued decisions, in the order in which they were made.
+    /// Returns what the event loop should do next with the queued metadata records, which are proposed to Raft in the
+    /// order in which they were produced.
     pub(in crate::event_loop) fn next(&mut self, committed: &ClusterImage, nothing_in_flight: bool) -> Next {
         let numbered = self.sequence > 0
             || committed.metadata_version() >= NUMBERED_ENTRIES
@@ -50,7 +51,7 @@ impl ActiveControllerState {
         Next::Propose(Box::new(entry), waiting)
     }
 
-    /// Fails the waiters of all decisions that were not proposed.
+    /// Fails every request whose metadata records are queued but have not been proposed to Raft.
     pub(super) fn fail_decided(&mut self) {
         let decided = std::mem::take(&mut self.decided);
         let packed = std::mem::take(&mut self.packed);

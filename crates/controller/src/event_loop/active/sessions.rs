@@ -279,8 +279,9 @@ impl ActiveControllerState {
         }
     }
 
-    /// The state that is sent to a broker. The cluster time is left at 0: only heartbeat responses carry it, because it
-    /// would be stale in other messages.
+    /// Builds the state message that tells a broker whether it is fenced. Its cluster time (the time that a majority of
+    /// clocks have reached) is left at 0: only heartbeat responses carry that, because it would be stale in other
+    /// messages.
     pub(super) fn state_of(
         &self,
         broker: BrokerId,
