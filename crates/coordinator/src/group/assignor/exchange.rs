@@ -29,9 +29,9 @@ pub(super) type RackLocality = Vec<(RackIndex, u32)>;
 /// The smallest unit of assignment: one partition, or co-partitioned partitions of several topics.
 #[derive(Clone, Debug)]
 pub(super) struct AssignmentUnit {
-    /// The member that the unit is assigned to. [`exchange`] may change it.
+    /// The group member that these partitions are assigned to. [`exchange`] may change it.
     pub(super) owner: MemberIndex,
-    /// The unit's owner in the previous assignment.
+    /// The group member that owned these partitions in the previous assignment.
     pub(super) former: Option<MemberIndex>,
     /// The racks that hold replicas of the unit's partitions.
     pub(super) near: RackLocality,

@@ -71,7 +71,7 @@ pub(super) fn assign(
     ids.zip(assignments).collect()
 }
 
-/// Returns each member's quota of partitions. The quotas add up to `total` and differ by at most one.
+/// Returns how many partitions each member should get. The counts add up to `total` and differ by at most one.
 fn shares(total: usize, kept: &[Vec<TopicPartition>]) -> Vec<usize> {
     let (least, larger) = (total / kept.len(), total % kept.len());
     let mut by_size: Vec<usize> = (0..kept.len()).collect();

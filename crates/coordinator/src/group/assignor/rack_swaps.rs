@@ -23,8 +23,8 @@ use super::racks::RackIndex;
 /// another's. Candidates are ordered by their gain in rack locality.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct RackSwapCandidate {
-    /// The change in rack locality: the unit's locality score in the receiving rack minus its score in the current
-    /// rack.
+    /// The change in rack locality if the candidate's partitions move: their locality score in the receiving rack minus
+    /// their score in the current rack.
     gain: i64,
     /// The index of the assignment unit (a partition, or a set of co-partitioned partitions). It breaks ties in favor
     /// of the last unit, which keeps partition ranges contiguous for longer.
@@ -40,7 +40,8 @@ struct ScoredAssignmentUnit {
     /// The rack whose consumers currently have the assignment unit (a partition, or a set of co-partitioned
     /// partitions).
     rack: RackIndex,
-    /// The unit's locality score in each rack. The score is positive in the listed racks and zero in all others.
+    /// The locality score of these partitions in each rack, which grows with the number of them that have a replica
+    /// there. It is zero in racks that are not listed.
     value: BTreeMap<RackIndex, i64>,
 }
 
@@ -78,7 +79,7 @@ pub(super) struct RackSwapSearch {
     /// For each rack, whether it must be scanned because one of its swap candidates may raise another rack's best known
     /// gain.
     may_pay: Vec<bool>,
-    /// The number of swap candidates examined so far.
+    /// The number of candidate partition moves between racks that the search has examined so far.
     examined: u64,
 }
 

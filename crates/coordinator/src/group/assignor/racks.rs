@@ -19,7 +19,7 @@ use crate::group::topics::TopicView;
 /// A rack's index in [`RackTable`].
 pub(super) type RackIndex = usize;
 
-/// The racks that contain both members and replicas.
+/// An index of the racks that contain both group members and partition replicas, for rack-aware assignment.
 #[derive(Debug)]
 pub(super) struct RackTable<'p> {
     numbers: BTreeMap<&'p str, RackIndex>,

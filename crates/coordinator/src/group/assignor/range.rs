@@ -100,7 +100,8 @@ fn cut(partitions: usize, subscribers: &[MemberIndex]) -> Vec<MemberIndex> {
     ranges.collect()
 }
 
-/// Swaps partitions to improve locality. Partitions with the same number in these topics move together.
+/// Swaps partitions between members so that more of them have a replica in their consumer's rack. Partitions with the
+/// same number in these topics move together.
 fn improve_locality(owners: &mut [MemberIndex], topics: &[&TopicView], racks: &RackTable<'_>) {
     let units = owners.iter().enumerate().map(|(partition, &owner)| {
         let mut near: BTreeMap<RackIndex, u32> = BTreeMap::new();

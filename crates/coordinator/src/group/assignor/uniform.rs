@@ -61,7 +61,8 @@ pub(super) fn former_owners(members: &[MemberSpec<'_>]) -> BTreeMap<TopicPartiti
     owners
 }
 
-/// Swaps partitions to improve locality. Every owner must be eligible for every one of these partitions.
+/// Swaps partitions between members so that more of them have a replica in their consumer's rack. Every owner must be
+/// subscribed to the topics of all these partitions.
 pub(super) fn improve_locality(
     owned: &mut [(TopicPartition, MemberIndex)],
     former: &BTreeMap<TopicPartition, MemberIndex>,
@@ -204,7 +205,8 @@ impl UniformAssignmentBuilder {
         false
     }
 
-    /// Swaps partitions among topics with the same subscribers to improve locality.
+    /// Swaps partitions between members, within topics that have the same subscribers, so that more of them have a
+    /// replica in their consumer's rack.
     pub(super) fn improve_locality(&mut self, members: &[MemberSpec<'_>], view: &TopicsView) {
         let topics = self.topics.iter().filter_map(|topic| view.topic_by_id(topic.id));
         let Some(racks) = RackTable::of(members, topics) else {

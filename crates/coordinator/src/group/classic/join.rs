@@ -250,7 +250,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Handles the expiry of the join timer.
+    /// Handles the expiry of the timer that limits how long a rebalance waits for members to send JoinGroup.
     pub(in super::super) fn on_join_timeout(&mut self, fx: &mut GroupEventContext<'_>) {
         let ClassicGroupState::PreparingRebalance { initial } = &mut self.state else {
             return;

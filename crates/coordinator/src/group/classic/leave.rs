@@ -95,7 +95,7 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// Rejects all parked JoinGroup and SyncGroup requests.
+    /// Rejects all JoinGroup and SyncGroup requests that are waiting for the rebalance.
     pub(in super::super) fn reject_all_parked(&mut self, error: ErrorCode, fx: &mut GroupEventContext<'_>) {
         for member in self.members.values_mut() {
             let named = member.id.clone();

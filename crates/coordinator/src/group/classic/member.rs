@@ -60,7 +60,8 @@ pub(super) fn timeout(timeout_ms: i32) -> u64 {
 }
 
 impl ClassicMember {
-    /// Creates a member from its record. It has no parked requests and is expected to heartbeat.
+    /// Creates a member from its record in `__consumer_offsets`. It has no pending JoinGroup or SyncGroup request and
+    /// is expected to heartbeat.
     pub(super) fn replayed(record: &MemberMetadata, protocol: &Arc<str>) -> Self {
         Self {
             id: record.member_id.clone(),

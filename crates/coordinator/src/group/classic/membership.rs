@@ -115,7 +115,7 @@ impl ClassicGroup {
         self.members.insert(member.id.clone(), member);
     }
 
-    /// Updates a member from its new JoinGroup request, and parks the request.
+    /// Updates a member from its new JoinGroup request, and holds the request until the next generation is formed.
     pub(super) fn update(
         &mut self,
         member_id: &MemberId,
@@ -135,7 +135,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Parks a SyncGroup request.
+    /// Holds a SyncGroup request until the group leader provides the assignment.
     pub(super) fn park_sync(
         &mut self,
         member_id: &str,
@@ -266,7 +266,7 @@ impl ClassicGroup {
     }
 }
 
-/// Rejects a member's parked JoinGroup and SyncGroup requests.
+/// Rejects a member's JoinGroup and SyncGroup requests that are waiting for the rebalance.
 pub(super) fn reject_parked(
     member: &mut ClassicMember,
     named: &str,
