@@ -15,7 +15,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes};
 use protocol::guard;
 use security::kerberos::KerberosError;
 use security::sasl::{
-    ApiVersionsSupport, CredentialLookup, CredentialLookupResult, LoginAction, LoginFailureReason,
+    ApiVersionsSupport, CredentialLookupRequest, CredentialLookupResult, LoginAction, LoginFailureReason,
     LoginRequest, LoginStateMachine, SaslFraming, SaslMechanism, SaslSettings, Token, TokenError,
 };
 use security::scram::{ScramClient, ScramCredential, ScramCredentials, ScramMechanism, credential_for};
@@ -92,23 +92,23 @@ fn read(frame: &[u8], framing: SaslFraming) -> Option<Heard> {
     })
 }
 
-fn resolve_lookup(question: CredentialLookup) -> CredentialLookupResult {
+fn resolve_lookup(question: CredentialLookupRequest) -> CredentialLookupResult {
     match question {
-        CredentialLookup::Credential { user, mechanism } => CredentialLookupResult::Credential {
+        CredentialLookupRequest::Credential { user, mechanism } => CredentialLookupResult::Credential {
             credential: credential_for(&CREDENTIALS, &user, mechanism),
             nonce: NONCE.to_owned(),
         },
-        CredentialLookup::Password { user, password } => {
+        CredentialLookupRequest::Password { user, password } => {
             CredentialLookupResult::Password(settings().check_password(&CREDENTIALS, &user, &password))
         }
-        CredentialLookup::Token(token) if token.expose() == TOKEN => {
+        CredentialLookupRequest::Token(token) if token.expose() == TOKEN => {
             CredentialLookupResult::Token(Ok(Token {
                 subject: USER.to_owned(),
                 valid_for: Duration::from_secs(30),
             }))
         }
-        CredentialLookup::Token(_) => CredentialLookupResult::Token(Err(TokenError::Signature)),
-        CredentialLookup::Ticket(_) => CredentialLookupResult::Ticket(Err(KerberosError::OtherMechanism)),
+        CredentialLookupRequest::Token(_) => CredentialLookupResult::Token(Err(TokenError::Signature)),
+        CredentialLookupRequest::Ticket(_) => CredentialLookupResult::Ticket(Err(KerberosError::OtherMechanism)),
     }
 }
 

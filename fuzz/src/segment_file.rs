@@ -16,7 +16,7 @@ use protocol::{
 };
 use storage::{
     AppendOrigin, AppendOutcome, LeaderAppend, Log, LogConfig, OpenOptions, ReadRequest, RecoveryReport,
-    StorageError, TransactionBeginPermission,
+    StorageError, TransactionVerificationStatus,
     dump::{DumpError, DumpOptions, DumpSummary, dump_segment},
     format::{EPOCH_CHECKPOINT_FILE, FileKind, OffsetIndexEntry, TimeIndexEntry},
 };
@@ -117,7 +117,7 @@ fn use_log(dir: &Path, log: Log, trusted: bool) {
         leader_epoch: epoch,
         now_ms: NOW_MS,
         log_append_time: None,
-        origin: AppendOrigin::Client(TransactionBeginPermission::Inside),
+        origin: AppendOrigin::Client(TransactionVerificationStatus::Inside),
     });
     // Refused where the damage left offsets or epochs that nothing can follow.
     let Ok(AppendOutcome::Appended(appended)) = appended else {

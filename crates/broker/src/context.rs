@@ -21,7 +21,7 @@ use crate::monitoring::group_lag::LagHistory;
 use crate::monitoring::stats::BrokerStatsCache;
 use crate::partitions::append::ProduceAppender;
 use crate::peers::PeerConnections;
-use crate::peers::shutdown::NodeShutdown;
+use crate::peers::shutdown::BrokerShutdownRequester;
 
 /// The broker components that request handlers use.
 #[derive(Debug)]
@@ -46,11 +46,11 @@ pub struct BrokerContext {
     pub groups: GroupCoordinator,
     /// The transaction coordinator, which also locates transactional ids on other brokers.
     pub transactions: TransactionCoordinator,
-    /// Connections to the internal ports of other brokers.
+    /// Connections to the inter-broker listeners of other brokers.
     pub(crate) peers: PeerConnections,
     /// Shuts down this broker or another one on request.
-    pub(crate) shutdown: NodeShutdown,
-    /// The epoch of the current registration; `None` before the first.
+    pub(crate) shutdown: BrokerShutdownRequester,
+    /// The broker epoch of the current registration with the controller. `None` before the first registration.
     pub broker_epoch: watch::Receiver<Option<BrokerEpoch>>,
     /// Client quotas.
     pub quotas: ClientQuotas,
@@ -58,11 +58,11 @@ pub struct BrokerContext {
     pub(crate) memory: ClientMemoryPool,
     /// Cached topic statistics and cluster health.
     pub(crate) figures: BrokerStatsCache,
-    /// The state behind `ottla doctor`'s diagnosis.
+    /// The data that this broker collects about itself for `ottla doctor`.
     pub(crate) diagnostics: BrokerDiagnostics,
     /// The lag history of the groups that this broker coordinates.
     pub(crate) lag_history: LagHistory,
-    /// The local clock together with the cluster time.
+    /// The local wall clock, checked against the time that a majority of the cluster's nodes report.
     pub clock: ClusterClock,
     /// When the broker started.
     pub started: Instant,

@@ -10,7 +10,7 @@ use protocol::BrokerId;
 use security::tls::{CertificateRenewalPolicy, ClientAuth, KeyStore, TlsSettings, TlsVersion, TrustStore};
 use server::http::{Readiness, recorder, router};
 use server::listener::{
-    ClientServices, ConnectionLimiter, KafkaService, ListenerServices, NodeServices, Peer, PeerPolicy,
+    ClientServices, ConnectionLimiter, KafkaService, ListenerServices, InterNodeServices, Peer, InterNodeAccessPolicy,
     SniffedStream, TlsMode, bind, serve,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, split};
@@ -22,7 +22,7 @@ use tokio_util::task::TaskTracker;
 use tonic::transport::Endpoint;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
-use transport::{CertificateAuthority, CertificateSubject, ClientTls, Dialer, NodeListener, ServerTls};
+use transport::{CertificateAuthority, CertificateSubject, ClientTls, Dialer, InterNodeListenerSecurity, ServerTls};
 
 const SOON: Duration = Duration::from_secs(60);
 
@@ -76,11 +76,11 @@ impl Port {
         );
         let stop = CancellationToken::new();
         let listener_of_nodes = match &tls {
-            TlsMode::Either(server) => NodeListener {
+            TlsMode::Either(server) => InterNodeListenerSecurity {
                 tls: Some(Arc::clone(server)),
                 authentication: transport::NodeAuthentication::Migrating,
             },
-            _ => NodeListener::default(),
+            _ => InterNodeListenerSecurity::default(),
         };
         let services = ListenerServices {
             tls,
@@ -92,9 +92,9 @@ impl Port {
                 stop: stop.clone(),
                 connections: TaskTracker::new(),
             }),
-            nodes: (!kafka).then(|| NodeServices {
+            nodes: (!kafka).then(|| InterNodeServices {
                 web,
-                policy: PeerPolicy::new(listener_of_nodes, None),
+                policy: InterNodeAccessPolicy::new(listener_of_nodes, None),
             }),
         };
         let served = tokio::spawn(serve(listener, services, stop.clone()));

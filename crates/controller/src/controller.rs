@@ -24,10 +24,10 @@ use crate::controller_service::ControllerService;
 use crate::event_loop::{ActiveControllerView, EventLoop, EventLoopSettings};
 use crate::first_credentials::{InitialScramCredentials, InitialScramCredentialsError};
 use crate::identity::NodeIdentity;
-use crate::joins_quorum::{BootstrapChecks, StorageFormatMode};
+use crate::joins_quorum::{BootstrapChecks, StorageFormattingTrigger};
 use crate::metric;
-use crate::node_service::NodeService;
-use crate::quorum_recovery::AppliedMetadataService;
+use crate::node_service::NodeProbeService;
+use crate::quorum_recovery::MetadataImageExportService;
 use crate::raft::{RaftNode, RaftSettings, RaftStartError, StartupScramCredentials};
 use crate::session_service::SessionService;
 
@@ -50,7 +50,7 @@ pub struct ControllerConfig {
     /// `controller.quorum.bootstrap.servers`, as `host:port`. With manual formatting, they are used only if `voters` is empty.
     pub bootstrap_servers: Vec<String>,
     /// Whether an operator formats an empty `log_dir`, or the node formats it automatically.
-    pub formatting: StorageFormatMode,
+    pub formatting: StorageFormattingTrigger,
     /// The `host:port` at which other nodes reach this controller.
     pub address: String,
     /// `broker.session.timeout.ms`.
@@ -136,7 +136,7 @@ impl Controller {
         } else {
             let mut servers = config.bootstrap_servers;
             servers.retain(|server| {
-                config.formatting != StorageFormatMode::Manual
+                config.formatting != StorageFormattingTrigger::Manual
                     && config.voters.iter().all(|(_, voter)| voter != server)
             });
             (config.voters, servers)
@@ -176,7 +176,7 @@ impl Controller {
         let requests = ControllerService::new(Arc::clone(&identity), node.clone(), events, &watches);
         routes
             .add_service(node.service())
-            .add_service(AppliedMetadataService::server(
+            .add_service(MetadataImageExportService::server(
                 Arc::clone(&identity),
                 node.images(),
             ))
@@ -196,7 +196,7 @@ impl Controller {
             }
         });
         Ok(ControllerHandle {
-            node_service: NodeService::new(
+            node_service: NodeProbeService::new(
                 Arc::clone(&identity),
                 watches.active.clone(),
                 node.voter_discovery().clone(),
@@ -221,7 +221,7 @@ pub struct ControllerHandle {
     images: watch::Receiver<Arc<ClusterImage>>,
     startup_users: StartupScramCredentials,
     routes: Routes,
-    node_service: NodeService,
+    node_service: NodeProbeService,
     waits: watch::Receiver<Option<String>>,
     awaits_brokers: watch::Receiver<bool>,
     voters: watch::Receiver<Vec<QuorumVoter>>,

@@ -28,10 +28,10 @@ use tokio::time::{Instant, timeout};
 use tonic::{Request, Response, Status};
 
 use crate::balance_description;
-use crate::decisions::{self, BalancerStatus, ControllerResult, DecisionContext, StoppingVoters};
+use crate::decisions::{self, BalancerStatus, ControllerResult, DecisionContext, VotersInControlledShutdown};
 use crate::event_loop::{
     ActiveController, ActiveControllerView, AppliedOffsetsByBroker, CallError, CallResult, ControllerEvent,
-    EventLoopPublishers, OperationWithReplyChannel,
+    EventLoopStateReceivers, OperationWithReplyChannel,
 };
 use crate::feature_survey;
 use crate::identity::NodeIdentity;
@@ -54,21 +54,21 @@ pub(crate) struct ControllerService {
     images: watch::Receiver<Arc<ClusterImage>>,
     /// The voters that are shutting down. The lock is held while a voter's shutdown or removal is decided, so that two
     /// concurrent requests cannot each assume that the other's voter stays up.
-    stopping: Arc<Mutex<StoppingVoters>>,
+    stopping: Arc<Mutex<VotersInControlledShutdown>>,
     /// The instant from which the times in `stopping` are measured.
     started: Instant,
 }
 
 /// The metadata records and the response that the controller computed for a request, or the error that rejects the
 /// whole request.
-type DecisionResult<R> = Result<ControllerResult<R>, KafkaError>;
+type ControllerResultOrError<R> = Result<ControllerResult<R>, KafkaError>;
 
 impl ControllerService {
     pub(crate) fn new(
         identity: Arc<NodeIdentity>,
         node: RaftNode,
         events: mpsc::Sender<ControllerEvent>,
-        watches: &EventLoopPublishers,
+        watches: &EventLoopStateReceivers,
     ) -> Self {
         Self {
             identity,
@@ -87,7 +87,7 @@ impl ControllerService {
     /// records to commit. On failure, the response header carries the error.
     async fn decide<R: Send + 'static>(
         &self,
-        decision: impl FnOnce(DecisionContext<'_>) -> DecisionResult<R> + Send + 'static,
+        decision: impl FnOnce(DecisionContext<'_>) -> ControllerResultOrError<R> + Send + 'static,
     ) -> Result<(ControllerReplyHeader, Option<R>), Status> {
         let (call, result) =
             OperationWithReplyChannel::new(|view: DecisionContext<'_>| match decision(view) {
@@ -124,7 +124,7 @@ impl ControllerService {
     async fn decide_visibly<R: Default + Send + 'static>(
         &self,
         timeout_ms: u32,
-        decision: impl FnOnce(DecisionContext<'_>) -> DecisionResult<R> + Send + 'static,
+        decision: impl FnOnce(DecisionContext<'_>) -> ControllerResultOrError<R> + Send + 'static,
     ) -> Result<(ControllerReplyHeader, R), Status> {
         let (header, reply) = self.decide(decision).await?;
         if reply.is_some() {

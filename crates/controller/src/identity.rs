@@ -2,7 +2,7 @@
 //! hello.
 
 use protocol::grpc::v1::InternalHello;
-use protocol::hello::{HandshakeMismatch, LocalNode};
+use protocol::hello::{HandshakeMismatch, LocalNodeIdentity};
 use protocol::{BrokerId, ClusterId, DirectoryId, IncarnationId};
 use transport::{Dialer, NodeIdMismatch, check_caller};
 
@@ -143,8 +143,8 @@ impl NodeIdentity {
         Ok(peer)
     }
 
-    fn local(&self) -> LocalNode<'_> {
-        LocalNode {
+    fn local(&self) -> LocalNodeIdentity<'_> {
+        LocalNodeIdentity {
             cluster_id: Some(&self.cluster_id),
             node_id: self.node_id,
             directory_id: self.directory_id,

@@ -34,7 +34,7 @@ pub fn join_only(dir: &Path) -> io::Result<()> {
 /// Who formats a controller's empty directory. A node that formats itself cannot tell a new cluster from a lost volume, so
 /// it needs more evidence before it bootstraps a quorum.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum StorageFormatMode {
+pub enum StorageFormattingTrigger {
     /// An operator runs `ottla format`.
     #[default]
     Manual,
@@ -52,12 +52,12 @@ pub enum StorageFormatMode {
 pub(crate) struct BootstrapChecks {
     /// The addresses to probe, from `controller.quorum.bootstrap.servers`.
     pub(crate) servers: Vec<String>,
-    pub(crate) formatting: StorageFormatMode,
+    pub(crate) formatting: StorageFormattingTrigger,
 }
 
 impl BootstrapChecks {
     /// Whether there is nothing to check, so that a sole voter may bootstrap immediately.
     pub(crate) fn is_empty(&self) -> bool {
-        self.servers.is_empty() && self.formatting != StorageFormatMode::Automatic
+        self.servers.is_empty() && self.formatting != StorageFormattingTrigger::Automatic
     }
 }

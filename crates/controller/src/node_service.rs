@@ -14,13 +14,13 @@ use crate::raft::VoterDiscovery;
 
 /// Serves `ottla.v1.Node` on a controller.
 #[derive(Clone)]
-pub(crate) struct NodeService {
+pub(crate) struct NodeProbeService {
     identity: Arc<NodeIdentity>,
     active: watch::Receiver<ActiveControllerView>,
     voter_discovery: VoterDiscovery,
 }
 
-impl NodeService {
+impl NodeProbeService {
     pub(crate) fn new(
         identity: Arc<NodeIdentity>,
         active: watch::Receiver<ActiveControllerView>,
@@ -35,7 +35,7 @@ impl NodeService {
 }
 
 #[tonic::async_trait]
-impl Node for NodeService {
+impl Node for NodeProbeService {
     async fn probe(&self, request: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {
         let hello = request.into_inner().hello;
         let peer = self.identity.check(hello.as_ref())?;

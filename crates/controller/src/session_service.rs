@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use metadata::{ClusterImage, MetadataPosition, snapshot_entries};
+use metadata::{ClusterImage, MetadataLogPosition, snapshot_entries};
 use protocol::grpc::v1::broker_message::Message as FromBroker;
 use protocol::grpc::v1::broker_session_server::BrokerSession;
 use protocol::grpc::v1::controller_message::Message as ToBroker;
@@ -128,7 +128,7 @@ impl SessionService {
             .hello
             .as_ref()
             .and_then(|hello| LineageId::from_slice(&hello.lineage_id));
-        let position = MetadataPosition {
+        let position = MetadataLogPosition {
             // Older brokers do not send it.
             lineage: sent.or_else(|| image.lineage_id()),
             epoch: LeaderEpoch(register.metadata_epoch),

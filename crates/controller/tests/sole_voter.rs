@@ -36,7 +36,7 @@ fn config(dir: &Path) -> ControllerConfig {
         voters: vec![(BrokerId(101), "127.0.0.1:1".to_owned())],
         address: "127.0.0.1:1".to_owned(),
         bootstrap_servers: Vec::new(),
-        formatting: controller::StorageFormatMode::Manual,
+        formatting: controller::StorageFormattingTrigger::Manual,
         session_timeout: SESSION_TIMEOUT,
         rebalance_interval: None,
         defaults: NodeDefaults::default(),
@@ -286,7 +286,7 @@ async fn first_users_come_with_the_founding_and_at_no_other_time() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reachable_controller_that_formats_itself_waits_for_calls_before_it_bootstraps() {
     let mut seat = support::seats::Seat::new(101).await;
-    seat.formatting = controller::StorageFormatMode::Automatic;
+    seat.formatting = controller::StorageFormattingTrigger::Automatic;
     let started = std::time::Instant::now();
     let running = seat.start(&support::seats::list([&seat])).await.unwrap();
     running.active().await;

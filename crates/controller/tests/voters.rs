@@ -5,7 +5,7 @@
 
 mod support;
 
-use controller::{RaftStartError, StartError, StorageFormatMode};
+use controller::{RaftStartError, StartError, StorageFormattingTrigger};
 use storage::format::meta_properties;
 use support::TIMEOUT;
 use support::seats::{Seat, format, founded, list};
@@ -176,7 +176,7 @@ async fn a_controller_that_formats_itself_needs_every_bootstrap_server_to_be_bla
     for is_in_voters_key in [true, false] {
         let (mut first, mut second) = (Seat::new(101).await, Seat::new(102).await);
         let servers = vec![first.address.to_string(), second.address.to_string()];
-        (first.formatting, first.bootstrap_servers) = (StorageFormatMode::Automatic, servers);
+        (first.formatting, first.bootstrap_servers) = (StorageFormattingTrigger::Automatic, servers);
         let mut voters = list([&first]);
         if !is_in_voters_key {
             controller::initial_controllers::store(first.dir.path(), &std::mem::take(&mut voters)).unwrap();
@@ -198,11 +198,11 @@ async fn a_sole_voter_on_a_new_disk_yields_to_the_quorum_of_its_predecessor() {
     // It bootstraps before it serves its port, or else waits for calls. A slow caller may come after either.
     for (formatting, reason) in [
         (
-            StorageFormatMode::AutomaticOnLoopback,
+            StorageFormattingTrigger::AutomaticOnLoopback,
             "bootstrapped a second quorum",
         ),
         (
-            StorageFormatMode::Automatic,
+            StorageFormattingTrigger::Automatic,
             "has an earlier disk of this controller",
         ),
     ] {

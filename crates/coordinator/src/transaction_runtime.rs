@@ -2,33 +2,33 @@
 
 use metadata::ClusterImage;
 use metadata::delta::ImageDelta;
-use protocol::batch::TransactionEnd;
+use protocol::batch::TransactionOutcome;
 use protocol::features::TRANSACTION_VERSION;
 use protocol::{CoordinatorEpoch, LeaderEpoch, TRANSACTION_STATE};
 use tokio::sync::watch;
 
 use crate::metric_names;
 use crate::runtime::{
-    CoordinatorRecord, CoordinatorShard, EventTime, LogRecord, ReplyToken, ShardContextSource,
+    CoordinatorRecord, CoordinatorShard, EventTime, LogRecord, RequestCorrelationToken, ShardConfigPublisher,
 };
 use crate::transaction::record::{self, RecordError};
 use crate::transaction::{
-    MarkerCommand, TransactionConfig, TransactionCoordinatorResult, TransactionFeatureLevel,
+    WriteTxnMarkersCommand, TransactionConfig, TransactionCoordinatorResult, TransactionFeatureLevel,
     TransactionReplyResult, TransactionRequest, TransactionShard,
 };
 
 /// Keeps the transaction configuration up to date with the finalized level of [`TRANSACTION_VERSION`].
 #[derive(Debug)]
-pub struct TransactionContextSource(watch::Sender<TransactionConfig>);
+pub struct TransactionConfigPublisher(watch::Sender<TransactionConfig>);
 
-impl TransactionContextSource {
+impl TransactionConfigPublisher {
     /// Starts with the node's own configuration.
     pub fn new(config: TransactionConfig) -> Self {
         Self(watch::Sender::new(config))
     }
 }
 
-impl ShardContextSource for TransactionContextSource {
+impl ShardConfigPublisher for TransactionConfigPublisher {
     type Context = TransactionConfig;
 
     fn subscribe(&self) -> watch::Receiver<TransactionConfig> {
@@ -50,7 +50,7 @@ impl CoordinatorShard for TransactionShard {
     const TOPIC: &'static str = TRANSACTION_STATE;
     type Request = TransactionRequest;
     type Reply = TransactionReplyResult;
-    type Command = MarkerCommand;
+    type Command = WriteTxnMarkersCommand;
     type Context = TransactionConfig;
     type RecordError = RecordError;
 
@@ -81,7 +81,7 @@ impl CoordinatorShard for TransactionShard {
     fn handle(
         &mut self,
         now: EventTime,
-        token: ReplyToken,
+        token: RequestCorrelationToken,
         request: TransactionRequest,
     ) -> TransactionCoordinatorResult {
         Self::handle(self, now, token, request)
@@ -112,8 +112,8 @@ impl CoordinatorShard for TransactionShard {
             .filter_map(|record| record::status(record)?.ending());
         for end in decided {
             let result = match end {
-                TransactionEnd::Commit => "commit",
-                TransactionEnd::Abort => "abort",
+                TransactionOutcome::Commit => "commit",
+                TransactionOutcome::Abort => "abort",
             };
             metrics::counter!(metric_names::TRANSACTIONS_ENDED, "result" => result).increment(1);
         }
@@ -128,7 +128,7 @@ mod tests {
 
     #[test]
     fn the_finalized_level_is_followed() {
-        let mut context_source = TransactionContextSource::new(TransactionConfig::default());
+        let mut context_source = TransactionConfigPublisher::new(TransactionConfig::default());
         let mut told = context_source.subscribe();
         let older = ClusterImage::default();
         let mut newer = ClusterImage::default();

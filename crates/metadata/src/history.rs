@@ -27,7 +27,7 @@ impl QuorumRecoveryHistoryEntry {
         (self.time_ms, self.start) > (other.time_ms, other.start)
     }
 
-    fn excludes(&self, position: MetadataPosition) -> bool {
+    fn excludes(&self, position: MetadataLogPosition) -> bool {
         position.offset < self.start && (position.offset > self.base || position.epoch > self.base_epoch)
     }
 }
@@ -56,7 +56,7 @@ impl From<&QuorumRecoveryHistoryEntry> for QuorumRecovery {
 
 /// The position of an entry in the metadata log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MetadataPosition {
+pub struct MetadataLogPosition {
     /// The random id that identifies the metadata log (its lineage id); `None` if the log had no id yet at this entry.
     pub lineage: Option<LineageId>,
     /// The controller epoch of the entry.
@@ -65,7 +65,7 @@ pub struct MetadataPosition {
     pub offset: Offset,
 }
 
-impl MetadataPosition {
+impl MetadataLogPosition {
     /// The position of an image's last entry; `None` for the empty image.
     pub fn of(image: &ClusterImage) -> Option<Self> {
         Some(Self {
@@ -126,7 +126,7 @@ impl ClusterImage {
     /// function also checks that no monotonically increasing value has decreased. The cost is linear in the number of
     /// partitions.
     pub fn continues(&self, older: &Self) -> bool {
-        let Some(position) = MetadataPosition::of(older) else {
+        let Some(position) = MetadataLogPosition::of(older) else {
             return true;
         };
         let logged = if self.offset == older.offset {
@@ -175,8 +175,8 @@ mod tests {
     use super::*;
     use crate::MetadataLogIdentity;
 
-    fn at(lineage: Option<LineageId>, offset: i64) -> MetadataPosition {
-        MetadataPosition {
+    fn at(lineage: Option<LineageId>, offset: i64) -> MetadataLogPosition {
+        MetadataLogPosition {
             lineage,
             epoch: LeaderEpoch(3),
             offset: Offset(offset),

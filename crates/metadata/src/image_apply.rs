@@ -109,7 +109,7 @@ type RecordApplyResult = Result<(), RecordApplyError>;
 
 /// The origin of the metadata records that are being applied.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum RecordSource {
+pub(crate) enum LogEntryOrSnapshot {
     /// The log's entry at this offset.
     Entry(Offset),
     /// A snapshot, whose records carry the offsets at which they originally took effect.
@@ -191,7 +191,7 @@ impl ClusterImage {
         next.claim_sequence = entry.sequence;
         next.fold_all(
             &entry.records,
-            RecordSource::Entry(offset),
+            LogEntryOrSnapshot::Entry(offset),
             &mut folded.contradictions,
         )
         .map_err(|unreadable| unreadable.at(offset))?;
@@ -214,7 +214,7 @@ impl ClusterImage {
     pub fn speculate(&self, records: &[MetadataRecord]) -> Result<Self, ApplyError> {
         let offset = self.offset.map_or(Offset::ZERO, Offset::next);
         let mut next = self.clone();
-        next.fold_strictly(records, RecordSource::Entry(offset))
+        next.fold_strictly(records, LogEntryOrSnapshot::Entry(offset))
             .map_err(|unreadable| unreadable.at(offset))?;
         Ok(next)
     }
@@ -223,7 +223,7 @@ impl ClusterImage {
     pub(crate) fn fold_strictly(
         &mut self,
         records: &[MetadataRecord],
-        source: RecordSource,
+        source: LogEntryOrSnapshot,
     ) -> Result<(), RecordDecodeError> {
         let mut contradictions = Vec::new();
         self.fold_all(records, source, &mut contradictions)?;
@@ -235,7 +235,7 @@ impl ClusterImage {
     fn fold_all(
         &mut self,
         records: &[MetadataRecord],
-        source: RecordSource,
+        source: LogEntryOrSnapshot,
         contradictions: &mut Vec<String>,
     ) -> Result<(), RecordDecodeError> {
         for record in records {
@@ -253,7 +253,7 @@ impl ClusterImage {
     fn fold_or_buffer(
         &mut self,
         record: &MetadataRecord,
-        source: RecordSource,
+        source: LogEntryOrSnapshot,
         contradictions: &mut Vec<String>,
     ) -> RecordApplyResult {
         let Some(kind) = &record.record else {
@@ -286,7 +286,7 @@ impl ClusterImage {
         Ok(())
     }
 
-    fn fold_one(&mut self, record: &Record, source: RecordSource) -> RecordApplyResult {
+    fn fold_one(&mut self, record: &Record, source: LogEntryOrSnapshot) -> RecordApplyResult {
         match record {
             Record::RegisterBroker(record) => self.register_broker(record),
             Record::BrokerChange(record) => self.change_broker(record),
@@ -559,7 +559,7 @@ impl ClusterImage {
         Ok(())
     }
 
-    fn name_cluster(&mut self, record: &ClusterRecord, source: RecordSource) -> RecordApplyResult {
+    fn name_cluster(&mut self, record: &ClusterRecord, source: LogEntryOrSnapshot) -> RecordApplyResult {
         let id = ClusterId::new(&record.cluster_id).map_err(|error| error.to_string())?;
         let lineage = records::lineage_from_record(record, source)?;
         if let Some(known) = self.cluster_id.as_ref().filter(|known| **known != id) {

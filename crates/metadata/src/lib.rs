@@ -26,7 +26,7 @@ mod snapshot;
 
 pub use assignment_origin::AssignmentOrigin;
 pub use deleted_topics::DeletedTopics;
-pub use history::{MetadataPosition, QuorumRecoveryHistoryEntry};
+pub use history::{MetadataLogPosition, QuorumRecoveryHistoryEntry};
 pub use image::{
     BrokerRegistration, ClusterImage, ConfigResource, Endpoint, MetadataLogIdentity, PartitionRegistration,
     ReplicaDirectoryId, Topic,

@@ -13,7 +13,7 @@ use protocol::{
 
 use crate::{
     BrokerRegistration, ConfigResource, Endpoint, MetadataLogIdentity, PartitionRegistration,
-    image_apply::RecordSource,
+    image_apply::LogEntryOrSnapshot,
 };
 
 /// The version of [`MetadataEntry`] that this binary writes, and the newest it reads.
@@ -58,7 +58,7 @@ pub fn cluster_record(cluster_id: &ClusterId, lineage: Option<LineageId>) -> Met
 /// The metadata log identity (lineage) that a cluster record sets, if any.
 pub(crate) fn lineage_from_record(
     record: &ClusterRecord,
-    source: RecordSource,
+    source: LogEntryOrSnapshot,
 ) -> Result<Option<MetadataLogIdentity>, String> {
     if record.lineage_id.is_empty() {
         return Ok(None);
@@ -66,8 +66,8 @@ pub(crate) fn lineage_from_record(
     let id = LineageId::from_slice(&record.lineage_id)
         .ok_or_else(|| format!("lineage id has {} bytes, not 16", record.lineage_id.len()))?;
     let since = match source {
-        RecordSource::Entry(offset) => offset,
-        RecordSource::Snapshot => Offset(record.lineage_since),
+        LogEntryOrSnapshot::Entry(offset) => offset,
+        LogEntryOrSnapshot::Snapshot => Offset(record.lineage_since),
     };
     Ok(Some(MetadataLogIdentity { id, since }))
 }

@@ -12,7 +12,7 @@ use protocol::{
 use crate::{
     ApplyError, AssignmentOrigin, ClusterImage, DeletedTopics, access,
     claim_history::ControllerLeadershipHistory,
-    image_apply::{self, RecordDecodeError, RecordSource},
+    image_apply::{self, RecordDecodeError, LogEntryOrSnapshot},
     records,
 };
 
@@ -228,7 +228,7 @@ impl SnapshotReader {
     pub fn entry(&mut self, entry: &MetadataEntry) -> Result<(), SnapshotError> {
         image_apply::check_version(self.last_offset.unwrap_or_default(), entry)?;
         self.image
-            .fold_strictly(&entry.records, RecordSource::Snapshot)
+            .fold_strictly(&entry.records, LogEntryOrSnapshot::Snapshot)
             .map_err(|unreadable| match unreadable {
                 RecordDecodeError::Damaged(what) => SnapshotError::Damaged(what),
                 RecordDecodeError::Newer(error) => error.into(),

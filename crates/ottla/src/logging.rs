@@ -15,7 +15,7 @@ pub(crate) fn init() {
     let filter =
         EnvFilter::try_from_env("OTTLA_LOG").unwrap_or_else(|_| EnvFilter::new("info,openraft=error"));
     tracing_subscriber::fmt()
-        .fmt_fields(EscapedFields)
+        .fmt_fields(ControlCharEscapingFormatter)
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
         .with_ansi(std::io::stderr().is_terminal())
@@ -23,9 +23,9 @@ pub(crate) fn init() {
 }
 
 /// The default format with control characters escaped, so that a name which a client chose cannot forge a log line.
-struct EscapedFields;
+struct ControlCharEscapingFormatter;
 
-impl<'writer> FormatFields<'writer> for EscapedFields {
+impl<'writer> FormatFields<'writer> for ControlCharEscapingFormatter {
     fn format_fields<R: RecordFields>(&self, mut writer: Writer<'writer>, fields: R) -> std::fmt::Result {
         let mut text = String::new();
         DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
@@ -42,7 +42,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().expect("a file");
         let writer = file.reopen().expect("it opens");
         let subscriber = tracing_subscriber::fmt()
-            .fmt_fields(EscapedFields)
+            .fmt_fields(ControlCharEscapingFormatter)
             .with_writer(writer)
             .with_ansi(false);
         let name = "job\x1b[2J\nINFO forged";

@@ -171,7 +171,7 @@ impl Cluster {
     fn hello_of(&self, at: usize) -> InternalHello {
         let identity = storage::format::meta_properties::load(&self.path(&format!("node-{}", NODES[at])));
         let identity = identity.unwrap().expect("formatted");
-        let local = protocol::hello::LocalNode {
+        let local = protocol::hello::LocalNodeIdentity {
             cluster_id: identity.cluster_id.as_ref(),
             node_id: protocol::BrokerId(7),
             directory_id: protocol::DirectoryId::random(),

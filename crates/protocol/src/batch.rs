@@ -19,7 +19,7 @@ use bytes::Bytes;
 use crate::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
 pub use build::{BatchBuilder, HeaderField, KeyValue, put_record};
-pub use marker::{EndMarker, TransactionEnd, TransactionVersion};
+pub use marker::{EndMarker, TransactionOutcome, TransactionVersion};
 
 /// The size of a batch header in bytes.
 pub const HEADER_LEN: usize = 61;

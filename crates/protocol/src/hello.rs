@@ -10,7 +10,7 @@ const FOREIGN_TEXT: usize = 64;
 
 /// The identity that this process sends to its peers.
 #[derive(Clone, Copy, Debug)]
-pub struct LocalNode<'a> {
+pub struct LocalNodeIdentity<'a> {
     /// The local node's cluster id. A broker that has never reached its quorum has none yet.
     pub cluster_id: Option<&'a ClusterId>,
     /// Its `node.id`.
@@ -82,7 +82,7 @@ impl From<HandshakeMismatch> for tonic::Status {
     }
 }
 
-impl LocalNode<'_> {
+impl LocalNodeIdentity<'_> {
     /// Builds the handshake message. `expected` is the node id that the peer should have.
     pub fn hello(&self, expected: Option<BrokerId>) -> InternalHello {
         InternalHello {
@@ -166,8 +166,8 @@ pub fn common_version(hello: &InternalHello) -> Option<u32> {
 mod tests {
     use super::*;
 
-    fn node(id: i32, cluster: Option<&ClusterId>) -> LocalNode<'_> {
-        LocalNode {
+    fn node(id: i32, cluster: Option<&ClusterId>) -> LocalNodeIdentity<'_> {
+        LocalNodeIdentity {
             cluster_id: cluster,
             node_id: BrokerId(id),
             directory_id: DirectoryId::random(),

@@ -21,16 +21,16 @@ const BUSY_WAITERS: usize = 16;
 
 /// A queue that admits large copies one at a time. Clones share the same queue.
 #[derive(Clone, Debug, Default)]
-pub struct ReplicaCopyAdmissionQueue(Arc<Mutex<ReplicaCopyAdmissionState>>);
+pub struct ReplicaCopyConcurrencyLimiter(Arc<Mutex<ReplicaCopyLimiterState>>);
 
 #[derive(Debug, Default)]
-struct ReplicaCopyAdmissionState {
+struct ReplicaCopyLimiterState {
     waiting: VecDeque<oneshot::Sender<()>>,
     /// The number of tasks that wake waiters. It is at least one while any waiter is queued.
     dispatchers: usize,
 }
 
-impl ReplicaCopyAdmissionQueue {
+impl ReplicaCopyConcurrencyLimiter {
     /// Waits until an operation on `bytes` bytes may run. The caller must run it before it awaits anything else.
     pub async fn turn(&self, bytes: usize) {
         if bytes < BULK_BYTES {
@@ -85,7 +85,7 @@ mod tests {
     #[tokio::test]
     async fn a_small_step_overtakes_hundreds_of_large_ones_which_keep_their_order() {
         let (queue, taken) = (
-            ReplicaCopyAdmissionQueue::default(),
+            ReplicaCopyConcurrencyLimiter::default(),
             Arc::new(Mutex::new(Vec::new())),
         );
         let sizes: Vec<_> = (BULK_BYTES..BULK_BYTES + 500).collect();
@@ -102,7 +102,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_waiter_that_is_not_polled_holds_up_nobody() {
-        let queue = ReplicaCopyAdmissionQueue::default();
+        let queue = ReplicaCopyConcurrencyLimiter::default();
         let mut forgotten = Box::pin(queue.turn(BULK_BYTES));
         assert!(poll!(&mut forgotten).is_pending());
         queue.turn(BULK_BYTES).await;

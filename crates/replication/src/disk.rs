@@ -27,12 +27,12 @@ const JOBS_PER_TURN: usize = 16;
 const JOBS_PER_STRAND_MAX: usize = 4096;
 
 type DiskJob = Box<dyn FnOnce() + Send>;
-type SerialJob = Box<dyn FnOnce() -> Option<FollowUpJob> + Send>;
+type SerialJob = Box<dyn FnOnce() -> Option<DiskJobCompletionCallback> + Send>;
 
 /// Follow-up work that a serial executor's job returns. It does not need to run in order with other jobs.
-pub(crate) type FollowUpJob = Box<dyn FnOnce(BlockingMode)>;
+pub(crate) type DiskJobCompletionCallback = Box<dyn FnOnce(BlockingMode)>;
 
-/// Whether a [`FollowUpJob`] may block on the disk.
+/// Whether a [`DiskJobCompletionCallback`] may block on the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BlockingMode {
     /// The job may block, because its serial executor has been released and at least half of the pool is idle.
@@ -71,7 +71,7 @@ struct SerialExecutorState {
     jobs: VecDeque<SerialJob>,
     /// Whether the serial executor is in the pool's queue, running on a pool thread, or parked because it is paused.
     scheduled: bool,
-    /// Whether a [`SerialExecutorPause`] guard exists. No job starts while it does.
+    /// Whether a [`SerialExecutorPauseGuard`] guard exists. No job starts while it does.
     held: bool,
     /// Whether a pool thread found the executor paused and left it unscheduled. Dropping the pause guard then
     /// reschedules the executor.
@@ -272,7 +272,7 @@ impl SerialExecutor {
     /// Queues a job. Fails if this executor's queue is full.
     pub(crate) fn submit(
         &self,
-        job: impl FnOnce() -> Option<FollowUpJob> + Send + 'static,
+        job: impl FnOnce() -> Option<DiskJobCompletionCallback> + Send + 'static,
     ) -> Result<(), DiskQueueFull> {
         self.push(JOBS_PER_STRAND_MAX, Box::new(job))
     }
@@ -297,11 +297,11 @@ impl SerialExecutor {
 
     /// Waits for all queued jobs, and then pauses this executor until the returned guard is dropped. New jobs are
     /// queued in the meantime. This is for slow work that runs elsewhere and needs the log to stay unchanged.
-    pub(crate) async fn hold(&self) -> Result<SerialExecutorPause, DiskQueueFull> {
+    pub(crate) async fn hold(&self) -> Result<SerialExecutorPauseGuard, DiskQueueFull> {
         let strand = self.clone();
         self.run(move || {
             strand.queue.state.lock().held = true;
-            SerialExecutorPause(strand)
+            SerialExecutorPauseGuard(strand)
         })
         .await
     }
@@ -327,9 +327,9 @@ impl SerialExecutor {
 
 /// A guard that keeps a serial executor from running jobs. See [`SerialExecutor::hold`].
 #[derive(Debug)]
-pub(crate) struct SerialExecutorPause(SerialExecutor);
+pub(crate) struct SerialExecutorPauseGuard(SerialExecutor);
 
-impl Drop for SerialExecutorPause {
+impl Drop for SerialExecutorPauseGuard {
     fn drop(&mut self) {
         let mut state = self.0.queue.state.lock();
         state.held = false;

@@ -198,7 +198,7 @@ pub enum DirectoryAssignmentError {
 
 /// The channel through which replicas report their log directories to the controller (KIP-858). The broker implements
 /// it.
-pub trait DirectoryChannel: Send + Sync {
+pub trait LogDirAssignmentChannel: Send + Sync {
     /// Asks the controller to record that this broker's replica is in `directory`. The request is idempotent.
     fn assign(
         &self,

@@ -33,10 +33,10 @@ mod throttles;
 mod time;
 mod waiters;
 
-pub use bulk_queue::ReplicaCopyAdmissionQueue;
+pub use bulk_queue::ReplicaCopyConcurrencyLimiter;
 pub use error::{FollowerFetchError, PartitionAppendError, PartitionReadError, ReplicationError, RoleError};
 pub use exchange::{
-    AlterIsr, AlteredPartition, BatchesForFollower, DirectoryAssignmentError, DirectoryChannel,
+    AlterIsr, AlteredPartition, BatchesForFollower, DirectoryAssignmentError, LogDirAssignmentChannel,
     FollowerFetch, FollowerFetchDecision, FollowerSnapshot, FollowerStatus, IsrChannel, IsrError,
     LeaderOffsets, LogPosition, ProgressListener, ReplicaFetcher,
 };
@@ -54,7 +54,7 @@ pub use state::{
 };
 pub use storage::{
     AbortedTransaction, AppendOrigin, CompactionProgress, OpenTransaction, ProducerEntry, TimestampedOffset,
-    TombstoneRemovalBounds, TransactionBeginPermission, TransactionVerification, VerificationGuard,
+    TombstoneRemovalBounds, TransactionVerificationStatus, TransactionVerification, VerificationGuard,
 };
 pub use time::MonotonicTime;
 pub use waiters::AppendResult;

@@ -261,7 +261,7 @@ pub(crate) fn settle(current: &Log, future: &Log) -> Result<u64, LogDirMoveError
 mod tests {
     use bytes::Bytes;
     use protocol::batch::BatchBuilder;
-    use storage::{AppendOrigin, LeaderAppend, LogConfig, OpenOptions, TransactionBeginPermission};
+    use storage::{AppendOrigin, LeaderAppend, LogConfig, OpenOptions, TransactionVerificationStatus};
     use tempfile::TempDir;
 
     use super::*;
@@ -331,7 +331,7 @@ mod tests {
             leader_epoch: LeaderEpoch(epoch),
             now_ms: 0,
             log_append_time: None,
-            origin: AppendOrigin::Client(TransactionBeginPermission::Inside),
+            origin: AppendOrigin::Client(TransactionVerificationStatus::Inside),
         };
         log.append_as_leader(append).expect("appended");
     }

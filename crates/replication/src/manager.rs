@@ -143,7 +143,7 @@ impl ReplicaManager {
 
     /// Returns the queue for large reads. Other code that copies many bytes on this broker's workers uses the same
     /// queue.
-    pub fn bulk_queue(&self) -> &crate::ReplicaCopyAdmissionQueue {
+    pub fn bulk_queue(&self) -> &crate::ReplicaCopyConcurrencyLimiter {
         &self.shared.bulk
     }
 

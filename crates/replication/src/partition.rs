@@ -56,7 +56,7 @@ use crate::{
     listeners::{ListenerSubscription, ProgressChangeKind, ProgressListeners},
     metric_names,
     shared::SharedReplicaContext,
-    waiters::{ProduceWaiters, ReadyResponse},
+    waiters::{ProduceWaiters, CompletedProduceResponse},
 };
 use delete::PendingDeleteRecords;
 use tail::TailCache;
@@ -122,7 +122,7 @@ impl DiskStatus {
 /// Actions that are collected under the partition's state lock and run after it is released.
 #[derive(Default)]
 struct DeferredActions {
-    due: Vec<ReadyResponse>,
+    due: Vec<CompletedProduceResponse>,
     propose: Option<AlterIsr>,
     durable_moved: bool,
     moved: bool,

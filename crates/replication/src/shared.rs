@@ -13,7 +13,7 @@ use storage::LogManager;
 use tokio::sync::watch;
 
 use crate::{
-    DirectoryChannel, IsrChannel, MonotonicTime, ReplicaCopyAdmissionQueue, ReplicaFetcher,
+    LogDirAssignmentChannel, IsrChannel, MonotonicTime, ReplicaCopyConcurrencyLimiter, ReplicaFetcher,
     change_log::PartitionChangeLogLimiter,
     disk::{DiskQueueFull, DiskThreadPool},
     partition::TailCacheMemoryBudget,
@@ -34,7 +34,7 @@ pub(crate) struct SharedReplicaContext {
     /// The pool for reads. It is separate, so that slow cold reads never delay a write.
     pub(crate) reads: DiskThreadPool,
     /// The queue for large reads that are served from the page cache on a tokio worker.
-    pub(crate) bulk: ReplicaCopyAdmissionQueue,
+    pub(crate) bulk: ReplicaCopyConcurrencyLimiter,
     pub(crate) isr_channel: Arc<dyn IsrChannel>,
     /// The runtime handle with which disk threads spawn async tasks.
     pub(crate) runtime: tokio::runtime::Handle,
@@ -49,7 +49,7 @@ pub(crate) struct SharedReplicaContext {
     my_epoch: AtomicI64,
     leases_ended: AtomicU64,
     followers: OnceLock<Weak<dyn ReplicaFetcher>>,
-    directories: OnceLock<Arc<dyn DirectoryChannel>>,
+    directories: OnceLock<Arc<dyn LogDirAssignmentChannel>>,
     /// Counts replicas and log directories that failed.
     pub(crate) failures: watch::Sender<u64>,
     /// Replicas that have failed. Some may have been replaced since. A replica is added after it fails and before
@@ -76,7 +76,7 @@ impl SharedReplicaContext {
             logs,
             writes,
             reads,
-            bulk: ReplicaCopyAdmissionQueue::default(),
+            bulk: ReplicaCopyConcurrencyLimiter::default(),
             isr_channel,
             runtime,
             tails: Arc::default(),
@@ -139,12 +139,12 @@ impl SharedReplicaContext {
     }
 
     /// Returns the channel for reporting log directories to the controller, if one is set.
-    pub(crate) fn directory_channel(&self) -> Option<Arc<dyn DirectoryChannel>> {
+    pub(crate) fn directory_channel(&self) -> Option<Arc<dyn LogDirAssignmentChannel>> {
         self.directories.get().cloned()
     }
 
     /// Sets the channel. Returns false if one was already set.
-    pub(crate) fn set_directory_channel(&self, channel: Arc<dyn DirectoryChannel>) -> bool {
+    pub(crate) fn set_directory_channel(&self, channel: Arc<dyn LogDirAssignmentChannel>) -> bool {
         self.directories.set(channel).is_ok()
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use metadata::configs::{ReplicationRates, ThrottleSide};
+use metadata::configs::{ReplicationThrottleRates, ThrottleSide};
 use storage::IoThrottler;
 
 use crate::metric_names;
@@ -45,7 +45,7 @@ impl Default for SendReceiveThrottles {
 
 impl ReplicationThrottles {
     /// Sets new rate limits.
-    pub(crate) fn set(&self, rates: ReplicationRates) {
+    pub(crate) fn set(&self, rates: ReplicationThrottleRates) {
         self.listed.sent.set_rate(bytes_per_second(rates.leader));
         self.listed.received.set_rate(bytes_per_second(rates.follower));
         self.recovery.sent.set_rate(bytes_per_second(rates.recovery));

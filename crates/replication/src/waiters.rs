@@ -24,12 +24,12 @@ pub(crate) type AppendResultSender = oneshot::Sender<Result<AppendResult, Partit
 
 /// A response that is ready. It is sent after the partition's lock is released.
 #[derive(Debug)]
-pub(crate) struct ReadyResponse {
+pub(crate) struct CompletedProduceResponse {
     reply: AppendResultSender,
     response: Result<AppendResult, PartitionAppendError>,
 }
 
-impl ReadyResponse {
+impl CompletedProduceResponse {
     pub(crate) fn new(
         reply: AppendResultSender,
         response: Result<AppendResult, PartitionAppendError>,
@@ -68,20 +68,20 @@ impl ProduceWaiters {
     }
 
     /// Completes every request whose offset is at most `reached`.
-    pub(crate) fn release(&mut self, reached: Offset, due: &mut Vec<ReadyResponse>) {
+    pub(crate) fn release(&mut self, reached: Offset, due: &mut Vec<CompletedProduceResponse>) {
         while let Some(entry) = self.waiting.first_entry() {
             if entry.key().0 > reached {
                 break;
             }
             let (result, reply) = entry.remove();
-            due.push(ReadyResponse::new(reply, Ok(result)));
+            due.push(CompletedProduceResponse::new(reply, Ok(result)));
         }
     }
 
     /// Fails every waiting request with `why`.
-    pub(crate) fn fail_all(&mut self, why: PartitionAppendError, due: &mut Vec<ReadyResponse>) {
+    pub(crate) fn fail_all(&mut self, why: PartitionAppendError, due: &mut Vec<CompletedProduceResponse>) {
         for (_, (_, reply)) in std::mem::take(&mut self.waiting) {
-            due.push(ReadyResponse::new(reply, Err(why)));
+            due.push(CompletedProduceResponse::new(reply, Err(why)));
         }
     }
 }
@@ -110,7 +110,7 @@ mod tests {
         let mut due = Vec::new();
         waiters.release(Offset(2), &mut due);
         assert_eq!(due.len(), 3);
-        due.into_iter().for_each(ReadyResponse::send);
+        due.into_iter().for_each(CompletedProduceResponse::send);
         for (until, mut response) in answers {
             let expected = (until <= 2).then(|| Ok(result(until - 1)));
             assert_eq!(response.try_recv().ok(), expected);

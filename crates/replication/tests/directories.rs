@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use protocol::batch::{BatchBuilder, BatchIterator, EndMarker, TransactionEnd, TransactionVersion};
+use protocol::batch::{BatchBuilder, BatchIterator, EndMarker, TransactionOutcome, TransactionVersion};
 use protocol::{
     BrokerEpoch, BrokerId, CoordinatorEpoch, DirectoryId, ErrorCode, Offset, PartitionIndex, ProducerEpoch,
     ProducerId, TopicName, TopicPartition,
 };
 use replication::{
-    Acks, AppendOrigin, DirectoryAssignmentError, DirectoryChannel, EndTransaction, Partition,
-    PartitionAppendError, ProduceAppendRequest, RoleError, TransactionBeginPermission,
+    Acks, AppendOrigin, DirectoryAssignmentError, LogDirAssignmentChannel, EndTransaction, Partition,
+    PartitionAppendError, ProduceAppendRequest, RoleError, TransactionVerificationStatus,
     TransactionVerification,
 };
 use support::{Broker, Cluster, ONE, TWO, append, eventually, produce, read_from, soon};
@@ -34,7 +34,7 @@ struct RecordingController {
     breaking: Mutex<Option<PathBuf>>,
 }
 
-impl DirectoryChannel for RecordingController {
+impl LogDirAssignmentChannel for RecordingController {
     fn assign(
         &self,
         tp: TopicPartition,
@@ -521,7 +521,7 @@ async fn a_batch_that_was_verified_before_its_abort_is_rejected_after_a_move() {
         panic!("no transaction is open");
     };
     let marker = EndMarker {
-        end: TransactionEnd::Abort,
+        end: TransactionOutcome::Abort,
         coordinator_epoch: CoordinatorEpoch(0),
     };
     let abort = partition.end_transaction(EndTransaction {
@@ -547,7 +547,7 @@ async fn a_batch_that_was_verified_before_its_abort_is_rejected_after_a_move() {
         ..produce(&["unused"], Acks::All)
     };
     let appended = partition.append_from(
-        AppendOrigin::Client(TransactionBeginPermission::Begin(guard)),
+        AppendOrigin::Client(TransactionVerificationStatus::Begin(guard)),
         late,
     );
     let error = appended.committed(soon()).await.unwrap_err();
@@ -562,7 +562,7 @@ struct RejectsRetry {
     calls: AtomicUsize,
 }
 
-impl DirectoryChannel for RejectsRetry {
+impl LogDirAssignmentChannel for RejectsRetry {
     fn assign(
         &self,
         tp: TopicPartition,

@@ -4,12 +4,12 @@ mod support;
 
 use protocol::{
     BrokerId, CoordinatorEpoch, ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicPartition,
-    batch::{BatchBuilder, EndMarker, TransactionEnd, TransactionVersion},
+    batch::{BatchBuilder, EndMarker, TransactionOutcome, TransactionVersion},
 };
 use replication::{
     AbortedTransaction, Acks, AppendOrigin, AppendResult, ClientReadRequest, EndTransaction, FetchIsolation,
     Partition, PartitionAppendError, PendingAppendHandle, ProduceAppendRequest, RoleError,
-    TransactionBeginPermission, TransactionVerification,
+    TransactionVerificationStatus, TransactionVerification,
 };
 use support::{Broker, Cluster, ONE, TWO, append, read_from, replicate, soon};
 
@@ -31,15 +31,15 @@ async fn brokers(ids: &[BrokerId]) -> (Vec<Broker>, TopicPartition) {
 fn write(partition: &Partition, epoch: i16, base_sequence: i32) -> PendingAppendHandle {
     let joined = partition.join_transaction(PRODUCER, ProducerEpoch(epoch), TransactionVersion::V2);
     let permit = match joined.expect("the producer's epoch is current") {
-        TransactionVerification::Open => TransactionBeginPermission::Inside,
-        TransactionVerification::Ask(guard) => TransactionBeginPermission::Begin(guard),
+        TransactionVerification::Open => TransactionVerificationStatus::Inside,
+        TransactionVerification::Ask(guard) => TransactionVerificationStatus::Begin(guard),
     };
     write_by(partition, permit, epoch, base_sequence)
 }
 
 fn write_by(
     partition: &Partition,
-    permit: TransactionBeginPermission,
+    permit: TransactionVerificationStatus,
     producer_epoch: i16,
     base_sequence: i32,
 ) -> PendingAppendHandle {
@@ -61,7 +61,7 @@ fn write_by(
     partition.append_from(AppendOrigin::Client(permit), request)
 }
 
-fn end(partition: &Partition, end: TransactionEnd, epoch: i16, coordinator: i32) -> PendingAppendHandle {
+fn end(partition: &Partition, end: TransactionOutcome, epoch: i16, coordinator: i32) -> PendingAppendHandle {
     partition.end_transaction(EndTransaction {
         producer_id: PRODUCER,
         producer_epoch: ProducerEpoch(epoch),
@@ -121,7 +121,7 @@ async fn consumers_of_committed_records_wait_for_the_end_of_a_transaction() {
     let open = partition.open_transactions().unwrap();
     assert_eq!((open.len(), open[0].first_offset), (1, Offset(1)));
 
-    done(end(&partition, TransactionEnd::Abort, 1, 3)).await.unwrap();
+    done(end(&partition, TransactionOutcome::Abort, 1, 3)).await.unwrap();
     assert_eq!(latest(&partition), Offset(5));
     let read = partition.read(committed_from(0)).await.unwrap();
     let aborted = AbortedTransaction {
@@ -148,20 +148,20 @@ async fn rejections_have_kafkas_codes() {
     let (brokers, tp) = brokers(&[ONE]).await;
     let partition = brokers[0].partition(tp);
     let code = async |ticket| done(ticket).await.map_err(PartitionAppendError::code);
-    let unannounced = write_by(&partition, TransactionBeginPermission::Inside, 0, 0);
+    let unannounced = write_by(&partition, TransactionVerificationStatus::Inside, 0, 0);
     assert_eq!(code(unannounced).await, Err(ErrorCode::InvalidTxnState));
     done(write(&partition, 4, 0)).await.unwrap();
     let early = write(&partition, 5, 0);
     assert_eq!(code(early).await, Err(ErrorCode::ConcurrentTransactions));
-    done(end(&partition, TransactionEnd::Commit, 5, 3)).await.unwrap();
-    let stranger = end(&partition, TransactionEnd::Abort, 6, 2);
+    done(end(&partition, TransactionOutcome::Commit, 5, 3)).await.unwrap();
+    let stranger = end(&partition, TransactionOutcome::Abort, 6, 2);
     assert_eq!(code(stranger).await, Err(ErrorCode::TransactionCoordinatorFenced));
-    let older = end(&partition, TransactionEnd::Abort, 4, 3);
+    let older = end(&partition, TransactionOutcome::Abort, 4, 3);
     assert_eq!(code(older).await, Err(ErrorCode::InvalidProducerEpoch));
     let joined = partition.join_transaction(PRODUCER, ProducerEpoch(4), TransactionVersion::V2);
     assert_eq!(joined, Err(PartitionAppendError::InvalidProducerEpoch));
     let marker = EndMarker {
-        end: TransactionEnd::Commit,
+        end: TransactionOutcome::Commit,
         coordinator_epoch: CoordinatorEpoch(3),
     };
     let control = ProduceAppendRequest {
@@ -187,7 +187,7 @@ async fn a_transaction_counts_once_its_marker_is_committed() {
     written.appended().await.unwrap();
     replicate(one, two, tp).await;
     done(written).await.unwrap();
-    let mut ended = end(&partition, TransactionEnd::Commit, 1, 3);
+    let mut ended = end(&partition, TransactionOutcome::Commit, 1, 3);
     ended.appended().await.unwrap();
     assert_eq!(partition.offsets().last_stable, Offset(0));
     assert!(partition.open_transactions().unwrap().is_empty());
@@ -228,7 +228,7 @@ async fn a_guard_ends_with_the_leadership() {
         one.catch_up().await;
         two.catch_up().await;
     }
-    let late = write_by(&partition, TransactionBeginPermission::Begin(guard), 0, 0);
+    let late = write_by(&partition, TransactionVerificationStatus::Begin(guard), 0, 0);
     assert_eq!(done(late).await, Err(RoleError::NotLeader.into()));
     let mut again = write(&partition, 0, 0);
     again.appended().await.unwrap();

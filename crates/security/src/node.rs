@@ -12,11 +12,11 @@ use std::time::Duration;
 use ring::rand::{SecureRandom, SystemRandom};
 use subtle::ConstantTimeEq;
 
-use crate::sasl::{PasswordCheck, SaslMechanism, SaslSettings};
+use crate::sasl::{PasswordCheckResult, SaslMechanism, SaslSettings};
 use crate::scram::{
     self, ScramChallenge, ScramCredential, ScramCredentials, ScramError, ScramMechanism, ScramServer,
 };
-use crate::tls::{TlsMigrationStage, TlsSettings};
+use crate::tls::{PlaintextToTlsMigrationStage, TlsSettings};
 use crate::{Principal, Secret};
 
 /// A node's security settings for connections to and from other nodes.
@@ -28,7 +28,7 @@ pub struct NodeSecuritySettings {
     pub hosts: Vec<String>,
     /// The stage of the migration to TLS between nodes (`ottla.internal.tls`), if it is set. Setting it implies that
     /// nodes use node certificates.
-    pub step: Option<TlsMigrationStage>,
+    pub step: Option<PlaintextToTlsMigrationStage>,
     /// The inter-broker listener.
     pub brokers: NodeListenerSettings,
     /// The controller listener.
@@ -45,7 +45,7 @@ pub struct NodeListenerSettings {
     /// Set if the listener uses TLS.
     pub tls: Option<TlsSettings>,
     /// The login with which this node connects, if the listener uses SASL.
-    pub login: Option<NodeLogin>,
+    pub login: Option<InterNodeSaslCredentials>,
     /// The logins that the listener accepts, if it is local and uses SASL.
     pub sasl: Option<SaslSettings>,
     /// Whether a peer's node certificate suffices although the listener's own certificate is an ordinary one.
@@ -91,7 +91,7 @@ impl From<NodeSaslMechanism> for SaslMechanism {
 
 /// The credentials with which a node logs in to other nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NodeLogin {
+pub struct InterNodeSaslCredentials {
     /// The SASL mechanism.
     pub mechanism: NodeSaslMechanism,
     /// The JAAS option `username`.
@@ -102,7 +102,7 @@ pub struct NodeLogin {
     pub is_generated: bool,
 }
 
-impl NodeLogin {
+impl InterNodeSaslCredentials {
     /// Generates a login for the connections between the broker and the controller of one process.
     pub fn generate() -> Self {
         Self {
@@ -141,29 +141,29 @@ pub fn nonce() -> String {
 
 /// Verifies the logins of other nodes on one listener. Some methods hash a password, which takes milliseconds.
 #[derive(Debug)]
-pub struct NodeUsers {
+pub struct InterNodeLoginVerifier {
     settings: SaslSettings,
     own: Vec<LocalNodeCredentials>,
 }
 
 #[derive(Debug)]
 struct LocalNodeCredentials {
-    login: NodeLogin,
+    login: InterNodeSaslCredentials,
     /// The cached SCRAM credential that was derived from this login's password with the most recently used salt.
     derived: Mutex<Option<ScramCredential>>,
 }
 
 /// A SCRAM exchange that waits for the other node's proof.
 #[derive(Debug)]
-pub struct NodeScramChallenge {
+pub struct InterNodeScramChallenge {
     stored: ScramChallenge,
     /// Copies of the challenge that verify the proof against the passwords of this node's own logins.
     own: Vec<ScramChallenge>,
 }
 
-impl NodeUsers {
+impl InterNodeLoginVerifier {
     /// Accepts the users of a listener with these `settings`, and this node's `own` logins.
-    pub fn new(settings: SaslSettings, own: impl IntoIterator<Item = NodeLogin>) -> Self {
+    pub fn new(settings: SaslSettings, own: impl IntoIterator<Item = InterNodeSaslCredentials>) -> Self {
         let own = own.into_iter().map(|login| LocalNodeCredentials {
             login,
             derived: Mutex::new(None),
@@ -185,7 +185,7 @@ impl NodeUsers {
     }
 
     /// This node's own login for `principal`, if it has one.
-    pub fn own_login(&self, principal: &Principal) -> Option<&NodeLogin> {
+    pub fn own_login(&self, principal: &Principal) -> Option<&InterNodeSaslCredentials> {
         let mut logins = self.own.iter().map(|own| &own.login);
         logins.find(|login| Principal::user(&login.user) == *principal)
     }
@@ -202,7 +202,7 @@ impl NodeUsers {
     /// Whether this PLAIN user name and password belong to one of the listener's users.
     pub fn is_password(&self, cluster: &ScramCredentials, user: &str, password: &Secret) -> bool {
         self.is_enabled(NodeSaslMechanism::Plain)
-            && self.settings.check_password(cluster, user, password) == PasswordCheck::Right
+            && self.settings.check_password(cluster, user, password) == PasswordCheckResult::Right
     }
 
     /// Responds to a SCRAM client-first message.
@@ -212,7 +212,7 @@ impl NodeUsers {
         mechanism: ScramMechanism,
         message: &[u8],
         nonce: &str,
-    ) -> Result<NodeScramChallenge, ScramError> {
+    ) -> Result<InterNodeScramChallenge, ScramError> {
         let server = ScramServer::begin(mechanism, message)?;
         let stored = if self.is_enabled(NodeSaslMechanism::Scram(mechanism)) {
             scram::credential_for(cluster, server.user(), mechanism)
@@ -224,7 +224,7 @@ impl NodeUsers {
             .filter_map(|own| own.credential_like(mechanism, &stored))
             .map(|credential| server.clone().challenge(credential, nonce))
             .collect();
-        Ok(NodeScramChallenge {
+        Ok(InterNodeScramChallenge {
             stored: server.challenge(stored, nonce),
             own,
         })
@@ -262,7 +262,7 @@ impl LocalNodeCredentials {
     }
 }
 
-impl NodeScramChallenge {
+impl InterNodeScramChallenge {
     /// The server-first message.
     pub fn message(&self) -> &[u8] {
         self.stored.message()
@@ -286,15 +286,15 @@ mod tests {
     use crate::scram::ScramClient;
     use crate::scram::ScramMechanism::Sha256;
 
-    fn users(enabled: SaslMechanism, own: NodeSaslMechanism) -> NodeUsers {
+    fn users(enabled: SaslMechanism, own: NodeSaslMechanism) -> InterNodeLoginVerifier {
         let settings = listener_settings(vec![enabled], None, Duration::ZERO);
-        let login = NodeLogin {
+        let login = InterNodeSaslCredentials {
             mechanism: own,
             user: "node".to_owned(),
             password: Secret::new("configured"),
             is_generated: false,
         };
-        NodeUsers::new(settings, [login])
+        InterNodeLoginVerifier::new(settings, [login])
     }
 
     fn cluster() -> ScramCredentials {
@@ -306,7 +306,7 @@ mod tests {
             .collect()
     }
 
-    fn logs_in(users: &NodeUsers, cluster: &ScramCredentials, user: &str, password: &str) -> bool {
+    fn logs_in(users: &InterNodeLoginVerifier, cluster: &ScramCredentials, user: &str, password: &str) -> bool {
         let client = ScramClient::new(Sha256, user, Secret::new(password), "client");
         let challenge = users.challenge(cluster, Sha256, &client.message(), "server");
         let challenge = challenge.expect("well formed");

@@ -15,21 +15,21 @@ use crate::{
 
 /// A callback for when a directory goes offline or its disk space level changes. It runs on the thread that detected
 /// the change, possibly with locks held, so it must be quick and must not block.
-type DirectoryChangeCallback = Box<dyn Fn() + Send + Sync>;
+type LogDirHealthChangeCallback = Box<dyn Fn() + Send + Sync>;
 
 /// Notifies a listener of changes in a directory's state. All directories of a broker share one.
 #[derive(Default)]
-pub(crate) struct DirectoryChangeNotifier(OnceLock<DirectoryChangeCallback>);
+pub(crate) struct LogDirHealthChangeNotifier(OnceLock<LogDirHealthChangeCallback>);
 
-impl fmt::Debug for DirectoryChangeNotifier {
+impl fmt::Debug for LogDirHealthChangeNotifier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("DirectoryChangeNotifier")
+        f.write_str("LogDirHealthChangeNotifier")
     }
 }
 
-impl DirectoryChangeNotifier {
+impl LogDirHealthChangeNotifier {
     /// Sets the listener. Only the first one is kept.
-    pub(crate) fn set(&self, listener: DirectoryChangeCallback) {
+    pub(crate) fn set(&self, listener: LogDirHealthChangeCallback) {
         // A second listener is a caller's bug, and is ignored.
         let _ = self.0.set(listener);
     }
@@ -47,11 +47,11 @@ pub(crate) struct DirectoryHealth {
     path: PathBuf,
     failure: OnceLock<String>,
     space: FreeSpaceMonitor,
-    notifier: Arc<DirectoryChangeNotifier>,
+    notifier: Arc<LogDirHealthChangeNotifier>,
 }
 
 impl DirectoryHealth {
-    pub(crate) fn new(path: &Path, notifier: Arc<DirectoryChangeNotifier>) -> Self {
+    pub(crate) fn new(path: &Path, notifier: Arc<LogDirHealthChangeNotifier>) -> Self {
         Self {
             path: path.to_owned(),
             failure: OnceLock::new(),

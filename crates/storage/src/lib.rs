@@ -85,7 +85,7 @@ pub use manager::{
 };
 pub use producers::{
     AppendOrigin, OpenTransaction, ProducerBatch, ProducerEntry, ProducerError, ProducerState, SequenceCheck,
-    SequenceError, TransactionBeginPermission, TransactionError, TransactionVerification, VerificationGuard,
+    SequenceError, TransactionVerificationStatus, TransactionError, TransactionVerification, VerificationGuard,
 };
 pub use recovery::RecoveryReport;
 pub use space::FullDisk;

@@ -23,7 +23,7 @@ use crate::error::StorageError;
 use crate::flush::Flusher;
 use crate::format::checkpoint::PartitionName;
 use crate::format::clean_shutdown;
-use crate::health::DirectoryChangeNotifier;
+use crate::health::LogDirHealthChangeNotifier;
 use crate::log::Log;
 use crate::log_config::LogConfig;
 
@@ -164,13 +164,13 @@ pub struct LogManager {
     boot_id: String,
     /// The epoch of the broker's registration with the controller.
     broker_epoch: Mutex<Option<BrokerEpoch>>,
-    notifier: Arc<DirectoryChangeNotifier>,
+    notifier: Arc<LogDirHealthChangeNotifier>,
     replicas: RwLock<ReplicaRegistry>,
     names: PartitionNameLocks,
     preferred_dirs: log_dir_move::PreferredLogDirs,
     remover: remover::DirectoryRemover,
     aside: Mutex<Vec<StrayLog>>,
-    retries: retry::OpenRetryQueue,
+    retries: retry::LogOpenRetryQueue,
     flusher: Flusher,
     background: BackgroundThread,
     cleaners: CleanerThreads,

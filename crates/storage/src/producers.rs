@@ -12,11 +12,11 @@ use std::{collections::HashMap, time::Duration};
 
 use protocol::{
     CoordinatorEpoch, Offset, ProducerEpoch, ProducerId,
-    batch::{BatchHeader, EndMarker, TransactionEnd},
+    batch::{BatchHeader, EndMarker, TransactionOutcome},
 };
 
 pub use admission::{
-    AppendOrigin, ProducerError, TransactionBeginPermission, TransactionError, TransactionVerification,
+    AppendOrigin, ProducerError, TransactionVerificationStatus, TransactionError, TransactionVerification,
     VerificationGuard,
 };
 
@@ -343,7 +343,7 @@ impl ProducerState {
             entry.coordinator_epoch = marker.map_or(entry.coordinator_epoch, |m| Some(m.coordinator_epoch));
             let first_offset = entry.transaction_start.take()?;
             self.undecided.end(first_offset, header.last_offset());
-            let is_aborted = marker.is_some_and(|marker| marker.end == TransactionEnd::Abort);
+            let is_aborted = marker.is_some_and(|marker| marker.end == TransactionOutcome::Abort);
             return is_aborted.then(|| TransactionIndexEntry {
                 producer_id,
                 first_offset,

@@ -75,14 +75,14 @@ pub(crate) struct ActiveSegmentState {
 }
 
 /// The way in which the recovery scan of one segment ended.
-enum SegmentScanEnd {
+enum SegmentScanOutcome {
     Whole,
     Damaged(CorruptionKind),
 }
 
 /// The result of scanning one segment.
 struct SegmentScan {
-    end: SegmentScanEnd,
+    end: SegmentScanOutcome,
     /// Bytes of valid batches.
     valid: u64,
     /// The number of the segment's valid bytes that are known to be synced.
@@ -116,17 +116,17 @@ impl LogRecovery {
             }
             let mut walk = self.walk(&segment, &mut latest)?;
             if let Some(next) = segments.get(at + 1)
-                && matches!(walk.end, SegmentScanEnd::Whole)
+                && matches!(walk.end, SegmentScanOutcome::Whole)
                 && let Some(damage) = self.classify_gap(&walk, next)
             {
-                walk.end = SegmentScanEnd::Damaged(damage);
+                walk.end = SegmentScanOutcome::Damaged(damage);
             }
             tail = ActiveSegmentState {
                 end: walk.next,
                 first_timestamp: walk.first_timestamp,
             };
-            let cut = matches!(walk.end, SegmentScanEnd::Damaged(_));
-            if let SegmentScanEnd::Damaged(damage) = walk.end {
+            let cut = matches!(walk.end, SegmentScanOutcome::Damaged(_));
+            if let SegmentScanOutcome::Damaged(damage) = walk.end {
                 self.cut(segments, at, walk.valid, walk.next, damage)?;
             }
             if walk.valid > walk.synced {
@@ -228,7 +228,7 @@ impl LogRecovery {
         let file = segment.file()?;
         let mut scanner = BatchScanner::new(&file, 0, segment.size());
         let mut walk = SegmentScan {
-            end: SegmentScanEnd::Whole,
+            end: SegmentScanOutcome::Whole,
             valid: 0,
             synced: 0,
             next: segment.base(),
@@ -247,13 +247,13 @@ impl LogRecovery {
                 Ok(Some(found)) => found,
                 Ok(None) => break,
                 Err(ScanError::Damage(damage)) => {
-                    walk.end = SegmentScanEnd::Damaged(damage.into());
+                    walk.end = SegmentScanOutcome::Damaged(damage.into());
                     break;
                 }
                 Err(error) => return Err(segment.scan_error(error, scanner.position())),
             };
             if let Err(damage) = follows(segment.base(), walk.next, *latest, &header) {
-                walk.end = SegmentScanEnd::Damaged(damage);
+                walk.end = SegmentScanOutcome::Damaged(damage);
                 break;
             }
             if !synced {

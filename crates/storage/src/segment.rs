@@ -28,7 +28,7 @@ use self::max_timestamp::CachedMaxTimestamp;
 pub(crate) use self::replay::close_compacted_transactions;
 use self::summary::SegmentSummary;
 pub(crate) use self::summary::summary_base;
-use self::truncation::SocketSendPositionLock;
+use self::truncation::ZeroCopySendTruncationLock;
 use crate::error::{CorruptionKind, StorageError};
 use crate::format::{FileKind, TransactionIndexEntry};
 use crate::fs::disk;
@@ -139,7 +139,7 @@ pub(crate) struct Segment {
     newest: Mutex<Option<CachedMaxTimestamp>>,
     /// Set when compaction replaces the segment, so that remaining readers can still use its unlinked files.
     pinned: ArcSwapOption<PinnedSegmentResources>,
-    sent: SocketSendPositionLock,
+    sent: ZeroCopySendTruncationLock,
 }
 
 /// The resources that a replaced segment keeps for its remaining readers.
@@ -160,7 +160,7 @@ impl Segment {
             files: Arc::clone(files),
             file: ArcSwapOption::from_pointee(file),
             size: AtomicU64::new(0),
-            sent: SocketSendPositionLock::new(0),
+            sent: ZeroCopySendTruncationLock::new(0),
             indexes: RwLock::new(Some(SegmentIndexes::new(base, interval))),
             aborted: RwLock::new(AbortedTransactionIndex::InMemory(Vec::new())),
             stable_at_base: OnceLock::new(),
@@ -180,7 +180,7 @@ impl Segment {
             files: Arc::clone(files),
             file: ArcSwapOption::empty(),
             size: AtomicU64::new(size),
-            sent: SocketSendPositionLock::new(size),
+            sent: ZeroCopySendTruncationLock::new(size),
             indexes: RwLock::new(None),
             aborted: RwLock::new(AbortedTransactionIndex::InFile),
             stable_at_base: OnceLock::new(),

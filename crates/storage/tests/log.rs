@@ -8,7 +8,7 @@ use protocol::{
 };
 use storage::{
     AppendError, AppendOrigin, AppendOutcome, LeaderAppend, LogConfig, StorageError,
-    TransactionBeginPermission,
+    TransactionVerificationStatus,
 };
 use support::*;
 
@@ -276,7 +276,7 @@ fn the_leaders_clock_renews_the_checksum() {
         leader_epoch: LeaderEpoch(0),
         now_ms: 1234,
         log_append_time: Some(1234),
-        origin: AppendOrigin::Client(TransactionBeginPermission::Inside),
+        origin: AppendOrigin::Client(TransactionVerificationStatus::Inside),
     };
     let AppendOutcome::Appended(info) = log.append_as_leader(append).expect("append") else {
         panic!("new batch");

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use protocol::{
     CoordinatorEpoch, LeaderEpoch, Offset, ProducerEpoch, ProducerId,
-    batch::{BatchBuilder, BatchHeader, EndMarker, TransactionEnd, placed_prefix},
+    batch::{BatchBuilder, BatchHeader, EndMarker, TransactionOutcome, placed_prefix},
 };
 use storage::{OpenOptions, ProducerState, RecoveryReport};
 use support::*;
@@ -31,7 +31,7 @@ enum Step {
     /// The end of a producer's transaction, or a repetition of it.
     End {
         producer_id: i64,
-        end: TransactionEnd,
+        end: TransactionOutcome,
     },
     /// A follower appends a batch that leaves a gap.
     Follow {
@@ -71,7 +71,7 @@ fn step() -> impl Strategy<Value = Step> {
         6 => lead.prop_map(|(batches, new_epoch)| Step::Lead { batches, new_epoch }),
         3 => (0..3_i64, 1..4_usize).prop_map(|(producer_id, records)| Step::Produce { producer_id, records }),
         3 => (3..6_i64, 1..4_usize).prop_map(|(producer_id, records)| Step::Transact { producer_id, records }),
-        3 => (3..6_i64, prop_oneof![Just(TransactionEnd::Abort), Just(TransactionEnd::Commit)])
+        3 => (3..6_i64, prop_oneof![Just(TransactionOutcome::Abort), Just(TransactionOutcome::Commit)])
             .prop_map(|(producer_id, end)| Step::End { producer_id, end }),
         2 => (0..20_i64, 1..5_usize, any::<bool>())
             .prop_map(|(gap, records, new_epoch)| Step::Follow { gap, records, new_epoch }),

@@ -20,7 +20,7 @@ use crate::material::{TlsError, provider, versions};
 use crate::renewable::{ReloadOutcome, Reloadable};
 use crate::source::{TlsFileContents, TlsMaterialSource};
 use crate::trust::{AcceptAnyServerVerifier, HostCheck, ServerVerifier, TrustAnchors};
-use crate::validation::{CertificateUsage, parse};
+use crate::validation::{ServerOrClientUsage, parse};
 
 /// A TLS client's current trust store and key store.
 pub struct ClientTls(ClientTlsSource);
@@ -100,7 +100,7 @@ impl HealthCheckTls {
             trust: None,
             passwords,
         };
-        let entries = KeyEntry::read(&source, &source.read()?, CertificateUsage::Client)?;
+        let entries = KeyEntry::read(&source, &source.read()?, ServerOrClientUsage::Client)?;
         let verifier = AcceptAnyServerVerifier(provider(&[])?.signature_verification_algorithms);
         Ok(Self(Arc::new(config(Arc::new(verifier), &entries)?)))
     }
@@ -134,7 +134,7 @@ fn read(
     grpc_config(
         trust,
         host_check,
-        &KeyEntry::read(source, texts, CertificateUsage::Client)?,
+        &KeyEntry::read(source, texts, ServerOrClientUsage::Client)?,
     )
 }
 
@@ -155,15 +155,15 @@ fn config(verifier: Arc<dyn ServerCertVerifier>, entries: &[KeyEntry]) -> Result
         .expect("ring has cipher suites for every version")
         .dangerous()
         .with_custom_certificate_verifier(verifier)
-        .with_client_cert_resolver(Arc::new(IssuerCertificateResolver(entries))))
+        .with_client_cert_resolver(Arc::new(ClientCertificateByIssuerResolver(entries))))
 }
 
 /// Selects the client certificate to present: the first key store entry that was issued by a CA that the server names,
 /// as in Java. If there is none, it presents the first entry, so that the server can log why it is rejected.
 #[derive(Debug)]
-struct IssuerCertificateResolver(Vec<Arc<CertifiedKey>>);
+struct ClientCertificateByIssuerResolver(Vec<Arc<CertifiedKey>>);
 
-impl ResolvesClientCert for IssuerCertificateResolver {
+impl ResolvesClientCert for ClientCertificateByIssuerResolver {
     fn resolve(&self, issuers: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         let is_named = |entry: &&Arc<CertifiedKey>| {
             let mut chain = entry.cert.iter().filter_map(|der| parse(der));

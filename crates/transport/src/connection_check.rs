@@ -11,7 +11,7 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{Instant, timeout_at};
 use tokio_rustls::TlsConnector;
 
-use crate::dialer::Login;
+use crate::dialer::OutgoingSaslLogin;
 use crate::material::{provider, versions};
 use crate::{Certificate, ClientTls, ConnectFailure, Dialer};
 
@@ -54,7 +54,7 @@ impl Dialer {
 
 async fn with_tls(
     tls: &ClientTls,
-    login: Option<&Login>,
+    login: Option<&OutgoingSaslLogin>,
     host: &str,
     stream: TcpStream,
 ) -> Result<Option<Certificate>, ConnectFailure> {
@@ -70,7 +70,7 @@ async fn with_tls(
     Ok(certificate)
 }
 
-async fn without_tls(login: Option<&Login>, stream: TcpStream) -> Result<(), ConnectFailure> {
+async fn without_tls(login: Option<&OutgoingSaslLogin>, stream: TcpStream) -> Result<(), ConnectFailure> {
     let peer = stream.peer_addr()?;
     match log_in_and_greet(login, stream).await {
         Err(failure @ ConnectFailure::Other(_)) if login.is_some() => Err(failure),
@@ -80,7 +80,7 @@ async fn without_tls(login: Option<&Login>, stream: TcpStream) -> Result<(), Con
 }
 
 async fn log_in_and_greet(
-    login: Option<&Login>,
+    login: Option<&OutgoingSaslLogin>,
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
 ) -> Result<(), ConnectFailure> {
     if let Some(login) = login {

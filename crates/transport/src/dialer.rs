@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use security::node::NodeLogin;
+use security::node::InterNodeSaslCredentials;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -38,13 +38,13 @@ pub struct Dialer {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct OutgoingConnectionSecurity {
     pub(crate) tls: Option<Arc<ClientTls>>,
-    pub(crate) login: Option<Arc<Login>>,
+    pub(crate) login: Option<Arc<OutgoingSaslLogin>>,
 }
 
 /// The SASL login that is performed on each new connection.
 #[derive(Debug)]
-pub(crate) struct Login {
-    credentials: NodeLogin,
+pub(crate) struct OutgoingSaslLogin {
+    credentials: InterNodeSaslCredentials,
     /// Whether a listener without SASL is acceptable too.
     is_optional: bool,
     last_warning: Mutex<Option<Instant>>,
@@ -74,8 +74,8 @@ impl Dialer {
 
     /// Logs in on each connection.
     #[must_use]
-    pub fn with_login(mut self, login: NodeLogin) -> Self {
-        self.route.login = Some(Login::new(login, false));
+    pub fn with_login(mut self, login: InterNodeSaslCredentials) -> Self {
+        self.route.login = Some(OutgoingSaslLogin::new(login, false));
         self
     }
 
@@ -185,8 +185,8 @@ fn boxed(stream: impl Stream + 'static, last_read: Option<LastReadTime>) -> Box<
     }
 }
 
-impl Login {
-    pub(crate) fn new(credentials: NodeLogin, is_optional: bool) -> Arc<Self> {
+impl OutgoingSaslLogin {
+    pub(crate) fn new(credentials: InterNodeSaslCredentials, is_optional: bool) -> Arc<Self> {
         Arc::new(Self {
             credentials,
             is_optional,

@@ -12,7 +12,7 @@ use x509_parser::oid_registry::OID_KEY_TYPE_EC_PUBLIC_KEY;
 use crate::material::{TlsError, provider};
 use crate::source::{TlsFileContents, TlsMaterialSource};
 use crate::validation::{
-    CertificateUsage, check_dates, check_usage, has_signed, invalid, is_issuer, parse, unix_seconds,
+    ServerOrClientUsage, check_dates, check_usage, has_signed, invalid, is_issuer, parse, unix_seconds,
 };
 use crate::{Certificate, CertificateProblem, StoreContents};
 
@@ -31,7 +31,7 @@ impl KeyEntry {
     pub(crate) fn read(
         source: &TlsMaterialSource,
         texts: &TlsFileContents,
-        usage: CertificateUsage,
+        usage: ServerOrClientUsage,
     ) -> Result<Vec<Self>, TlsError> {
         let Some(bytes) = &texts.keys else {
             return Ok(Vec::new());
@@ -91,7 +91,7 @@ impl KeyEntry {
 
     /// The sort key for choosing among key store entries: one flag for each defect, such as a wrong key usage or an
     /// expired certificate, with the most serious first.
-    fn drawbacks(&self, usage: CertificateUsage, now: i64) -> [bool; 5] {
+    fn drawbacks(&self, usage: ServerOrClientUsage, now: i64) -> [bool; 5] {
         let leaf = &self.certified.cert[0];
         [
             check_usage(leaf, usage).is_err(),

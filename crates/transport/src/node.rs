@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use protocol::BrokerId;
-use security::tls::{ClientAuth, NodeTlsSettings, TlsMigrationStage};
+use security::tls::{ClientAuth, NodeTlsSettings, PlaintextToTlsMigrationStage};
 
 use crate::validation::ExpectedNodeIdentity;
 use crate::{ClientTls, Dialer, ServerTls, TlsError};
@@ -14,7 +14,7 @@ pub struct NodeTls(Option<NodeTlsConfigs>);
 
 #[derive(Clone, Debug)]
 struct NodeTlsConfigs {
-    step: TlsMigrationStage,
+    step: PlaintextToTlsMigrationStage,
     server: Arc<ServerTls>,
     client: Arc<ClientTls>,
 }
@@ -39,7 +39,7 @@ impl NodeTls {
             hosts: settings.hosts.clone(),
         };
         let server = Arc::new(ServerTls::for_node(tls, Some(node))?);
-        if settings.step == TlsMigrationStage::Require {
+        if settings.step == PlaintextToTlsMigrationStage::Require {
             server.check_node()?;
         }
         Ok(Self(Some(NodeTlsConfigs {
@@ -57,7 +57,7 @@ impl NodeTls {
     /// The dialer for connections to other nodes.
     pub fn dialer(&self) -> Dialer {
         match &self.0 {
-            Some(both) if both.step != TlsMigrationStage::Accept => Dialer::tls(Arc::clone(&both.client)),
+            Some(both) if both.step != PlaintextToTlsMigrationStage::Accept => Dialer::tls(Arc::clone(&both.client)),
             _ => Dialer::plain(),
         }
     }
@@ -66,7 +66,7 @@ impl NodeTls {
     pub fn is_required(&self) -> bool {
         self.0
             .as_ref()
-            .is_some_and(|both| both.step == TlsMigrationStage::Require)
+            .is_some_and(|both| both.step == PlaintextToTlsMigrationStage::Require)
     }
 
     /// The key store and trust store that serve both incoming and outgoing connections, so that the caller can reload

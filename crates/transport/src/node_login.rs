@@ -1,12 +1,12 @@
 //! The SASL exchange with which a node authenticates a connection before HTTP/2 begins.
 //!
-//! The client sends [`MAGIC`] and the mechanism's name. The server then sends a [`Reply`] for each message, starting with
+//! The client sends [`MAGIC`] and the mechanism's name. The server then sends a [`SaslServerResponse`] for each message, starting with
 //! an empty challenge. A message is a big-endian 16-bit length and that many bytes; a reply has a status byte first. The
 //! framing does not depend on the mechanism or on its number of round trips.
 
 use std::io;
 
-use security::node::{NodeLogin, NodeSaslMechanism, nonce};
+use security::node::{InterNodeSaslCredentials, NodeSaslMechanism, nonce};
 use security::scram::ScramClient;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
@@ -16,7 +16,7 @@ pub const MAGIC: &[u8; 4] = b"OTLA";
 
 /// The server's response to a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Reply {
+pub enum SaslServerResponse {
     /// The exchange continues with this challenge.
     Challenge(Vec<u8>),
     /// The login succeeded, with the mechanism's final message.
@@ -27,7 +27,7 @@ pub enum Reply {
     NoSasl,
 }
 
-impl Reply {
+impl SaslServerResponse {
     /// Sends this reply.
     pub async fn write(&self, stream: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
         let (status, message): (u8, &[u8]) = match self {
@@ -81,50 +81,50 @@ async fn write_message(
 /// Logs in. `is_optional` also accepts a listener without SASL.
 pub(crate) async fn log_in(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
-    login: &NodeLogin,
+    login: &InterNodeSaslCredentials,
     is_optional: bool,
 ) -> io::Result<()> {
     write_message(stream, MAGIC, login.mechanism.name().as_bytes()).await?;
-    match Reply::read(stream).await? {
-        Reply::Challenge(_) => {}
-        Reply::NoSasl if is_optional => return Ok(()),
+    match SaslServerResponse::read(stream).await? {
+        SaslServerResponse::Challenge(_) => {}
+        SaslServerResponse::NoSasl if is_optional => return Ok(()),
         other => return Err(unexpected(other)),
     }
     let mut exchange = async |message: &[u8]| {
         write_message(stream, &[], message).await?;
-        Reply::read(stream).await
+        SaslServerResponse::read(stream).await
     };
     match login.mechanism {
         NodeSaslMechanism::Plain => {
             let message = format!("\0{}\0{}", login.user, login.password.expose());
             match exchange(message.as_bytes()).await? {
-                Reply::Accepted(_) => Ok(()),
+                SaslServerResponse::Accepted(_) => Ok(()),
                 other => Err(unexpected(other)),
             }
         }
         NodeSaslMechanism::Scram(mechanism) => {
             let client = ScramClient::new(mechanism, &login.user, login.password.clone(), &nonce());
             let challenge = match exchange(&client.message()).await? {
-                Reply::Challenge(challenge) => challenge,
+                SaslServerResponse::Challenge(challenge) => challenge,
                 other => return Err(unexpected(other)),
             };
             let proof = tokio::task::spawn_blocking(move || client.prove(&challenge));
             let proof = proof.await?.map_err(failed)?;
             match exchange(proof.message()).await? {
-                Reply::Accepted(signature) => proof.check(&signature).map_err(failed),
+                SaslServerResponse::Accepted(signature) => proof.check(&signature).map_err(failed),
                 other => Err(unexpected(other)),
             }
         }
     }
 }
 
-fn unexpected(reply: Reply) -> io::Error {
+fn unexpected(reply: SaslServerResponse) -> io::Error {
     match reply {
-        Reply::Rejected(reason) => failed(reason),
-        Reply::NoSasl => failed(
+        SaslServerResponse::Rejected(reason) => failed(reason),
+        SaslServerResponse::NoSasl => failed(
             "the listener does not use SASL: give it the same protocol in listener.security.protocol.map on all nodes",
         ),
-        Reply::Challenge(_) | Reply::Accepted(_) => failed("the node does not follow the SASL mechanism"),
+        SaslServerResponse::Challenge(_) | SaslServerResponse::Accepted(_) => failed("the node does not follow the SASL mechanism"),
     }
 }
 
@@ -146,7 +146,7 @@ mod tests {
     /// Logs in to a server that sends `replies`. Returns the result and all that the client sent.
     async fn attempt(
         mechanism: NodeSaslMechanism,
-        replies: &[Reply],
+        replies: &[SaslServerResponse],
         is_optional: bool,
     ) -> (io::Result<()>, String) {
         let (mut client, mut server) = duplex(4096);
@@ -154,7 +154,7 @@ mod tests {
             reply.write(&mut server).await.unwrap();
         }
         server.shutdown().await.unwrap();
-        let login = NodeLogin {
+        let login = InterNodeSaslCredentials {
             mechanism,
             user: "node".to_owned(),
             password: Secret::new("MARKER"),
@@ -170,7 +170,7 @@ mod tests {
     #[tokio::test]
     async fn a_listener_without_sasl_gets_no_password() {
         for is_optional in [false, true] {
-            let (result, sent) = attempt(NodeSaslMechanism::Plain, &[Reply::NoSasl], is_optional).await;
+            let (result, sent) = attempt(NodeSaslMechanism::Plain, &[SaslServerResponse::NoSasl], is_optional).await;
             assert_eq!(result.is_ok(), is_optional);
             assert_eq!(sent, "OTLA\0\x05PLAIN");
         }
@@ -178,7 +178,7 @@ mod tests {
 
     #[tokio::test]
     async fn scram_rejects_a_server_that_skips_its_proof() {
-        let replies = [Reply::Challenge(Vec::new()), Reply::Accepted(Vec::new())];
+        let replies = [SaslServerResponse::Challenge(Vec::new()), SaslServerResponse::Accepted(Vec::new())];
         let (result, sent) = attempt(NodeSaslMechanism::Scram(ScramMechanism::Sha512), &replies, false).await;
         assert_eq!(result.unwrap_err().kind(), io::ErrorKind::PermissionDenied);
         assert!(sent.contains("n=node") && !sent.contains("MARKER"), "{sent}");
@@ -187,7 +187,7 @@ mod tests {
     #[tokio::test]
     async fn a_truncated_or_foreign_reply_is_an_error() {
         for mut bytes in [&b""[..], b"\0\0", b"\0\0\x05abc", b"HTTP/1.1 400"] {
-            assert!(Reply::read(&mut bytes).await.is_err());
+            assert!(SaslServerResponse::read(&mut bytes).await.is_err());
         }
     }
 }

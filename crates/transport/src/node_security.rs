@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
-use security::node::{NodeListenerSettings, NodeSecuritySettings, NodeUsers};
-use security::tls::{ClientAuth, NodeTlsSettings, TlsMigrationStage, TlsSettings, TrustStore};
+use security::node::{NodeListenerSettings, NodeSecuritySettings, InterNodeLoginVerifier};
+use security::tls::{ClientAuth, NodeTlsSettings, PlaintextToTlsMigrationStage, TlsSettings, TrustStore};
 
-use crate::dialer::{Login, OutgoingConnectionSecurity};
+use crate::dialer::{OutgoingSaslLogin, OutgoingConnectionSecurity};
 use crate::{Certificate, ClientTls, Dialer, NODE_URI, NodeTls, ServerTls, TlsError};
 
 /// The names of the CAs that `ottla certificates` and `ottla format-quorum` create.
@@ -18,15 +18,15 @@ const OWN_AUTHORITIES: [&str; 2] = ["CN=Ottla CA", "CN=Ottla cluster CA"];
 #[derive(Clone, Debug, Default)]
 pub struct NodeSecurity {
     /// The inter-broker listener.
-    pub brokers: NodeListener,
+    pub brokers: InterNodeListenerSecurity,
     /// The controller listener.
-    pub controllers: NodeListener,
+    pub controllers: InterNodeListenerSecurity,
     dialer: Dialer,
 }
 
 /// The security of a listener that serves nodes.
 #[derive(Clone, Debug, Default)]
-pub struct NodeListener {
+pub struct InterNodeListenerSecurity {
     /// Set if the listener uses TLS.
     pub tls: Option<Arc<ServerTls>>,
     /// How nodes authenticate.
@@ -49,7 +49,7 @@ pub enum NodeAuthentication {
     /// Nodes authenticate with a node certificate, or else with an ordinary client certificate.
     NodeOrClientCertificate,
     /// Nodes authenticate with a SASL login.
-    Sasl(Arc<NodeUsers>),
+    Sasl(Arc<InterNodeLoginVerifier>),
 }
 
 /// The keys or certificates of a listener for nodes cannot be used.
@@ -60,7 +60,7 @@ pub struct NodeSecurityError {
     source: TlsError,
 }
 
-impl NodeListener {
+impl InterNodeListenerSecurity {
     /// Whether callers of the node services must authenticate.
     pub fn is_authenticated(&self) -> bool {
         !matches!(
@@ -82,7 +82,7 @@ impl NodeListener {
 /// outgoing ones.
 #[derive(Clone, Default)]
 struct LoadedListenerSecurity {
-    listener: NodeListener,
+    listener: InterNodeListenerSecurity,
     client: Option<Arc<ClientTls>>,
 }
 
@@ -109,10 +109,10 @@ impl NodeSecurity {
         // A password that is configured for TLS is never sent without it.
         let keeps_encryption = |owner: &NodeListenerSettings| owner.tls.is_none() || brokers.client.is_some();
         let login = match (&settings.brokers.login, &settings.controllers.login) {
-            (Some(login), _) => keeps_encryption(&settings.brokers).then(|| Login::new(login.clone(), false)),
+            (Some(login), _) => keeps_encryption(&settings.brokers).then(|| OutgoingSaslLogin::new(login.clone(), false)),
             // A dedicated controller need not know the inter-broker listener's login. Brokers accept its own instead.
             (None, Some(own)) if !settings.brokers.is_local => {
-                let login = keeps_encryption(&settings.controllers).then(|| Login::new(own.clone(), true));
+                let login = keeps_encryption(&settings.controllers).then(|| OutgoingSaslLogin::new(own.clone(), true));
                 if login.is_none() {
                     tracing::info!(
                         listener = settings.brokers.name,
@@ -131,7 +131,7 @@ impl NodeSecurity {
         };
         let to_controllers = OutgoingConnectionSecurity {
             tls: controllers.client,
-            login: (settings.controllers.login.clone()).map(|login| Login::new(login, false)),
+            login: (settings.controllers.login.clone()).map(|login| OutgoingSaslLogin::new(login, false)),
         };
         Ok(Self {
             brokers: with_users(brokers.listener, &settings.brokers, &[&settings.controllers]),
@@ -165,13 +165,13 @@ impl NodeSecurity {
 
 /// Adds the SASL users of a listener, which also accepts this node's logins for the `other` listeners.
 fn with_users(
-    mut listener: NodeListener,
+    mut listener: InterNodeListenerSecurity,
     settings: &NodeListenerSettings,
     other: &[&NodeListenerSettings],
-) -> NodeListener {
+) -> InterNodeListenerSecurity {
     if let Some(sasl) = &settings.sasl {
         let own = [settings].into_iter().chain(other.iter().copied());
-        let users = NodeUsers::new(sasl.clone(), own.filter_map(|listener| listener.login.clone()));
+        let users = InterNodeLoginVerifier::new(sasl.clone(), own.filter_map(|listener| listener.login.clone()));
         listener.authentication = NodeAuthentication::Sasl(Arc::new(users));
     }
     listener
@@ -257,7 +257,7 @@ fn load_tls(
             };
             return Ok(LoadedListenerSecurity {
                 client: Some(Arc::new(ClientTls::of_node(Arc::clone(&server)))),
-                listener: NodeListener {
+                listener: InterNodeListenerSecurity {
                     tls: Some(server),
                     authentication,
                 },
@@ -266,13 +266,13 @@ fn load_tls(
     }
     let certified = NodeTls::new(&NodeTlsSettings {
         tls: tls.clone(),
-        step: node.step.unwrap_or(TlsMigrationStage::Require),
+        step: node.step.unwrap_or(PlaintextToTlsMigrationStage::Require),
         node_id: node.node_id,
         hosts: node.hosts.clone(),
     })?;
     Ok(LoadedListenerSecurity {
         client: certified.dialer().route.tls,
-        listener: NodeListener {
+        listener: InterNodeListenerSecurity {
             tls: certified.credentials(),
             authentication: if certified.is_required() {
                 NodeAuthentication::NodeCertificate
@@ -289,7 +289,7 @@ mod tests {
 
     use protocol::BrokerId;
     use security::Secret;
-    use security::node::NodeLogin;
+    use security::node::InterNodeSaslCredentials;
     use security::tls::{CertificateRenewalPolicy, KeyStore, StorePasswords, TlsVersion};
 
     use super::*;
@@ -340,7 +340,7 @@ mod tests {
     #[test]
     fn a_login_for_tls_is_not_sent_without_it() {
         let own = NodeListenerSettings {
-            login: Some(NodeLogin::generate()),
+            login: Some(InterNodeSaslCredentials::generate()),
             ..ssl_listener(None)
         };
         let logs_in = |brokers, own| loaded(brokers, own).dialer().to_brokers().route.login.is_some();

@@ -9,7 +9,7 @@ use crate::keys::KeyEntry;
 use crate::source::TlsMaterialSource;
 use crate::store::encode_pem;
 use crate::trust::TrustAnchors;
-use crate::validation::CertificateUsage;
+use crate::validation::ServerOrClientUsage;
 
 /// The private key and the certificate chain of the entry that suits a client best.
 pub fn key_store_as_pem(store: &KeyStore, passwords: &StorePasswords) -> Result<(Secret, String), TlsError> {
@@ -18,7 +18,7 @@ pub fn key_store_as_pem(store: &KeyStore, passwords: &StorePasswords) -> Result<
         trust: None,
         passwords: passwords.clone(),
     };
-    let entries = KeyEntry::read(&source, &source.read()?, CertificateUsage::Client)?;
+    let entries = KeyEntry::read(&source, &source.read()?, ServerOrClientUsage::Client)?;
     let entry = entries
         .first()
         .ok_or_else(|| TlsError::NoKey(source.keys_place()))?;

@@ -24,10 +24,10 @@ pub enum ReloadOutcome {
 pub(crate) struct Reloadable<T> {
     source: TlsMaterialSource,
     current: ArcSwap<T>,
-    seen: Mutex<ReloadHistory>,
+    seen: Mutex<LastLoadedTlsFiles>,
 }
 
-struct ReloadHistory {
+struct LastLoadedTlsFiles {
     /// The file contents from which `current` was built.
     accepted: TlsFileContents,
     /// The last rejected contents and the reason, so that the rejection is reported only once.
@@ -43,7 +43,7 @@ impl<T> Reloadable<T> {
         Ok(Self {
             current: ArcSwap::from_pointee(make(&source, &texts)?),
             source,
-            seen: Mutex::new(ReloadHistory {
+            seen: Mutex::new(LastLoadedTlsFiles {
                 accepted: texts,
                 rejected: None,
             }),
@@ -75,7 +75,7 @@ impl<T> Reloadable<T> {
             Ok(texts) => match make(&self.source, &texts, &self.current()) {
                 Ok(made) => {
                     self.current.store(Arc::new(made));
-                    *seen = ReloadHistory {
+                    *seen = LastLoadedTlsFiles {
                         accepted: texts,
                         rejected: None,
                     };

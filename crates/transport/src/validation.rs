@@ -46,12 +46,12 @@ impl StoreCertificates {
         let leaf = &self.chain[0];
         let in_leaf = |problem| invalid(&place, leaf, problem);
         check_dates(leaf, now).map_err(in_leaf)?;
-        check_usage(leaf, CertificateUsage::Server).map_err(in_leaf)?;
+        check_usage(leaf, ServerOrClientUsage::Server).map_err(in_leaf)?;
         // Only the direct issuer: further up, clients may know another path than an expired cross-signature.
         let issuers = self.chain[1..].iter().filter(|other| is_issuer(other, leaf));
         check_any_current(&place, issuers, now)?;
         if node.is_some() {
-            check_usage(leaf, CertificateUsage::Client).map_err(in_leaf)?;
+            check_usage(leaf, ServerOrClientUsage::Client).map_err(in_leaf)?;
             self.verify_chain(source, now).map_err(in_leaf)?;
         }
         Ok(())
@@ -166,7 +166,7 @@ impl StoreCertificates {
         let (leaf, intermediates) = (&self.chain[0], &self.chain[1..]);
         let now = UnixTime::since_unix_epoch(Duration::from_secs(now.max(0) as u64));
         trust
-            .verify(leaf, intermediates, CertificateUsage::Server, now)
+            .verify(leaf, intermediates, ServerOrClientUsage::Server, now)
             .map_err(|error| CertificateProblem::of_chain(&error, &issuer(leaf), source.trust_place()))
     }
 
@@ -181,7 +181,7 @@ impl StoreCertificates {
 
 /// Whether a certificate is used to authenticate a TLS server or a TLS client.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum CertificateUsage {
+pub(crate) enum ServerOrClientUsage {
     Server,
     Client,
 }
@@ -246,16 +246,16 @@ pub(crate) fn check_dates(der: &[u8], now: i64) -> Result<(), CertificateProblem
 
 /// Checks that the certificate's extended key usage allows this use. A certificate without that extension may be used
 /// for everything.
-pub(crate) fn check_usage(der: &[u8], usage: CertificateUsage) -> Result<(), CertificateProblem> {
+pub(crate) fn check_usage(der: &[u8], usage: ServerOrClientUsage) -> Result<(), CertificateProblem> {
     let parsed = parse(der);
     let extension = parsed
         .as_ref()
         .and_then(|parsed| parsed.extended_key_usage().ok().flatten());
     match (extension.map(|extension| extension.value), usage) {
-        (Some(has), CertificateUsage::Server) if !has.server_auth => {
+        (Some(has), ServerOrClientUsage::Server) if !has.server_auth => {
             Err(CertificateProblem::MissingUsage("serverAuth"))
         }
-        (Some(has), CertificateUsage::Client) if !has.client_auth => {
+        (Some(has), ServerOrClientUsage::Client) if !has.client_auth => {
             Err(CertificateProblem::MissingUsage("clientAuth"))
         }
         _ => Ok(()),

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use protocol::BrokerId;
 use security::tls::{
-    CertificateRenewalPolicy, ClientAuth, KeyStore, NodeTlsSettings, StorePasswords, TlsMigrationStage,
+    CertificateRenewalPolicy, ClientAuth, KeyStore, NodeTlsSettings, StorePasswords, PlaintextToTlsMigrationStage,
     TlsSettings, TlsVersion, TrustStore,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -57,7 +57,7 @@ impl Files {
     }
 
     /// Node 2, whose renewed certificate may have other names.
-    fn node(&self, keys: &Path, step: TlsMigrationStage) -> Result<NodeTls, TlsError> {
+    fn node(&self, keys: &Path, step: PlaintextToTlsMigrationStage) -> Result<NodeTls, TlsError> {
         let mut tls = self.settings(keys, ClientAuth::Required);
         tls.renewal = CertificateRenewalPolicy {
             may_change_name: true,
@@ -247,7 +247,7 @@ async fn presented(server: &ServerTls, dialer: &Dialer) -> Certificate {
 async fn a_rejected_node_certificate_is_used_in_neither_direction() {
     let (files, others) = (Files::new(), Files::new());
     let keys = files.issue("node", "good", Some(2));
-    let node = files.node(&keys, TlsMigrationStage::Require).expect("valid");
+    let node = files.node(&keys, PlaintextToTlsMigrationStage::Require).expect("valid");
     let own = node.server().expect("TLS");
     let peer = files.server(&files.issue("peer", "peer", Some(1)), ClientAuth::Required);
     let read = |path: PathBuf| fs::read_to_string(path).expect("readable");
@@ -302,7 +302,7 @@ fn a_node_checks_its_identity_at_start() {
     for id in [None, Some(1)] {
         let keys = files.issue("node", "node", id);
         let message = files
-            .node(&keys, TlsMigrationStage::Require)
+            .node(&keys, PlaintextToTlsMigrationStage::Require)
             .expect_err("not node 2")
             .to_string();
         assert!(
@@ -310,7 +310,7 @@ fn a_node_checks_its_identity_at_start() {
             "{message}"
         );
         let migrating = files
-            .node(&keys, TlsMigrationStage::Accept)
+            .node(&keys, PlaintextToTlsMigrationStage::Accept)
             .expect("nobody requires it yet");
         assert!(migrating.server().expect("TLS").validate().is_err());
     }

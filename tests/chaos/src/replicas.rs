@@ -12,7 +12,7 @@ use std::{
 use anyhow::{Context, bail};
 use chaos_checker::{KeyRecord, Partition};
 use protocol::batch::{BatchHeader, HEADER_LEN, verify_crc};
-use protocol::records::{DecompressionLimits, OffsetDeltaOrder, RecordIterator, open};
+use protocol::records::{DecompressionLimits, RequiredOffsetDeltaOrder, RecordIterator, open};
 use storage::format::{FileKind, SWAP_SUFFIX};
 
 use crate::reader::key_record;
@@ -166,7 +166,7 @@ fn read_keys_below(directory: &Path, end: i64) -> anyhow::Result<Vec<KeyRecord>>
             &batch[HEADER_LEN..],
             DecompressionLimits::STORED,
         )?;
-        let mut walk = RecordIterator::keeping(opened, header, OffsetDeltaOrder::Ascending);
+        let mut walk = RecordIterator::keeping(opened, header, RequiredOffsetDeltaOrder::Ascending);
         while let Some(view) = walk.next_record()? {
             let record = walk.record();
             records.push(key_record(

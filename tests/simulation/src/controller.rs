@@ -11,7 +11,7 @@ use controller::decisions::{
     self, Balancer, ControllerResult, DecisionContext, DiskUsage, MonotonicTime, ProbeResult, ReplicaLimits,
     SessionAction, SessionId, SessionTracker,
 };
-use metadata::{BrokerRegistration, ClusterImage, MetadataPosition, configs::NodeDefaults, records};
+use metadata::{BrokerRegistration, ClusterImage, MetadataLogPosition, configs::NodeDefaults, records};
 use protocol::grpc::v1::{
     AlterPartitionsRequest, AlteredPartition, AssignDirectoriesRequest, MetadataEntry, MetadataRecord,
     Register,
@@ -383,7 +383,7 @@ impl Active {
     fn register(&mut self, broker: BrokerId, conn: Conn, request: Box<Register>, context: &mut Context) {
         let refused = request.highest_controller_epoch > self.term.get()
             || request.metadata_offset > self.committed.offset.map_or(-1, Offset::get);
-        let stored = MetadataPosition {
+        let stored = MetadataLogPosition {
             lineage: None,
             epoch: LeaderEpoch(request.metadata_epoch),
             offset: Offset(request.metadata_offset),

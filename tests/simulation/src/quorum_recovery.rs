@@ -12,8 +12,8 @@ use std::sync::Arc;
 use controller::quorum_recovery::activation::{
     PendingQuorumRecovery, ProbedNodeState, RecoveryActivationBlocked,
 };
-use controller::quorum_recovery::selection::{ControllerMetadata, MetadataSelectionError, select_base};
-use metadata::{ClusterImage, MetadataPosition, QuorumRecoveryHistoryEntry, recovered_image};
+use controller::quorum_recovery::selection::{ControllerMetadataImage, MetadataSelectionError, select_base};
+use metadata::{ClusterImage, MetadataLogPosition, QuorumRecoveryHistoryEntry, recovered_image};
 use protocol::grpc::v1::MetadataEntry;
 use protocol::{BrokerId, Offset, TopicPartition};
 
@@ -121,7 +121,7 @@ impl World {
                 None => ProbedNodeState::Down,
                 Some(_) if self.paused.contains_key(&broker.id) => ProbedNodeState::Unresponsive,
                 Some(_) => ProbedNodeState::Up {
-                    position: MetadataPosition::of(stored),
+                    position: MetadataLogPosition::of(stored),
                     recovery: stored.recoveries.last().map(|recovery| recovery.start.get()),
                 },
             };
@@ -141,7 +141,7 @@ impl World {
             })
             .map(|(id, stored)| (id, Arc::new(stored.clone())))
             .collect();
-        let controller = survivor.map(|offset| ControllerMetadata {
+        let controller = survivor.map(|offset| ControllerMetadataImage {
             id: BrokerId(CONTROLLERS[0]),
             image: Arc::new(self.images[offset].clone()),
         });
@@ -270,7 +270,7 @@ impl World {
     fn note_lost_metadata(&mut self, recovered: &ClusterImage) {
         let mut is_lossy = false;
         for broker in &mut self.brokers {
-            if MetadataPosition::of(&broker.disk.metadata).is_none_or(|stored| stored.is_in_log_of(recovered))
+            if MetadataLogPosition::of(&broker.disk.metadata).is_none_or(|stored| stored.is_in_log_of(recovered))
             {
                 continue;
             }

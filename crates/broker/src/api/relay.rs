@@ -1,4 +1,5 @@
-//! The server side of the relay: handles other brokers' requests to this broker as leader or coordinator.
+//! The server side of the `Relay` gRPC service, through which other brokers forward requests to this broker as
+//! partition leader or coordinator.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +22,7 @@ use crate::control_plane::identity::NodeIdentity;
 use crate::partitions::append::AppendError;
 use crate::partitions::read::FetchLimits;
 use crate::relay::wire::topic_partition;
-use crate::relay::{PartitionRead, local, transactions, wire};
+use crate::relay::{PartitionReadRequest, local, transactions, wire};
 use crate::service::CallerScopedBrokerService;
 
 /// The maximum request size. It holds one batch from a client request, whose limit is lower.
@@ -29,19 +30,20 @@ const REQUEST_BYTES: usize = 8 << 20;
 /// The maximum timeout that a calling broker can request.
 const LONGEST: Duration = Duration::from_secs(300);
 
-/// The Relay service of a broker.
+/// The `Relay` gRPC service, through which other brokers forward requests to this broker as partition leader or
+/// coordinator.
 #[derive(Debug)]
-pub(crate) struct RelayService {
+pub(crate) struct InterBrokerForwardingService {
     identity: Arc<NodeIdentity>,
     broker: Arc<BrokerContext>,
 }
 
-impl RelayService {
+impl InterBrokerForwardingService {
     pub(crate) fn server(identity: Arc<NodeIdentity>, broker: Arc<BrokerContext>) -> RelayServer<Self> {
         RelayServer::new(Self { identity, broker }).max_decoding_message_size(REQUEST_BYTES)
     }
 
-    /// Validates the hello message and returns the calling broker's id.
+    /// Validates the handshake in a forwarded request and returns the calling broker's id.
     fn send_hello(&self, hello: Option<&InternalHello>) -> Result<BrokerId, Status> {
         let hello =
             hello.ok_or_else(|| Status::invalid_argument("the request has no node handshake (hello)"))?;
@@ -49,7 +51,8 @@ impl RelayService {
         Ok(BrokerId(hello.node_id))
     }
 
-    /// The [`CallerScopedBrokerService`] for a request that another broker forwards on behalf of a client.
+    /// Returns the [`CallerScopedBrokerService`] that runs the operations of a request which another broker forwards on
+    /// behalf of a client.
     fn service<T>(
         &self,
         request: &Request<T>,
@@ -65,7 +68,7 @@ fn after(ms: u32) -> Instant {
 }
 
 #[tonic::async_trait]
-impl Relay for RelayService {
+impl Relay for InterBrokerForwardingService {
     async fn append(
         &self,
         request: Request<RelayAppendRequest>,
@@ -99,7 +102,7 @@ impl Relay for RelayService {
             .partitions
             .iter()
             .map(|read| {
-                Ok(PartitionRead {
+                Ok(PartitionReadRequest {
                     tp: topic_partition(&read.topic_id, read.partition)?,
                     from: Offset(read.from),
                     last_epoch: LeaderEpoch::from_wire(read.last_epoch),

@@ -26,7 +26,7 @@ pub use security::SecurityProtocol;
 pub use server::listener::ConnectionLimits;
 pub use transport::HostPort;
 
-/// One entry of `listeners`: a client port.
+/// The configuration of one client listener: an entry of `listeners`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListenerConfig {
     /// The listener's name.
@@ -43,15 +43,16 @@ pub struct ListenerConfig {
 
 /// An inter-broker listener that also serves clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SharedListener {
-    /// The clients to admit if the listener has a node certificate. Whether it has one is known only once its key store
-    /// has been read.
-    pub with_node_certificates: SharedListenerClientPolicy,
+pub struct InterBrokerListenerServingClients {
+    /// Which clients this listener admits if its certificate also identifies the node to other brokers. Whether it does
+    /// is known only once the key store has been read.
+    pub with_node_certificates: InterBrokerListenerClientAccess,
 }
 
-/// The clients that an inter-broker listener with a node certificate admits.
+/// Which clients may connect to an inter-broker listener whose TLS certificate also identifies the node to other
+/// brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SharedListenerClientPolicy {
+pub enum InterBrokerListenerClientAccess {
     /// Clients are admitted according to `ssl.client.auth`.
     AsConfigured,
     /// Clients need a certificate from the cluster's CA.
@@ -61,20 +62,21 @@ pub enum SharedListenerClientPolicy {
 }
 
 impl BrokerConfig {
-    /// Sets the loaded node security, and restricts the clients of a listener with a node certificate.
+    /// Sets how this node authenticates to other nodes, and restricts client access to the inter-broker listener if
+    /// that authentication uses certificates.
     #[must_use]
     pub fn with_node_security(mut self, node_security: NodeSecurity) -> Self {
         let certified = self
             .shared_listener
             .filter(|_| node_security.brokers.has_node_certificate());
         match certified.map(|shared| shared.with_node_certificates) {
-            None | Some(SharedListenerClientPolicy::AsConfigured) => {}
-            Some(SharedListenerClientPolicy::CertificateRequired) => {
+            None | Some(InterBrokerListenerClientAccess::AsConfigured) => {}
+            Some(InterBrokerListenerClientAccess::CertificateRequired) => {
                 if let Some(tls) = self.listeners.last_mut().and_then(|shared| shared.tls.as_mut()) {
                     tls.client_auth = ClientAuth::Required;
                 }
             }
-            Some(SharedListenerClientPolicy::Rejected) => {
+            Some(InterBrokerListenerClientAccess::Rejected) => {
                 self.shared_listener = None;
                 self.listeners.pop();
                 self.advertised.pop();
@@ -92,12 +94,13 @@ impl BrokerConfig {
 pub struct ControllerVoter {
     /// The controller's `node.id`.
     pub id: BrokerId,
-    /// The controller's internal address.
+    /// The address of the controller's listener.
     pub address: HostPort,
 }
 
 impl ControllerVoter {
-    /// The id of a voter that is known only by its address. Any node at that address is accepted.
+    /// The placeholder id of a voter that is configured only by its address. A controller with any node id is accepted
+    /// at that address.
     pub const UNKNOWN: BrokerId = BrokerId(-1);
 }
 
@@ -136,12 +139,12 @@ pub struct GroupSettings {
     pub max_size: usize,
     /// `group.initial.rebalance.delay.ms`.
     pub initial_rebalance_delay: Duration,
-    /// Groups of the KIP-848 protocol.
+    /// The settings for groups that use the KIP-848 consumer protocol.
     pub consumer: ConsumerGroupSettings,
 }
 
 /// The settings for KIP-848 consumer groups. All of them are Kafka's. The session timeout and heartbeat interval can
-/// also be set per group: see [`metadata::configs::GroupTimingOverrides`].
+/// also be set per group: see [`metadata::configs::SessionAndHeartbeatOverrides`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerGroupSettings {
     /// `group.consumer.assignors`: the assignors that members may request. The first is the default.
@@ -248,19 +251,20 @@ pub struct BrokerConfig {
     pub node_id: BrokerId,
     /// The cluster that this broker must belong to. If `None`, the id comes from its log directories or the quorum.
     pub cluster_id: Option<ClusterId>,
-    /// Client ports.
+    /// The listeners that serve clients.
     pub listeners: Vec<ListenerConfig>,
     /// `advertised.listeners`: one endpoint per listener. Port 0 means the port that the listener is bound to.
     pub advertised: Vec<Endpoint>,
     /// The listeners with no configured host. They advertise this machine's name, or `localhost`.
     pub listeners_without_host: Vec<String>,
-    /// The internal port's bind address.
+    /// The bind address of the inter-broker listener.
     pub internal_listen: HostPort,
-    /// Set if the internal port also serves clients. It is then the last entry of `listeners` and of `advertised`.
-    pub shared_listener: Option<SharedListener>,
+    /// Set if the inter-broker listener also serves clients. It is then the last entry of `listeners` and of
+    /// `advertised`.
+    pub shared_listener: Option<InterBrokerListenerServingClients>,
     /// How the cluster's nodes authenticate each other.
     pub node_security: NodeSecurity,
-    /// The internal port's advertised address. Port 0 means the bound port.
+    /// The advertised address of the inter-broker listener. Port 0 means the port that it is bound to.
     pub internal_advertised: HostPort,
     /// `controller.quorum.voters`.
     pub controllers: Vec<ControllerVoter>,
@@ -291,19 +295,19 @@ pub struct BrokerConfig {
     pub replica_selector: ReplicaSelector,
     /// The authorizer (`authorizer.class.name`). Without one, every operation is allowed.
     pub authorizer: Option<Arc<Authorizer>>,
-    /// `ottla.metrics.names.public`: series that name topics and groups need no ACL.
+    /// `ottla.metrics.names.public`: whether metrics whose labels name topics and groups can be scraped without an ACL.
     pub metric_names_public: bool,
     /// `max.request.partition.size.limit`: the maximum number of partitions in a DescribeTopicPartitions response.
     pub max_partitions_described: usize,
     /// `ottla.batch.validation=header`: batches from clients are checked by header and CRC alone.
     pub batch_validation_header_only: bool,
-    /// The console on client ports.
+    /// The settings of the web console, which the client listeners serve.
     pub console: ConsoleSettings,
-    /// Consumer groups and their offsets.
+    /// The group coordinator's settings.
     pub groups: GroupSettings,
     /// The transaction settings.
     pub transactions: TransactionSettings,
-    /// Threads for reads and appends.
+    /// The number of threads that perform log reads and appends.
     pub disk_threads: usize,
     /// The number of group-commit threads, which limits concurrent fdatasync calls.
     pub flush_threads: usize,
@@ -311,7 +315,8 @@ pub struct BrokerConfig {
     pub retention_check: Duration,
     /// `num.recovery.threads.per.data.dir`.
     pub recovery_threads_per_dir: usize,
-    /// The node's static values, which topic and cluster-wide overrides take precedence over.
+    /// This node's statically configured defaults for topic settings. Topic overrides and dynamic cluster-wide settings
+    /// take precedence over them.
     pub node_defaults: NodeDefaults,
     /// Every statically configured key with its value as written, for DescribeConfigs.
     pub static_values: BTreeMap<String, String>,

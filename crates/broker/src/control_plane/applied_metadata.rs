@@ -1,4 +1,5 @@
-//! The broker's side of `ottla quorum recover`: it serves the metadata that it has applied, and accepts one recovery.
+//! The broker's side of `ottla quorum recover`, which rebuilds a lost controller quorum. The broker serves the metadata
+//! that it has applied, and agrees to follow at most one rebuilt quorum.
 
 use std::sync::Arc;
 
@@ -15,14 +16,15 @@ use tonic::{Request, Response, Status};
 use crate::control_plane::identity::NodeIdentity;
 use crate::control_plane::session::MetadataStore;
 
-/// The broker's implementation of the `AppliedMetadata` gRPC service, which `ottla quorum recover` calls.
+/// The gRPC service through which `ottla quorum recover` reads the metadata that this broker has applied, in order to
+/// rebuild a lost controller quorum.
 #[derive(Debug)]
-pub(crate) struct AppliedMetadataService {
+pub(crate) struct MetadataImageExportService {
     identity: Arc<NodeIdentity>,
     store: Arc<MetadataStore>,
 }
 
-impl AppliedMetadataService {
+impl MetadataImageExportService {
     pub(crate) fn server(
         identity: Arc<NodeIdentity>,
         store: Arc<MetadataStore>,
@@ -38,7 +40,7 @@ impl AppliedMetadataService {
 }
 
 #[tonic::async_trait]
-impl AppliedMetadata for AppliedMetadataService {
+impl AppliedMetadata for MetadataImageExportService {
     type ReadStream = BoxStream<'static, Result<SnapshotChunk, Status>>;
 
     async fn read(

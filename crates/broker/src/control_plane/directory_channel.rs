@@ -6,24 +6,24 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use protocol::grpc::v1::{AssignDirectoriesReply, AssignDirectoriesRequest, DirectoryAssignment};
 use protocol::{BrokerEpoch, BrokerId, DirectoryId, ErrorCode, TopicPartition};
-use replication::{DirectoryAssignmentError, DirectoryChannel};
+use replication::{DirectoryAssignmentError, LogDirAssignmentChannel};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::control_plane::controller_client::{ControllerClient, ControllerError};
 
-/// The request timeout. The request is then retried.
+/// The timeout for an `AssignDirectories` request to the controller, after which it is retried.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Sends replicas' log directory assignments to the active controller through `AssignDirectories`.
 #[derive(Debug)]
-pub(crate) struct ControllerDirectoryChannel {
+pub(crate) struct AssignReplicasToDirsSender {
     broker_id: BrokerId,
     broker_epoch: watch::Receiver<Option<BrokerEpoch>>,
     controller: ControllerClient,
 }
 
-impl ControllerDirectoryChannel {
+impl AssignReplicasToDirsSender {
     /// Creates the channel for this broker's replicas.
     pub(crate) fn new(
         broker_id: BrokerId,
@@ -38,7 +38,7 @@ impl ControllerDirectoryChannel {
     }
 }
 
-impl DirectoryChannel for ControllerDirectoryChannel {
+impl LogDirAssignmentChannel for AssignReplicasToDirsSender {
     fn assign(
         &self,
         partition: TopicPartition,

@@ -1,9 +1,9 @@
-//! This process's identity in the internal handshake, and the validation of a peer's handshake.
+//! This process's identity in the handshake between nodes, and the validation of a peer's handshake.
 
 use std::sync::OnceLock;
 
 use protocol::grpc::v1::InternalHello;
-use protocol::hello::{HandshakeMismatch, LocalNode};
+use protocol::hello::{HandshakeMismatch, LocalNodeIdentity};
 use protocol::{BrokerId, ClusterId, DirectoryId, IncarnationId};
 use tonic::Status;
 use transport::{Dialer, NodeIdMismatch, check_caller};
@@ -21,7 +21,7 @@ pub struct NodeIdentity {
 /// Why a peer's handshake was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HandshakeError {
-    /// The handshake is incompatible with this node.
+    /// The peer's handshake is incompatible with this node, for example because it names another cluster.
     #[error(transparent)]
     Mismatch(#[from] HandshakeMismatch),
     /// The handshake's node id differs from that in the peer's certificate.
@@ -55,13 +55,13 @@ impl NodeIdentity {
         }
     }
 
-    /// Sets the dialer with which this node connects to other nodes.
+    /// Sets the connector (`Dialer`) that opens and secures this node's connections to other nodes.
     #[must_use]
     pub fn dialing(self, dialer: Dialer) -> Self {
         Self { dialer, ..self }
     }
 
-    /// The dialer for connections to other nodes.
+    /// The connector that opens and secures connections to other nodes.
     pub fn dialer(&self) -> &Dialer {
         &self.dialer
     }
@@ -98,8 +98,8 @@ impl NodeIdentity {
         Ok(self.local().check(hello)?)
     }
 
-    fn local(&self) -> LocalNode<'_> {
-        LocalNode {
+    fn local(&self) -> LocalNodeIdentity<'_> {
+        LocalNodeIdentity {
             cluster_id: self.cluster_id(),
             node_id: self.node_id,
             directory_id: self.directory_id,

@@ -12,14 +12,14 @@ use crate::control_plane::session::MetadataStore;
 
 /// The broker's implementation of the `Node` gRPC service, which responds to probes from other nodes.
 #[derive(Clone, Debug)]
-pub struct NodeService {
+pub struct NodeProbeService {
     identity: Arc<NodeIdentity>,
     locator: ControllerLocator,
-    /// `None` while the log directories are being opened.
+    /// The store of the metadata that this broker has applied. `None` while the log directories are being opened.
     metadata: Option<Arc<MetadataStore>>,
 }
 
-impl NodeService {
+impl NodeProbeService {
     /// Creates a server that reports `identity` and the active controller that `locator` last saw.
     pub fn server(
         identity: Arc<NodeIdentity>,
@@ -35,7 +35,7 @@ impl NodeService {
 }
 
 #[tonic::async_trait]
-impl Node for NodeService {
+impl Node for NodeProbeService {
     /// Handles the controller's probe. A response proves that this incarnation is alive.
     async fn probe(&self, request: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {
         if let Some(hello) = &request.get_ref().hello {

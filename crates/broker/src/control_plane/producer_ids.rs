@@ -23,12 +23,12 @@ const PREFETCH_BELOW: i64 = 100;
 /// The maximum number of waiting callers. Further callers get a retriable error.
 const MAX_WAITING: usize = 1024;
 
-type ProducerIdSender = oneshot::Sender<Result<ProducerId, ErrorCode>>;
+type ProducerIdReplySender = oneshot::Sender<Result<ProducerId, ErrorCode>>;
 
 /// Allocates producer ids. Clones share the blocks.
 #[derive(Clone, Debug)]
 pub struct ProducerIdAllocator {
-    requests: mpsc::Sender<ProducerIdSender>,
+    requests: mpsc::Sender<ProducerIdReplySender>,
 }
 
 impl ProducerIdAllocator {
@@ -49,8 +49,8 @@ impl ProducerIdAllocator {
         Self { requests }
     }
 
-    /// Returns a unique producer id. If no block is available, fails with `COORDINATOR_LOAD_IN_PROGRESS`, which every
-    /// client retries.
+    /// Returns a unique producer id. If no block of ids can be obtained from the controller, fails with
+    /// `COORDINATOR_LOAD_IN_PROGRESS`, which every client retries.
     pub async fn next(&self) -> Result<ProducerId, ErrorCode> {
         let (response, id) = oneshot::channel();
         self.requests
@@ -98,7 +98,7 @@ impl ProducerIdBlockFetcher {
     }
 }
 
-async fn serve(blocks: Arc<ProducerIdBlockFetcher>, mut requests: mpsc::Receiver<ProducerIdSender>) {
+async fn serve(blocks: Arc<ProducerIdBlockFetcher>, mut requests: mpsc::Receiver<ProducerIdReplySender>) {
     let mut current = 0..0;
     let mut following: Option<JoinHandle<Result<Range<i64>, ErrorCode>>> = None;
     while let Some(response) = requests.recv().await {
@@ -132,7 +132,7 @@ async fn serve(blocks: Arc<ProducerIdBlockFetcher>, mut requests: mpsc::Receiver
 }
 
 /// Fails all waiting callers, so that the failed controller request is not repeated for each of them.
-fn reject(first: ProducerIdSender, requests: &mut mpsc::Receiver<ProducerIdSender>, code: ErrorCode) {
+fn reject(first: ProducerIdReplySender, requests: &mut mpsc::Receiver<ProducerIdReplySender>, code: ErrorCode) {
     let mut next = Some(first);
     while let Some(response) = next {
         let _ = response.send(Err(code));

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::group::{GroupClient, GroupConfig, GroupReply, GroupRequest, GroupShard};
-use coordinator::group_runtime::{GroupContextSource, GroupRequestWithCaller};
+use coordinator::group::{RequestingClientInfo, GroupConfig, GroupReply, GroupRequest, GroupShard};
+use coordinator::group_runtime::{GroupConfigAndTopicsPublisher, GroupRequestWithCaller};
 use coordinator::runtime::{self, ShardRegistry, placement};
 use metadata::ClusterImage;
 use protocol::{BrokerId, CONSUMER_OFFSETS, ErrorCode, PartitionIndex};
@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::internal_topic::{InternalTopic, InternalTopicSpec};
-use super::leadership::{LeadershipCheck, StaleResponseImpact};
+use super::leadership::{LeadershipCheck, StaleCoordinatorResponseSeverity};
 use crate::config::GroupSettings;
 use crate::control_plane::clock::ClusterClock;
 use crate::control_plane::controller_client::ControllerClient;
@@ -55,7 +55,7 @@ impl GroupCoordinator {
         let on_runtime = runtime::CoordinatorDeps {
             images: parts.images.subscribe(),
             replicas: parts.replicas,
-            context_source: GroupContextSource::new(group_config(&parts.settings)),
+            context_source: GroupConfigAndTopicsPublisher::new(group_config(&parts.settings)),
             commit_timeout: parts.settings.commit_timeout,
             wall_clock: Arc::new(parts.clock),
             commands: Arc::new(|_, order| match order {}),
@@ -108,7 +108,7 @@ impl GroupCoordinator {
     }
 
     /// Routes the request to its group's shard, or rejects it if that shard is not on this broker.
-    pub async fn call(&self, caller: GroupClient, request: GroupRequest) -> GroupReply {
+    pub async fn call(&self, caller: RequestingClientInfo, request: GroupRequest) -> GroupReply {
         let api_version = caller.api_version;
         let rejection = request.clone();
         let responded = match request.group_id().map(str::to_owned) {
@@ -122,10 +122,10 @@ impl GroupCoordinator {
         let image = self.images.current();
         let reply = self.shards.ask(&image, group, call).await?;
         let kind = match &reply {
-            reply if reply.has_final_error() => StaleResponseImpact::FinalError,
+            reply if reply.has_final_error() => StaleCoordinatorResponseSeverity::FinalError,
             // The in-sync replicas have acknowledged the commit in this leader epoch.
             GroupReply::CommitOffsets(_) | GroupReply::CommitInTransaction(_) => return Ok(reply),
-            _ => StaleResponseImpact::Ordinary,
+            _ => StaleCoordinatorResponseSeverity::Ordinary,
         };
         self.leadership.confirm(&image, group, kind).await?;
         Ok(reply)
@@ -133,7 +133,7 @@ impl GroupCoordinator {
 
     /// Sends a request about all groups to every shard on this broker. A shard that is loading or has not started
     /// contributes an error reply.
-    pub async fn call_all(&self, caller: &GroupClient, request: &GroupRequest) -> Vec<GroupReply> {
+    pub async fn call_all(&self, caller: &RequestingClientInfo, request: &GroupRequest) -> Vec<GroupReply> {
         let call = GroupRequestWithCaller {
             caller: caller.clone(),
             request: request.clone(),

@@ -13,7 +13,7 @@ use crate::control_plane::session::MetadataImageStore;
 
 /// The consequence for a client if a deposed coordinator sends it a stale response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum StaleResponseImpact {
+pub(super) enum StaleCoordinatorResponseSeverity {
     /// The client gives up, aborts or leaves its group.
     FinalError,
     /// The client retries or continues normally.
@@ -35,9 +35,9 @@ impl LeadershipCheck {
         &self,
         asked_in: &ClusterImage,
         key: &str,
-        response: StaleResponseImpact,
+        response: StaleCoordinatorResponseSeverity,
     ) -> Result<(), ErrorCode> {
-        let newest = if response == StaleResponseImpact::Ordinary && self.images.is_in_contact() {
+        let newest = if response == StaleCoordinatorResponseSeverity::Ordinary && self.images.is_in_contact() {
             self.images.received()
         } else {
             let current = self.controller.current_received_image().await;

@@ -16,12 +16,12 @@ use uuid::Uuid;
 
 use super::GroupCoordinator;
 use super::known_partitions::knows_partitions;
-use super::leadership::{LeadershipCheck, StaleResponseImpact};
+use super::leadership::{LeadershipCheck, StaleCoordinatorResponseSeverity};
 use crate::config::GroupSettings;
 use crate::control_plane::controller_client::{ControllerClient, ControllerLocator};
 use crate::control_plane::identity::NodeIdentity;
 use crate::control_plane::session::{MetadataImageStore, SessionTimings};
-use coordinator::group::{GroupClient, GroupReply, GroupRequest, VisibleTopics};
+use coordinator::group::{RequestingClientInfo, GroupReply, GroupRequest, AuthorizedTopicsFilter};
 
 const ME: BrokerId = BrokerId(1);
 const OTHER: BrokerId = BrokerId(2);
@@ -86,12 +86,12 @@ pub(crate) fn without_controllers(leaders: &[BrokerId]) -> GroupCoordinator {
     )
 }
 
-fn caller() -> GroupClient {
-    GroupClient {
+fn caller() -> RequestingClientInfo {
+    RequestingClientInfo {
         client_id: StrBytes::new(),
         client_host: StrBytes::new(),
         api_version: 4,
-        topics: VisibleTopics::All,
+        topics: AuthorizedTopicsFilter::All,
     }
 }
 
@@ -178,15 +178,15 @@ async fn a_coordinator_that_may_have_been_deposed_gives_retriable_errors() {
     let unconfirmed = Err(ErrorCode::CoordinatorNotAvailable);
 
     images.note_contact(timings);
-    assert_eq!(confirm(StaleResponseImpact::Ordinary).await, Ok(()));
+    assert_eq!(confirm(StaleCoordinatorResponseSeverity::Ordinary).await, Ok(()));
     assert_eq!(
-        confirm(StaleResponseImpact::FinalError).await,
+        confirm(StaleCoordinatorResponseSeverity::FinalError).await,
         unconfirmed,
         "no controller confirms it"
     );
 
     images.receive(&image(&[OTHER]));
-    let deposed = confirm(StaleResponseImpact::Ordinary).await;
+    let deposed = confirm(StaleCoordinatorResponseSeverity::Ordinary).await;
     assert_eq!(
         deposed,
         Err(ErrorCode::NotCoordinator),
@@ -196,7 +196,7 @@ async fn a_coordinator_that_may_have_been_deposed_gives_retriable_errors() {
     images.receive(&asked_in);
     tokio::time::advance(timings.timeout).await;
     assert_eq!(
-        confirm(StaleResponseImpact::Ordinary).await,
+        confirm(StaleCoordinatorResponseSeverity::Ordinary).await,
         unconfirmed,
         "after a pause"
     );

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use coordinator::runtime::{self, ShardRegistry, placement};
 use coordinator::transaction::{
-    MarkerCommand, TransactionConfig, TransactionReply, TransactionRequest, TransactionShard,
+    WriteTxnMarkersCommand, TransactionConfig, TransactionReply, TransactionRequest, TransactionShard,
     TransactionStats,
 };
-use coordinator::transaction_runtime::TransactionContextSource;
+use coordinator::transaction_runtime::TransactionConfigPublisher;
 use metadata::ClusterImage;
 use protocol::{BrokerId, ErrorCode, TRANSACTION_STATE};
 use replication::ReplicaManager;
@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::groups::CoordinatorLookupResult;
 use super::internal_topic::{InternalTopic, InternalTopicSpec};
-use super::leadership::{LeadershipCheck, StaleResponseImpact};
+use super::leadership::{LeadershipCheck, StaleCoordinatorResponseSeverity};
 use crate::config::TransactionSettings;
 use crate::control_plane::clock::ClusterClock;
 use crate::control_plane::controller_client::ControllerClient;
@@ -47,7 +47,7 @@ pub struct TransactionCoordinatorDependencies {
 
 /// The queue of commands to write transaction markers, in the order in which this broker's coordinator shards issued
 /// them.
-pub(crate) type MarkerCommandQueue = mpsc::UnboundedReceiver<MarkerCommand>;
+pub(crate) type WriteTxnMarkersCommandQueue = mpsc::UnboundedReceiver<WriteTxnMarkersCommand>;
 
 /// Serves the transactional ids that this broker coordinates and locates the others. Clones share the state.
 #[derive(Clone, Debug)]
@@ -64,13 +64,13 @@ impl TransactionCoordinator {
     pub(crate) fn start(
         parts: TransactionCoordinatorDependencies,
         stop: CancellationToken,
-    ) -> (Self, MarkerCommandQueue) {
+    ) -> (Self, WriteTxnMarkersCommandQueue) {
         // The queue is bounded by the transactions being ended: each id has at most one valid command.
         let (ordered, orders) = mpsc::unbounded_channel();
         let on_runtime = runtime::CoordinatorDeps {
             images: parts.images.subscribe(),
             replicas: parts.replicas,
-            context_source: TransactionContextSource::new(transaction_config(&parts.settings)),
+            context_source: TransactionConfigPublisher::new(transaction_config(&parts.settings)),
             commit_timeout: COMMIT_TIMEOUT,
             wall_clock: Arc::new(parts.clock),
             commands: Arc::new(move |_, order| {
@@ -115,9 +115,9 @@ impl TransactionCoordinator {
             // The marker writer is on this broker, and partitions fence the markers of a deposed coordinator.
             _ if is_report => return reply,
             Err(error) if error.is_retriable() => return reply,
-            Err(_) => StaleResponseImpact::FinalError,
-            Ok(TransactionReply::Missing(missing)) if !missing.is_empty() => StaleResponseImpact::FinalError,
-            Ok(_) => StaleResponseImpact::Ordinary,
+            Err(_) => StaleCoordinatorResponseSeverity::FinalError,
+            Ok(TransactionReply::Missing(missing)) if !missing.is_empty() => StaleCoordinatorResponseSeverity::FinalError,
+            Ok(_) => StaleCoordinatorResponseSeverity::Ordinary,
         };
         self.leadership.confirm(&image, transactional_id, kind).await?;
         reply

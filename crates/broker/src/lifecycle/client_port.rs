@@ -16,7 +16,7 @@ use server::listener::{KafkaService, Peer, SniffedStream};
 use server::log_limiter::LogRateLimiter;
 
 /// Serves the Kafka connections of one listener.
-pub(super) struct KafkaPort {
+pub(super) struct KafkaConnectionHandler {
     pub(super) listener: Arc<str>,
     pub(super) context: Arc<BrokerContext>,
     /// Set if clients must authenticate.
@@ -28,7 +28,7 @@ pub(super) struct KafkaPort {
     pub(super) open: watch::Receiver<bool>,
 }
 
-impl KafkaService for KafkaPort {
+impl KafkaService for KafkaConnectionHandler {
     fn serve(&self, stream: SniffedStream, peer: Peer, stop: CancellationToken) -> BoxFuture<'static, ()> {
         if !*self.open.borrow() {
             debug!(peer = %peer.address, "connection closed: the broker is still starting");

@@ -12,13 +12,13 @@ use crate::api::console::{
 };
 use crate::config::{BrokerConfig, ListenerConfig, SecurityProtocol};
 use crate::control_plane::identity::NodeIdentity;
-use server::http::origin::KnownHosts;
+use server::http::origin::AllowedHostNames;
 
 /// The state shared by the consoles of all listeners.
 #[derive(Debug)]
 pub(super) struct SharedConsoleState {
     rights: ConsoleRights,
-    names: KnownHosts,
+    names: AllowedHostNames,
     identity: Arc<NodeIdentity>,
     calls: JsonApiState,
 }
@@ -57,10 +57,10 @@ impl SharedConsoleState {
 }
 
 /// The names by which a browser may reach this broker.
-pub(super) fn host_names(config: &BrokerConfig) -> KnownHosts {
+pub(super) fn host_names(config: &BrokerConfig) -> AllowedHostNames {
     let advertised = config.advertised.iter().map(|endpoint| endpoint.host.clone());
     let bound = config.listeners.iter().map(|listener| listener.bind.host.clone());
-    KnownHosts::new(
+    AllowedHostNames::new(
         advertised
             .chain(bound)
             .chain(config.console.hosts.iter().cloned()),

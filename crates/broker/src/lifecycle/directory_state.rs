@@ -22,17 +22,17 @@ const CHECKPOINT_EVERY: Duration = Duration::from_secs(1);
 
 /// The stored state of all usable log directories.
 #[derive(Debug)]
-pub(super) struct LogDirRegistrationStates {
+pub(super) struct LogDirBrokerEpochStates {
     logs: Arc<LogManager>,
     paths: Vec<PathBuf>,
-    directories: Vec<LogDirRegistrationState>,
+    directories: Vec<LogDirBrokerEpochState>,
     metadata: Arc<MetadataStore>,
     voters: Arc<VoterCache>,
     epoch: Mutex<Option<BrokerEpoch>>,
 }
 
 #[derive(Debug)]
-struct LogDirRegistrationState {
+struct LogDirBrokerEpochState {
     id: DirectoryId,
     epoch: Option<BrokerEpoch>,
     /// The incarnation ids that earlier processes recorded in the directory. `None` if this process could not record
@@ -40,7 +40,7 @@ struct LogDirRegistrationState {
     runs: Option<DirectoryRuns>,
 }
 
-impl LogDirRegistrationStates {
+impl LogDirBrokerEpochStates {
     /// Reads the stored state and records this process's incarnation id. `epochs` are in the order of
     /// [`LogManager::directories`]. Blocking.
     pub(super) fn read(
@@ -75,7 +75,7 @@ impl LogDirRegistrationStates {
         let remembered = ids
             .into_iter()
             .zip(runs)
-            .map(|(id, runs)| LogDirRegistrationState {
+            .map(|(id, runs)| LogDirBrokerEpochState {
                 id,
                 epoch: epoch_of(id),
                 runs,
@@ -110,7 +110,7 @@ impl LogDirRegistrationStates {
         told.unwrap_or_default()
     }
 
-    fn of(&self, ids: &[DirectoryId]) -> Option<Vec<&LogDirRegistrationState>> {
+    fn of(&self, ids: &[DirectoryId]) -> Option<Vec<&LogDirBrokerEpochState>> {
         let find = |id: &DirectoryId| {
             let mut known = self.directories.iter();
             known.find(|directory| directory.id == *id && directory.runs.is_some())

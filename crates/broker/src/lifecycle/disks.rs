@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::StartError;
-use super::directory_state::LogDirRegistrationStates;
+use super::directory_state::LogDirBrokerEpochStates;
 use crate::config::BrokerConfig;
 use crate::control_plane::clock::ClusterClock;
 
@@ -20,7 +20,7 @@ pub(super) struct OpenedLogDirs {
     pub(super) logs: Arc<LogManager>,
     pub(super) report: StartupReport,
     /// The controller-related state stored in them.
-    pub(super) memory: Arc<LogDirRegistrationStates>,
+    pub(super) memory: Arc<LogDirBrokerEpochStates>,
 }
 
 impl OpenedLogDirs {
@@ -44,7 +44,7 @@ impl OpenedLogDirs {
             let (logs, report) = LogManager::open(manager, &boot_id())?;
             let epochs = &report.log_dir_epochs;
             let memory =
-                LogDirRegistrationStates::read(&config.log_dirs, Arc::clone(&logs), epochs, incarnation);
+                LogDirBrokerEpochStates::read(&config.log_dirs, Arc::clone(&logs), epochs, incarnation);
             Ok(Self {
                 logs,
                 report,

@@ -6,7 +6,7 @@ use server::http::RemovableMetricSeries;
 use tokio_util::sync::CancellationToken;
 
 use crate::context::BrokerContext;
-use crate::monitoring::group_lag::{self, LagSources};
+use crate::monitoring::group_lag::{self, LagMeasurementDependencies};
 use crate::service::{ForwardingPolicy, LeaderOffsetLookup};
 
 /// Measures the lag of this broker's groups until `stop`.
@@ -15,7 +15,7 @@ pub(super) async fn measure_lag(
     series: RemovableMetricSeries,
     stop: CancellationToken,
 ) {
-    let sources = LagSources {
+    let sources = LagMeasurementDependencies {
         groups: &broker.groups,
         clock: &broker.clock,
         history: &broker.lag_history,

@@ -17,7 +17,7 @@ use super::startup_ports::StartupHealthServer;
 use crate::config::advertised_host;
 use crate::config::{BrokerConfig, HostPort, ListenerConfig};
 use server::listener;
-use server::listener::{PeerPolicy, TlsMode, warn_of_exposure};
+use server::listener::{InterNodeAccessPolicy, TlsMode, warn_of_exposure};
 
 /// A port that is bound and not served yet.
 pub(super) struct BoundPort {
@@ -149,8 +149,8 @@ fn with_port(address: &HostPort, bound: u16) -> HostPort {
 
 /// The access policy of the internal port, built from the static configuration without the users and ACLs in the
 /// cluster metadata.
-pub(super) fn node_policy(config: &BrokerConfig) -> PeerPolicy {
-    PeerPolicy::new(config.node_security.brokers.clone(), config.authorizer.clone())
+pub(super) fn node_policy(config: &BrokerConfig) -> InterNodeAccessPolicy {
+    InterNodeAccessPolicy::new(config.node_security.brokers.clone(), config.authorizer.clone())
 }
 
 /// Whether every client of `listener` needs a certificate.

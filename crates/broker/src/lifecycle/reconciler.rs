@@ -17,7 +17,7 @@ use tonic::Status;
 use tracing::error;
 use transport::Dialer;
 
-use super::directory_state::LogDirRegistrationStates;
+use super::directory_state::LogDirBrokerEpochStates;
 use super::recovered::FailedReplicas;
 use crate::control_plane::clock;
 use crate::control_plane::clock::ClusterClock;
@@ -38,7 +38,7 @@ pub(super) struct ReplicaReconciler {
     /// Whether the cluster id has been written to the log directories.
     pub(super) directories_named: AtomicBool,
     /// The controller-related state stored in the log directories.
-    pub(super) memory: Arc<LogDirRegistrationStates>,
+    pub(super) memory: Arc<LogDirBrokerEpochStates>,
 }
 
 impl ReplicaReconciler {

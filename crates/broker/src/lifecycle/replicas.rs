@@ -11,7 +11,7 @@ use tracing::warn;
 use super::reconciler::LocalBrokerIdentity;
 use super::start::CoreBrokerComponents;
 use super::{StartError, recovered};
-use crate::control_plane::directory_channel::ControllerDirectoryChannel;
+use crate::control_plane::directory_channel::AssignReplicasToDirsSender;
 use crate::control_plane::isr_channel::ControllerIsrChannel;
 
 /// The name of the store for high watermark checkpoints, in the first log directory.
@@ -31,7 +31,7 @@ impl ReplicationComponents {
     ) -> Result<Self, StartError> {
         let manager = open_manager(base, logs).await?;
         recovered::bring_back(logs, &manager);
-        manager.set_directory_channel(Arc::new(ControllerDirectoryChannel::new(
+        manager.set_directory_channel(Arc::new(AssignReplicasToDirsSender::new(
             base.config.node_id,
             base.broker_epoch.clone(),
             base.controller.clone(),

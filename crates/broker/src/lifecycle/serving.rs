@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
 
-use super::client_port::KafkaPort;
+use super::client_port::KafkaConnectionHandler;
 use super::consoles::{SharedConsoleState, host_names};
 use super::ports::{BoundPort, BoundPorts, node_policy, requires_certificate};
 use super::readiness::{StartupReplicaCatchUpState, readiness};
@@ -21,20 +21,20 @@ use crate::api::admin::AdminService;
 use crate::api::auth;
 use crate::api::auth::{CredentialVerifier, StaleMetadataGuard};
 use crate::api::records::RecordsService;
-use crate::api::relay::RelayService;
+use crate::api::relay::InterBrokerForwardingService;
 use crate::clients::caller::{Caller, INTERNAL_PORT};
 use crate::context::BrokerContext;
-use crate::control_plane::applied_metadata::AppliedMetadataService;
+use crate::control_plane::applied_metadata::MetadataImageExportService;
 use crate::control_plane::identity::NodeIdentity;
-use crate::control_plane::node_service::NodeService;
+use crate::control_plane::node_service::NodeProbeService;
 use crate::control_plane::session::SessionStatus;
 use crate::peers;
 use crate::service::CallerScopedBrokerService;
 use server::http;
-use server::http::{MetricNamesPolicy, MetricsPage};
+use server::http::{TopicAndGroupMetricsAuthorizer, MetricsPage};
 use server::listener;
 use server::listener::{
-    ClientServices, ConnectionLimiter, ListenerServices, NodeServices, TlsMode, keep_certificate,
+    ClientServices, ConnectionLimiter, ListenerServices, InterNodeServices, TlsMode, keep_certificate,
 };
 use server::log_limiter::LogRateLimiter;
 
@@ -108,9 +108,9 @@ impl ListenerContext {
             .layer(axum::Extension(self.metric_names_policy(listener)))
     }
 
-    fn metric_names_policy(&self, listener: &str) -> MetricNamesPolicy {
+    fn metric_names_policy(&self, listener: &str) -> TopicAndGroupMetricsAuthorizer {
         let (context, listener) = (Arc::clone(&self.context), Arc::from(listener));
-        MetricNamesPolicy(Arc::new(move |request| {
+        TopicAndGroupMetricsAuthorizer(Arc::new(move |request| {
             let service =
                 CallerScopedBrokerService::new(Arc::clone(&context), Caller::over_grpc(request, &listener));
             let principal = request.extensions().get::<Principal>().cloned();
@@ -121,20 +121,20 @@ impl ListenerContext {
         }))
     }
 
-    fn node_services(&self, base: &CoreBrokerComponents, leaders: LeaderService) -> NodeServices {
+    fn node_services(&self, base: &CoreBrokerComponents, leaders: LeaderService) -> InterNodeServices {
         let identity = || Arc::clone(&base.identity);
         let metadata = || Arc::clone(&base.metadata);
         let admin = AdminService::new(Arc::clone(&self.context), INTERNAL_PORT);
-        let node = Routes::new(NodeService::server(
+        let node = Routes::new(NodeProbeService::server(
             identity(),
             base.locator.clone(),
             Some(metadata()),
         ))
         .add_service(replication_server(leaders))
         .add_service(peers::admin::server(admin, identity()))
-        .add_service(RelayService::server(identity(), Arc::clone(&self.context)))
-        .add_service(AppliedMetadataService::server(identity(), metadata()));
-        NodeServices {
+        .add_service(InterBrokerForwardingService::server(identity(), Arc::clone(&self.context)))
+        .add_service(MetadataImageExportService::server(identity(), metadata()));
+        InterNodeServices {
             web: self.web(INTERNAL_PORT, node),
             policy: node_policy(&base.config).following(base.images.clone()),
         }
@@ -185,7 +185,7 @@ impl ListenerContext {
             let console = consoles.router(listener, public.clone());
             let web = self.web(&name, public).merge(console);
             let web = StaleMetadataGuard::new(context, verifier.as_deref()).protect(web);
-            let kafka = KafkaPort {
+            let kafka = KafkaConnectionHandler {
                 listener: Arc::from(name.as_str()),
                 context: Arc::clone(context),
                 verifier: verifier.clone(),

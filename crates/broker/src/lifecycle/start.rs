@@ -49,7 +49,7 @@ use crate::monitoring::stray_logs;
 use crate::monitoring::topic_traffic::TopicTraffic;
 use crate::partitions::append::ProduceAppender;
 use crate::peers::PeerConnections;
-use crate::peers::shutdown::NodeShutdown;
+use crate::peers::shutdown::BrokerShutdownRequester;
 use crate::relay::write_markers;
 use crate::service::hanging_monitor;
 use server::http;
@@ -291,7 +291,7 @@ impl CoreBrokerComponents {
             PeerConnections::new(Arc::clone(&self.identity), self.images.clone()),
         );
         let context = Arc::new(BrokerContext {
-            shutdown: NodeShutdown::new(me, peers.clone(), shutdown_requested.clone()),
+            shutdown: BrokerShutdownRequester::new(me, peers.clone(), shutdown_requested.clone()),
             groups: GroupCoordinator::start(groups, self.stop.child_token()),
             transactions,
             peers,

@@ -19,12 +19,12 @@ use crate::api::auth;
 use crate::config::{ConnectionLimits, ListenerConfig};
 use crate::control_plane::controller_client::ControllerLocator;
 use crate::control_plane::identity::NodeIdentity;
-use crate::control_plane::node_service::NodeService;
+use crate::control_plane::node_service::NodeProbeService;
 use server::http;
 use server::http::Readiness;
 use server::listener;
 use server::listener::{
-    ClientServices, ConnectionLimiter, KafkaService, ListenerServices, NodeServices, Peer, PeerPolicy,
+    ClientServices, ConnectionLimiter, KafkaService, ListenerServices, InterNodeServices, Peer, InterNodeAccessPolicy,
     SniffedStream,
 };
 
@@ -63,7 +63,7 @@ impl StartupHealthServer {
             } else {
                 web
             },
-            kafka: Arc::new(ClosedKafkaPort),
+            kafka: Arc::new(RejectAllKafkaConnections),
             gate: ConnectionLimiter::new(ConnectionLimits::default()),
             requires_certificate: requires_certificate(listener),
             stop: self.stop.clone(),
@@ -73,10 +73,10 @@ impl StartupHealthServer {
 
     /// The services of the internal port during startup: the HTTP endpoints and the `Node` service, which reports this
     /// node's identity.
-    pub(super) fn node_services(&self, policy: PeerPolicy) -> NodeServices {
+    pub(super) fn node_services(&self, policy: InterNodeAccessPolicy) -> InterNodeServices {
         let nobody = ControllerLocator::new(Arc::clone(&self.identity), Vec::new());
-        let node = NodeService::server(Arc::clone(&self.identity), nobody, None);
-        NodeServices {
+        let node = NodeProbeService::server(Arc::clone(&self.identity), nobody, None);
+        InterNodeServices {
             web: self.pages(Routes::new(node)),
             policy,
         }
@@ -95,7 +95,7 @@ impl StartupHealthServer {
         &self,
         port: &BoundPort,
         clients: Option<ClientServices>,
-        nodes: Option<NodeServices>,
+        nodes: Option<InterNodeServices>,
     ) -> std::io::Result<()> {
         let duplicate = TcpListener::from_std(port.socket.as_fd().try_clone_to_owned()?.into())?;
         let tls = port.tls.clone();
@@ -109,9 +109,9 @@ impl StartupHealthServer {
 }
 
 /// Closes Kafka connections immediately, as if the port were not open yet.
-struct ClosedKafkaPort;
+struct RejectAllKafkaConnections;
 
-impl KafkaService for ClosedKafkaPort {
+impl KafkaService for RejectAllKafkaConnections {
     fn serve(&self, _: SniffedStream, _: Peer, _: CancellationToken) -> BoxFuture<'static, ()> {
         futures::future::ready(()).boxed()
     }
@@ -130,7 +130,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tonic::Code;
     use tonic::transport::Endpoint;
-    use transport::NodeListener;
+    use transport::InterNodeListenerSecurity;
 
     use super::*;
     use crate::config::{HostPort, SecurityProtocol};
@@ -155,7 +155,7 @@ mod tests {
         let any = HostPort::new("127.0.0.1", 0);
         let port = || BoundPort::bind(&any, TlsMode::Never);
         let (internal, client) = (port().await.unwrap(), port().await.unwrap());
-        let nodes = early.node_services(PeerPolicy::new(NodeListener::default(), None));
+        let nodes = early.node_services(InterNodeAccessPolicy::new(InterNodeListenerSecurity::default(), None));
         early.serve(&internal, None, Some(nodes)).unwrap();
         let with_sasl = ListenerConfig {
             name: "CLIENTS".to_owned(),

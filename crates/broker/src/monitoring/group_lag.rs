@@ -27,7 +27,7 @@ use coordinator::group::{GROUP_STATES, GroupLag, GroupShard};
 use history::GroupLagMeasurement;
 pub(crate) use history::LagHistory;
 use server::http::{RemovableMetricSeries, label_value};
-use unread::FirstUnreadOffsets;
+use unread::FirstUnconsumedOffsetCache;
 
 /// The interval between measurements.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -35,12 +35,12 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// older samples are further apart.
 const SAMPLES: usize = 60;
 /// A topic name and a partition index.
-type NamedPartition = (Arc<str>, i32);
+type TopicNameAndPartition = (Arc<str>, i32);
 /// A partition and the offset committed for it, if any.
-type CommittedPosition = (NamedPartition, Option<i64>);
+type CommittedPosition = (TopicNameAndPartition, Option<i64>);
 
 /// The broker components that a lag measurement uses.
-pub(crate) struct LagSources<'a, F> {
+pub(crate) struct LagMeasurementDependencies<'a, F> {
     pub(crate) groups: &'a GroupCoordinator,
     pub(crate) clock: &'a ClusterClock,
     pub(crate) history: &'a LagHistory,
@@ -50,7 +50,7 @@ pub(crate) struct LagSources<'a, F> {
 
 /// Measures lag until `stop` is cancelled, and publishes each result to `shown`.
 pub(crate) async fn measure<F, R>(
-    sources: LagSources<'_, F>,
+    sources: LagMeasurementDependencies<'_, F>,
     shown: RemovableMetricSeries,
     stop: CancellationToken,
 ) where
@@ -59,7 +59,7 @@ pub(crate) async fn measure<F, R>(
 {
     let mut clock = tokio::time::interval(INTERVAL);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut ends, mut unread) = (EndOffsetSamples::default(), FirstUnreadOffsets::default());
+    let (mut ends, mut unread) = (EndOffsetSamples::default(), FirstUnconsumedOffsetCache::default());
     let mut assigned = EndOffsetsAtAssignment::default();
     loop {
         tokio::select! {
@@ -69,7 +69,7 @@ pub(crate) async fn measure<F, R>(
         let shards = sources.groups.look_at_all(GroupShard::lag_view).await;
         let found: Vec<GroupLag> = shards.into_iter().flat_map(|view| view.groups).collect();
         report_groups(&found);
-        let places: BTreeSet<NamedPartition> =
+        let places: BTreeSet<TopicNameAndPartition> =
             found.iter().flat_map(positions).map(|(place, _)| place).collect();
         let (starts, latest) = tokio::join!(
             offsets_at(&sources.find_offsets, &places, At::Earliest(EarliestOffset {})),
@@ -120,7 +120,7 @@ fn report_groups(found: &[GroupLag]) {
     }
 }
 
-fn query((topic, partition): &NamedPartition, at: At) -> OffsetQuery {
+fn query((topic, partition): &TopicNameAndPartition, at: At) -> OffsetQuery {
     OffsetQuery {
         topic: topic.to_string(),
         partition: *partition,
@@ -132,9 +132,9 @@ fn query((topic, partition): &NamedPartition, at: At) -> OffsetQuery {
 /// Looks up an offset in each partition. Partitions whose leaders do not respond are omitted.
 async fn offsets_at<R: Future<Output = Vec<OffsetAnswer>>>(
     find_offsets: impl Fn(Vec<OffsetQuery>) -> R,
-    places: &BTreeSet<NamedPartition>,
+    places: &BTreeSet<TopicNameAndPartition>,
     at: At,
-) -> BTreeMap<NamedPartition, i64> {
+) -> BTreeMap<TopicNameAndPartition, i64> {
     let queries = places.iter().map(|place| query(place, at)).collect();
     let answers = find_offsets(queries).await;
     places
@@ -149,7 +149,7 @@ fn measured(
     found: &[GroupLag],
     ends: &EndOffsetSamples,
     assigned: &EndOffsetsAtAssignment,
-    unread: &FirstUnreadOffsets,
+    unread: &FirstUnconsumedOffsetCache,
     now: Instant,
 ) -> Vec<GroupLagMeasurement> {
     let groups = found.iter().map(|group| {
@@ -216,12 +216,12 @@ struct ConsumerLag {
 
 /// Timestamped samples of each partition's end offset.
 #[derive(Debug, Default)]
-struct EndOffsetSamples(BTreeMap<NamedPartition, VecDeque<(Instant, i64)>>);
+struct EndOffsetSamples(BTreeMap<TopicNameAndPartition, VecDeque<(Instant, i64)>>);
 
 impl EndOffsetSamples {
     /// Records the end offsets of `places`, and drops all other partitions because no group uses them any more. A
     /// partition whose leader did not respond keeps its samples, so its lag in seconds keeps growing.
-    fn take(&mut self, now: Instant, places: &BTreeSet<NamedPartition>, ends: BTreeMap<NamedPartition, i64>) {
+    fn take(&mut self, now: Instant, places: &BTreeSet<TopicNameAndPartition>, ends: BTreeMap<TopicNameAndPartition, i64>) {
         self.0.retain(|place, _| places.contains(place));
         for (place, end) in ends {
             let samples = self.0.entry(place).or_default();
@@ -238,7 +238,7 @@ impl EndOffsetSamples {
 
     /// The number of records from `committed` to the end, and the estimated age of the first one. The age never exceeds
     /// that of the oldest sample. Returns `None` if the end offset is unknown.
-    fn lag(&self, place: &NamedPartition, committed: i64, now: Instant) -> Option<ConsumerLag> {
+    fn lag(&self, place: &TopicNameAndPartition, committed: i64, now: Instant) -> Option<ConsumerLag> {
         let samples = self.0.get(place)?;
         let &(_, end) = samples.back()?;
         let records = end.saturating_sub(committed).max(0);
@@ -286,8 +286,8 @@ mod tests {
 
     use super::*;
 
-    fn sampled(ends: &[i64]) -> (EndOffsetSamples, NamedPartition, Instant) {
-        let place: NamedPartition = (Arc::from("orders"), 0);
+    fn sampled(ends: &[i64]) -> (EndOffsetSamples, TopicNameAndPartition, Instant) {
+        let place: TopicNameAndPartition = (Arc::from("orders"), 0);
         let (mut all, start) = (EndOffsetSamples::default(), Instant::now());
         for (at, &end) in (0..).zip(ends) {
             let places = BTreeSet::from([place.clone()]);
@@ -393,7 +393,7 @@ ottla_group_lag_seconds{group="g",topic="orders",partition="0"} 5
 ottla_group_lag_seconds{group="a\"b\\c\nd",topic="orders",partition="0"} 0
 
 "#;
-        let mut unread = FirstUnreadOffsets::default();
+        let mut unread = FirstUnconsumedOffsetCache::default();
         let all = found.iter().flat_map(positions).collect();
         unread.plan(now, all, &BTreeMap::new(), &BTreeMap::new());
         let page = |found| {
@@ -429,7 +429,7 @@ ottla_group_lag_seconds{group="a\"b\\c\nd",topic="orders",partition="0"} 0
                 None => group.uncommitted.push((topic, index)),
             }
             let at = |offset| BTreeMap::from([(place.clone(), offset)]);
-            let mut unread = FirstUnreadOffsets::default();
+            let mut unread = FirstUnconsumedOffsetCache::default();
             let (found, mut assigned) = ([group], EndOffsetsAtAssignment::default());
             assigned.update(&found, &at(assigned_at));
             assigned.update(&found, &BTreeMap::new());

@@ -10,7 +10,7 @@ use protocol::{
 };
 use replication::{
     Acks, AppendOrigin, DiskFullError, Partition, PartitionAppendError, PendingAppendHandle,
-    ProduceAppendRequest, ReplicaManager, TransactionBeginPermission,
+    ProduceAppendRequest, ReplicaManager, TransactionVerificationStatus,
 };
 
 use crate::config::BrokerConfig;
@@ -89,7 +89,7 @@ pub(crate) struct ValidatedBatch {
 
 impl ValidatedBatch {
     /// Queues the batch. Appends are made in the order of these calls.
-    pub(crate) fn append(self, permit: TransactionBeginPermission) -> PendingAppendHandle {
+    pub(crate) fn append(self, permit: TransactionVerificationStatus) -> PendingAppendHandle {
         metrics::counter!(metric_names::TOPIC_BYTES_IN).increment(self.bytes);
         let records = self.record_count.unsigned_abs().into();
         metrics::counter!(metric_names::RECORDS_IN).increment(records);
@@ -143,7 +143,7 @@ impl ProduceAppender {
         producing: AppendOptions,
     ) -> Result<PendingAppendHandle, AppendError> {
         let validated = self.validate(image, topic, partition, batches, producing).await?;
-        Ok(validated.append(TransactionBeginPermission::Inside))
+        Ok(validated.append(TransactionVerificationStatus::Inside))
     }
 
     /// Validates `batches`, of which there must be one.

@@ -14,14 +14,14 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Shuts down this broker, or asks another one to shut down.
 #[derive(Clone, Debug)]
-pub struct NodeShutdown {
+pub struct BrokerShutdownRequester {
     me: BrokerId,
     peers: PeerConnections,
     /// Cancelled once this broker has been asked to shut down.
     requested: CancellationToken,
 }
 
-impl NodeShutdown {
+impl BrokerShutdownRequester {
     /// Creates the handle for broker `me`, which shuts down when `requested` is cancelled.
     pub(crate) fn new(me: BrokerId, peers: PeerConnections, requested: CancellationToken) -> Self {
         Self { me, peers, requested }

@@ -6,7 +6,7 @@ use replication::{Acks, FetchedRecords};
 use storage::{Records, TransferMode};
 use tokio::time::Instant;
 
-use super::{AppendedBatch, PartitionRead};
+use super::{AppendedBatch, PartitionReadRequest};
 use crate::{
     context::BrokerContext,
     partitions::{
@@ -52,7 +52,7 @@ pub(crate) async fn append(
 
 pub(crate) async fn read(
     broker: &BrokerContext,
-    reads: &[PartitionRead],
+    reads: &[PartitionReadRequest],
     limits: FetchLimits,
 ) -> Vec<Result<FetchedRecords, ErrorCode>> {
     let wanted: Vec<PartitionFetchParams> = reads

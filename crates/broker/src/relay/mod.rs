@@ -1,6 +1,6 @@
 //! Runs requests at partition leaders and coordinators, on this broker or on another one.
 //!
-//! [`RequestRelay`] executes a client's request at the partition leader or group coordinator. Among Kafka requests only
+//! [`LeaderAndCoordinatorRouter`] executes a client's request at the partition leader or group coordinator. Among Kafka requests only
 //! OffsetFetch is relayed; for gRPC, all produce, fetch and commit calls are. The request runs locally or on another
 //! broker (`proto/ottla/v1/relay.proto`). That broker serves or rejects it but never forwards it, so calls cannot loop.
 //!
@@ -38,7 +38,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Routes requests to leaders and coordinators. Clones share the connections.
 #[derive(Clone, Debug)]
-pub(crate) struct RequestRelay {
+pub(crate) struct LeaderAndCoordinatorRouter {
     broker: Arc<BrokerContext>,
 }
 
@@ -52,14 +52,14 @@ pub(crate) struct AppendedBatch {
 
 /// One partition to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct PartitionRead {
+pub(crate) struct PartitionReadRequest {
     pub(crate) tp: TopicPartition,
     pub(crate) from: Offset,
     /// The epoch of the reader's last record, with which the leader detects divergence.
     pub(crate) last_epoch: Option<LeaderEpoch>,
 }
 
-impl RequestRelay {
+impl LeaderAndCoordinatorRouter {
     pub(crate) fn new(broker: Arc<BrokerContext>) -> Self {
         Self { broker }
     }
@@ -105,7 +105,7 @@ impl RequestRelay {
     pub(crate) async fn read(
         &self,
         leader: BrokerId,
-        reads: &[PartitionRead],
+        reads: &[PartitionReadRequest],
         limits: FetchLimits,
     ) -> Vec<Result<FetchedRecords, ErrorCode>> {
         if leader == self.broker.config.node_id {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use coordinator::transaction::{ProducerIdAndEpoch, TransactionPartitions, TransactionalId};
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt, TryFutureExt};
-use protocol::batch::{EndMarker, TransactionEnd, TransactionVersion};
+use protocol::batch::{EndMarker, TransactionOutcome, TransactionVersion};
 use protocol::grpc::v1::{
     AssignedTopic, KafkaError, RelayJoinTransactionReply, RelayJoinTransactionRequest, RelayMarker,
     RelayMarkerResult, RelayWriteMarkersReply, RelayWriteMarkersRequest, TransactionProtocol,
@@ -99,7 +99,7 @@ fn marker_to_wire((tp, end): &(TopicPartition, EndTransaction)) -> RelayMarker {
         partition: tp.partition.get(),
         producer_id: end.producer_id.get(),
         producer_epoch: end.producer_epoch.0.into(),
-        committed: end.marker.end == TransactionEnd::Commit,
+        committed: end.marker.end == TransactionOutcome::Commit,
         coordinator_epoch: end.marker.coordinator_epoch.0,
         protocol: protocol_to_wire(end.version).into(),
     }
@@ -171,9 +171,9 @@ pub(crate) fn write_markers(
 fn end_of(marker: &RelayMarker, timestamp: i64) -> Result<EndTransaction, Status> {
     let producer = producer(marker.producer_id, marker.producer_epoch)?;
     let end = if marker.committed {
-        TransactionEnd::Commit
+        TransactionOutcome::Commit
     } else {
-        TransactionEnd::Abort
+        TransactionOutcome::Abort
     };
     Ok(EndTransaction {
         producer_id: producer.id,

@@ -8,7 +8,7 @@ use protocol::grpc::v1::{
 use protocol::{ErrorCode, LeaderEpoch, Offset, ProducerId};
 use replication::{AbortedTransaction, Acks, EpochEndOffset, FetchIsolation, FetchedRecords};
 
-use super::{AppendedBatch, PartitionRead};
+use super::{AppendedBatch, PartitionReadRequest};
 use crate::partitions::append::AppendError;
 
 pub(crate) fn kafka_error(code: ErrorCode, message: impl Into<String>) -> KafkaError {
@@ -90,7 +90,7 @@ pub(crate) fn appended(reply: RelayAppendReply) -> Result<AppendedBatch, AppendE
     }
 }
 
-pub(crate) fn read_to_wire(read: &PartitionRead) -> RelayPartitionRead {
+pub(crate) fn read_to_wire(read: &PartitionReadRequest) -> RelayPartitionRead {
     RelayPartitionRead {
         topic_id: Bytes::copy_from_slice(read.tp.topic_id.0.as_bytes()),
         partition: read.tp.partition.get(),

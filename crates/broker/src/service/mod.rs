@@ -29,10 +29,10 @@ pub(crate) use records::fetch::{FetchOptions, FetchPartition, FetchTopic, Partit
 pub(crate) use records::offset_search::{FoundOffset, OffsetSpec};
 pub(crate) use records::partition_offsets::LeaderOffsetLookup;
 pub(crate) use records::produce::{
-    CooperativeYieldBudget, ProduceOptions, ProducedPartitionData, ProducerTransaction,
+    CooperativeYieldBudget, ProduceOptions, PartitionRecordsToProduce, ProducerTransaction,
 };
 pub(crate) use topics::configs::DescribeConfigsError;
 pub(crate) use topics::topic_ref::TopicRef;
-pub(crate) use transaction_admin::{CoordinatorFreshnessCheck, TransactionAdmin};
+pub(crate) use transaction_admin::{MetadataFreshnessCheckMethod, TransactionAdmin};
 pub(crate) use transactions::hanging_monitor;
-pub(crate) use transactions::markers::ClientTransactionMarker;
+pub(crate) use transactions::markers::WriteTxnMarkersRequestEntry;

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::KafkaClientArgs;
 use super::client_errors::ErrorRateLimiter;
 use super::lines::LineFormat;
-use super::printing::{CommitPolicy, PrintingConsumerContext, comes_too_early, is_broken_pipe};
+use super::printing::{OffsetCommitPolicy, PrintingConsumerContext, comes_too_early, is_broken_pipe};
 use crate::printable::eprint_line;
 use crate::signals;
 
@@ -125,7 +125,7 @@ impl ConsumeArgs {
         let consumer: BaseConsumer<PrintingConsumerContext> = config
             .create_with_context(PrintingConsumerContext::new(
                 self.format.clone(),
-                CommitPolicy::None,
+                OffsetCommitPolicy::None,
             ))
             .context("cannot create a consumer")?;
         // The library asks for its first token by an event, and connects once it has one. Nothing is assigned yet.
@@ -343,7 +343,7 @@ fn passes(error: &KafkaError) -> bool {
 }
 
 /// Derives the commit policy from librdkafka's `enable.auto.commit` and `auto.commit.interval.ms`.
-fn commits(config: &ClientConfig) -> anyhow::Result<CommitPolicy> {
+fn commits(config: &ClientConfig) -> anyhow::Result<OffsetCommitPolicy> {
     let wanted = match config.get("enable.auto.commit") {
         None => true,
         Some(value) => match value.to_ascii_lowercase().as_str() {
@@ -362,9 +362,9 @@ fn commits(config: &ClientConfig) -> anyhow::Result<CommitPolicy> {
         }
     };
     Ok(match interval {
-        _ if !wanted => CommitPolicy::None,
-        Duration::ZERO => CommitPolicy::AtTheEnd,
-        interval => CommitPolicy::Every(interval),
+        _ if !wanted => OffsetCommitPolicy::None,
+        Duration::ZERO => OffsetCommitPolicy::AtTheEnd,
+        interval => OffsetCommitPolicy::Every(interval),
     })
 }
 
@@ -372,7 +372,7 @@ fn commits(config: &ClientConfig) -> anyhow::Result<CommitPolicy> {
 mod tests {
     use super::*;
 
-    fn commits_with(settings: &[(&str, &str)]) -> Option<CommitPolicy> {
+    fn commits_with(settings: &[(&str, &str)]) -> Option<OffsetCommitPolicy> {
         let mut config = ClientConfig::new();
         for (name, value) in settings {
             config.set(*name, *value);
@@ -382,17 +382,17 @@ mod tests {
 
     #[test]
     fn settings_of_commits_mean_what_they_mean_to_the_library() {
-        let every = |ms| Some(CommitPolicy::Every(Duration::from_millis(ms)));
+        let every = |ms| Some(OffsetCommitPolicy::Every(Duration::from_millis(ms)));
         assert_eq!(commits_with(&[]), every(5000));
         for (value, expected) in [
             ("true", every(5000)),
             ("True", every(5000)),
             ("t", every(5000)),
             ("1", every(5000)),
-            ("false", Some(CommitPolicy::None)),
-            ("FALSE", Some(CommitPolicy::None)),
-            ("f", Some(CommitPolicy::None)),
-            ("0", Some(CommitPolicy::None)),
+            ("false", Some(OffsetCommitPolicy::None)),
+            ("FALSE", Some(OffsetCommitPolicy::None)),
+            ("f", Some(OffsetCommitPolicy::None)),
+            ("0", Some(OffsetCommitPolicy::None)),
             ("yes", None),
             ("", None),
         ] {
@@ -404,7 +404,7 @@ mod tests {
         }
         for (value, expected) in [
             ("100", every(100)),
-            ("0", Some(CommitPolicy::AtTheEnd)),
+            ("0", Some(OffsetCommitPolicy::AtTheEnd)),
             ("-1", None),
         ] {
             assert_eq!(

@@ -29,7 +29,7 @@ use crate::printable::{eprint_line, printable_record};
 
 /// Whether and when offsets are committed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum CommitPolicy {
+pub(super) enum OffsetCommitPolicy {
     /// Never commit offsets.
     None,
     /// Commit before partitions are revoked, and at exit.
@@ -42,23 +42,23 @@ pub(super) enum CommitPolicy {
 #[derive(Debug)]
 pub(super) struct PrintingConsumerContext {
     format: LineFormat,
-    commits: CommitPolicy,
+    commits: OffsetCommitPolicy,
     /// Whether this member has received an assignment.
     joined: AtomicBool,
-    printed: Mutex<PrinterState>,
+    printed: Mutex<RecordPrinterState>,
 }
 
 #[derive(Debug)]
-struct PrinterState {
+struct RecordPrinterState {
     out: BufWriter<Stdout>,
     to_terminal: bool,
     line: Vec<u8>,
-    reached: ReadPositions,
+    reached: ConsumerPositions,
 }
 
 /// The read positions of the partitions.
 #[derive(Debug, Default)]
-struct ReadPositions {
+struct ConsumerPositions {
     /// The offset after the last record that was printed and is not committed, by topic and partition.
     next: BTreeMap<String, BTreeMap<i32, i64>>,
     /// The partitions that are at their end. Only used when a single topic is consumed.
@@ -66,17 +66,17 @@ struct ReadPositions {
 }
 
 impl PrintingConsumerContext {
-    pub(super) fn new(format: LineFormat, commits: CommitPolicy) -> Self {
+    pub(super) fn new(format: LineFormat, commits: OffsetCommitPolicy) -> Self {
         let stdout = io::stdout();
         Self {
             format,
             commits,
             joined: AtomicBool::new(false),
-            printed: Mutex::new(PrinterState {
+            printed: Mutex::new(RecordPrinterState {
                 to_terminal: stdout.is_terminal(),
                 out: BufWriter::new(stdout),
                 line: Vec::new(),
-                reached: ReadPositions::default(),
+                reached: ConsumerPositions::default(),
             }),
         }
     }
@@ -84,8 +84,8 @@ impl PrintingConsumerContext {
     /// How often to commit.
     pub(super) fn interval(&self) -> Option<Duration> {
         match self.commits {
-            CommitPolicy::None | CommitPolicy::AtTheEnd => None,
-            CommitPolicy::Every(interval) => Some(interval),
+            OffsetCommitPolicy::None | OffsetCommitPolicy::AtTheEnd => None,
+            OffsetCommitPolicy::Every(interval) => Some(interval),
         }
     }
 
@@ -123,7 +123,7 @@ impl PrintingConsumerContext {
             printed.flush()?;
         }
         printed.reached.at_end.remove(&message.partition());
-        if !matches!(self.commits, CommitPolicy::None) {
+        if !matches!(self.commits, OffsetCommitPolicy::None) {
             let next = message.offset() + 1;
             printed
                 .reached
@@ -165,18 +165,18 @@ impl PrintingConsumerContext {
         Ok(())
     }
 
-    fn printed(&self) -> MutexGuard<'_, PrinterState> {
+    fn printed(&self) -> MutexGuard<'_, RecordPrinterState> {
         self.printed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl PrinterState {
+impl RecordPrinterState {
     fn flush(&mut self) -> anyhow::Result<()> {
         self.out.flush().context("cannot write to standard output")
     }
 }
 
-impl ReadPositions {
+impl ConsumerPositions {
     fn printed(&mut self, topic: &str, partition: i32, next: i64) {
         match self.next.get_mut(topic) {
             Some(partitions) => {
@@ -275,7 +275,7 @@ mod tests {
     use super::*;
 
     /// Partitions, and the offsets to commit for them.
-    fn offsets(reached: &ReadPositions) -> Vec<(i32, i64)> {
+    fn offsets(reached: &ConsumerPositions) -> Vec<(i32, i64)> {
         let offsets = reached.offsets().expect("offsets");
         let elements = offsets.elements();
         let pairs = elements.iter().filter_map(|element| match element.offset() {
@@ -303,7 +303,7 @@ mod tests {
 
     #[test]
     fn only_what_is_given_up_is_forgotten() {
-        let mut reached = ReadPositions::default();
+        let mut reached = ConsumerPositions::default();
         for partition in 0..3 {
             reached.printed("orders", partition, 10);
             reached.at_end.insert(partition);

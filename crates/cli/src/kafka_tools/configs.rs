@@ -12,7 +12,7 @@ use security::{Secret, scram::ITERATIONS};
 
 use super::config_list::parse_config_list;
 use super::connection::{ToolAdminSession, ToolConnectionArgs};
-use super::entities::{EntityFlags, EntitySelection, QuotaSelection};
+use super::entities::{EntityFlags, SelectedConfigEntities, SelectedQuotaEntities};
 use crate::admin::{AuthenticatedAdminClient, check, response_of};
 use crate::client_file::read_client_properties;
 use crate::{passwords, printable::print_line};
@@ -72,17 +72,17 @@ impl KafkaConfigsArgs {
         );
         let changes = ConfigKeyChanges { set, delete };
         self.connection.run(async |mut session| match selection {
-            EntitySelection::Resource(scope, name) if self.alter => {
+            SelectedConfigEntities::Resource(scope, name) if self.alter => {
                 let name = name.context("--alter needs --entity-name or --entity-default")?;
                 alter_resource(&mut session.admin, scope, name, changes).await
             }
-            EntitySelection::Resource(scope, name) => {
+            SelectedConfigEntities::Resource(scope, name) => {
                 describe_resources(&mut session, scope, name, self.all).await
             }
-            EntitySelection::Quotas(selection) if self.alter => {
+            SelectedConfigEntities::Quotas(selection) if self.alter => {
                 alter_entity(&mut session.admin, selection, changes).await
             }
-            EntitySelection::Quotas(selection) => describe_entities(&mut session.admin, selection).await,
+            SelectedConfigEntities::Quotas(selection) => describe_entities(&mut session.admin, selection).await,
         })?;
         Ok(ExitCode::SUCCESS)
     }
@@ -188,7 +188,7 @@ async fn describe_resources(
 
 async fn alter_entity(
     admin: &mut AuthenticatedAdminClient,
-    selection: QuotaSelection,
+    selection: SelectedQuotaEntities,
     changes: ConfigKeyChanges,
 ) -> anyhow::Result<()> {
     let entity = &selection.named;
@@ -303,7 +303,7 @@ fn scram_keys(mechanism: &str, value: &str) -> anyhow::Result<ScramKeys> {
 
 async fn describe_entities(
     admin: &mut AuthenticatedAdminClient,
-    selection: QuotaSelection,
+    selection: SelectedQuotaEntities,
 ) -> anyhow::Result<()> {
     let request = ListQuotasRequest {
         entity: Some(selection.named.clone()),

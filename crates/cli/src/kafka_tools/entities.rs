@@ -73,22 +73,22 @@ pub(super) struct EntityFlags {
 
 /// The entities that the command's flags select.
 #[derive(Debug, PartialEq)]
-pub(super) enum EntitySelection {
+pub(super) enum SelectedConfigEntities {
     /// A resource with configuration keys. Without a name, all resources of the scope.
     Resource(AdminConfigScope, Option<String>),
     /// Entities with quotas. A user may also have SCRAM credentials.
-    Quotas(QuotaSelection),
+    Quotas(SelectedQuotaEntities),
 }
 
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct QuotaSelection {
+pub(super) struct SelectedQuotaEntities {
     /// The components that have a name. An empty name is the default entity.
     pub(super) named: QuotaEntity,
     /// Which of user, client id and IP address are selected, with or without a name.
     pub(super) types: [bool; 3],
 }
 
-impl QuotaSelection {
+impl SelectedQuotaEntities {
     /// Whether `entity` has exactly the selected types.
     pub(super) fn has_types_of(&self, entity: &QuotaEntity) -> bool {
         [&entity.user, &entity.client_id, &entity.ip].map(Option::is_some) == self.types
@@ -100,7 +100,7 @@ impl QuotaSelection {
 }
 
 impl EntityFlags {
-    pub(super) fn selection(self) -> anyhow::Result<EntitySelection> {
+    pub(super) fn selection(self) -> anyhow::Result<SelectedConfigEntities> {
         use EntityType::{Brokers, Clients, Groups, Ips, Topics, Users};
 
         ensure!(
@@ -128,7 +128,7 @@ impl EntityFlags {
             parts.iter().all(|(_, name)| name.as_deref() != Some("")),
             "an entity name is empty; use --entity-default for the default entity"
         );
-        let resource = |scope, name: &Option<String>| Ok(EntitySelection::Resource(scope, name.clone()));
+        let resource = |scope, name: &Option<String>| Ok(SelectedConfigEntities::Resource(scope, name.clone()));
         match parts.as_slice() {
             [] => bail!("no entity is selected; pass --entity-type and --entity-name"),
             [(Brokers, Some(name))] if name == DEFAULT => {
@@ -141,7 +141,7 @@ impl EntityFlags {
             [(Brokers, name)] => resource(AdminConfigScope::Broker, name),
             [(Groups, name)] => resource(AdminConfigScope::Group, name),
             [_] | [(Users, _), (Clients, _)] | [(Clients, _), (Users, _)] => {
-                let mut selection = QuotaSelection::default();
+                let mut selection = SelectedQuotaEntities::default();
                 for (kind, name) in parts {
                     let (index, component) = match kind {
                         Users => (0, &mut selection.named.user),
@@ -151,7 +151,7 @@ impl EntityFlags {
                     *component = name.map(|name| if name == DEFAULT { String::new() } else { name });
                     selection.types[index] = true;
                 }
-                Ok(EntitySelection::Quotas(selection))
+                Ok(SelectedConfigEntities::Quotas(selection))
             }
             _ => bail!("only the entity types users and clients can be combined"),
         }
@@ -170,7 +170,7 @@ mod tests {
         flags: EntityFlags,
     }
 
-    fn select(line: &str) -> anyhow::Result<EntitySelection> {
+    fn select(line: &str) -> anyhow::Result<SelectedConfigEntities> {
         let words = format!("tool {line}").split(' ').map(OsString::from).collect();
         Arguments::try_parse_from(name_defaults(words))?.flags.selection()
     }
@@ -180,7 +180,7 @@ mod tests {
         let expected = select("--user-defaults --client app").unwrap();
         let line = "--entity-type users --entity-type clients --entity-default --entity-name app";
         assert_eq!(select(line).unwrap(), expected);
-        let EntitySelection::Quotas(quotas) = expected else {
+        let SelectedConfigEntities::Quotas(quotas) = expected else {
             panic!("{expected:?}")
         };
         assert_eq!(

@@ -8,7 +8,7 @@ use protocol::{BrokerId, ErrorCode, Offset};
 use tokio::time::{Instant, sleep};
 
 use super::{ControllerService, header, kafka_error};
-use crate::decisions::{self, StoppingVoters};
+use crate::decisions::{self, VotersInControlledShutdown};
 use crate::event_loop::CallError;
 
 /// How long the other voters have to acknowledge a heartbeat.
@@ -72,7 +72,7 @@ impl ControllerService {
     /// acknowledged after this call began count, because a voter that died a moment ago still has a recent one.
     pub(super) async fn missing_majority(
         &self,
-        stopping: &StoppingVoters,
+        stopping: &VotersInControlledShutdown,
         voters: &BTreeSet<BrokerId>,
     ) -> Vec<BrokerId> {
         let start = Instant::now();

@@ -20,7 +20,7 @@ use super::{
     absent::is_to_be_replaced,
     directories::{DirectoryReplicaCounts, moved_to},
     features::check_levels,
-    found_directories::{ReplicaLocation, ReportedDirectories, as_left, version_of},
+    found_directories::{ReplicaLogDirLocation, BrokerReportedLogDirs, as_left, version_of},
     partition_change::{PartitionChange, partitions_of},
 };
 
@@ -84,7 +84,7 @@ pub fn register(
     }
     let damaged = topic_partitions(&request.damaged).map_err(RegisterError::Malformed)?;
     let flush_defaults = NodeDefaults::of_broker(id, static_flush(request));
-    let directories = ReportedDirectories::of(request, &registration, known.map(|known| &**known));
+    let directories = BrokerReportedLogDirs::of(request, &registration, known.map(|known| &**known));
     let mut filling = DirectoryReplicaCounts::of(view, &registration);
     let mut made = vec![records::register_broker_record(&registration)];
     for tp in partitions_of(view, id) {
@@ -94,11 +94,11 @@ pub fn register(
         let partition = change.old();
         let place = directories.place(partition.directory_of(id).unwrap_or(DirectoryId::ZERO));
         let (directory, begins_again) = match place {
-            ReplicaLocation::Known(directory) => (directory, false),
-            ReplicaLocation::Unusable(kept_as) => (kept_as, false),
-            ReplicaLocation::Unassigned => (filling.take_emptiest(), false),
-            ReplicaLocation::Absent { kept_as, .. } if !change.can_do_without(id) => (kept_as, false),
-            ReplicaLocation::Absent { instead, .. } => {
+            ReplicaLogDirLocation::Known(directory) => (directory, false),
+            ReplicaLogDirLocation::Unusable(kept_as) => (kept_as, false),
+            ReplicaLogDirLocation::Unassigned => (filling.take_emptiest(), false),
+            ReplicaLogDirLocation::Absent { kept_as, .. } if !change.can_do_without(id) => (kept_as, false),
+            ReplicaLogDirLocation::Absent { instead, .. } => {
                 (instead.unwrap_or_else(|| filling.take_emptiest()), true)
             }
         };

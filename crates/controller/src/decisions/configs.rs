@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use metadata::{
     ClusterImage, ConfigResource,
     configs::{
-        CleanerSettings, ConfigError, ConfigScope, ConfigType, GroupTimingOverrides, NodeDefaults,
+        CleanerSettings, ConfigError, ConfigScope, ConfigType, SessionAndHeartbeatOverrides, NodeDefaults,
         TopicSettings, config_kind, effective_value, is_own_mark, list_items, validate,
     },
     records,
@@ -160,7 +160,7 @@ fn alter(
     }
     match &resource {
         ConfigResource::Group(group) => {
-            GroupTimingOverrides::set_for(&changed.0, group).check(&changed.0, view.defaults)?;
+            SessionAndHeartbeatOverrides::set_for(&changed.0, group).check(&changed.0, view.defaults)?;
         }
         ConfigResource::Topic(name) => TopicSettings::check(&changed.0, name, view.defaults)?,
         ConfigResource::Broker(_) | ConfigResource::ClusterDefault => {}

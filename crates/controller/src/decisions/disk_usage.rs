@@ -8,13 +8,13 @@ use metadata::{ClusterImage, PartitionRegistration};
 use protocol::grpc::v1::{Heartbeat, ReplicaBytes};
 use protocol::{BrokerId, DirectoryId, PartitionIndex, TopicId, TopicPartition};
 
-use super::{FullDirectories, MonotonicTime};
+use super::{FullLogDirs, MonotonicTime};
 
 /// What the active controller knows about the brokers' disks.
 #[derive(Clone, Debug, Default)]
 pub struct DiskUsage {
     /// Log directories that reject produce requests for lack of space.
-    pub full: FullDirectories,
+    pub full: FullLogDirs,
     brokers: BTreeMap<BrokerId, BrokerDiskUsage>,
     /// The brokers whose first disk usage report is outstanding: they were alive when this controller became active and
     /// have not sent it a heartbeat yet.

@@ -20,7 +20,7 @@ const NOTES_EPOCHS: &str = "+dir-epochs";
 
 /// The log directory in which a replica's log may be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ReplicaLocation {
+pub(super) enum ReplicaLogDirLocation {
     /// The log is in this directory, which is present and up to date.
     Known(DirectoryId),
     /// No directory is assigned yet.
@@ -37,7 +37,7 @@ pub(super) enum ReplicaLocation {
 }
 
 /// A log directory that a broker reports in its registration.
-struct ReportedDirectory {
+struct BrokerReportedLogDir {
     id: DirectoryId,
     /// The broker epoch in which the directory was last used.
     epoch: Option<BrokerEpoch>,
@@ -50,14 +50,14 @@ struct ReportedDirectory {
 }
 
 /// The log directories that a broker reports in its registration request.
-pub(super) struct ReportedDirectories {
-    found: Vec<ReportedDirectory>,
+pub(super) struct BrokerReportedLogDirs {
+    found: Vec<BrokerReportedLogDir>,
     /// The broker epoch of the previous registration, if that process recorded its epoch in its log directories.
     last: Option<BrokerEpoch>,
     some_are_unusable: bool,
 }
 
-impl ReportedDirectories {
+impl BrokerReportedLogDirs {
     /// Reads the broker's log directories from its registration `request`. `known` is its previous registration and
     /// `registration` the new one.
     pub(super) fn of(
@@ -78,7 +78,7 @@ impl ReportedDirectories {
             let is_older = |known: &BrokerRegistration| {
                 epoch < Some(known.epoch) && !runs.iter().any(|run| **run == known.incarnation.to_vec())
             };
-            ReportedDirectory {
+            BrokerReportedLogDir {
                 id,
                 epoch,
                 is_in_doubt: !runs.is_empty(),
@@ -93,19 +93,19 @@ impl ReportedDirectories {
     }
 
     /// Locates the log of a replica that the metadata assigns to the directory `assigned`.
-    pub(super) fn place(&self, assigned: DirectoryId) -> ReplicaLocation {
+    pub(super) fn place(&self, assigned: DirectoryId) -> ReplicaLogDirLocation {
         if assigned.is_zero() {
             return if self.found.is_empty() {
-                ReplicaLocation::Known(assigned)
+                ReplicaLogDirLocation::Known(assigned)
             } else {
-                ReplicaLocation::Unassigned
+                ReplicaLogDirLocation::Unassigned
             };
         }
-        let is_meant = |dir: &&ReportedDirectory| dir.id == assigned || stands_for(assigned, dir.id);
+        let is_meant = |dir: &&BrokerReportedLogDir| dir.id == assigned || stands_for(assigned, dir.id);
         match self.found.iter().find(is_meant) {
-            Some(dir) if dir.is_as_left(assigned) => ReplicaLocation::Known(dir.id),
-            None if self.some_are_unusable => ReplicaLocation::Unusable(unusable(assigned, self.last)),
-            copy => ReplicaLocation::Absent {
+            Some(dir) if dir.is_as_left(assigned) => ReplicaLogDirLocation::Known(dir.id),
+            None if self.some_are_unusable => ReplicaLogDirLocation::Unusable(unusable(assigned, self.last)),
+            copy => ReplicaLogDirLocation::Absent {
                 kept_as: absent(assigned, self.last),
                 instead: copy.map(|dir| dir.id),
             },
@@ -113,7 +113,7 @@ impl ReportedDirectories {
     }
 }
 
-impl ReportedDirectory {
+impl BrokerReportedLogDir {
     /// Whether this log directory is the one that the metadata refers to as `assigned`, and is up to date rather than a
     /// stale copy such as a restored backup.
     fn is_as_left(&self, assigned: DirectoryId) -> bool {

@@ -21,7 +21,7 @@ const SIZE_ERROR_DIVISOR: u64 = 20;
 
 /// How well a new replica fits on a disk; the best sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum DiskSpaceFit {
+pub(super) enum FreeSpaceRatingForReplica {
     /// Plenty of space remains, or the broker does not report its space.
     Ample,
     Tight,
@@ -70,17 +70,17 @@ impl<'a> FreeSpace<'a> {
     }
 
     /// How well a replica of `size` bytes fits into the directory.
-    pub(super) fn fit_in(&self, broker: BrokerId, directory: DirectoryId, size: u64) -> DiskSpaceFit {
+    pub(super) fn fit_in(&self, broker: BrokerId, directory: DirectoryId, size: u64) -> FreeSpaceRatingForReplica {
         if self.view.disks.full.contains(broker, directory) {
-            return DiskSpaceFit::TooLarge;
+            return FreeSpaceRatingForReplica::TooLarge;
         }
         match self.left(broker, directory, size) {
-            None => DiskSpaceFit::Ample,
+            None => FreeSpaceRatingForReplica::Ample,
             Some((left, total)) if left <= MAX_HEADROOM.min(total / HEADROOM_DIVISOR) => {
-                DiskSpaceFit::TooLarge
+                FreeSpaceRatingForReplica::TooLarge
             }
-            Some((left, total)) if percent(left, total) < AMPLE_PERCENT => DiskSpaceFit::Tight,
-            Some(_) => DiskSpaceFit::Ample,
+            Some((left, total)) if percent(left, total) < AMPLE_PERCENT => FreeSpaceRatingForReplica::Tight,
+            Some(_) => FreeSpaceRatingForReplica::Ample,
         }
     }
 
@@ -94,20 +94,20 @@ impl<'a> FreeSpace<'a> {
     }
 
     /// How well a new replica of the partition fits into the best of the broker's online directories.
-    pub(super) fn fit(&self, broker: BrokerId, tp: TopicPartition) -> DiskSpaceFit {
+    pub(super) fn fit(&self, broker: BrokerId, tp: TopicPartition) -> FreeSpaceRatingForReplica {
         self.best_fit(broker, |directory| self.needed(broker, directory, tp))
     }
 
     /// Whether none of the broker's directories has space for even an empty replica.
     pub(super) fn is_full(&self, broker: BrokerId) -> bool {
-        self.best_fit(broker, |_| 0) == DiskSpaceFit::TooLarge
+        self.best_fit(broker, |_| 0) == FreeSpaceRatingForReplica::TooLarge
     }
 
-    fn best_fit(&self, broker: BrokerId, size: impl Fn(DirectoryId) -> u64) -> DiskSpaceFit {
+    fn best_fit(&self, broker: BrokerId, size: impl Fn(DirectoryId) -> u64) -> FreeSpaceRatingForReplica {
         let fits = self
             .directories(broker)
             .map(|id| self.fit_in(broker, id, size(id)));
-        fits.min().unwrap_or(DiskSpaceFit::Ample)
+        fits.min().unwrap_or(FreeSpaceRatingForReplica::Ample)
     }
 
     /// Whether a non-urgent reassignment may move the replica from broker `from` to broker `to`. It must not leave the
@@ -123,9 +123,9 @@ impl<'a> FreeSpace<'a> {
             Some(percent(left, total))
         };
         match self.fit(to, tp) {
-            DiskSpaceFit::Ample => true,
-            DiskSpaceFit::TooLarge => false,
-            DiskSpaceFit::Tight => {
+            FreeSpaceRatingForReplica::Ample => true,
+            FreeSpaceRatingForReplica::TooLarge => false,
+            FreeSpaceRatingForReplica::Tight => {
                 let source = partition.directory_of(from);
                 let source = source.and_then(|directory| free_percent(from, directory, 0));
                 let after = self.directories(to).filter_map(|id| free_percent(to, id, size));

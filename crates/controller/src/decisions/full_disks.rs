@@ -12,9 +12,9 @@ use super::{
 
 /// Log directories that have no space for produced records, as each broker last reported.
 #[derive(Clone, Debug, Default)]
-pub struct FullDirectories(BTreeMap<BrokerId, Vec<DirectoryId>>);
+pub struct FullLogDirs(BTreeMap<BrokerId, Vec<DirectoryId>>);
 
-impl FullDirectories {
+impl FullLogDirs {
     /// Records which of the broker's directories are full. Returns whether any is.
     pub fn notify(&mut self, broker: BrokerId, full: Vec<DirectoryId>) -> bool {
         if full.is_empty() {
@@ -43,7 +43,7 @@ pub fn relieve_full_directories(
     view: DecisionContext<'_>,
     broker: BrokerId,
     epoch: BrokerEpoch,
-    full: &FullDirectories,
+    full: &FullLogDirs,
 ) -> Result<ControllerResult<()>, BrokerError> {
     view.incarnation(broker, epoch)?;
     let relieved = partitions_of(view, broker).filter_map(|tp| relieve(view, tp, broker, full));
@@ -57,7 +57,7 @@ fn relieve(
     view: DecisionContext<'_>,
     tp: TopicPartition,
     broker: BrokerId,
-    full: &FullDirectories,
+    full: &FullLogDirs,
 ) -> Option<MetadataRecord> {
     let change = PartitionChange::of(view, tp)?;
     let partition = change.old();

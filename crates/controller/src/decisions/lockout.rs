@@ -23,7 +23,7 @@ use super::AccessControlChangeError;
 
 /// Which principals without a stored credential are assumed to be able to log in.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum ExternalLoginAssumption {
+enum PrincipalsAssumedAbleToLogIn {
     /// Every principal is assumed to be able to log in, if a listener accepts certificates or tokens.
     Any,
     /// Only principals whose names look like a certificate subject are assumed to be able to log in. Otherwise a user
@@ -88,7 +88,7 @@ impl<'a> AdminLockoutGuard<'a> {
         }
         let has_administrator = |image| {
             !self
-                .administrators(image, ExternalLoginAssumption::Any)
+                .administrators(image, PrincipalsAssumedAbleToLogIn::Any)
                 .is_empty()
         };
         if is_changed && !has_administrator(&after) && has_administrator(image) {
@@ -109,13 +109,13 @@ impl<'a> AdminLockoutGuard<'a> {
             return BTreeSet::new();
         };
         let super_users = &self.authorizer.super_users;
-        let can_log_in = |principal| self.can_log_in(&after, principal, ExternalLoginAssumption::Subjects);
+        let can_log_in = |principal| self.can_log_in(&after, principal, PrincipalsAssumedAbleToLogIn::Subjects);
         if super_users.iter().any(can_log_in) {
             return BTreeSet::new();
         }
-        let mut lost = self.administrators(image, ExternalLoginAssumption::Subjects);
+        let mut lost = self.administrators(image, PrincipalsAssumedAbleToLogIn::Subjects);
         if !self
-            .administrators(&after, ExternalLoginAssumption::Subjects)
+            .administrators(&after, PrincipalsAssumedAbleToLogIn::Subjects)
             .is_empty()
         {
             lost.retain(|principal| super_users.contains(principal));
@@ -123,7 +123,7 @@ impl<'a> AdminLockoutGuard<'a> {
         lost.iter().map(|principal| principal.name().to_owned()).collect()
     }
 
-    fn administrators(&self, image: &ClusterImage, external: ExternalLoginAssumption) -> BTreeSet<Principal> {
+    fn administrators(&self, image: &ClusterImage, external: PrincipalsAssumedAbleToLogIn) -> BTreeSet<Principal> {
         // Collect every possible administrator, with the addresses from which it could be allowed. `User:*` stands for
         // the principals that are not known here.
         let mut candidates = BTreeSet::new();
@@ -163,15 +163,15 @@ impl<'a> AdminLockoutGuard<'a> {
         &self,
         image: &ClusterImage,
         principal: &Principal,
-        external: ExternalLoginAssumption,
+        external: PrincipalsAssumedAbleToLogIn,
     ) -> bool {
         let has_credential = |&mechanism: &ScramMechanism| {
             let key = (principal.name().to_owned(), mechanism);
             image.scram_credentials.contains_key(&key)
         };
         let is_external = match external {
-            ExternalLoginAssumption::Any => self.policy.accepts_certificates || self.policy.accepts_tokens,
-            ExternalLoginAssumption::Subjects => {
+            PrincipalsAssumedAbleToLogIn::Any => self.policy.accepts_certificates || self.policy.accepts_tokens,
+            PrincipalsAssumedAbleToLogIn::Subjects => {
                 self.policy.accepts_certificates && principal.name().contains('=')
             }
         };

@@ -67,7 +67,7 @@ pub use errors::{
 pub use features::{
     FeatureSupportByNode, SupportedFeatureLevels, check_levels, finalized_level, update_features,
 };
-pub use full_disks::{FullDirectories, relieve_full_directories};
+pub use full_disks::{FullLogDirs, relieve_full_directories};
 pub use placement::{NotEnoughBrokers, ReplicaPlacer};
 pub use producer_ids::{PRODUCER_ID_BLOCK, ProducerIdBlock, allocate_producer_ids};
 pub use quotas::alter_client_quotas;
@@ -78,7 +78,7 @@ pub use scram::alter_scram_credentials;
 pub use session_tracker::{
     MonotonicTime, ProbeResult, SessionAction, SessionEnded, SessionId, SessionTracker,
 };
-pub use stopping_voters::StoppingVoters;
+pub use stopping_voters::VotersInControlledShutdown;
 pub use topics::{MAX_PARTITIONS_PER_REQUEST, create_partitions, create_topics, delete_topics};
 
 use std::sync::Arc;

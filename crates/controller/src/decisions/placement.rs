@@ -8,7 +8,7 @@ use protocol::{BrokerId, DirectoryId, TopicPartition};
 use super::{
     DecisionContext,
     directories::DirectoryReplicaCounts,
-    free_space::{DiskSpaceFit, FreeSpace},
+    free_space::{FreeSpaceRatingForReplica, FreeSpace},
 };
 
 /// Why a partition cannot be placed on the available brokers.
@@ -56,11 +56,11 @@ struct CandidateBroker {
     /// No log directory has space for even an empty replica.
     full: bool,
     /// The broker's load across all topics.
-    total: PlacementLoad,
+    total: BrokerReplicaAndLeaderCounts,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct PlacementLoad {
+struct BrokerReplicaAndLeaderCounts {
     leaders: usize,
     replicas: usize,
 }
@@ -71,7 +71,7 @@ impl<'a> ReplicaPlacer<'a> {
     pub fn new(view: DecisionContext<'a>, seed: u64) -> Self {
         let space = FreeSpace::new(view);
         let image = view.image;
-        let total = |id: BrokerId| PlacementLoad {
+        let total = |id: BrokerId| BrokerReplicaAndLeaderCounts {
             leaders: image.replica_counts.preferred_leader_of(id),
             replicas: match image.partitions_by_broker.get(&id) {
                 Some(held) => held.len(),
@@ -171,7 +171,7 @@ impl<'a> ReplicaPlacer<'a> {
             let rack_taken = racks.contains(&broker.rack.as_deref());
             let chance = self.tie_break(broker.id);
             (
-                *fit == DiskSpaceFit::TooLarge,
+                *fit == FreeSpaceRatingForReplica::TooLarge,
                 rack_taken,
                 !broker.live,
                 *fit,
@@ -212,8 +212,8 @@ impl<'a> ReplicaPlacer<'a> {
     }
 
     /// The load that the topic's existing partitions (`held`) put on each broker, in the order of `brokers`.
-    fn topic_loads(&self, held: &[Vec<BrokerId>]) -> Vec<PlacementLoad> {
-        let share = |candidate: &CandidateBroker| PlacementLoad {
+    fn topic_loads(&self, held: &[Vec<BrokerId>]) -> Vec<BrokerReplicaAndLeaderCounts> {
+        let share = |candidate: &CandidateBroker| BrokerReplicaAndLeaderCounts {
             leaders: held
                 .iter()
                 .filter(|replicas| replicas.first() == Some(&candidate.id))
@@ -228,7 +228,7 @@ impl<'a> ReplicaPlacer<'a> {
 
     fn place_partition(
         &mut self,
-        topic: &mut [PlacementLoad],
+        topic: &mut [BrokerReplicaAndLeaderCounts],
         partition: usize,
         replication_factor: usize,
     ) -> Vec<BrokerId> {

@@ -8,9 +8,9 @@ use protocol::{BrokerEpoch, BrokerId};
 /// The combined broker and controller nodes that have been allowed to shut down. They keep responding to Raft until
 /// their broker has stopped, but the next shutdown request must not count them towards the quorum's majority.
 #[derive(Clone, Debug, Default)]
-pub struct StoppingVoters(BTreeMap<BrokerId, (Option<BrokerEpoch>, u64)>);
+pub struct VotersInControlledShutdown(BTreeMap<BrokerId, (Option<BrokerEpoch>, u64)>);
 
-impl StoppingVoters {
+impl VotersInControlledShutdown {
     /// How long a node counts as stopping, in milliseconds. A node that still responds after this time has not acted on
     /// its permission to shut down.
     const EXPIRY_MS: u64 = 300_000;

@@ -38,7 +38,7 @@ pub fn create_topics(
     seed: u64,
     fresh_id: &mut dyn FnMut() -> TopicId,
 ) -> ControllerResult<Vec<CreatedTopic>> {
-    let mut working = TopicRequestState::new(view, seed);
+    let mut working = TopicRequestWorkingState::new(view, seed);
     let named_twice = repeated(request.topics.iter().map(|topic| topic.name.as_str()));
     let results = request.topics.iter().map(|requested_change| {
         let made = if named_twice.contains(requested_change.name.as_str()) {
@@ -60,7 +60,7 @@ pub fn create_topics(
 }
 
 fn create_topic(
-    working: &mut TopicRequestState<'_>,
+    working: &mut TopicRequestWorkingState<'_>,
     requested_change: &NewTopic,
     auto_create: bool,
     fresh_id: &mut dyn FnMut() -> TopicId,
@@ -158,7 +158,7 @@ pub fn create_partitions(
     request: &CreatePartitionsRequest,
     seed: u64,
 ) -> ControllerResult<Vec<NamedError>> {
-    let mut working = TopicRequestState::new(view, seed);
+    let mut working = TopicRequestWorkingState::new(view, seed);
     let named_twice = repeated(request.topics.iter().map(|topic| topic.name.as_str()));
     let results = request.topics.iter().map(|requested_change| {
         let made = if named_twice.contains(requested_change.name.as_str()) {
@@ -176,7 +176,7 @@ pub fn create_partitions(
 }
 
 fn add_partitions(
-    working: &mut TopicRequestState<'_>,
+    working: &mut TopicRequestWorkingState<'_>,
     requested_change: &NewPartitions,
 ) -> Result<(), TopicError> {
     let topic = working
@@ -298,7 +298,7 @@ fn repeated<T: Ord + Copy>(named: impl Iterator<Item = T>) -> BTreeSet<T> {
 }
 
 /// The working state of one request. Each topic is decided on an image that includes the request's earlier topics.
-struct TopicRequestState<'a> {
+struct TopicRequestWorkingState<'a> {
     view: DecisionContext<'a>,
     image: ClusterImage,
     placer: ReplicaPlacer<'a>,
@@ -306,7 +306,7 @@ struct TopicRequestState<'a> {
     partitions: usize,
 }
 
-impl<'a> TopicRequestState<'a> {
+impl<'a> TopicRequestWorkingState<'a> {
     fn new(view: DecisionContext<'a>, seed: u64) -> Self {
         Self {
             view,

@@ -13,7 +13,7 @@ const RECORD_OVERHEAD: usize = 6;
 
 /// The metadata records that one controller decision produced, and the waiter to notify when they are committed.
 #[derive(Debug)]
-pub(crate) struct DecisionRecords<T> {
+pub(crate) struct UnproposedMetadataRecords<T> {
     /// The records, which must become visible together.
     pub(crate) records: Vec<MetadataRecord>,
     /// The waiter to notify once the log entry with the last of these records is committed.
@@ -31,7 +31,7 @@ pub(crate) struct BatchedProposal<T> {
 
 /// Packs each decision's records, in order, into log entries of at most `limit` bytes. A single larger record gets an
 /// entry of its own.
-pub(crate) fn pack<T>(groups: Vec<DecisionRecords<T>>, limit: usize) -> Vec<BatchedProposal<T>> {
+pub(crate) fn pack<T>(groups: Vec<UnproposedMetadataRecords<T>>, limit: usize) -> Vec<BatchedProposal<T>> {
     let mut entries = Vec::new();
     let mut open = BatchedProposal {
         records: Vec::new(),
@@ -67,7 +67,7 @@ fn close<T>(open: &mut BatchedProposal<T>, entries: &mut Vec<BatchedProposal<T>>
 
 /// Splits a request's metadata records that do not fit one log entry across several, and wraps them in a metadata
 /// transaction so that no image shows only some of them.
-fn transaction<T>(group: DecisionRecords<T>, limit: usize) -> Vec<BatchedProposal<T>> {
+fn transaction<T>(group: UnproposedMetadataRecords<T>, limit: usize) -> Vec<BatchedProposal<T>> {
     let begin = record(Record::BeginTransaction(BeginTransactionRecord {
         reason: format!("{} records", group.records.len()),
     }));
@@ -116,10 +116,10 @@ mod tests {
             groups in proptest::collection::vec(proptest::collection::vec(1usize..40, 0..12), 0..12)
         ) {
             const LIMIT: usize = 150;
-            let groups: Vec<DecisionRecords<usize>> = groups
+            let groups: Vec<UnproposedMetadataRecords<usize>> = groups
                 .into_iter()
                 .enumerate()
-                .map(|(i, sizes)| DecisionRecords {
+                .map(|(i, sizes)| UnproposedMetadataRecords {
                     records: sizes
                         .into_iter()
                         .enumerate()

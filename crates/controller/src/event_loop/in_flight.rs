@@ -9,11 +9,11 @@ use protocol::Offset;
 
 use crate::raft::{LogPosition, ProposalError};
 
-type NumberedProposalResult = (u64, Result<LogPosition, ProposalError>);
+type ProposalIdAndResult = (u64, Result<LogPosition, ProposalError>);
 
 /// A controller's proposals whose outcome is not reported yet, oldest first.
 pub(super) struct InFlightProposals<W> {
-    results: FuturesUnordered<BoxFuture<'static, NumberedProposalResult>>,
+    results: FuturesUnordered<BoxFuture<'static, ProposalIdAndResult>>,
     entries: BTreeMap<u64, InFlightProposal<W>>,
     next: u64,
 }

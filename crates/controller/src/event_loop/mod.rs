@@ -103,7 +103,7 @@ pub(crate) struct EventLoopSettings {
 }
 
 /// The watch channels on which the controller's event loop publishes its state to other tasks.
-pub(crate) struct EventLoopPublishers {
+pub(crate) struct EventLoopStateReceivers {
     /// The active controller.
     pub(crate) active: watch::Receiver<ActiveControllerView>,
     /// The metadata offset that each live broker has applied, while this controller is active.
@@ -153,13 +153,13 @@ impl EventLoop {
     pub(crate) fn new(
         node: RaftNode,
         settings: EventLoopSettings,
-    ) -> (Self, mpsc::Sender<ControllerEvent>, EventLoopPublishers) {
+    ) -> (Self, mpsc::Sender<ControllerEvent>, EventLoopStateReceivers) {
         let (sender, events) = mpsc::channel(EVENT_QUEUE);
         let (view, active) = watch::channel(ActiveControllerView::default());
         let applied = watch::Sender::new(AppliedOffsetsByBroker::default());
         let balance = watch::Sender::new(BalancerStatus::default());
         let now = Instant::now();
-        let watches = EventLoopPublishers {
+        let watches = EventLoopStateReceivers {
             active,
             applied: applied.subscribe(),
             balance: balance.subscribe(),

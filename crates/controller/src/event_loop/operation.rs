@@ -46,7 +46,7 @@ pub(crate) enum CallError {
 pub(crate) type ResponseCallback = Box<dyn FnOnce(CommitOutcome) + Send>;
 
 /// The records and the response callback that an operation produced.
-pub(crate) struct OperationDecision {
+pub(crate) struct OperationRecordsAndResponse {
     /// The records to commit together.
     pub(crate) records: Vec<MetadataRecord>,
     /// Called with the outcome of committing the records.
@@ -57,7 +57,7 @@ pub(crate) struct OperationDecision {
 pub(crate) trait ControllerOperation: Send {
     /// Computes the request's records and response from the speculative metadata image, which includes uncommitted
     /// changes.
-    fn decide(self: Box<Self>, view: DecisionContext<'_>) -> OperationDecision;
+    fn decide(self: Box<Self>, view: DecisionContext<'_>) -> OperationRecordsAndResponse;
 
     /// Rejects the request because this controller is not the active one.
     fn reject(self: Box<Self>);
@@ -85,13 +85,13 @@ where
     D: FnOnce(DecisionContext<'_>) -> ControllerResult<R> + Send,
     R: Send + 'static,
 {
-    fn decide(self: Box<Self>, view: DecisionContext<'_>) -> OperationDecision {
+    fn decide(self: Box<Self>, view: DecisionContext<'_>) -> OperationRecordsAndResponse {
         let Self { decide, reply } = *self;
         let ControllerResult {
             records,
             reply: result,
         } = decide(view);
-        OperationDecision {
+        OperationRecordsAndResponse {
             records,
             response: Box::new(move |settled| {
                 // The caller may have stopped waiting, which does not affect the decision.

@@ -6,11 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::{ClusterImage, MetadataPosition};
+use metadata::{ClusterImage, MetadataLogPosition};
 use protocol::BrokerId;
 use serde::{Deserialize, Serialize};
 
-use super::MetadataSurvey;
+use super::MetadataFoundOnNodes;
 
 /// A quorum recovery that the brokers have not accepted yet. `ottla quorum recover` stores it on disk, and the
 /// recovered controller completes it when it starts.
@@ -39,7 +39,7 @@ pub enum ProbedNodeState {
     /// The node responded.
     Up {
         /// The position of the last metadata entry that the node has applied.
-        position: Option<MetadataPosition>,
+        position: Option<MetadataLogPosition>,
         /// The start offset of the quorum recovery that the node has accepted (if it is a broker) or is part of (if it
         /// is a controller).
         recovery: Option<i64>,
@@ -90,7 +90,7 @@ fn list(role: &str, ids: &[BrokerId]) -> String {
 
 impl PendingQuorumRecovery {
     pub(super) fn new(
-        survey: &MetadataSurvey,
+        survey: &MetadataFoundOnNodes,
         own: BrokerId,
         base: &ClusterImage,
         excluded: BTreeSet<BrokerId>,
@@ -207,7 +207,7 @@ mod tests {
     const BASE: i64 = 40;
 
     fn up(offset: i64, recovery: Option<i64>) -> ProbedNodeState {
-        let position = Some(MetadataPosition {
+        let position = Some(MetadataLogPosition {
             lineage: None,
             epoch: LeaderEpoch(1),
             offset: Offset(offset),

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
-use metadata::{ClusterImage, MetadataPosition};
+use metadata::{ClusterImage, MetadataLogPosition};
 use parking_lot::Mutex;
 use protocol::BrokerId;
 use serde::{Deserialize, Serialize};
@@ -171,12 +171,12 @@ impl QuorumRecoveryActivator {
         let (position, recovery) = match reply.metadata {
             Some(status) if status.starting => return ProbedNodeState::Unresponsive,
             Some(status) if is_controller => (None, status.recovery.map(|recovery| recovery.start_offset)),
-            Some(status) => (MetadataPosition::from_status(&status), status.accepted_recovery),
+            Some(status) => (MetadataLogPosition::from_status(&status), status.accepted_recovery),
             None if is_controller => (None, None),
             // An older broker reports its position only with its whole image.
             None => {
                 let image = peers.read_image(node, address).await.ok();
-                (image.as_deref().and_then(MetadataPosition::of), None)
+                (image.as_deref().and_then(MetadataLogPosition::of), None)
             }
         };
         ProbedNodeState::Up { position, recovery }

@@ -19,8 +19,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use metadata::{ClusterImage, MetadataPosition, with_epochs_of};
-use protocol::hello::LocalNode;
+use metadata::{ClusterImage, MetadataLogPosition, with_epochs_of};
+use protocol::hello::LocalNodeIdentity;
 use protocol::{BrokerId, ClusterId, DirectoryId, IncarnationId};
 use storage::format::meta_properties;
 use storage::format::meta_properties::{MetaProperties, MetaPropertiesError};
@@ -29,10 +29,10 @@ use transport::Dialer;
 use self::activation::PendingQuorumRecovery;
 pub(crate) use self::activator::QuorumRecoveryActivator;
 use self::peers::RecoveryPeerClient;
-use self::selection::{ControllerMetadata, MetadataSelectionError, SelectedMetadata, select_base};
-pub(crate) use self::service::AppliedMetadataService;
+use self::selection::{ControllerMetadataImage, MetadataSelectionError, SelectedMetadata, select_base};
+pub(crate) use self::service::MetadataImageExportService;
 pub(crate) use self::supersession::QuorumReplacementWatcher;
-pub use self::survey::{BrokerMetadata, BrokerSurveyResult, KnownNodes, MetadataSurvey, RunningController};
+pub use self::survey::{BrokerAppliedMetadata, BrokerMetadataQueryResult, KnownNodes, MetadataFoundOnNodes, RunningController};
 use crate::raft::{MetadataLogRecoveryError, OfflineMetadataLog, RecoveredLogState};
 use crate::removal;
 
@@ -140,13 +140,13 @@ impl SurvivingController {
     }
 
     /// Queries every node that is named in `known`, the configuration, this controller's log or any node's metadata.
-    pub async fn survey(&self, mut known: KnownNodes) -> MetadataSurvey {
+    pub async fn survey(&self, mut known: KnownNodes) -> MetadataFoundOnNodes {
         let own = self.config.node_id;
         if let Some(log) = &self.log {
             known.add_log(own, log);
         }
         known.controllers.extend(self.config.voters.iter().cloned());
-        let local = LocalNode {
+        let local = LocalNodeIdentity {
             cluster_id: self.cluster_id(),
             node_id: own,
             directory_id: self
@@ -156,14 +156,14 @@ impl SurvivingController {
             incarnation: IncarnationId::random(),
         };
         let peers = RecoveryPeerClient::new(self.config.dialer.clone(), local.hello(None));
-        MetadataSurvey::take(&peers, own, known).await
+        MetadataFoundOnNodes::take(&peers, own, known).await
     }
 
     /// Plans the recovery by choosing the metadata from which the new quorum starts. `from_broker` selects which
     /// history to keep if brokers have followed different quorums.
     pub fn plan(
         &self,
-        survey: &MetadataSurvey,
+        survey: &MetadataFoundOnNodes,
         from_broker: Option<BrokerId>,
     ) -> Result<QuorumRecoveryPlan, QuorumRecoveryError> {
         let brokers = survey.broker_images();
@@ -172,7 +172,7 @@ impl SurvivingController {
         if !running.is_empty() {
             return Err(QuorumRecoveryError::QuorumRuns(running));
         }
-        let controllers: Vec<ControllerMetadata> = survey.controller_metadata();
+        let controllers: Vec<ControllerMetadataImage> = survey.controller_metadata();
         let base = select_base(&brokers, &controllers, from_broker)?;
         let cluster_id = match (base.image.cluster_id.as_ref(), self.cluster_id()) {
             (Some(found), Some(formatted)) if found != formatted => {
@@ -187,7 +187,7 @@ impl SurvivingController {
                 .ok_or(QuorumRecoveryError::NoClusterId)?
                 .clone(),
         };
-        let is_excluded = |applied: &BrokerMetadata| {
+        let is_excluded = |applied: &BrokerAppliedMetadata| {
             applied.position.is_some_and(|at| !at.is_in_log_of(&base.image))
                 || applied
                     .image
@@ -205,7 +205,7 @@ impl SurvivingController {
     /// Makes this controller the only voter of a new log. Returns where its earlier log is kept, if it had one.
     pub async fn recover(
         self,
-        survey: &MetadataSurvey,
+        survey: &MetadataFoundOnNodes,
         plan: QuorumRecoveryPlan,
     ) -> Result<Option<PathBuf>, QuorumRecoveryError> {
         let SurvivingControllerConfig {
@@ -226,7 +226,7 @@ impl SurvivingController {
             directory_id,
             address,
             positions: applied
-                .chain(images.iter().filter_map(|image| MetadataPosition::of(image)))
+                .chain(images.iter().filter_map(|image| MetadataLogPosition::of(image)))
                 .collect(),
             earlier: images
                 .iter()

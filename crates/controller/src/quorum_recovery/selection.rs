@@ -30,14 +30,14 @@ pub struct SelectedMetadata {
 
 /// One controller's metadata.
 #[derive(Clone, Debug)]
-pub struct ControllerMetadata {
+pub struct ControllerMetadataImage {
     /// The controller.
     pub id: BrokerId,
     /// The image after applying its whole log.
     pub image: Arc<ClusterImage>,
 }
 
-impl ControllerMetadata {
+impl ControllerMetadataImage {
     /// The epoch and offset by which Raft decides which log is newer. A quorum recovery that never became active has
     /// added no entries, so its log ranks as the entry on which the recovery was based.
     fn rank(&self) -> (LeaderEpoch, Option<Offset>) {
@@ -96,7 +96,7 @@ pub fn newest_broker(
 /// Chooses the newest metadata that includes everything that the brokers have applied.
 pub fn select_base(
     brokers: &BTreeMap<BrokerId, Arc<ClusterImage>>,
-    controllers: &[ControllerMetadata],
+    controllers: &[ControllerMetadataImage],
     from_broker: Option<BrokerId>,
 ) -> Result<SelectedMetadata, MetadataSelectionError> {
     let broker = newest_broker(brokers, from_broker)?;
@@ -139,8 +139,8 @@ mod tests {
         recovered_image(base, recovery, LeaderEpoch(1 << 20)).unwrap()
     }
 
-    fn log(id: i32, image: ClusterImage) -> ControllerMetadata {
-        ControllerMetadata {
+    fn log(id: i32, image: ClusterImage) -> ControllerMetadataImage {
+        ControllerMetadataImage {
             id: BrokerId(id),
             image: Arc::new(image),
         }
@@ -148,7 +148,7 @@ mod tests {
 
     fn select(
         brokers: &[ClusterImage],
-        logs: &[ControllerMetadata],
+        logs: &[ControllerMetadataImage],
         from: Option<i32>,
     ) -> Result<MetadataSourceNode, MetadataSelectionError> {
         let brokers = (1..).map(BrokerId).zip(brokers.iter().cloned().map(Arc::new));

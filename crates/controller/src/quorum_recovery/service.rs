@@ -17,12 +17,12 @@ use crate::identity::NodeIdentity;
 /// The gRPC service through which other nodes read the metadata that this controller has applied, for example during
 /// `ottla quorum recover`.
 #[derive(Debug)]
-pub(crate) struct AppliedMetadataService {
+pub(crate) struct MetadataImageExportService {
     identity: Arc<NodeIdentity>,
     images: watch::Receiver<Arc<ClusterImage>>,
 }
 
-impl AppliedMetadataService {
+impl MetadataImageExportService {
     pub(crate) fn server(
         identity: Arc<NodeIdentity>,
         images: watch::Receiver<Arc<ClusterImage>>,
@@ -32,7 +32,7 @@ impl AppliedMetadataService {
 }
 
 #[tonic::async_trait]
-impl AppliedMetadata for AppliedMetadataService {
+impl AppliedMetadata for MetadataImageExportService {
     type ReadStream = BoxStream<'static, Result<SnapshotChunk, Status>>;
 
     async fn read(

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
-use metadata::{ClusterImage, MetadataPosition, QuorumRecoveryHistoryEntry};
+use metadata::{ClusterImage, MetadataLogPosition, QuorumRecoveryHistoryEntry};
 use parking_lot::Mutex;
 use prost::Message;
 use protocol::BrokerId;
@@ -28,7 +28,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Whether a node that reports `status` follows a newer quorum, created by `ottla quorum recover`, that replaces the
 /// quorum which wrote `image`.
 fn supersedes(status: &MetadataStatus, image: &ClusterImage) -> bool {
-    let (Some(position), Some(theirs)) = (MetadataPosition::from_status(status), &status.recovery) else {
+    let (Some(position), Some(theirs)) = (MetadataLogPosition::from_status(status), &status.recovery) else {
         return false;
     };
     let theirs = QuorumRecoveryHistoryEntry::from(theirs);
@@ -138,7 +138,7 @@ mod tests {
     }
 
     fn replaces(theirs: &ClusterImage, own: &ClusterImage) -> bool {
-        let status = MetadataPosition::of(theirs)
+        let status = MetadataLogPosition::of(theirs)
             .unwrap()
             .to_status(theirs.recoveries.last());
         supersedes(&status, own)

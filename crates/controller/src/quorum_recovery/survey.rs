@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
-use metadata::{ClusterImage, MetadataPosition};
+use metadata::{ClusterImage, MetadataLogPosition};
 use protocol::grpc::v1::{ProbeReply, QuorumStanding};
 use protocol::{BrokerId, Offset};
 
 use super::peers::{CONCURRENT_CALLS, RecoveryPeerClient};
-use super::selection::ControllerMetadata;
+use super::selection::ControllerMetadataImage;
 use crate::raft::{MetadataLogRecoveryError, OfflineMetadataLog};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -24,7 +24,7 @@ pub struct KnownNodes {
     /// Metadata that was read from the disks of stopped brokers.
     pub stored: Vec<(BrokerId, Arc<ClusterImage>)>,
     pub(super) controllers: BTreeSet<(BrokerId, String)>,
-    logs: Vec<ControllerMetadata>,
+    logs: Vec<ControllerMetadataImage>,
 }
 
 impl KnownNodes {
@@ -50,9 +50,9 @@ impl KnownNodes {
 
 /// The metadata that a broker has applied.
 #[derive(Clone, Debug, Default)]
-pub struct BrokerMetadata {
+pub struct BrokerAppliedMetadata {
     /// The position of the broker's last applied entry.
-    pub position: Option<MetadataPosition>,
+    pub position: Option<MetadataLogPosition>,
     /// The broker's metadata image. It is missing or older than `position` if the broker could not store it.
     pub image: Option<Arc<ClusterImage>>,
     /// The start offset of a quorum recovery that the broker has accepted, but whose metadata it has not applied yet.
@@ -63,11 +63,11 @@ pub struct BrokerMetadata {
 
 /// The result of asking one broker for its metadata.
 #[derive(Clone, Debug)]
-pub struct BrokerSurveyResult {
+pub struct BrokerMetadataQueryResult {
     /// The broker's inter-broker address; empty if none is known.
     pub address: String,
     /// The broker's metadata, or why it did not respond.
-    pub metadata: Result<BrokerMetadata, String>,
+    pub metadata: Result<BrokerAppliedMetadata, String>,
 }
 
 /// A controller that responds and has a metadata log.
@@ -83,20 +83,20 @@ pub struct RunningController {
 
 /// The metadata found on the cluster's nodes.
 #[derive(Clone, Debug, Default)]
-pub struct MetadataSurvey {
+pub struct MetadataFoundOnNodes {
     /// The metadata, or the error, from every broker that the configuration, the operator or any node's metadata names.
-    pub brokers: BTreeMap<BrokerId, BrokerSurveyResult>,
+    pub brokers: BTreeMap<BrokerId, BrokerMetadataQueryResult>,
     /// Addresses without a known broker id that did not respond, each with the error.
     pub silent_addresses: Vec<(String, String)>,
     /// The logs of stopped controllers, including this one's.
-    pub logs: Vec<ControllerMetadata>,
+    pub logs: Vec<ControllerMetadataImage>,
     /// The other controllers that are running.
     pub running: BTreeMap<BrokerId, RunningController>,
     /// Every other controller that the configuration or any node's metadata names.
     pub controllers: BTreeSet<(BrokerId, String)>,
 }
 
-impl MetadataSurvey {
+impl MetadataFoundOnNodes {
     pub(super) async fn take(peers: &RecoveryPeerClient, own: BrokerId, known: KnownNodes) -> Self {
         let mut survey = Self {
             logs: known.logs,
@@ -104,10 +104,10 @@ impl MetadataSurvey {
             ..Self::default()
         };
         for (id, image) in known.stored {
-            let metadata = BrokerMetadata {
-                position: MetadataPosition::of(&image),
+            let metadata = BrokerAppliedMetadata {
+                position: MetadataLogPosition::of(&image),
                 image: Some(image),
-                ..BrokerMetadata::default()
+                ..BrokerAppliedMetadata::default()
             };
             survey.report(id, String::new(), Ok(metadata));
         }
@@ -175,15 +175,15 @@ impl MetadataSurvey {
         id: BrokerId,
         address: &str,
         reply: ProbeReply,
-    ) -> Result<BrokerMetadata, String> {
+    ) -> Result<BrokerAppliedMetadata, String> {
         let status = reply.metadata.as_ref();
         if status.is_some_and(|status| status.starting) {
             return Err("the broker is still opening its log directories".to_owned());
         }
-        let position = status.and_then(MetadataPosition::from_status);
+        let position = status.and_then(MetadataLogPosition::from_status);
         // Most brokers are at the same entry, and an image can be large.
         let known = self.responded().filter_map(|(_, applied)| applied.image.as_ref());
-        let same = { known }.find(|image| position.is_some() && MetadataPosition::of(image) == position);
+        let same = { known }.find(|image| position.is_some() && MetadataLogPosition::of(image) == position);
         let image = match same {
             Some(image) => Some(Arc::clone(image)),
             None => match peers.read_image(id, address).await {
@@ -195,8 +195,8 @@ impl MetadataSurvey {
                 Err(_) => None,
             },
         };
-        let stored = image.as_deref().and_then(MetadataPosition::of);
-        Ok(BrokerMetadata {
+        let stored = image.as_deref().and_then(MetadataLogPosition::of);
+        Ok(BrokerAppliedMetadata {
             position: position.into_iter().chain(stored).max_by_key(|at| at.offset),
             image,
             accepted_recovery: status.and_then(|status| status.accepted_recovery).map(Offset),
@@ -206,8 +206,8 @@ impl MetadataSurvey {
 
     /// Records a broker's result. A response from the running broker takes precedence, then the newest metadata from
     /// its disks, then an error.
-    fn report(&mut self, id: BrokerId, address: String, metadata: Result<BrokerMetadata, String>) {
-        let rank = |metadata: &Result<BrokerMetadata, String>| {
+    fn report(&mut self, id: BrokerId, address: String, metadata: Result<BrokerAppliedMetadata, String>) {
+        let rank = |metadata: &Result<BrokerAppliedMetadata, String>| {
             let applied = metadata.as_ref().ok();
             applied.map(|applied| (applied.is_running, applied.position.map(|at| at.offset)))
         };
@@ -217,7 +217,7 @@ impl MetadataSurvey {
                     known.address = address;
                 }
             }
-            _ => drop(self.brokers.insert(id, BrokerSurveyResult { address, metadata })),
+            _ => drop(self.brokers.insert(id, BrokerMetadataQueryResult { address, metadata })),
         }
     }
 
@@ -250,7 +250,7 @@ impl MetadataSurvey {
     }
 
     /// The brokers that responded, or whose disks were read.
-    pub fn responded(&self) -> impl Iterator<Item = (BrokerId, &BrokerMetadata)> {
+    pub fn responded(&self) -> impl Iterator<Item = (BrokerId, &BrokerAppliedMetadata)> {
         let brokers = self.brokers.iter();
         brokers.filter_map(|(id, report)| Some((*id, report.metadata.as_ref().ok()?)))
     }
@@ -272,9 +272,9 @@ impl MetadataSurvey {
     }
 
     /// The metadata of the stopped and the running controllers.
-    pub fn controller_metadata(&self) -> Vec<ControllerMetadata> {
+    pub fn controller_metadata(&self) -> Vec<ControllerMetadataImage> {
         let running = self.running.iter().filter_map(|(id, running)| {
-            Some(ControllerMetadata {
+            Some(ControllerMetadataImage {
                 id: *id,
                 image: running.image.clone()?,
             })

@@ -20,7 +20,7 @@ const RECOVERED_AHEAD: i64 = ENTRIES_AHEAD as i64 / 2;
 
 /// A voter's response to an identity probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum VoterResponse {
+pub(crate) enum VoterProbeResponse {
     /// The voter did not respond.
     Silent,
     /// The voter rejected this node for this reason, or a different node responded at its address.
@@ -207,7 +207,7 @@ pub(crate) fn decide(
     own: BrokerId,
     directory: DirectoryId,
     list: &BTreeSet<BrokerId>,
-    answers: &BTreeMap<BrokerId, VoterResponse>,
+    answers: &BTreeMap<BrokerId, VoterProbeResponse>,
 ) -> BootstrapDecision {
     // Evidence of an existing quorum takes precedence.
     if let Some(waits) = existing_quorum(own, directory, answers) {
@@ -216,18 +216,18 @@ pub(crate) fn decide(
     let mut directories = BTreeMap::from([(own, directory)]);
     let mut silent = BTreeSet::new();
     for &voter in list.iter().filter(|voter| **voter != own) {
-        match answers.get(&voter).unwrap_or(&VoterResponse::Silent) {
-            VoterResponse::Silent => {
+        match answers.get(&voter).unwrap_or(&VoterProbeResponse::Silent) {
+            VoterProbeResponse::Silent => {
                 silent.insert(voter);
             }
-            VoterResponse::Refused(reason) => {
+            VoterProbeResponse::Refused(reason) => {
                 let reason = reason.clone();
                 return BootstrapDecision::Wait(BootstrapWaitReason::Refused { voter, reason });
             }
-            VoterResponse::HelloReceived(_, None) => {
+            VoterProbeResponse::HelloReceived(_, None) => {
                 return BootstrapDecision::Wait(BootstrapWaitReason::OlderRelease(voter));
             }
-            VoterResponse::HelloReceived(theirs, Some(status)) => {
+            VoterProbeResponse::HelloReceived(theirs, Some(status)) => {
                 let voters: BTreeSet<BrokerId> = status.voters.keys().copied().collect();
                 if voters.is_empty() {
                     return BootstrapDecision::Wait(BootstrapWaitReason::NoVotersYet(voter));
@@ -257,11 +257,11 @@ pub(crate) fn decide(
 pub(super) fn existing_quorum(
     own: BrokerId,
     directory: DirectoryId,
-    answers: &BTreeMap<BrokerId, VoterResponse>,
+    answers: &BTreeMap<BrokerId, VoterProbeResponse>,
 ) -> Option<BootstrapWaitReason> {
     let mut waits = None;
     for (&voter, response) in answers {
-        let VoterResponse::HelloReceived(_, Some(status)) = response else {
+        let VoterProbeResponse::HelloReceived(_, Some(status)) = response else {
             continue;
         };
         if !status.has_log {
@@ -311,7 +311,7 @@ pub(crate) struct LocalQuorumStatus {
 
 /// Whether a controller that has a log is still a member, according to the other voters.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum MembershipCheck {
+pub(crate) enum QuorumMembershipStatus {
     /// The controller is in the quorum, or is being added.
     Member,
     /// The controller has been removed: another voter reports a membership without it that is at least as new as its
@@ -324,14 +324,14 @@ pub(crate) enum MembershipCheck {
 /// Checks from the other voters' responses whether a controller that has a log is still in the quorum.
 pub(crate) fn check_membership(
     own: &LocalQuorumStatus,
-    answers: &BTreeMap<BrokerId, VoterResponse>,
-) -> MembershipCheck {
+    answers: &BTreeMap<BrokerId, VoterProbeResponse>,
+) -> QuorumMembershipStatus {
     let statuses = answers.iter().filter_map(|(voter, response)| match response {
-        VoterResponse::HelloReceived(_, Some(status)) if status.has_log => Some((*voter, status)),
+        VoterProbeResponse::HelloReceived(_, Some(status)) if status.has_log => Some((*voter, status)),
         _ => None,
     });
     let Some((voter, newest)) = statuses.max_by_key(|(_, status)| status.voters_offset) else {
-        return MembershipCheck::NoResponse;
+        return QuorumMembershipStatus::NoResponse;
     };
     let has = |members: &BTreeMap<BrokerId, Option<DirectoryId>>| {
         // If the membership has no directory for it, compare only the node id.
@@ -342,22 +342,22 @@ pub(crate) fn check_membership(
     if has(&newest.voters) || has(&newest.joining) {
         // Two controllers that were both left out still have each other in their lists.
         return if newest.removed {
-            MembershipCheck::NoResponse
+            QuorumMembershipStatus::NoResponse
         } else {
-            MembershipCheck::Member
+            QuorumMembershipStatus::Member
         };
     }
     let id = own.id;
     if newest.voters_offset - own.last > RECOVERED_AHEAD {
-        return MembershipCheck::Removed(BootstrapWaitReason::Recovered { voter, own: id });
+        return QuorumMembershipStatus::Removed(BootstrapWaitReason::Recovered { voter, own: id });
     }
     let is_newer = newest.voters_offset > own.voters_offset
         || (newest.voters_offset == own.voters_offset && !own.is_member);
     // A leader has every committed entry, so a membership that it does not know may never be committed.
     if own.leads || !is_newer {
-        return MembershipCheck::NoResponse;
+        return QuorumMembershipStatus::NoResponse;
     }
-    MembershipCheck::Removed(BootstrapWaitReason::Removed {
+    QuorumMembershipStatus::Removed(BootstrapWaitReason::Removed {
         voter,
         own: id,
         voters: newest.voters.keys().copied().collect(),
@@ -369,11 +369,11 @@ pub(crate) fn check_membership(
 pub(crate) fn learn(
     mut pinned: BTreeMap<BrokerId, DirectoryId>,
     voters: &BTreeSet<BrokerId>,
-    answers: &BTreeMap<BrokerId, VoterResponse>,
+    answers: &BTreeMap<BrokerId, VoterProbeResponse>,
 ) -> (BTreeMap<BrokerId, DirectoryId>, BTreeMap<BrokerId, DirectoryId>) {
     let mut strangers = BTreeMap::new();
     for (&voter, response) in answers {
-        let VoterResponse::HelloReceived(directory, status) = response else {
+        let VoterProbeResponse::HelloReceived(directory, status) = response else {
             continue;
         };
         let has_log = status.as_ref().is_none_or(|status| status.has_log);
@@ -392,7 +392,7 @@ pub(crate) fn learn(
     // Also adopt the directories that trusted voters have pinned. They may be the only source for a voter that is still
     // blank.
     for (voter, response) in answers {
-        let VoterResponse::HelloReceived(directory, Some(status)) = response else {
+        let VoterProbeResponse::HelloReceived(directory, Some(status)) = response else {
             continue;
         };
         if !status.has_log || pinned.get(voter) != Some(directory) {
@@ -419,7 +419,7 @@ mod tests {
         IDS.into_iter().collect()
     }
 
-    fn stands(has_log: bool, voters: &[(BrokerId, Option<DirectoryId>)]) -> VoterResponse {
+    fn stands(has_log: bool, voters: &[(BrokerId, Option<DirectoryId>)]) -> VoterProbeResponse {
         let status = QuorumStatus {
             has_log,
             voters: voters.iter().copied().collect(),
@@ -427,14 +427,14 @@ mod tests {
             voters_offset: if has_log { 0 } else { -1 },
             removed: false,
         };
-        VoterResponse::HelloReceived(DirectoryId::random(), Some(status))
+        VoterProbeResponse::HelloReceived(DirectoryId::random(), Some(status))
     }
 
-    fn blank() -> VoterResponse {
+    fn blank() -> VoterProbeResponse {
         stands(false, &IDS.map(|id| (id, None)))
     }
 
-    fn decision(own: i32, directory: DirectoryId, answers: &[(i32, VoterResponse)]) -> BootstrapDecision {
+    fn decision(own: i32, directory: DirectoryId, answers: &[(i32, VoterProbeResponse)]) -> BootstrapDecision {
         let answers = answers
             .iter()
             .map(|(id, response)| (BrokerId(*id), response.clone()));
@@ -460,14 +460,14 @@ mod tests {
         assert_eq!(directories.keys().copied().collect::<BTreeSet<_>>(), list());
         assert_eq!(directories[&BrokerId(101)], own);
         assert!(
-            matches!(&second, VoterResponse::HelloReceived(directory, _) if *directory == directories[&BrokerId(102)])
+            matches!(&second, VoterProbeResponse::HelloReceived(directory, _) if *directory == directories[&BrokerId(102)])
         );
 
         let other = waits(decision(102, own, &[(101, blank()), (103, blank())]));
         assert_eq!(other, BootstrapWaitReason::Bootstrapper(BrokerId(101)));
         for answers in [
             &[(102, second.clone())][..],
-            &[(102, second), (103, VoterResponse::Silent)],
+            &[(102, second), (103, VoterProbeResponse::Silent)],
         ] {
             let missing = waits(decision(101, own, answers));
             assert_eq!(missing, BootstrapWaitReason::Silent([BrokerId(103)].into()));
@@ -484,7 +484,7 @@ mod tests {
             let waits = waits(decision(own, DirectoryId::random(), &answers));
             assert!(matches!(waits, BootstrapWaitReason::NotAVoter { .. }), "{waits}");
             // If the old controller's list was edited too, it does not start and so does not respond.
-            let answers = [(101, VoterResponse::Silent), (other, blank())];
+            let answers = [(101, VoterProbeResponse::Silent), (other, blank())];
             let silent = BootstrapDecision::Wait(BootstrapWaitReason::Silent([BrokerId(101)].into()));
             assert_eq!(decision(own, DirectoryId::random(), &answers), silent);
         }
@@ -497,7 +497,7 @@ mod tests {
             let voters = IDS.map(|id| (id, directory));
             stands(true, &voters)
         };
-        let answers = |directory| [(101, knows(directory)), (102, VoterResponse::Silent)];
+        let answers = |directory| [(101, knows(directory)), (102, VoterProbeResponse::Silent)];
         assert_eq!(
             waits(decision(103, own, &answers(Some(own)))),
             BootstrapWaitReason::TakenIn(BrokerId(101))
@@ -524,10 +524,10 @@ mod tests {
             output.contains("101, 102 in") && output.contains("101, 102, 103"),
             "{output}"
         );
-        let refused = VoterResponse::Refused("belongs to cluster x".to_owned());
+        let refused = VoterProbeResponse::Refused("belongs to cluster x".to_owned());
         let output = waits(decision(101, own, &[(102, blank()), (103, refused)])).to_string();
         assert!(output.contains("cluster x"), "{output}");
-        let older = VoterResponse::HelloReceived(DirectoryId::random(), None);
+        let older = VoterProbeResponse::HelloReceived(DirectoryId::random(), None);
         let output = waits(decision(101, own, &[(102, blank()), (103, older)]));
         assert_eq!(output, BootstrapWaitReason::OlderRelease(BrokerId(103)));
     }
@@ -543,7 +543,7 @@ mod tests {
             removed: false,
         };
         let answers = BTreeMap::from([
-            (IDS[0], VoterResponse::HelloReceived(first, Some(with_log))),
+            (IDS[0], VoterProbeResponse::HelloReceived(first, Some(with_log))),
             (IDS[1], blank()),
         ]);
         let (pinned, strangers) = learn(BTreeMap::new(), &list(), &answers);
@@ -551,7 +551,7 @@ mod tests {
         assert!(strangers.is_empty());
 
         let anew = DirectoryId::random();
-        let answers = BTreeMap::from([(IDS[0], VoterResponse::HelloReceived(anew, None))]);
+        let answers = BTreeMap::from([(IDS[0], VoterProbeResponse::HelloReceived(anew, None))]);
         let (after, strangers) = learn(pinned.clone(), &list(), &answers);
         assert_eq!((after, strangers), (pinned, BTreeMap::from([(IDS[0], anew)])));
     }
@@ -578,13 +578,13 @@ mod tests {
             BTreeMap::from([
                 (
                     IDS[1],
-                    VoterResponse::HelloReceived(DirectoryId::random(), Some(status)),
+                    VoterProbeResponse::HelloReceived(DirectoryId::random(), Some(status)),
                 ),
-                (IDS[2], VoterResponse::Silent),
+                (IDS[2], VoterProbeResponse::Silent),
             ])
         };
         let removed = |verdict| match verdict {
-            MembershipCheck::Removed(waits) => waits.to_string(),
+            QuorumMembershipStatus::Removed(waits) => waits.to_string(),
             other => panic!("{other:?}"),
         };
         let without = [(IDS[1], None), (IDS[2], None)];
@@ -595,25 +595,25 @@ mod tests {
         removed(check_membership(&own(true, 7), &told(&other_disk, &[], 9)));
 
         let old_news = check_membership(&own(true, 7), &told(&without, &[], 5));
-        assert_eq!(old_news, MembershipCheck::NoResponse);
+        assert_eq!(old_news, QuorumMembershipStatus::NoResponse);
         assert_eq!(
             check_membership(&own(true, 7), &BTreeMap::new()),
-            MembershipCheck::NoResponse
+            QuorumMembershipStatus::NoResponse
         );
         for members in [told(&without, &[IDS[0]], 9), told(&[(IDS[0], None)], &[], 9)] {
             assert_eq!(
                 check_membership(&own(false, 7), &members),
-                MembershipCheck::Member
+                QuorumMembershipStatus::Member
             );
         }
 
         let mut also_removed = told(&[(IDS[0], None)], &[], 7);
-        if let Some(VoterResponse::HelloReceived(_, Some(status))) = also_removed.get_mut(&IDS[1]) {
+        if let Some(VoterProbeResponse::HelloReceived(_, Some(status))) = also_removed.get_mut(&IDS[1]) {
             status.removed = true;
         }
         assert_eq!(
             check_membership(&own(true, 7), &also_removed),
-            MembershipCheck::NoResponse
+            QuorumMembershipStatus::NoResponse
         );
 
         // Only a recovery can remove a leader.
@@ -623,7 +623,7 @@ mod tests {
         };
         assert_eq!(
             check_membership(&leader, &told(&without, &[], 9)),
-            MembershipCheck::NoResponse
+            QuorumMembershipStatus::NoResponse
         );
         let output = removed(check_membership(&leader, &told(&without, &[], 1 << 32)));
         assert!(output.contains("recovered"), "{output}");

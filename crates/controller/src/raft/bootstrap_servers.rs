@@ -9,14 +9,14 @@ use std::net::TcpListener;
 
 use protocol::{BrokerId, DirectoryId};
 
-use super::bootstrap::{BootstrapWaitReason, VoterResponse, existing_quorum};
+use super::bootstrap::{BootstrapWaitReason, VoterProbeResponse, existing_quorum};
 
 /// The result of probing one bootstrap server.
 #[derive(Clone, Debug)]
 pub(super) struct BootstrapServerProbeResult {
     pub(super) address: String,
     /// The node that responded and its response, or why there is none.
-    pub(super) result: Result<(BrokerId, VoterResponse), String>,
+    pub(super) result: Result<(BrokerId, VoterProbeResponse), String>,
 }
 
 /// Fails if a bootstrap server already belongs to a quorum.
@@ -40,7 +40,7 @@ pub(super) fn check_all_blank(
         probes.iter().filter(|probe| probe.address != own_address)
     {
         let reason = match result {
-            Ok((_, VoterResponse::HelloReceived(_, Some(status)))) if !status.has_log => continue,
+            Ok((_, VoterProbeResponse::HelloReceived(_, Some(status)))) if !status.has_log => continue,
             Ok((id, _)) => format!("node {id} does not report that it is a blank controller"),
             Err(reason) => reason.clone(),
         };
@@ -98,7 +98,7 @@ mod tests {
             voters_offset: 0,
             removed: false,
         };
-        let response = VoterResponse::HelloReceived(DirectoryId::random(), Some(status));
+        let response = VoterProbeResponse::HelloReceived(DirectoryId::random(), Some(status));
         BootstrapServerProbeResult {
             address: address.to_owned(),
             result: Ok((BrokerId(id), response)),

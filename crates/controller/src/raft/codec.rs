@@ -10,7 +10,7 @@ use openraft::entry::RaftEntry;
 use protocol::batch::{self, BatchBuilder, BatchError, BatchHeader, BatchIterator};
 use protocol::{LeaderEpoch, Offset};
 
-use super::types::{Command, Entry, Membership, log_id};
+use super::types::{MetadataLogCommand, Entry, Membership, log_id};
 
 /// Attribute bit 5: the batch holds control records.
 const CONTROL: i16 = 0x20;
@@ -102,7 +102,7 @@ pub(crate) fn decode(header: &BatchHeader, bytes: &Bytes) -> Result<Entry, Codec
             return Err(damaged("control record of an unknown type"));
         }
     } else {
-        EntryPayload::Normal(Command {
+        EntryPayload::Normal(MetadataLogCommand {
             timestamp_ms: header.base_timestamp,
             entry: value.ok_or_else(|| damaged("record without a value"))?,
         })
@@ -182,7 +182,7 @@ mod tests {
         };
         let membership =
             Membership::new(vec![BTreeSet::from([101])], BTreeMap::from([(101, voter)])).expect("valid");
-        let command = Command {
+        let command = MetadataLogCommand {
             timestamp_ms: 1_700_000_000_000,
             entry: Bytes::from_static(b"records"),
         };

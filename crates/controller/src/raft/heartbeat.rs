@@ -61,10 +61,10 @@ async fn follows(raft: &Raft, vote: Vote) -> Option<bool> {
 /// The log position that this follower has acknowledged as durable to the leader of one term. It stays valid while the
 /// vote is unchanged, because the log is only appended to during that time.
 #[derive(Clone, Default)]
-struct AckedLogPosition(Arc<Mutex<Option<DurableRaftState>>>);
+struct AckedLogPosition(Arc<Mutex<Option<VoteAndLastDurableLogId>>>);
 
 /// A vote, and the last log id that was acknowledged as durable under it.
-type DurableRaftState = (Vote, Option<LogId>);
+type VoteAndLastDurableLogId = (Vote, Option<LogId>);
 
 impl AckedLogPosition {
     /// Whether this follower has already acknowledged every entry up to `last` as durable to the leader that holds

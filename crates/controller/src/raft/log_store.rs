@@ -26,7 +26,7 @@ use storage::{Log, LogConfig, OpenOptions, ReadRequest};
 use super::codec;
 use super::exhaustion::is_exhaustion;
 use super::log_writer::{LogWriter, LogWriterJob, offset_after, purge_log};
-use super::quorum_state::{QuorumState, QuorumStateError, StoredVoterDirectory};
+use super::quorum_state::{QuorumState, QuorumStateError, StoredVoterDirectoryId};
 use super::types::{Entry, LogId, Payload, TypeConfig, Vote};
 
 /// The lock file that prevents a second process from opening the log.
@@ -91,7 +91,7 @@ struct LogStoreState {
     committed: Option<LogId>,
     purged: Option<LogId>,
     /// The voters' directory ids, as last written to the quorum state file.
-    voters: Vec<StoredVoterDirectory>,
+    voters: Vec<StoredVoterDirectoryId>,
     raft_id: Option<u64>,
     /// The index of the first entry or, in an empty log, of the next one.
     first: u64,
@@ -281,12 +281,12 @@ impl LogStore {
     }
 
     /// The voters' directory ids that are stored (pinned) in the quorum state file.
-    pub(crate) fn pinned(&self) -> Vec<StoredVoterDirectory> {
+    pub(crate) fn pinned(&self) -> Vec<StoredVoterDirectoryId> {
         self.shared.view.lock().voters.clone()
     }
 
     /// Durably stores (pins) the voters' directory ids in the quorum state file.
-    pub(crate) async fn pin(&self, voters: Vec<StoredVoterDirectory>) -> io::Result<()> {
+    pub(crate) async fn pin(&self, voters: Vec<StoredVoterDirectoryId>) -> io::Result<()> {
         let written = voters.clone();
         self.writer
             .run(|done| LogWriterJob::Voters(written, done))

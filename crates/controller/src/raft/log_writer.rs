@@ -21,7 +21,7 @@ use storage::Log;
 use tokio::sync::oneshot;
 
 use super::exhaustion::is_exhaustion;
-use super::quorum_state::{QuorumState, QuorumStateFile, StoredVoterDirectory};
+use super::quorum_state::{QuorumState, QuorumStateFile, StoredVoterDirectoryId};
 use super::types::{LogId, TypeConfig, Vote};
 use crate::metric;
 
@@ -53,7 +53,7 @@ pub(crate) enum LogWriterJob {
     /// Make a vote durable.
     Vote(Vote, CompletionSender),
     /// Durably store the voters' directory ids.
-    Voters(Vec<StoredVoterDirectory>, CompletionSender),
+    Voters(Vec<StoredVoterDirectoryId>, CompletionSender),
     /// Durably store this controller's Raft id.
     RaftId(u64, CompletionSender),
     /// Store the last known committed log id. The write may be delayed.

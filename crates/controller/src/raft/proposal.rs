@@ -13,7 +13,7 @@ use protocol::grpc::v1::MetadataEntry;
 
 use super::node::{LogPosition, RaftNode};
 use super::state_machine::position;
-use super::types::{Command, Responder, TypeConfig};
+use super::types::{MetadataLogCommand, Responder, TypeConfig};
 
 /// Why a proposal was not applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,7 +51,7 @@ impl RaftNode {
     /// Proposes an entry, if this controller leads in exactly this term. Proposals reach the log in the
     /// order of these calls.
     pub(crate) async fn propose(&self, epoch: LeaderEpoch, entry: &MetadataEntry) -> Proposal {
-        let command = Command {
+        let command = MetadataLogCommand {
             timestamp_ms: SystemTime::now()
                 .duration_since(UNIX_EPOCH)
                 .map_or(-1, |since| since.as_millis() as i64),

@@ -75,12 +75,12 @@ pub(crate) struct QuorumState {
     pub(crate) committed: Option<LogId>,
     /// The voters' directory ids, as far as they are known.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) voters: Vec<StoredVoterDirectory>,
+    pub(crate) voters: Vec<StoredVoterDirectoryId>,
 }
 
 /// A voter and the directory id that is stored for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct StoredVoterDirectory {
+pub(crate) struct StoredVoterDirectoryId {
     pub(crate) node_id: BrokerId,
     pub(crate) directory_id: DirectoryId,
 }
@@ -241,7 +241,7 @@ mod tests {
             vote: Some(Vote::new_committed(3, u64::MAX - 7)),
             purged: Some(log_id(2, 7)),
             committed: None,
-            voters: vec![StoredVoterDirectory {
+            voters: vec![StoredVoterDirectoryId {
                 node_id: BrokerId(101),
                 directory_id: DirectoryId::ZERO,
             }],

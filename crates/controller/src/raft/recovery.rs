@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use metadata::{
-    ClusterImage, MetadataPosition, QuorumRecoveryHistoryEntry, QuorumRecoveryImageError, recovered_image,
+    ClusterImage, MetadataLogPosition, QuorumRecoveryHistoryEntry, QuorumRecoveryImageError, recovered_image,
 };
 use openraft::RaftLogReader;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
@@ -26,7 +26,7 @@ use super::state_machine::position;
 use super::types::{Membership, SnapshotMeta, StoredMembership, Vote, Voter, log_id, next_raft_id};
 use crate::quorum_recovery::QuorumRecoveryActivator;
 use crate::quorum_recovery::activation::PendingQuorumRecovery;
-use crate::quorum_recovery::selection::ControllerMetadata;
+use crate::quorum_recovery::selection::ControllerMetadataImage;
 
 /// The number of offsets that a recovered metadata log skips. It exceeds the number of entries that the lost voters can
 /// have written unnoticed, or can write if they return, before they learn of the new quorum.
@@ -100,8 +100,8 @@ impl OfflineMetadataLog {
     }
 
     /// The metadata in the log of controller `id`.
-    pub(crate) fn metadata(&self, id: BrokerId) -> ControllerMetadata {
-        ControllerMetadata {
+    pub(crate) fn metadata(&self, id: BrokerId) -> ControllerMetadataImage {
+        ControllerMetadataImage {
             id,
             image: Arc::clone(&self.image),
         }
@@ -121,7 +121,7 @@ pub(crate) struct RecoveredLogState {
     pub(crate) base: Arc<ClusterImage>,
     /// The position of the last metadata entry on every node that was queried. The recovered log begins beyond all of
     /// them.
-    pub(crate) positions: Vec<MetadataPosition>,
+    pub(crate) positions: Vec<MetadataLogPosition>,
     /// The earlier quorum recoveries that any node reported. The new recovery gets a later timestamp than all of them,
     /// regardless of this machine's clock.
     pub(crate) earlier: Vec<QuorumRecoveryHistoryEntry>,
@@ -250,7 +250,7 @@ mod tests {
             node_id: BrokerId(101),
             directory_id: DirectoryId::random(),
             address: "localhost:1".to_owned(),
-            positions: MetadataPosition::of(&base).into_iter().collect(),
+            positions: MetadataLogPosition::of(&base).into_iter().collect(),
             base: Arc::new(base.clone()),
             earlier: Vec::new(),
             pending: PendingQuorumRecovery::default(),

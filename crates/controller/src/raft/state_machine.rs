@@ -19,7 +19,7 @@ use tokio::sync::watch;
 
 use super::codec::CodecError;
 use super::snapshot::{SnapshotDirectory, SnapshotFile};
-use super::types::{Applied, Entry, LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
+use super::types::{EntryAppliedResponse, Entry, LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// Counts records that were skipped because they contradict the image (Kafka: `MetadataErrorCount`).
 const CONTRADICTIONS: &str = "ottla_controller_metadata_errors_total";
@@ -146,7 +146,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 tracing::error!(%error, "a committed metadata entry cannot be applied; this controller stops");
             })?;
             if let Some(responder) = responder {
-                responder.send(Applied);
+                responder.send(EntryAppliedResponse);
             }
         }
         Ok(())

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use super::log_store::LogStore;
 use super::snapshot::SnapshotDirectory;
 use super::state_machine::StateMachine;
-use super::types::{Command, Entry, Payload, TypeConfig, Vote, log_id};
+use super::types::{MetadataLogCommand, Entry, Payload, TypeConfig, Vote, log_id};
 
 struct DiskStoreBuilder;
 
@@ -36,7 +36,7 @@ fn the_conformance_suite_passes() {
 }
 
 fn command(term: u64, index: u64, size: usize) -> Entry {
-    let payload = Payload::Normal(Command {
+    let payload = Payload::Normal(MetadataLogCommand {
         timestamp_ms: 1,
         entry: vec![index as u8; size].into(),
     });

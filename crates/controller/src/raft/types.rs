@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 openraft::declare_raft_types!(
     /// The openraft type configuration for the metadata log.
     pub(crate) TypeConfig:
-        D = Command,
-        R = Applied,
+        D = MetadataLogCommand,
+        R = EntryAppliedResponse,
         NodeId = u64,
         Node = Voter,
         LeaderId = leader_id_std::LeaderId<u64, u64>,
@@ -22,7 +22,7 @@ openraft::declare_raft_types!(
 pub(crate) type Entry = alias::EntryOf<TypeConfig>;
 pub(crate) type LogId = alias::LogIdOf<TypeConfig>;
 pub(crate) type Vote = alias::VoteOf<TypeConfig>;
-pub(crate) type Payload = openraft::EntryPayload<Command, u64, Voter>;
+pub(crate) type Payload = openraft::EntryPayload<MetadataLogCommand, u64, Voter>;
 /// The quorum's members, and which of them vote.
 pub type Membership = openraft::Membership<u64, Voter>;
 pub(crate) type StoredMembership = alias::StoredMembershipOf<TypeConfig>;
@@ -33,20 +33,20 @@ pub(crate) type Responder<T> = ProgressResponder<TypeConfig, T>;
 
 /// The payload of a Raft log entry: an encoded `MetadataEntry` and the time at which the controller proposed it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Command {
+pub(crate) struct MetadataLogCommand {
     /// The record's timestamp, in milliseconds since 1970 on the proposer's clock. It is informational only.
     pub(crate) timestamp_ms: i64,
     /// The entry, encoded.
     pub(crate) entry: Bytes,
 }
 
-impl fmt::Debug for Command {
+impl fmt::Debug for MetadataLogCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Command({} bytes)", self.entry.len())
     }
 }
 
-impl fmt::Display for Command {
+impl fmt::Display for MetadataLogCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} bytes", self.entry.len())
     }
@@ -54,9 +54,9 @@ impl fmt::Display for Command {
 
 /// The Raft state machine's response, which confirms that a log entry has been applied to the metadata image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Applied;
+pub(crate) struct EntryAppliedResponse;
 
-impl fmt::Display for Applied {
+impl fmt::Display for EntryAppliedResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("applied")
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use metadata::{ClusterImage, MetadataPosition};
+use metadata::{ClusterImage, MetadataLogPosition};
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{InitializeError, RaftError};
@@ -18,17 +18,17 @@ use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
 use super::bootstrap::{
-    BootstrapDecision, BootstrapWaitReason, LocalQuorumStatus, MembershipCheck, QuorumStatus, VoterResponse,
+    BootstrapDecision, BootstrapWaitReason, LocalQuorumStatus, QuorumMembershipStatus, QuorumStatus, VoterProbeResponse,
     check_membership, decide, learn,
 };
 use super::bootstrap_servers::{self, BootstrapServerProbeResult};
 use super::log_store::LogStore;
-use super::quorum_state::StoredVoterDirectory;
+use super::quorum_state::StoredVoterDirectoryId;
 use super::start_error::RaftStartError;
 use super::types::{Raft, StoredMembership, Voter, raft_id_of};
 use super::voters::VoterRegistry;
 use crate::identity::NodeIdentity;
-use crate::joins_quorum::{BootstrapChecks, BootstrapMode, StorageFormatMode};
+use crate::joins_quorum::{BootstrapChecks, BootstrapMode, StorageFormattingTrigger};
 use crate::prober;
 use crate::quorum_recovery::activation::RecoveryActivationBlocked;
 use crate::quorum_recovery::{QuorumRecoveryActivator, QuorumReplacementWatcher};
@@ -128,7 +128,7 @@ impl VoterDiscovery {
     /// reports none, so that other controllers do not consider their quorum replaced.
     pub(crate) fn metadata_status(&self) -> MetadataStatus {
         let image = self.images.borrow().clone();
-        let position = MetadataPosition::of(&image).filter(|_| !self.activator.is_pending());
+        let position = MetadataLogPosition::of(&image).filter(|_| !self.activator.is_pending());
         position.map_or_else(MetadataStatus::default, |at| {
             at.to_status(image.recoveries.last())
         })
@@ -267,7 +267,7 @@ impl VoterDiscovery {
         if pinned != self.voters.pinned() {
             let written = pinned
                 .iter()
-                .map(|(&node_id, &directory_id)| StoredVoterDirectory {
+                .map(|(&node_id, &directory_id)| StoredVoterDirectoryId {
                     node_id,
                     directory_id,
                 });
@@ -363,7 +363,7 @@ impl VoterDiscovery {
         let others = voters.iter().filter(|voter| **voter != self.identity.node_id);
         let requested = others.map(async |&voter| (voter, self.ask(voter).await));
         let (answers, ()) = tokio::join!(join_all(requested), self.look_for_recovery(&voters, is_first));
-        let answers: BTreeMap<BrokerId, VoterResponse> = answers.into_iter().collect();
+        let answers: BTreeMap<BrokerId, VoterProbeResponse> = answers.into_iter().collect();
         if !self.store.is_blank() {
             self.note_removal(&answers).await;
             if is_first
@@ -464,7 +464,7 @@ impl VoterDiscovery {
         if let Some(caller) = self.voters.predecessor_caller() {
             return Err(BootstrapWaitReason::HasPredecessor(caller));
         }
-        if self.checks.formatting != StorageFormatMode::Manual {
+        if self.checks.formatting != StorageFormattingTrigger::Manual {
             bootstrap_servers::check_all_blank(&self.voters.address(own), &probes)?;
         }
         if self.voters.configured().is_empty() {
@@ -505,7 +505,7 @@ impl VoterDiscovery {
                     let status = reply.quorum.as_ref().map(QuorumStatus::from);
                     Ok((
                         peer.node_id,
-                        VoterResponse::HelloReceived(peer.directory_id, status),
+                        VoterProbeResponse::HelloReceived(peer.directory_id, status),
                     ))
                 }
                 Err(error) => Err(error.to_string()),
@@ -533,7 +533,7 @@ impl VoterDiscovery {
 
     /// Checks whether this controller was removed, and disables its elections if so. The leader sends nothing to a
     /// removed controller, which would otherwise campaign forever.
-    async fn note_removal(&self, answers: &BTreeMap<BrokerId, VoterResponse>) {
+    async fn note_removal(&self, answers: &BTreeMap<BrokerId, VoterProbeResponse>) {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let members = &metrics.membership_config;
         let own = LocalQuorumStatus {
@@ -550,10 +550,10 @@ impl VoterDiscovery {
         let known = self.voters.removed();
         let is_superseded = self.supersession.is_superseded(&self.images.borrow());
         let removed = match check_membership(&own, answers) {
-            MembershipCheck::Removed(waits) => Some(waits.to_string()),
+            QuorumMembershipStatus::Removed(waits) => Some(waits.to_string()),
             _ if is_superseded => known.clone().or_else(|| Some(SUPERSEDED.to_owned())),
-            MembershipCheck::Member => None,
-            MembershipCheck::NoResponse => known.clone(),
+            QuorumMembershipStatus::Member => None,
+            QuorumMembershipStatus::NoResponse => known.clone(),
         };
         if removed != known {
             if let Some(why) = &removed {
@@ -579,7 +579,7 @@ impl VoterDiscovery {
         }
     }
 
-    async fn ask(&self, voter: BrokerId) -> VoterResponse {
+    async fn ask(&self, voter: BrokerId) -> VoterProbeResponse {
         let address = self.voters.address(voter);
         let mut hello = self.voters.hello(&self.identity, voter, None);
         // Clear the expected directory, so that a node on any directory identifies itself.
@@ -590,8 +590,8 @@ impl VoterDiscovery {
                 let silence = status.code() == Code::DeadlineExceeded;
                 self.voters.missed(voter, &address, silence);
                 return match status.code() {
-                    Code::FailedPrecondition => VoterResponse::Refused(status.message().to_owned()),
-                    _ => VoterResponse::Silent,
+                    Code::FailedPrecondition => VoterProbeResponse::Refused(status.message().to_owned()),
+                    _ => VoterProbeResponse::Silent,
                 };
             }
         };
@@ -602,11 +602,11 @@ impl VoterDiscovery {
                     let image = self.images.borrow().clone();
                     self.supersession.on_status(&image, reply.metadata).await;
                 }
-                VoterResponse::HelloReceived(peer.directory_id, reply.quorum.as_ref().map(QuorumStatus::from))
+                VoterProbeResponse::HelloReceived(peer.directory_id, reply.quorum.as_ref().map(QuorumStatus::from))
             }
             other => {
                 self.voters.missed(voter, &address, false);
-                VoterResponse::Refused(match other {
+                VoterProbeResponse::Refused(match other {
                     Ok(peer) => format!("node {} responds at {address}", peer.node_id),
                     Err(refused) => refused.to_string(),
                 })

@@ -1,13 +1,13 @@
 //! Brokers whose disks are full.
 
-use controller::decisions::{self, FullDirectories};
+use controller::decisions::{self, FullLogDirs};
 use protocol::{BrokerId, TopicPartition};
 
 use super::cluster::{Cluster, b, dir};
 
 /// The brokers with these ids say, one after another, that their directories are full.
 fn fill(cluster: &mut Cluster, ids: &[i32]) {
-    let mut full = FullDirectories::default();
+    let mut full = FullLogDirs::default();
     for &id in ids {
         assert!(full.notify(b(id), vec![dir(id as u128)]));
     }

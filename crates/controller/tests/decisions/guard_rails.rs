@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use controller::decisions::{self, FeatureSupportByNode, StoppingVoters, SupportedFeatureLevels};
+use controller::decisions::{self, FeatureSupportByNode, VotersInControlledShutdown, SupportedFeatureLevels};
 use metadata::{
     ConfigResource, access,
     configs::{BrokerConnectionLimits, NodeDefaults, address_connection_rate},
@@ -242,7 +242,7 @@ fn stored_limits_that_keep_everybody_out_can_be_escaped() {
 fn a_stopping_voter_does_not_count_until_it_has_restarted() {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3], |_| "");
     let all = BTreeSet::from([b(1), b(2), b(3)]);
-    let mut stopping = StoppingVoters::default();
+    let mut stopping = VotersInControlledShutdown::default();
     stopping.insert(&cluster.image, b(1), 0);
     assert_eq!(stopping.missing_majority(&cluster.image, &all, &all, 0), []);
     let without_3 = BTreeSet::from([b(1), b(2)]);

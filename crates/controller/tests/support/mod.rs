@@ -138,7 +138,7 @@ impl Quorum {
             voters,
             address: seat.address.to_string(),
             bootstrap_servers: Vec::new(),
-            formatting: controller::StorageFormatMode::Manual,
+            formatting: controller::StorageFormattingTrigger::Manual,
             session_timeout,
             rebalance_interval: None,
             defaults: NodeDefaults::default(),

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use controller::{
-    Controller, ControllerConfig, ControllerHandle, RaftSettings, StartError, StorageFormatMode,
+    Controller, ControllerConfig, ControllerHandle, RaftSettings, StartError, StorageFormattingTrigger,
 };
 use metadata::configs::NodeDefaults;
 use protocol::{BrokerId, DirectoryId, IncarnationId};
@@ -27,7 +27,7 @@ pub(crate) struct Seat {
     pub(crate) address: SocketAddr,
     pub(crate) raft: RaftSettings,
     pub(crate) bootstrap_servers: Vec<String>,
-    pub(crate) formatting: StorageFormatMode,
+    pub(crate) formatting: StorageFormattingTrigger,
 }
 
 impl Seat {
@@ -39,7 +39,7 @@ impl Seat {
             address: SocketAddr::from(([127, 0, 0, 1], 0)),
             raft: raft_settings(),
             bootstrap_servers: Vec::new(),
-            formatting: StorageFormatMode::Manual,
+            formatting: StorageFormattingTrigger::Manual,
         };
         format(seat.dir.path(), seat.id);
         seat.move_port().await;

@@ -14,7 +14,7 @@ use super::{
     ids::{GroupEpoch, GroupId},
     replies,
     request::GroupReply,
-    shard::{Group, GroupEntry},
+    shard::{Group, GroupWithOffsets},
 };
 
 fn not_found(group_id: &str) -> ConsumerGroupError {
@@ -92,7 +92,7 @@ impl GroupRequestHandler<'_> {
 
 /// Handles a member that joins or rejoins. A classic group is upgraded first, unless the member is rejected.
 fn join(
-    entry: &mut GroupEntry,
+    entry: &mut GroupWithOffsets,
     id: &GroupId,
     beat: &HeartbeatContext<'_>,
     fx: &mut GroupEventContext<'_>,
@@ -109,7 +109,7 @@ fn join(
 
 /// Handles a member that leaves permanently or temporarily.
 fn leave(
-    entry: &mut GroupEntry,
+    entry: &mut GroupWithOffsets,
     id: &GroupId,
     beat: &HeartbeatContext<'_>,
     fx: &mut GroupEventContext<'_>,

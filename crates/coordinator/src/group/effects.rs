@@ -6,11 +6,11 @@ use super::{
     config::GroupConfig,
     ids::{GroupId, MemberId},
     records::GroupStateChange,
-    request::{DeferredGroupResponse, GroupClient, GroupCoordinatorResult, GroupReply, VisibleTopics},
+    request::{DeferredGroupResponse, RequestingClientInfo, GroupCoordinatorResult, GroupReply, AuthorizedTopicsFilter},
     timers::{TimerKey, TimerQueue},
     topics::TopicsView,
 };
-use crate::runtime::{CoordinatorRecord, EventTime, ReplyToken, ResponseSendCondition};
+use crate::runtime::{CoordinatorRecord, EventTime, RequestCorrelationToken, ResponseSendCondition};
 
 /// The shard's current snapshot of the cluster's topics.
 #[derive(Clone, Debug, Default)]
@@ -27,7 +27,7 @@ pub(super) struct GroupEventContext<'a> {
     pub(super) config: &'a GroupConfig,
     pub(super) topics: &'a VersionedTopicsSnapshot,
     /// The topics that the requesting client is authorized to see.
-    pub(super) visible: VisibleTopics,
+    pub(super) visible: AuthorizedTopicsFilter,
     timers: &'a mut TimerQueue,
     outcome: &'a mut GroupCoordinatorResult,
 }
@@ -44,14 +44,14 @@ impl<'a> GroupEventContext<'a> {
             now,
             config,
             topics,
-            visible: VisibleTopics::All,
+            visible: AuthorizedTopicsFilter::All,
             timers,
             outcome,
         }
     }
 
     /// Restricts the visible topics to those that the caller may see.
-    pub(super) fn on_behalf_of(mut self, caller: &GroupClient) -> Self {
+    pub(super) fn on_behalf_of(mut self, caller: &RequestingClientInfo) -> Self {
         self.visible = caller.topics.clone();
         self
     }
@@ -67,16 +67,16 @@ impl<'a> GroupEventContext<'a> {
     }
 
     /// Responds immediately. The response must not depend on anything that a failover could undo.
-    pub(super) fn respond_now(&mut self, token: ReplyToken, reply: GroupReply) {
+    pub(super) fn respond_now(&mut self, token: RequestCorrelationToken, reply: GroupReply) {
         self.respond(token, reply, ResponseSendCondition::Now);
     }
 
     /// Responds once all records so far are committed, because the response may depend on them.
-    pub(super) fn respond_after_commit(&mut self, token: ReplyToken, reply: GroupReply) {
+    pub(super) fn respond_after_commit(&mut self, token: RequestCorrelationToken, reply: GroupReply) {
         self.respond(token, reply, ResponseSendCondition::Committed);
     }
 
-    fn respond(&mut self, token: ReplyToken, reply: GroupReply, after: ResponseSendCondition) {
+    fn respond(&mut self, token: RequestCorrelationToken, reply: GroupReply, after: ResponseSendCondition) {
         self.outcome
             .replies
             .push(DeferredGroupResponse { token, reply, after });

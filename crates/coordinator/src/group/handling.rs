@@ -16,14 +16,14 @@ use super::{
     consumer::ClassicLeave,
     effects::GroupEventContext,
     ids::GroupId,
-    offsets::{self, GroupOffsets, PendingOffsetPolicy},
+    offsets::{self, GroupOffsets, PendingTransactionalOffsetPolicy},
     record_bounds,
     records::GroupStateChange,
     replies,
-    request::{GroupClient, GroupCoordinatorResult, GroupReply, GroupRequest},
-    shard::{Group, GroupEntry, GroupShard},
+    request::{RequestingClientInfo, GroupCoordinatorResult, GroupReply, GroupRequest},
+    shard::{Group, GroupWithOffsets, GroupShard},
 };
-use crate::runtime::{CoordinatorRecord, EventTime, ReplyToken};
+use crate::runtime::{CoordinatorRecord, EventTime, RequestCorrelationToken};
 
 /// The first OffsetCommit version that can return GROUP_ID_NOT_FOUND (KIP-848).
 const COMMIT_GROUP_NOT_FOUND_VERSION: i16 = 9;
@@ -34,8 +34,8 @@ const DESCRIBE_GROUP_NOT_FOUND_VERSION: i16 = 6;
 pub(super) struct GroupRequestHandler<'a> {
     pub(super) shard: &'a mut GroupShard,
     pub(super) now: EventTime,
-    pub(super) caller: &'a GroupClient,
-    pub(super) token: ReplyToken,
+    pub(super) caller: &'a RequestingClientInfo,
+    pub(super) token: RequestCorrelationToken,
     pub(super) outcome: &'a mut GroupCoordinatorResult,
 }
 
@@ -45,8 +45,8 @@ impl GroupShard {
     pub fn handle(
         &mut self,
         now: EventTime,
-        caller: &GroupClient,
-        token: ReplyToken,
+        caller: &RequestingClientInfo,
+        token: RequestCorrelationToken,
         request: GroupRequest,
     ) -> GroupCoordinatorResult {
         let mut outcome = GroupCoordinatorResult::default();
@@ -86,7 +86,7 @@ impl GroupRequestHandler<'_> {
     }
 
     /// Returns an existing group and the context for handling the request.
-    pub(super) fn group(&mut self, id: &str) -> Option<(&mut GroupEntry, GroupEventContext<'_>)> {
+    pub(super) fn group(&mut self, id: &str) -> Option<(&mut GroupWithOffsets, GroupEventContext<'_>)> {
         let shard = &mut *self.shard;
         let entry = shard.groups.get_mut(id)?;
         let fx = GroupEventContext::new(
@@ -101,12 +101,12 @@ impl GroupRequestHandler<'_> {
     }
 
     /// Returns a group, creating it if necessary. A group that stays vacant is removed after the request.
-    pub(super) fn group_or_new(&mut self, id: &str) -> (&mut GroupEntry, GroupEventContext<'_>) {
+    pub(super) fn group_or_new(&mut self, id: &str) -> (&mut GroupWithOffsets, GroupEventContext<'_>) {
         let shard = &mut *self.shard;
         let entry = shard
             .groups
             .entry(GroupId::from(id))
-            .or_insert_with_key(|id| GroupEntry::new(id.clone()));
+            .or_insert_with_key(|id| GroupWithOffsets::new(id.clone()));
         let fx = GroupEventContext::new(
             self.now,
             &shard.config,
@@ -164,9 +164,9 @@ impl GroupRequestHandler<'_> {
                 require_stable,
             } => {
                 let pending_policy = if require_stable {
-                    PendingOffsetPolicy::Reject
+                    PendingTransactionalOffsetPolicy::Reject
                 } else {
-                    PendingOffsetPolicy::ReturnCommitted
+                    PendingTransactionalOffsetPolicy::ReturnCommitted
                 };
                 self.fetch(&group, pending_policy);
             }
@@ -274,7 +274,7 @@ impl GroupRequestHandler<'_> {
         fx.respond_after_commit(token, reply);
     }
 
-    fn fetch(&mut self, group: &OffsetFetchRequestGroup, pending_policy: PendingOffsetPolicy) {
+    fn fetch(&mut self, group: &OffsetFetchRequestGroup, pending_policy: PendingTransactionalOffsetPolicy) {
         let token = self.token;
         let Some((entry, mut fx)) = self.group(&group.group_id) else {
             return self.respond_after_commit(GroupOffsets::default().fetch(group, pending_policy));

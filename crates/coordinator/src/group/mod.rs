@@ -41,17 +41,17 @@ mod views;
 
 pub use assignor::{Assignment, AssignorKind, GroupSpec, MemberSpec};
 pub use config::{ConsumerGroupOverrides, GroupConfig, MigrationPolicy};
-pub use consumer::{ConsumerGroupRecords, MemberRecords};
+pub use consumer::{PersistedConsumerGroupState, PersistedMemberState};
 pub use hidden_topics::hide_topics;
 pub use ids::{GenerationId, GroupEpoch, GroupId, InstanceId, MemberId};
 pub use records::{CoordinatorRecord, RecordError};
 pub use request::{
-    DeferredGroupResponse, EventTime, GroupClient, GroupCoordinatorResult, GroupReply, GroupRequest,
-    ReplyToken, ResponseSendCondition, VisibleTopics,
+    DeferredGroupResponse, EventTime, RequestingClientInfo, GroupCoordinatorResult, GroupReply, GroupRequest,
+    RequestCorrelationToken, ResponseSendCondition, AuthorizedTopicsFilter,
 };
 pub use shard::GroupShard;
 pub use subscription::{PatternError, TopicPattern};
 pub use topics::{TopicView, TopicsView};
 pub use views::{
-    GROUP_STATES, GroupKind, GroupLag, GroupLagSnapshot, GroupShardSnapshot, GroupSnapshot, PendingOffset,
+    GROUP_STATES, GroupKind, GroupLag, GroupLagSnapshot, GroupShardSnapshot, GroupSnapshot, PendingTransactionalOffset,
 };

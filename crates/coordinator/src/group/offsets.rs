@@ -16,19 +16,19 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, ProducerId, batch::TransactionEnd};
+use protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, ProducerId, batch::TransactionOutcome};
 
 use super::{
     config::GroupConfig,
     ids::{GroupId, MAX_STRING_BYTES, fits, wire},
-    pending_offsets::PendingOffsets,
+    pending_offsets::PendingTransactionalOffsets,
     records::{GroupStateChange, OffsetKey, OffsetValue},
     request::{EventTime, GroupReply},
 };
 
 /// How OffsetFetch treats a partition that has a pending transactional offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum PendingOffsetPolicy {
+pub(super) enum PendingTransactionalOffsetPolicy {
     /// Return UNSTABLE_OFFSET_COMMIT, so that the client retries. Resuming from the previous offset would reprocess the
     /// records that the transaction consumed (KIP-447).
     Reject,
@@ -40,7 +40,7 @@ pub(super) enum PendingOffsetPolicy {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct GroupOffsets {
     committed: BTreeMap<Arc<str>, BTreeMap<PartitionIndex, OffsetValue>>,
-    waiting: PendingOffsets,
+    waiting: PendingTransactionalOffsets,
 }
 
 impl GroupOffsets {
@@ -49,7 +49,7 @@ impl GroupOffsets {
         self.committed.is_empty() && self.waiting.is_empty()
     }
 
-    pub(super) fn waiting(&self) -> &PendingOffsets {
+    pub(super) fn waiting(&self) -> &PendingTransactionalOffsets {
         &self.waiting
     }
 
@@ -109,7 +109,7 @@ impl GroupOffsets {
     }
 
     /// Commits or discards a producer's pending offset for a partition.
-    pub(super) fn end(&mut self, key: &OffsetKey, producer: ProducerId, end: TransactionEnd) {
+    pub(super) fn end(&mut self, key: &OffsetKey, producer: ProducerId, end: TransactionOutcome) {
         if let Some(value) = self.waiting.end(key, producer, end) {
             self.set(key, value);
         }
@@ -149,10 +149,10 @@ impl GroupOffsets {
     pub(super) fn fetch(
         &self,
         request: &OffsetFetchRequestGroup,
-        pending_policy: PendingOffsetPolicy,
+        pending_policy: PendingTransactionalOffsetPolicy,
     ) -> GroupReply {
         let fetched = |topic: &str, index: i32, value: Option<&OffsetValue>| {
-            if pending_policy == PendingOffsetPolicy::Reject && self.waiting.has(topic, PartitionIndex(index))
+            if pending_policy == PendingTransactionalOffsetPolicy::Reject && self.waiting.has(topic, PartitionIndex(index))
             {
                 fetched(index, None).with_error_code(ErrorCode::UnstableOffsetCommit.code())
             } else {
@@ -251,7 +251,7 @@ fn tombstone(group: &GroupId, topic: &Arc<str>, partition: PartitionIndex) -> Gr
 }
 
 /// One partition of an OffsetCommit or TxnOffsetCommit request.
-struct PartitionCommit<'a> {
+struct PartitionOffsetCommit<'a> {
     partition: i32,
     offset: i64,
     leader_epoch: i32,
@@ -271,7 +271,7 @@ impl CommitValidator<'_> {
     fn validate(
         &self,
         topic: &Arc<str>,
-        commit: &PartitionCommit<'_>,
+        commit: &PartitionOffsetCommit<'_>,
     ) -> Result<GroupStateChange, ErrorCode> {
         if !fits(topic) {
             return Err(ErrorCode::InvalidTopicException);
@@ -331,7 +331,7 @@ pub(super) fn commit(
         let partitions = topic.partitions.iter().map(|partition| {
             let kept = validator.validate(
                 &name,
-                &PartitionCommit {
+                &PartitionOffsetCommit {
                     partition: partition.partition_index,
                     offset: partition.committed_offset,
                     leader_epoch: partition.committed_leader_epoch,
@@ -370,7 +370,7 @@ pub(super) fn commit_in_transaction(
         let partitions = topic.partitions.iter().map(|partition| {
             let kept = validator.validate(
                 &name,
-                &PartitionCommit {
+                &PartitionOffsetCommit {
                     partition: partition.partition_index,
                     offset: partition.committed_offset,
                     leader_epoch: partition.committed_leader_epoch,

@@ -2,19 +2,19 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use protocol::{Offset, PartitionIndex, ProducerId, batch::TransactionEnd};
+use protocol::{Offset, PartitionIndex, ProducerId, batch::TransactionOutcome};
 
 use super::{
     records::{OffsetKey, OffsetValue},
-    views::PendingOffset,
+    views::PendingTransactionalOffset,
 };
 
 /// Pending transactional offsets, by topic and partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct PendingOffsets(BTreeMap<Arc<str>, BTreeMap<PartitionIndex, Vec<PendingOffsetEntry>>>);
+pub(super) struct PendingTransactionalOffsets(BTreeMap<Arc<str>, BTreeMap<PartitionIndex, Vec<PendingTransactionalOffsetEntry>>>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct PendingOffsetEntry {
+struct PendingTransactionalOffsetEntry {
     producer: ProducerId,
     /// The log offset of the record. If two transactions commit, the later record wins regardless of which transaction
     /// ends first, as it does in compaction.
@@ -23,7 +23,7 @@ struct PendingOffsetEntry {
     value: Option<OffsetValue>,
 }
 
-impl PendingOffsets {
+impl PendingTransactionalOffsets {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -41,11 +41,11 @@ impl PendingOffsets {
     }
 
     /// Returns all pending offsets, ordered by partition.
-    pub(super) fn snapshot(&self) -> Vec<PendingOffset> {
+    pub(super) fn snapshot(&self) -> Vec<PendingTransactionalOffset> {
         let mut all = Vec::new();
         for (topic, partitions) in &self.0 {
             for (&partition, waiting) in partitions {
-                all.extend(waiting.iter().map(|waiting| PendingOffset {
+                all.extend(waiting.iter().map(|waiting| PendingTransactionalOffset {
                     topic: topic.clone(),
                     partition,
                     producer: waiting.producer,
@@ -74,7 +74,7 @@ impl PendingOffsets {
                 false
             }
             None => {
-                waiting.push(PendingOffsetEntry { producer, at, value });
+                waiting.push(PendingTransactionalOffsetEntry { producer, at, value });
                 true
             }
         }
@@ -86,15 +86,15 @@ impl PendingOffsets {
         &mut self,
         key: &OffsetKey,
         producer: ProducerId,
-        end: TransactionEnd,
+        end: TransactionOutcome,
     ) -> Option<OffsetValue> {
         let waiting = self.0.get_mut(&key.topic)?.get_mut(&key.partition)?;
         let place = waiting.iter().position(|waiting| waiting.producer == producer)?;
-        let PendingOffsetEntry { at, value, .. } = waiting.remove(place);
+        let PendingTransactionalOffsetEntry { at, value, .. } = waiting.remove(place);
         if waiting.is_empty() {
             self.forget(key);
         }
-        if end == TransactionEnd::Abort {
+        if end == TransactionOutcome::Abort {
             return None;
         }
         self.outdate(key, |other| other < at);

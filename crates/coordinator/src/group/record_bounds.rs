@@ -10,7 +10,7 @@ use protocol::ErrorCode;
 use super::{
     config::GroupConfig,
     ids::{MemberId, fits},
-    request::{GroupClient, GroupRequest},
+    request::{RequestingClientInfo, GroupRequest},
 };
 
 /// The maximum number of protocols per member. Clients have a handful, and comparing them takes quadratic time.
@@ -23,7 +23,7 @@ const FRAMING: usize = 64;
 /// Returns the error for a request that is invalid in any group, or `None` if it is valid.
 pub(super) fn validation_error(
     request: &GroupRequest,
-    caller: &GroupClient,
+    caller: &RequestingClientInfo,
     config: &GroupConfig,
 ) -> Option<ErrorCode> {
     let group_id = request.group_id().unwrap_or_default();
@@ -52,7 +52,7 @@ pub(super) fn validation_error(
 }
 
 /// Returns the size of the group's record with only this member and no assignment.
-fn record_size_alone(body: &JoinGroupRequest, caller: &GroupClient) -> usize {
+fn record_size_alone(body: &JoinGroupRequest, caller: &RequestingClientInfo) -> usize {
     let says = body.protocols.iter().map(|it| it.name.len() + it.metadata.len());
     let instance_id = body.group_instance_id.as_deref().unwrap_or_default();
     // The member id occurs twice, because the member is also the leader.

@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 use super::replies;
 use crate::runtime::{self, TransactionalProducerContext};
-pub use crate::runtime::{EventTime, ReplyToken, ResponseSendCondition};
+pub use crate::runtime::{EventTime, RequestCorrelationToken, ResponseSendCondition};
 
 /// The response to one group request.
 pub type DeferredGroupResponse = runtime::DeferredResponse<GroupReply>;
@@ -32,7 +32,7 @@ pub type GroupCoordinatorResult = runtime::CoordinatorResult<GroupReply>;
 
 /// The client that sent a request, and the request's API version.
 #[derive(Clone, Debug)]
-pub struct GroupClient {
+pub struct RequestingClientInfo {
     /// The client id from the request's header; a new member's id begins with it.
     pub client_id: StrBytes,
     /// The client's address, as `DescribeGroups` shows it.
@@ -40,12 +40,12 @@ pub struct GroupClient {
     /// The API version of the request and its response.
     pub api_version: i16,
     /// The topics that the client's regular expression subscription may match.
-    pub topics: VisibleTopics,
+    pub topics: AuthorizedTopicsFilter,
 }
 
 /// The topics that a client is authorized to see.
 #[derive(Clone, Default)]
-pub enum VisibleTopics {
+pub enum AuthorizedTopicsFilter {
     /// All topics.
     #[default]
     All,
@@ -53,7 +53,7 @@ pub enum VisibleTopics {
     Some(Arc<dyn Fn(&str) -> bool + Send + Sync>),
 }
 
-impl VisibleTopics {
+impl AuthorizedTopicsFilter {
     /// Whether the topic with this name is visible.
     pub fn contain(&self, name: &str) -> bool {
         match self {
@@ -63,7 +63,7 @@ impl VisibleTopics {
     }
 }
 
-impl fmt::Debug for VisibleTopics {
+impl fmt::Debug for AuthorizedTopicsFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::All => "All",

@@ -58,7 +58,7 @@ impl Group {
 
 /// A group and its offsets.
 #[derive(Clone, Debug)]
-pub(super) struct GroupEntry {
+pub(super) struct GroupWithOffsets {
     pub(super) group: Group,
     pub(super) offsets: GroupOffsets,
     /// Whether OffsetDelete removed the group's last offset. As in Kafka, the group then still exists, and can be
@@ -66,7 +66,7 @@ pub(super) struct GroupEntry {
     pub(super) retained_while_vacant: bool,
 }
 
-impl GroupEntry {
+impl GroupWithOffsets {
     /// Creates an empty classic group without offsets.
     pub(super) fn new(id: GroupId) -> Self {
         Self {
@@ -160,7 +160,7 @@ impl GroupEntry {
 pub struct GroupShard {
     pub(super) config: GroupConfig,
     pub(super) topics: VersionedTopicsSnapshot,
-    pub(super) groups: BTreeMap<GroupId, GroupEntry>,
+    pub(super) groups: BTreeMap<GroupId, GroupWithOffsets>,
     pub(super) timers: TimerQueue,
     /// The keys of each producer's pending transactional offsets, including offsets that have since been deleted. It is
     /// derived from the log.
@@ -212,9 +212,9 @@ impl GroupShard {
     }
 
     /// Returns a group, creating it if necessary.
-    pub(super) fn entry(&mut self, id: &GroupId) -> &mut GroupEntry {
+    pub(super) fn entry(&mut self, id: &GroupId) -> &mut GroupWithOffsets {
         let groups = self.groups.entry(id.clone());
-        groups.or_insert_with_key(|id| GroupEntry::new(id.clone()))
+        groups.or_insert_with_key(|id| GroupWithOffsets::new(id.clone()))
     }
 
     /// Finishes loading by starting the timers, including the session timers of replayed members.
@@ -287,7 +287,7 @@ impl GroupShard {
         now: EventTime,
         id: &GroupId,
         outcome: &mut GroupCoordinatorResult,
-        event: impl FnOnce(&mut GroupEntry, &mut GroupEventContext<'_>),
+        event: impl FnOnce(&mut GroupWithOffsets, &mut GroupEventContext<'_>),
     ) {
         let Some(entry) = self.groups.get_mut(id) else {
             return;

@@ -5,7 +5,7 @@
 //! never if the transaction aborts.
 
 use kafka_protocol::messages::TxnOffsetCommitRequest;
-use protocol::{ErrorCode, Offset, ProducerId, batch::TransactionEnd};
+use protocol::{ErrorCode, Offset, ProducerId, batch::TransactionOutcome};
 
 use super::{
     handling::GroupRequestHandler,
@@ -43,7 +43,7 @@ impl GroupShard {
 
     /// Applies a transaction marker. The producer's pending offsets are committed or discarded, regardless of how their
     /// groups have changed since.
-    pub fn transaction_ended(&mut self, producer: ProducerId, end: TransactionEnd) {
+    pub fn transaction_ended(&mut self, producer: ProducerId, end: TransactionOutcome) {
         for key in self.pending_offset_keys.remove(&producer).unwrap_or_default() {
             if let Some(entry) = self.groups.get_mut(&key.group) {
                 entry.offsets.end(&key, producer, end);

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use protocol::{Offset, PartitionIndex, ProducerId};
 
 use super::{
-    consumer::ConsumerGroupRecords,
+    consumer::PersistedConsumerGroupState,
     embedded::{PartitionsByTopicName, read_assignment},
     ids::GroupId,
     records::{GroupMetadata, OffsetValue},
@@ -81,16 +81,16 @@ pub struct GroupSnapshot {
     /// A classic group's last record: a completed generation, or the empty group.
     pub group: Option<Arc<GroupMetadata>>,
     /// All records of a consumer group.
-    pub consumer: Option<ConsumerGroupRecords>,
+    pub consumer: Option<PersistedConsumerGroupState>,
     /// The committed offsets.
     pub offsets: BTreeMap<(Arc<str>, PartitionIndex), OffsetValue>,
     /// The pending transactional offsets, ordered by partition.
-    pub waiting: Vec<PendingOffset>,
+    pub waiting: Vec<PendingTransactionalOffset>,
 }
 
 /// An offset that was committed in a transaction that is still open.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PendingOffset {
+pub struct PendingTransactionalOffset {
     /// The topic name.
     pub topic: Arc<str>,
     /// The partition index.

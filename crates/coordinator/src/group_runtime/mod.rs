@@ -8,17 +8,17 @@ use std::sync::Arc;
 
 use metadata::ClusterImage;
 use metadata::delta::ImageDelta;
-use protocol::batch::TransactionEnd;
+use protocol::batch::TransactionOutcome;
 use protocol::{CONSUMER_OFFSETS, ProducerId};
 use tokio::sync::watch;
 
 use crate::group::{
-    GroupClient, GroupConfig, GroupCoordinatorResult, GroupReply, GroupRequest, GroupShard, RecordError,
+    RequestingClientInfo, GroupConfig, GroupCoordinatorResult, GroupReply, GroupRequest, GroupShard, RecordError,
     TopicsView,
 };
 use crate::metric_names;
 use crate::runtime::{
-    CoordinatorRecord, CoordinatorShard, EventTime, LogRecord, ReplyToken, ShardContextSource,
+    CoordinatorRecord, CoordinatorShard, EventTime, LogRecord, RequestCorrelationToken, ShardConfigPublisher,
     TransactionalProducerContext,
 };
 
@@ -26,38 +26,38 @@ use crate::runtime::{
 #[derive(Clone, Debug)]
 pub struct GroupRequestWithCaller {
     /// The client that sent the request.
-    pub caller: GroupClient,
+    pub caller: RequestingClientInfo,
     /// The request.
     pub request: GroupRequest,
 }
 
 /// The configuration and cluster metadata that group shards need.
 #[derive(Clone, Debug, Default)]
-pub struct GroupContext {
+pub struct GroupConfigAndTopicMetadata {
     /// The group configuration.
     pub config: GroupConfig,
     /// The topics.
     pub topics: Arc<TopicsView>,
 }
 
-/// Keeps the [`GroupContext`] up to date with the cluster metadata.
+/// Keeps the [`GroupConfigAndTopicMetadata`] up to date with the cluster metadata.
 #[derive(Debug)]
-pub struct GroupContextSource(watch::Sender<GroupContext>);
+pub struct GroupConfigAndTopicsPublisher(watch::Sender<GroupConfigAndTopicMetadata>);
 
-impl GroupContextSource {
+impl GroupConfigAndTopicsPublisher {
     /// Starts with the node's own configuration and no topics.
     pub fn new(config: GroupConfig) -> Self {
-        Self(watch::Sender::new(GroupContext {
+        Self(watch::Sender::new(GroupConfigAndTopicMetadata {
             config,
             topics: Arc::default(),
         }))
     }
 }
 
-impl ShardContextSource for GroupContextSource {
-    type Context = GroupContext;
+impl ShardConfigPublisher for GroupConfigAndTopicsPublisher {
+    type Context = GroupConfigAndTopicMetadata;
 
-    fn subscribe(&self) -> watch::Receiver<GroupContext> {
+    fn subscribe(&self) -> watch::Receiver<GroupConfigAndTopicMetadata> {
         self.0.subscribe()
     }
 
@@ -80,10 +80,10 @@ impl CoordinatorShard for GroupShard {
     type Request = GroupRequestWithCaller;
     type Reply = GroupReply;
     type Command = std::convert::Infallible;
-    type Context = GroupContext;
+    type Context = GroupConfigAndTopicMetadata;
     type RecordError = RecordError;
 
-    fn new(context: &GroupContext) -> Self {
+    fn new(context: &GroupConfigAndTopicMetadata) -> Self {
         Self::new(context.config.clone())
     }
 
@@ -100,11 +100,11 @@ impl CoordinatorShard for GroupShard {
         }
     }
 
-    fn transaction_ended(&mut self, producer: ProducerId, end: TransactionEnd) {
+    fn transaction_ended(&mut self, producer: ProducerId, end: TransactionOutcome) {
         Self::transaction_ended(self, producer, end);
     }
 
-    fn follow(&mut self, context: &GroupContext) {
+    fn follow(&mut self, context: &GroupConfigAndTopicMetadata) {
         self.configure(context.config.clone());
         self.topics_changed(Arc::clone(&context.topics));
     }
@@ -124,7 +124,7 @@ impl CoordinatorShard for GroupShard {
     fn handle(
         &mut self,
         now: EventTime,
-        token: ReplyToken,
+        token: RequestCorrelationToken,
         call: GroupRequestWithCaller,
     ) -> GroupCoordinatorResult {
         Self::handle(self, now, &call.caller, token, call.request)

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use metadata::configs::GroupTimingOverrides;
+use metadata::configs::SessionAndHeartbeatOverrides;
 use metadata::delta::ImageDelta;
 use metadata::{ClusterImage, ConfigResource};
 
@@ -33,7 +33,7 @@ fn overrides(image: &ClusterImage) -> BTreeMap<GroupId, ConsumerGroupOverrides> 
         .map(|group| {
             (
                 GroupId::from(group.as_str()),
-                GroupTimingOverrides::set_for(image, group),
+                SessionAndHeartbeatOverrides::set_for(image, group),
             )
         })
         .map(|(group, set)| {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::batch::{BatchError, BatchHeader, BatchIterator, EndMarker, HEADER_LEN};
-use protocol::records::{DecompressionLimits, OffsetDeltaOrder, RecordIterator, RecordIteratorError, open};
+use protocol::records::{DecompressionLimits, RequiredOffsetDeltaOrder, RecordIterator, RecordIteratorError, open};
 use protocol::{LeaderEpoch, Offset};
 use replication::{ClientReadRequest, FetchIsolation, Partition, PartitionReadError};
 use tokio::sync::Notify;
@@ -89,7 +89,7 @@ pub(super) async fn load<S: CoordinatorShard>(
         skipped: 0,
     };
     let mut from = partition.offsets().log_start;
-    let mut tries = ReadAttempts::default();
+    let mut tries = FailedReadCount::default();
     while from < end {
         let read = ClientReadRequest {
             from,
@@ -128,7 +128,7 @@ pub(super) async fn load<S: CoordinatorShard>(
             }
             Err(refused) => return Err(refused.into()),
         };
-        tries = ReadAttempts::default();
+        tries = FailedReadCount::default();
         let partition = Arc::clone(partition);
         let replayed = tokio::task::spawn_blocking(move || {
             let mut loaded = loaded;
@@ -148,9 +148,9 @@ pub(super) async fn load<S: CoordinatorShard>(
 /// The number of consecutive failed reads at one offset. Loading skips the offset after a fixed number of attempts,
 /// which guarantees that it terminates.
 #[derive(Debug, Default)]
-struct ReadAttempts(u32);
+struct FailedReadCount(u32);
 
-impl ReadAttempts {
+impl FailedReadCount {
     /// Returns the offset from which to search for an intact batch after a read at `from` failed.
     fn requested(&self, from: Offset) -> Offset {
         if self.0 < MAX_READ_ATTEMPTS {
@@ -253,7 +253,7 @@ impl<S: CoordinatorShard> LoadedShard<S> {
         let stored = batch.get(HEADER_LEN..).unwrap_or_default();
         let opened = open(header.compression()?, stored, DecompressionLimits::STORED)
             .map_err(RecordIteratorError::from)?;
-        let mut walk = RecordIterator::keeping(opened, header, OffsetDeltaOrder::Ascending);
+        let mut walk = RecordIterator::keeping(opened, header, RequiredOffsetDeltaOrder::Ascending);
         let transaction_of = header.producer_id.filter(|_| header.is_transactional());
         while let Some(record) = walk.next_record()? {
             let bytes = walk.record();

@@ -20,9 +20,9 @@ mod task;
 
 pub use clock::WallClock;
 pub use outcome::{
-    CoordinatorRecord, CoordinatorResult, DeferredCommand, DeferredResponse, ReplyToken,
+    CoordinatorRecord, CoordinatorResult, DeferredCommand, DeferredResponse, RequestCorrelationToken,
     ResponseSendCondition,
 };
-pub use shard::{CoordinatorShard, EventTime, LogRecord, ShardContextSource, TransactionalProducerContext};
+pub use shard::{CoordinatorShard, EventTime, LogRecord, ShardConfigPublisher, TransactionalProducerContext};
 pub use shards::ShardRegistry;
 pub use supervisor::{CoordinatorDeps, start};

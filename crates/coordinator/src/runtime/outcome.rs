@@ -30,7 +30,7 @@ impl CoordinatorRecord {
 
 /// Correlates a request with its response. Every token that is passed in with a request is returned exactly once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ReplyToken(pub u64);
+pub struct RequestCorrelationToken(pub u64);
 
 /// When a response or a command may be sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ pub enum ResponseSendCondition {
 #[derive(Clone, Debug, PartialEq)]
 pub struct DeferredResponse<R> {
     /// The request's token.
-    pub token: ReplyToken,
+    pub token: RequestCorrelationToken,
     /// The response body.
     pub reply: R,
     /// When the response may be sent.

@@ -39,24 +39,24 @@ impl Backoff {
 
 /// Pauses writes after a failed append.
 #[derive(Debug, Default)]
-pub(super) struct WritePause {
+pub(super) struct AppendFailureBackoff {
     backoff: Backoff,
-    active_pause: Option<ActiveWritePause>,
+    active_pause: Option<ActiveAppendBackoff>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct ActiveWritePause {
+struct ActiveAppendBackoff {
     why: PartitionAppendError,
     length: Duration,
     until: Instant,
 }
 
-impl WritePause {
+impl AppendFailureBackoff {
     /// Starts a pause after an append failed at `now`. Returns its length, which counts from the end of the reload.
     pub(super) fn begin(&mut self, why: PartitionAppendError, now: Instant) -> Duration {
         let length = self.backoff.wait();
         let until = now + length;
-        self.active_pause = Some(ActiveWritePause { why, length, until });
+        self.active_pause = Some(ActiveAppendBackoff { why, length, until });
         length
     }
 
@@ -99,7 +99,7 @@ mod tests {
     #[test]
     fn writes_rest_between_the_loads() {
         let start = Instant::now();
-        let mut pause = WritePause::default();
+        let mut pause = AppendFailureBackoff::default();
         let (mut now, mut loads) = (start, 0);
         while now < start + Duration::from_secs(3600) {
             now += Duration::from_millis(10);

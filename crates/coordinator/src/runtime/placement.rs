@@ -6,14 +6,14 @@ use protocol::{BrokerId, CONSUMER_OFFSETS, PartitionIndex};
 
 /// How a key's hash is made non-negative.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NonNegativeHashMode {
+pub enum HashToPositiveMethod {
     /// The absolute value, or 0 for `i32::MIN`, as in all Kafka brokers and tools.
     Absolute,
     /// The hash with its sign bit cleared, as in clusters that were created with commit b4c8e7f.
     WithoutSign,
 }
 
-impl NonNegativeHashMode {
+impl HashToPositiveMethod {
     /// Returns the hash mode that this cluster uses for the internal topic `topic`.
     fn of(image: &ClusterImage, topic: &str) -> Self {
         let level = image.features.get(COORDINATOR_PLACEMENT).copied().unwrap_or(0);
@@ -26,14 +26,14 @@ impl NonNegativeHashMode {
 }
 
 /// The partition of a key among `partitions`, by Java's `String.hashCode`.
-pub fn partition_of(key: &str, partitions: usize, hash: NonNegativeHashMode) -> Option<PartitionIndex> {
+pub fn partition_of(key: &str, partitions: usize, hash: HashToPositiveMethod) -> Option<PartitionIndex> {
     let count = i32::try_from(partitions).ok().filter(|&count| count > 0)?;
     let code = key.encode_utf16().fold(0_i32, |code, unit| {
         code.wrapping_mul(31).wrapping_add(i32::from(unit))
     });
     let positive = match hash {
-        NonNegativeHashMode::Absolute => code.checked_abs().unwrap_or(0),
-        NonNegativeHashMode::WithoutSign => code & i32::MAX,
+        HashToPositiveMethod::Absolute => code.checked_abs().unwrap_or(0),
+        HashToPositiveMethod::WithoutSign => code & i32::MAX,
     };
     Some(PartitionIndex(positive % count))
 }
@@ -43,7 +43,7 @@ pub fn home_of(image: &ClusterImage, topic: &str, key: &str) -> Option<Partition
     partition_of(
         key,
         image.topic(topic)?.partitions.len(),
-        NonNegativeHashMode::of(image, topic),
+        HashToPositiveMethod::of(image, topic),
     )
 }
 
@@ -70,7 +70,7 @@ mod tests {
     #[test]
     fn keys_hash_as_java_strings_do() {
         let home = |key, partitions, hash| partition_of(key, partitions, hash).map(PartitionIndex::get);
-        for hash in [NonNegativeHashMode::Absolute, NonNegativeHashMode::WithoutSign] {
+        for hash in [HashToPositiveMethod::Absolute, HashToPositiveMethod::WithoutSign] {
             // "hello".hashCode() is 99162322; "polygenelubricants".hashCode() is Integer.MIN_VALUE.
             assert_eq!(home("hello", 50, hash), Some(99_162_322 % 50));
             assert_eq!(home("polygenelubricants", 50, hash), Some(0));
@@ -85,11 +85,11 @@ mod tests {
         });
         assert!(code < 0);
         assert_eq!(
-            home("consumer-1", 50, NonNegativeHashMode::Absolute),
+            home("consumer-1", 50, HashToPositiveMethod::Absolute),
             Some(-code % 50)
         );
         assert_eq!(
-            home("consumer-1", 50, NonNegativeHashMode::WithoutSign),
+            home("consumer-1", 50, HashToPositiveMethod::WithoutSign),
             Some((code & i32::MAX) % 50)
         );
     }
@@ -98,17 +98,17 @@ mod tests {
     fn a_cluster_goes_on_as_it_was_born() {
         let mut image = ClusterImage::default();
         assert_eq!(
-            NonNegativeHashMode::of(&image, CONSUMER_OFFSETS),
-            NonNegativeHashMode::WithoutSign
+            HashToPositiveMethod::of(&image, CONSUMER_OFFSETS),
+            HashToPositiveMethod::WithoutSign
         );
         assert_eq!(
-            NonNegativeHashMode::of(&image, "__transaction_state"),
-            NonNegativeHashMode::Absolute
+            HashToPositiveMethod::of(&image, "__transaction_state"),
+            HashToPositiveMethod::Absolute
         );
         image.features.insert(COORDINATOR_PLACEMENT.to_owned(), 1);
         assert_eq!(
-            NonNegativeHashMode::of(&image, CONSUMER_OFFSETS),
-            NonNegativeHashMode::Absolute
+            HashToPositiveMethod::of(&image, CONSUMER_OFFSETS),
+            HashToPositiveMethod::Absolute
         );
     }
 }

@@ -4,12 +4,12 @@ use std::fmt::{Debug, Display};
 
 use metadata::ClusterImage;
 use metadata::delta::ImageDelta;
-use protocol::batch::TransactionEnd;
+use protocol::batch::TransactionOutcome;
 use protocol::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-use replication::TransactionBeginPermission;
+use replication::TransactionVerificationStatus;
 use tokio::sync::watch;
 
-use super::{CoordinatorRecord, CoordinatorResult, ReplyToken};
+use super::{CoordinatorRecord, CoordinatorResult, RequestCorrelationToken};
 
 /// The time of an event, on each of the coordinator's clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ pub struct TransactionalProducerContext {
     /// The producer epoch.
     pub epoch: ProducerEpoch,
     /// The permit from [`join_transaction`](replication::Partition::join_transaction), obtained in this leader epoch.
-    pub permit: TransactionBeginPermission,
+    pub permit: TransactionVerificationStatus,
 }
 
 /// A coordinator's state machine for one partition of an internal topic.
@@ -81,7 +81,7 @@ pub trait CoordinatorShard: Debug + Send + Sized + 'static {
     /// Applies one record from the log. An unreadable record must change nothing, and loading continues after it.
     fn replay(&mut self, record: LogRecord<'_>) -> Result<(), Self::RecordError>;
     /// Applies a transaction marker. Shards without transactional records can ignore it.
-    fn transaction_ended(&mut self, _producer: ProducerId, _end: TransactionEnd) {}
+    fn transaction_ended(&mut self, _producer: ProducerId, _end: TransactionOutcome) {}
     /// Applies a change of the cluster metadata or configuration that the shard uses.
     fn follow(&mut self, context: &Self::Context);
     /// Sets the partition's leader epoch. Requests that are sent on the shard's behalf may need to carry it.
@@ -99,7 +99,7 @@ pub trait CoordinatorShard: Debug + Send + Sized + 'static {
     fn handle(
         &mut self,
         now: EventTime,
-        token: ReplyToken,
+        token: RequestCorrelationToken,
         request: Self::Request,
     ) -> CoordinatorResult<Self::Reply, Self::Command>;
     /// Returns when [`tick`](Self::tick) must next be called, on the clock of [`EventTime::instant_ms`].
@@ -122,7 +122,7 @@ pub trait CoordinatorShard: Debug + Send + Sized + 'static {
 }
 
 /// Derives the context for all shards of a topic from the cluster images.
-pub trait ShardContextSource: Send + 'static {
+pub trait ShardConfigPublisher: Send + 'static {
     /// The context that the shards receive.
     type Context;
 

@@ -215,7 +215,7 @@ fn submit<S: CoordinatorShard>(shard: &ShardHandle<S>, job: ShardJob<S>) -> Resu
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::group::{GroupClient, GroupRequest, GroupShard, VisibleTopics};
+    use crate::group::{RequestingClientInfo, GroupRequest, GroupShard, AuthorizedTopicsFilter};
     use crate::group_runtime::GroupRequestWithCaller;
     use kafka_protocol::messages::ListGroupsRequest;
     use kafka_protocol::protocol::StrBytes;
@@ -224,11 +224,11 @@ mod tests {
     async fn shards_that_load_are_among_the_answers() {
         let shards: ShardRegistry<GroupShard> = ShardRegistry::none(BrokerId(1));
         let call = GroupRequestWithCaller {
-            caller: GroupClient {
+            caller: RequestingClientInfo {
                 client_id: StrBytes::new(),
                 client_host: StrBytes::new(),
                 api_version: 4,
-                topics: VisibleTopics::All,
+                topics: AuthorizedTopicsFilter::All,
             },
             request: GroupRequest::List(ListGroupsRequest::default()),
         };

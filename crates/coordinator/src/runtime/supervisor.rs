@@ -14,8 +14,8 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::clock::WallClock;
-use super::pauses::WritePause;
-use super::shard::{CoordinatorShard, ShardContextSource};
+use super::pauses::AppendFailureBackoff;
+use super::shard::{CoordinatorShard, ShardConfigPublisher};
 use super::shards::{ShardHandle, ShardRegistry};
 use super::task::{CommandExecutor, QUEUE, ShardJob, ShardTask};
 
@@ -53,7 +53,7 @@ impl<S: CoordinatorShard, C> std::fmt::Debug for CoordinatorDeps<S, C> {
 pub fn start<S, C>(parts: CoordinatorDeps<S, C>, stop: CancellationToken) -> ShardRegistry<S>
 where
     S: CoordinatorShard,
-    C: ShardContextSource<Context = S::Context>,
+    C: ShardConfigPublisher<Context = S::Context>,
 {
     let followed = watch::Sender::new(None);
     let shards = ShardRegistry {
@@ -90,7 +90,7 @@ struct ShardSupervisor<S: CoordinatorShard, C> {
 impl<S, C> ShardSupervisor<S, C>
 where
     S: CoordinatorShard,
-    C: ShardContextSource<Context = S::Context>,
+    C: ShardConfigPublisher<Context = S::Context>,
 {
     async fn run(mut self, stop: CancellationToken) {
         let mut images = self.parts.images.clone();
@@ -181,7 +181,7 @@ where
             queue: jobs,
             serving: Arc::clone(&serving),
             deleted_topics: Vec::new(),
-            writes: WritePause::default(),
+            writes: AppendFailureBackoff::default(),
             context: self.parts.context_source.subscribe(),
             wall_clock: Arc::clone(&self.parts.wall_clock),
             commands: Arc::clone(&self.parts.commands),

@@ -27,10 +27,10 @@ use tokio_util::sync::CancellationToken;
 use super::clock::{PausableClock, WallClock};
 use super::journal;
 use super::loader::{self, LoadError, LoadedShard};
-use super::pauses::{Backoff, WritePause};
+use super::pauses::{Backoff, AppendFailureBackoff};
 use super::shard::CoordinatorShard;
 use super::{
-    CoordinatorRecord, CoordinatorResult, DeferredCommand, DeferredResponse, ReplyToken,
+    CoordinatorRecord, CoordinatorResult, DeferredCommand, DeferredResponse, RequestCorrelationToken,
     ResponseSendCondition,
 };
 
@@ -75,11 +75,11 @@ pub(super) enum ShardJob<S: CoordinatorShard> {
     /// Topics were deleted, and their state must be deleted too.
     TopicsDeleted(Vec<String>),
     /// A read-only inspection of the shard, which runs between two batches of requests.
-    Inspect(ShardInspector<S>),
+    Inspect(ShardReadCallback<S>),
 }
 
 /// A function that inspects a shard between two batches of requests. It must be fast.
-pub(super) type ShardInspector<S> = Box<dyn FnOnce(&S) + Send>;
+pub(super) type ShardReadCallback<S> = Box<dyn FnOnce(&S) + Send>;
 
 /// The task that loads and serves one shard.
 pub(super) struct ShardTask<S: CoordinatorShard> {
@@ -91,7 +91,7 @@ pub(super) struct ShardTask<S: CoordinatorShard> {
     /// Deleted topics whose tombstones have not been written yet.
     pub(super) deleted_topics: Vec<String>,
     /// The write pause after a failed append.
-    pub(super) writes: WritePause,
+    pub(super) writes: AppendFailureBackoff,
     /// The cluster metadata and configuration for the shard.
     pub(super) context: watch::Receiver<S::Context>,
     /// The broker's clock.
@@ -162,7 +162,7 @@ impl<S: CoordinatorShard> ShardTask<S> {
                     load_again.reset();
                     self.writes.loaded(Instant::now());
                     self.serving.store(true, Ordering::Release);
-                    let end = ServingShard::new(self, loaded, clock.clone()).serve(moved).await;
+                    let end = ActiveShardEventLoop::new(self, loaded, clock.clone()).serve(moved).await;
                     self.serving.store(false, Ordering::Release);
                     match end {
                         ShardStopReason::Lost => return,
@@ -223,12 +223,12 @@ fn pop_if<S: CoordinatorShard>(
 struct PendingResponse<R> {
     until: Offset,
     expires_at: Instant,
-    token: ReplyToken,
+    token: RequestCorrelationToken,
     reply: R,
 }
 
 /// A loaded shard and the state of its request loop.
-struct ServingShard<'a, S: CoordinatorShard> {
+struct ActiveShardEventLoop<'a, S: CoordinatorShard> {
     task: &'a mut ShardTask<S>,
     clock: PausableClock,
     shard: S,
@@ -236,7 +236,7 @@ struct ServingShard<'a, S: CoordinatorShard> {
     end: Offset,
     next_token: u64,
     /// The response channels of requests that are parked or waiting for the high watermark.
-    requested: HashMap<ReplyToken, ResponseSender<S>>,
+    requested: HashMap<RequestCorrelationToken, ResponseSender<S>>,
     /// The responses that wait for the high watermark, ordered by offset and deadline.
     waiting: VecDeque<PendingResponse<S::Reply>>,
     /// The commands that wait for the high watermark. They have no deadline, because the next leader derives them from
@@ -244,7 +244,7 @@ struct ServingShard<'a, S: CoordinatorShard> {
     pending_commands: VecDeque<(Offset, S::Command)>,
 }
 
-impl<'a, S: CoordinatorShard> ServingShard<'a, S> {
+impl<'a, S: CoordinatorShard> ActiveShardEventLoop<'a, S> {
     fn new(task: &'a mut ShardTask<S>, loaded: LoadedShard<S>, clock: PausableClock) -> Self {
         Self {
             task,
@@ -356,8 +356,8 @@ impl<'a, S: CoordinatorShard> ServingShard<'a, S> {
         decided
     }
 
-    fn token_for(&mut self, reply: ResponseSender<S>) -> ReplyToken {
-        let token = ReplyToken(self.next_token);
+    fn token_for(&mut self, reply: ResponseSender<S>) -> RequestCorrelationToken {
+        let token = RequestCorrelationToken(self.next_token);
         self.next_token += 1;
         self.requested.insert(token, reply);
         token
@@ -407,7 +407,7 @@ impl<'a, S: CoordinatorShard> ServingShard<'a, S> {
         }
     }
 
-    fn send(&mut self, token: ReplyToken, reply: Result<S::Reply, ErrorCode>) {
+    fn send(&mut self, token: RequestCorrelationToken, reply: Result<S::Reply, ErrorCode>) {
         if let Some(requester) = self.requested.remove(&token) {
             // The caller may have stopped waiting.
             let _ = requester.send(reply);

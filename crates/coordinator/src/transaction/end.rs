@@ -1,10 +1,10 @@
 //! EndTxn handling, and aborts that the coordinator starts on its own.
 
 use protocol::ErrorCode;
-use protocol::batch::{TransactionEnd, TransactionVersion};
+use protocol::batch::{TransactionOutcome, TransactionVersion};
 
-use super::initialize::{InitProducerIdCaller, next_instance};
-use super::shard::TransactionRequestAction;
+use super::initialize::{InitProducerIdCallerKind, next_instance};
+use super::shard::RespondOrWriteTransactionState;
 use super::{
     EndTransaction, ProducerIdAndEpoch, TransactionMetadata, TransactionReply, TransactionShard,
     TransactionStatus,
@@ -16,7 +16,7 @@ impl TransactionShard {
         &self,
         now: EventTime,
         request: &EndTransaction,
-    ) -> Result<TransactionRequestAction, ErrorCode> {
+    ) -> Result<RespondOrWriteTransactionState, ErrorCode> {
         let known = self
             .transactions
             .get(&request.transactional_id)
@@ -27,17 +27,17 @@ impl TransactionShard {
         }
     }
 
-    /// Aborts the open transaction because another producer instance is initializing or, with [`InitProducerIdCaller::Current`], because
+    /// Aborts the open transaction because another producer instance is initializing or, with [`InitProducerIdCallerKind::Current`], because
     /// it timed out. Both protocols bump the epoch, so that the producer with the old epoch learns that its transaction
     /// is over.
     pub(super) fn abort_by_coordinator(
         &self,
         known: &TransactionMetadata,
-        requester: InitProducerIdCaller,
+        requester: InitProducerIdCallerKind,
         now: EventTime,
     ) -> TransactionMetadata {
         let version = self.config.level.version();
-        let mut aborted = known.prepared(TransactionEnd::Abort, version, now.wall_ms);
+        let mut aborted = known.prepared(TransactionOutcome::Abort, version, now.wall_ms);
         // This may be the maximum epoch, which no client receives. The next request then supplies a new producer id.
         aborted.producer = known.producer.next();
         aborted.previous_producer_id = requester.previous(known);
@@ -51,7 +51,7 @@ fn end_keeping_epoch(
     known: &TransactionMetadata,
     now: EventTime,
     request: &EndTransaction,
-) -> Result<TransactionRequestAction, ErrorCode> {
+) -> Result<RespondOrWriteTransactionState, ErrorCode> {
     if request.producer.id != known.producer.id {
         return Err(ErrorCode::InvalidProducerIdMapping);
     }
@@ -64,14 +64,14 @@ fn end_keeping_epoch(
         }
         (TransactionStatus::Ongoing, end) => {
             let prepared = known.prepared(end, TransactionVersion::V1, now.wall_ms);
-            Ok(TransactionRequestAction::Write(
+            Ok(RespondOrWriteTransactionState::Write(
                 prepared,
                 Ok(TransactionReply::Producer(known.producer)),
             ))
         }
-        (TransactionStatus::CompleteCommit, TransactionEnd::Commit)
-        | (TransactionStatus::CompleteAbort, TransactionEnd::Abort) => Ok(
-            TransactionRequestAction::Response(TransactionReply::Producer(known.producer)),
+        (TransactionStatus::CompleteCommit, TransactionOutcome::Commit)
+        | (TransactionStatus::CompleteAbort, TransactionOutcome::Abort) => Ok(
+            RespondOrWriteTransactionState::Response(TransactionReply::Producer(known.producer)),
         ),
         (
             TransactionStatus::Empty | TransactionStatus::CompleteCommit | TransactionStatus::CompleteAbort,
@@ -86,7 +86,7 @@ fn end_raising_epoch(
     known: &TransactionMetadata,
     now: EventTime,
     request: &EndTransaction,
-) -> Result<TransactionRequestAction, ErrorCode> {
+) -> Result<RespondOrWriteTransactionState, ErrorCode> {
     if known.status.ending().is_some() {
         // Check this before the epoch, because the client may already use the epoch from this EndTxn.
         return Err(ErrorCode::ConcurrentTransactions);
@@ -95,20 +95,20 @@ fn end_raising_epoch(
         return end_retried(known, now, request);
     }
     match (known.status, request.end) {
-        (TransactionStatus::Ongoing, _) | (_, TransactionEnd::Abort) => {
+        (TransactionStatus::Ongoing, _) | (_, TransactionOutcome::Abort) => {
             let mut prepared = known.prepared(request.end, TransactionVersion::V2, now.wall_ms);
             let goes_on_as = next_instance(known.producer, request.fresh_producer_id)?;
             // The markers fence the old epoch, even if the client continues with a new producer id.
             prepared.producer = known.producer.next();
             prepared.next_producer_id = (goes_on_as.id != known.producer.id).then_some(goes_on_as.id);
             prepared.previous_producer_id = Some(known.producer.id);
-            Ok(TransactionRequestAction::Write(
+            Ok(RespondOrWriteTransactionState::Write(
                 prepared,
                 Ok(TransactionReply::Producer(goes_on_as)),
             ))
         }
         // No partition was added, so nothing was written. A successful commit would refer to a different transaction.
-        (_, TransactionEnd::Commit) => Err(ErrorCode::InvalidTxnState),
+        (_, TransactionOutcome::Commit) => Err(ErrorCode::InvalidTxnState),
     }
 }
 
@@ -117,7 +117,7 @@ fn end_retried(
     known: &TransactionMetadata,
     now: EventTime,
     request: &EndTransaction,
-) -> Result<TransactionRequestAction, ErrorCode> {
+) -> Result<RespondOrWriteTransactionState, ErrorCode> {
     if known.last() != Some(request.producer) {
         let foreign = request.producer.id != known.producer.id;
         return Err(if foreign {
@@ -127,10 +127,10 @@ fn end_retried(
         });
     }
     match (known.status, request.end) {
-        (TransactionStatus::CompleteCommit, TransactionEnd::Commit)
-        | (TransactionStatus::CompleteAbort, TransactionEnd::Abort) => {
+        (TransactionStatus::CompleteCommit, TransactionOutcome::Commit)
+        | (TransactionStatus::CompleteAbort, TransactionOutcome::Abort) => {
             if known.producer.epoch <= ProducerIdAndEpoch::LAST_EPOCH {
-                return Ok(TransactionRequestAction::Response(TransactionReply::Producer(
+                return Ok(RespondOrWriteTransactionState::Response(TransactionReply::Producer(
                     known.producer,
                 )));
             }
@@ -138,9 +138,9 @@ fn end_retried(
             let mut rotated = known.completed(request.end, now.wall_ms);
             rotated.producer = next_instance(known.producer, request.fresh_producer_id)?;
             let reply = TransactionReply::Producer(rotated.producer);
-            Ok(TransactionRequestAction::Write(rotated, Ok(reply)))
+            Ok(RespondOrWriteTransactionState::Write(rotated, Ok(reply)))
         }
-        (TransactionStatus::CompleteCommit, TransactionEnd::Abort) => Err(ErrorCode::InvalidTxnState),
+        (TransactionStatus::CompleteCommit, TransactionOutcome::Abort) => Err(ErrorCode::InvalidTxnState),
         // The transaction timed out before the commit.
         _ => Err(ErrorCode::ProducerFenced),
     }

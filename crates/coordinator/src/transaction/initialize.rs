@@ -2,7 +2,7 @@
 
 use protocol::{ErrorCode, ProducerId};
 
-use super::shard::TransactionRequestAction;
+use super::shard::RespondOrWriteTransactionState;
 use super::{
     InitializeProducer, ProducerIdAndEpoch, TransactionMetadata, TransactionReply, TransactionShard,
     TransactionStatus,
@@ -14,7 +14,7 @@ impl TransactionShard {
         &self,
         now: EventTime,
         request: &InitializeProducer,
-    ) -> Result<TransactionRequestAction, ErrorCode> {
+    ) -> Result<RespondOrWriteTransactionState, ErrorCode> {
         let fresh = request.fresh_producer_id;
         let timeout_ms = request.timeout_ms;
         let Some(known) = self.transactions.get(&request.transactional_id) else {
@@ -28,27 +28,27 @@ impl TransactionShard {
         if known.status.ending().is_some() {
             return Err(ErrorCode::ConcurrentTransactions);
         }
-        let requester = InitProducerIdCaller::of(request.current, known).ok_or(ErrorCode::ProducerFenced)?;
+        let requester = InitProducerIdCallerKind::of(request.current, known).ok_or(ErrorCode::ProducerFenced)?;
         if known.status == TransactionStatus::Ongoing {
             // The client retries, and receives its epoch once all markers are written.
             let aborted = self.abort_by_coordinator(known, requester, now);
-            return Ok(TransactionRequestAction::Write(
+            return Ok(RespondOrWriteTransactionState::Write(
                 aborted,
                 Err(ErrorCode::ConcurrentTransactions),
             ));
         }
         let producer = match requester {
-            InitProducerIdCaller::Retrying if known.producer.epoch <= ProducerIdAndEpoch::LAST_EPOCH => {
+            InitProducerIdCallerKind::Retrying if known.producer.epoch <= ProducerIdAndEpoch::LAST_EPOCH => {
                 if known.status == TransactionStatus::Empty {
-                    return Ok(TransactionRequestAction::Response(TransactionReply::Producer(
+                    return Ok(RespondOrWriteTransactionState::Response(TransactionReply::Producer(
                         known.producer,
                     )));
                 }
                 known.producer
             }
-            InitProducerIdCaller::NewInstance
-            | InitProducerIdCaller::Current
-            | InitProducerIdCaller::Retrying => next_instance(known.producer, fresh)?,
+            InitProducerIdCallerKind::NewInstance
+            | InitProducerIdCallerKind::Current
+            | InitProducerIdCallerKind::Retrying => next_instance(known.producer, fresh)?,
         };
         let mut initialized = known.initialized(producer, timeout_ms, now.wall_ms);
         initialized.previous_producer_id = requester.previous(known);
@@ -56,9 +56,9 @@ impl TransactionShard {
     }
 }
 
-fn responded(transaction: TransactionMetadata) -> TransactionRequestAction {
+fn responded(transaction: TransactionMetadata) -> RespondOrWriteTransactionState {
     let reply = TransactionReply::Producer(transaction.producer);
-    TransactionRequestAction::Write(transaction, Ok(reply))
+    RespondOrWriteTransactionState::Write(transaction, Ok(reply))
 }
 
 /// Returns the producer with the next epoch, or the `fresh` producer id if the epochs are exhausted.
@@ -77,7 +77,7 @@ pub(super) fn next_instance(
 
 /// The kind of producer that requests a new epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum InitProducerIdCaller {
+pub(super) enum InitProducerIdCallerKind {
     /// A client that has just started. It permanently fences all earlier instances.
     NewInstance,
     /// The instance that has the current epoch.
@@ -86,7 +86,7 @@ pub(super) enum InitProducerIdCaller {
     Retrying,
 }
 
-impl InitProducerIdCaller {
+impl InitProducerIdCallerKind {
     /// Classifies the request's producer. Returns `None` for a fenced instance.
     fn of(current: Option<ProducerIdAndEpoch>, known: &TransactionMetadata) -> Option<Self> {
         match current {

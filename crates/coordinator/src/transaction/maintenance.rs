@@ -1,6 +1,6 @@
 //! Timer-driven maintenance: aborting timed-out transactions, expiring unused ids and retrying markers.
 
-use super::initialize::InitProducerIdCaller;
+use super::initialize::InitProducerIdCallerKind;
 use super::markers::PendingMarkers;
 use super::{TransactionCoordinatorResult, TransactionShard, TransactionStatus, TransactionalId, record};
 use crate::runtime::EventTime;
@@ -86,7 +86,7 @@ impl TransactionShard {
             tracing::info!(transactional_id = %id, producer = %known.producer, "aborting a transaction that took too long and exceeded its timeout");
             outcome.begin_event();
             // The client may continue, because no other instance has fenced it.
-            let aborted = self.abort_by_coordinator(known, InitProducerIdCaller::Current, now);
+            let aborted = self.abort_by_coordinator(known, InitProducerIdCallerKind::Current, now);
             self.write(now, &id, aborted, outcome);
         }
     }

@@ -3,7 +3,7 @@
 use protocol::batch::EndMarker;
 
 use super::{
-    MarkerCommand, MarkerCommandId, MarkerReport, MarkerResult, TransactionCoordinatorResult,
+    WriteTxnMarkersCommand, WriteTxnMarkersCommandId, WriteTxnMarkersProgressReport, WriteTxnMarkersResult, TransactionCoordinatorResult,
     TransactionPartitions, TransactionShard, TransactionalId,
 };
 use crate::runtime::{DeferredCommand, EventTime, ResponseSendCondition};
@@ -15,7 +15,7 @@ pub(super) struct PendingMarkers {
     pub(super) partitions: TransactionPartitions,
     /// The id of the marker write command that is in progress. Reports for an earlier command are ignored, because this
     /// command's markers may still be in flight to the same partitions and would end the next transaction.
-    in_progress: Option<MarkerCommandId>,
+    in_progress: Option<WriteTxnMarkersCommandId>,
 }
 
 impl PendingMarkers {
@@ -52,13 +52,13 @@ impl TransactionShard {
             self.write(now, id, completed, outcome);
             return;
         }
-        let command_id = MarkerCommandId {
+        let command_id = WriteTxnMarkersCommandId {
             coordinator_epoch: self.epoch,
             decided_ms: transaction.updated_ms,
             ordered_ms: now.instant_ms,
         };
         pending_markers.in_progress = Some(command_id);
-        let command = MarkerCommand {
+        let command = WriteTxnMarkersCommand {
             transactional_id: id.clone(),
             command_id,
             producer: transaction.producer,
@@ -77,7 +77,7 @@ impl TransactionShard {
     pub(super) fn on_marker_report(
         &mut self,
         now: EventTime,
-        report: MarkerReport,
+        report: WriteTxnMarkersProgressReport,
         outcome: &mut TransactionCoordinatorResult,
     ) {
         let id = report.transactional_id;
@@ -88,13 +88,13 @@ impl TransactionShard {
             return;
         }
         match report.markers {
-            MarkerResult::Settled(settled) => {
+            WriteTxnMarkersResult::Settled(settled) => {
                 pending_markers.partitions = pending_markers.partitions.without(&settled);
                 if pending_markers.partitions.is_empty() {
                     self.request_markers(now, &id, outcome);
                 }
             }
-            MarkerResult::Refused => {
+            WriteTxnMarkersResult::Refused => {
                 pending_markers.in_progress = None;
                 let again = now
                     .instant_ms

@@ -44,8 +44,8 @@ pub use config::{TransactionConfig, TransactionFeatureLevel};
 pub use ids::{ProducerIdAndEpoch, TransactionalId};
 pub use partitions::TransactionPartitions;
 pub use request::{
-    AddPartitions, EndTransaction, InitializeProducer, MarkerCommand, MarkerCommandId, MarkerReport,
-    MarkerResult, TransactionCoordinatorResult, TransactionReply, TransactionReplyResult, TransactionRequest,
+    AddPartitions, EndTransaction, InitializeProducer, WriteTxnMarkersCommand, WriteTxnMarkersCommandId, WriteTxnMarkersProgressReport,
+    WriteTxnMarkersResult, TransactionCoordinatorResult, TransactionReply, TransactionReplyResult, TransactionRequest,
     VerifyPartitions,
 };
 pub use shard::TransactionShard;

@@ -3,7 +3,7 @@
 //! These are not Kafka protocol messages, because a request can come from a client, from a partition leader on a
 //! client's behalf, or from the component that writes markers.
 
-use protocol::batch::{EndMarker, TransactionEnd, TransactionVersion};
+use protocol::batch::{EndMarker, TransactionOutcome, TransactionVersion};
 use protocol::{CoordinatorEpoch, ErrorCode, ProducerId};
 
 use super::{
@@ -13,7 +13,7 @@ use super::{
 use crate::runtime;
 
 /// The records, responses and marker commands that an event produced.
-pub type TransactionCoordinatorResult = runtime::CoordinatorResult<TransactionReplyResult, MarkerCommand>;
+pub type TransactionCoordinatorResult = runtime::CoordinatorResult<TransactionReplyResult, WriteTxnMarkersCommand>;
 
 /// A response or an error. The error codes are those of the latest versions of Kafka's APIs.
 pub type TransactionReplyResult = Result<TransactionReply, ErrorCode>;
@@ -33,7 +33,7 @@ pub enum TransactionRequest {
     /// protocol V2 uses next.
     End(EndTransaction),
     /// The result of a marker command. Returns [`TransactionReply::Done`].
-    Report(MarkerReport),
+    Report(WriteTxnMarkersProgressReport),
     /// DescribeTransactions for one id. Returns [`TransactionReply::Described`].
     Describe(TransactionalId),
     /// ListTransactions. Returns [`TransactionReply::Listed`].
@@ -86,7 +86,7 @@ pub struct EndTransaction {
     /// The client's producer id and epoch.
     pub producer: ProducerIdAndEpoch,
     /// Whether to commit or abort.
-    pub end: TransactionEnd,
+    pub end: TransactionOutcome,
     /// The version of the transaction protocol that the client uses.
     pub version: TransactionVersion,
     /// An unused producer id. It is only used if the version is V2 and [`ProducerIdAndEpoch::is_spent`] is true for `producer`.
@@ -98,7 +98,7 @@ pub struct EndTransaction {
 /// time at which it was issued. Progress reports carry this id, because a report for an earlier command says nothing
 /// about the markers now in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct MarkerCommandId {
+pub struct WriteTxnMarkersCommandId {
     pub(super) coordinator_epoch: CoordinatorEpoch,
     pub(super) decided_ms: i64,
     /// The time at which the command was issued, on the shard task's clock, which keeps running across reloads of the
@@ -109,18 +109,18 @@ pub struct MarkerCommandId {
 /// A command to write transaction markers.
 ///
 /// The executor sends a marker to each partition's current leader, and retries until it is committed. It
-/// [reports](MarkerReport) the finished partitions, all at once or incrementally. If a report fails with
+/// [reports](WriteTxnMarkersProgressReport) the finished partitions, all at once or incrementally. If a report fails with
 /// NOT_COORDINATOR, the command ends. After any other error, the report is retried.
 ///
 /// A command replaces the previous one for the same id, and starts only when none of the previous command's markers are
 /// in flight. Under protocol V1 the next transaction has the same epoch, so a marker that is still in flight after this
 /// transaction completes would end the next one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MarkerCommand {
+pub struct WriteTxnMarkersCommand {
     /// The transactional id.
     pub transactional_id: TransactionalId,
     /// The command's id, which its reports must carry.
-    pub command_id: MarkerCommandId,
+    pub command_id: WriteTxnMarkersCommandId,
     /// The producer id and epoch for the markers.
     pub producer: ProducerIdAndEpoch,
     /// The transaction's result and this coordinator's epoch.
@@ -133,18 +133,18 @@ pub struct MarkerCommand {
 
 /// A progress report for a marker command.
 #[derive(Clone, Debug)]
-pub struct MarkerReport {
+pub struct WriteTxnMarkersProgressReport {
     /// The command's transactional id.
     pub transactional_id: TransactionalId,
     /// The command's id.
-    pub command_id: MarkerCommandId,
+    pub command_id: WriteTxnMarkersCommandId,
     /// The result.
-    pub markers: MarkerResult,
+    pub markers: WriteTxnMarkersResult,
 }
 
 /// The result of writing markers.
 #[derive(Clone, Debug)]
-pub enum MarkerResult {
+pub enum WriteTxnMarkersResult {
     /// The transaction markers are committed in these partitions, or the partitions are deleted. A partition counts as
     /// deleted if it is missing from a metadata image that is at least as new as the one that made this broker the
     /// coordinator.

@@ -12,11 +12,11 @@ use super::{
     TransactionPartitions, TransactionReply, TransactionReplyResult, TransactionRequest, TransactionStatus,
     TransactionalId, VerifyPartitions,
 };
-use crate::runtime::{DeferredResponse, EventTime, ReplyToken, ResponseSendCondition};
+use crate::runtime::{DeferredResponse, EventTime, RequestCorrelationToken, ResponseSendCondition};
 
 /// The effect of an accepted request.
 #[derive(Debug)]
-pub(super) enum TransactionRequestAction {
+pub(super) enum RespondOrWriteTransactionState {
     /// Respond without changing any state.
     Response(TransactionReply),
     /// Write this new state, and then respond.
@@ -91,7 +91,7 @@ impl TransactionShard {
     pub fn handle(
         &mut self,
         now: EventTime,
-        token: ReplyToken,
+        token: RequestCorrelationToken,
         request: TransactionRequest,
     ) -> TransactionCoordinatorResult {
         let mut outcome = TransactionCoordinatorResult::default();
@@ -140,12 +140,12 @@ impl TransactionShard {
                 let reply = self.verify(&request);
                 (
                     request.transactional_id,
-                    reply.map(TransactionRequestAction::Response),
+                    reply.map(RespondOrWriteTransactionState::Response),
                 )
             }
             TransactionRequest::Describe(id) => {
                 let reply = self.describe(&id);
-                (id, reply.map(TransactionRequestAction::Response))
+                (id, reply.map(RespondOrWriteTransactionState::Response))
             }
             TransactionRequest::List(filter) => {
                 let listed = TransactionReply::Listed(self.list(&filter, now));
@@ -157,8 +157,8 @@ impl TransactionShard {
             Err(refused) if refused.is_retriable() => (Err(refused), ResponseSendCondition::Now),
             // Clients treat other errors as final, so they must not depend on state that a failover could undo.
             Err(refused) => (Err(refused), ResponseSendCondition::Committed),
-            Ok(TransactionRequestAction::Response(reply)) => (Ok(reply), ResponseSendCondition::Committed),
-            Ok(TransactionRequestAction::Write(transaction, reply)) => {
+            Ok(RespondOrWriteTransactionState::Response(reply)) => (Ok(reply), ResponseSendCondition::Committed),
+            Ok(RespondOrWriteTransactionState::Write(transaction, reply)) => {
                 self.write(now, &id, transaction, outcome);
                 (reply, ResponseSendCondition::Committed)
             }
@@ -192,7 +192,7 @@ impl TransactionShard {
         &self,
         now: EventTime,
         request: AddPartitions,
-    ) -> (TransactionalId, Result<TransactionRequestAction, ErrorCode>) {
+    ) -> (TransactionalId, Result<RespondOrWriteTransactionState, ErrorCode>) {
         let id = request.transactional_id;
         let step = self.joined(now, &id, request.producer, request.partitions, request.version);
         (id, step)
@@ -205,7 +205,7 @@ impl TransactionShard {
         producer: ProducerIdAndEpoch,
         partitions: TransactionPartitions,
         version: TransactionVersion,
-    ) -> Result<TransactionRequestAction, ErrorCode> {
+    ) -> Result<RespondOrWriteTransactionState, ErrorCode> {
         let known = self.transactions.get(id);
         let known = known.ok_or(ErrorCode::InvalidProducerIdMapping)?;
         if known.status.ending().is_some() {
@@ -219,13 +219,13 @@ impl TransactionShard {
             return Err(ErrorCode::ProducerFenced);
         }
         if partitions.without(&known.partitions).is_empty() {
-            return Ok(TransactionRequestAction::Response(TransactionReply::Done));
+            return Ok(RespondOrWriteTransactionState::Response(TransactionReply::Done));
         }
         let joined = known.joined(partitions, version, now.wall_ms);
         if record::largest_size(id, &joined) > self.config.max_record_bytes {
             return Err(ErrorCode::TransactionAbortable);
         }
-        Ok(TransactionRequestAction::Write(
+        Ok(RespondOrWriteTransactionState::Write(
             joined,
             Ok(TransactionReply::Done),
         ))

@@ -1,6 +1,6 @@
 //! The persistent state of a transactional id, and its transitions.
 
-use protocol::batch::{TransactionEnd, TransactionVersion};
+use protocol::batch::{TransactionOutcome, TransactionVersion};
 use protocol::{ProducerEpoch, ProducerId};
 
 use super::{ProducerIdAndEpoch, TransactionPartitions};
@@ -52,10 +52,10 @@ impl TransactionStatus {
     }
 
     /// Returns the transaction's result while its markers are being written, and `None` in all other states.
-    pub fn ending(self) -> Option<TransactionEnd> {
+    pub fn ending(self) -> Option<TransactionOutcome> {
         match self {
-            Self::PrepareCommit => Some(TransactionEnd::Commit),
-            Self::PrepareAbort => Some(TransactionEnd::Abort),
+            Self::PrepareCommit => Some(TransactionOutcome::Commit),
+            Self::PrepareAbort => Some(TransactionOutcome::Abort),
             Self::Empty | Self::Ongoing | Self::CompleteCommit | Self::CompleteAbort => None,
         }
     }
@@ -150,10 +150,10 @@ impl TransactionMetadata {
     }
 
     /// Returns the `PrepareCommit` or `PrepareAbort` state. The caller sets the next producer id and epoch.
-    pub(super) fn prepared(&self, end: TransactionEnd, version: TransactionVersion, now_ms: i64) -> Self {
+    pub(super) fn prepared(&self, end: TransactionOutcome, version: TransactionVersion, now_ms: i64) -> Self {
         let status = match end {
-            TransactionEnd::Commit => TransactionStatus::PrepareCommit,
-            TransactionEnd::Abort => TransactionStatus::PrepareAbort,
+            TransactionOutcome::Commit => TransactionStatus::PrepareCommit,
+            TransactionOutcome::Abort => TransactionStatus::PrepareAbort,
         };
         let mut prepared = self.changed(status, now_ms);
         if self.status != TransactionStatus::Ongoing {
@@ -165,10 +165,10 @@ impl TransactionMetadata {
     }
 
     /// Returns the `CompleteCommit` or `CompleteAbort` state, for when all markers are written.
-    pub(super) fn completed(&self, end: TransactionEnd, now_ms: i64) -> Self {
+    pub(super) fn completed(&self, end: TransactionOutcome, now_ms: i64) -> Self {
         let status = match end {
-            TransactionEnd::Commit => TransactionStatus::CompleteCommit,
-            TransactionEnd::Abort => TransactionStatus::CompleteAbort,
+            TransactionOutcome::Commit => TransactionStatus::CompleteCommit,
+            TransactionOutcome::Abort => TransactionStatus::CompleteAbort,
         };
         let mut completed = self.changed(status, now_ms);
         completed.partitions = TransactionPartitions::default();

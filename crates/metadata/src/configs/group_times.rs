@@ -9,14 +9,14 @@ use crate::{ClusterImage, ConfigResource};
 
 /// The overrides of one KIP-848 group, in milliseconds. `None` means that the coordinator's default applies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct GroupTimingOverrides {
+pub struct SessionAndHeartbeatOverrides {
     /// `consumer.session.timeout.ms`.
     pub session_timeout_ms: Option<i32>,
     /// `consumer.heartbeat.interval.ms`.
     pub heartbeat_interval_ms: Option<i32>,
 }
 
-impl GroupTimingOverrides {
+impl SessionAndHeartbeatOverrides {
     /// Reads the group's overrides from `image`.
     pub fn set_for(image: &ClusterImage, group: &str) -> Self {
         let resource = ConfigResource::Group(group.to_owned());
@@ -114,14 +114,14 @@ mod tests {
     #[test]
     fn only_what_is_set_for_the_group_and_fits_counts() {
         let image = image(&[(SESSION, "50000"), (HEARTBEAT, "often")]);
-        let expected = GroupTimingOverrides {
+        let expected = SessionAndHeartbeatOverrides {
             session_timeout_ms: Some(50_000),
             heartbeat_interval_ms: None,
         };
-        assert_eq!(GroupTimingOverrides::set_for(&image, "g"), expected);
+        assert_eq!(SessionAndHeartbeatOverrides::set_for(&image, "g"), expected);
         assert_eq!(
-            GroupTimingOverrides::set_for(&image, "other"),
-            GroupTimingOverrides::default()
+            SessionAndHeartbeatOverrides::set_for(&image, "other"),
+            SessionAndHeartbeatOverrides::default()
         );
     }
 
@@ -129,7 +129,7 @@ mod tests {
     fn values_lie_within_the_node_s_limits_and_fit_together() {
         let check = |set: &[(&str, &str)], node: &NodeDefaults| {
             let image = image(set);
-            let checked = GroupTimingOverrides::set_for(&image, "g").check(&image, node);
+            let checked = SessionAndHeartbeatOverrides::set_for(&image, "g").check(&image, node);
             checked.map_err(|error| error.to_string())
         };
         let kafka = NodeDefaults::default();

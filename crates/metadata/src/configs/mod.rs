@@ -1,7 +1,7 @@
 //! The table of configuration keys: names, types, defaults and bounds.
 //!
 //! One table ([`TOPIC_CONFIGS`], [`GROUP_CONFIGS`], [`NODE_CONFIGS`]) serves validation ([`validate`]),
-//! typed lookup ([`TopicSettings`], [`GroupTimingOverrides`], [`NodeDefaults`]), DescribeConfigs ([`describe`]) and the generated
+//! typed lookup ([`TopicSettings`], [`SessionAndHeartbeatOverrides`], [`NodeDefaults`]), DescribeConfigs ([`describe`]) and the generated
 //! documentation ([`to_markdown`]).
 //!
 //! Where a topic's key is set in several places, the nearest wins: the topic itself, then this
@@ -47,7 +47,7 @@ pub use different_defaults::{DIFFERENT_DEFAULTS, KafkaDefaultDifference};
 pub use disk_reserve::disk_reserve;
 pub use follower_cache::follower_cache_bytes;
 pub use group_table::GROUP_CONFIGS;
-pub use group_times::GroupTimingOverrides;
+pub use group_times::SessionAndHeartbeatOverrides;
 pub use ignored_keys::IGNORED_CONFIGS;
 pub use internal_topics::may_delete_internal_topics;
 pub use listener_keys::{key_of_variable, listener_prefix};
@@ -55,7 +55,7 @@ pub use markdown::to_markdown;
 pub use move_rate::move_bytes_per_second;
 pub use node_table::{NODE_CONFIGS, node_default};
 pub use partition_verification::verifies_partitions;
-pub use replication_rates::{ReplicationRates, ThrottleSide, is_throttled};
+pub use replication_rates::{ReplicationThrottleRates, ThrottleSide, is_throttled};
 pub use resolve::{ConfigSource, NodeDefaults};
 pub use topic_settings::{
     CleanupPolicy, TopicCompression, TopicSettings, flush_messages, min_insync_replicas,

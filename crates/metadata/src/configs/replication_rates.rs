@@ -29,7 +29,7 @@ impl ThrottleSide {
 
 /// A broker's replication throttles, in bytes per second across all partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ReplicationRates {
+pub struct ReplicationThrottleRates {
     /// `leader.replication.throttled.rate`: the limit on bytes sent for replicas that the topic lists as throttled.
     pub leader: u64,
     /// `follower.replication.throttled.rate`: the limit on bytes received by replicas that the topic lists as
@@ -40,7 +40,7 @@ pub struct ReplicationRates {
     pub recovery: u64,
 }
 
-impl ReplicationRates {
+impl ReplicationThrottleRates {
     /// Resolves the node's throttles at `image`.
     pub fn resolve(image: &ClusterImage, node: &NodeDefaults) -> Self {
         Self {
@@ -76,7 +76,7 @@ mod tests {
         let node = NodeDefaults::of_broker(BrokerId(1), [].into());
         let never = i64::MAX as u64;
         let mut image = ClusterImage::default();
-        let default = ReplicationRates::resolve(&image, &node);
+        let default = ReplicationThrottleRates::resolve(&image, &node);
         assert_eq!((default.leader, default.follower), (never, never));
         assert!(default.recovery < never, "producers are not to notice a new copy");
         for (resource, key) in [
@@ -96,12 +96,12 @@ mod tests {
             let live = records::config_record(&resource, key, Some("1000"));
             image = image.speculate(&[live]).expect("fits");
         }
-        let expected = ReplicationRates {
+        let expected = ReplicationThrottleRates {
             leader: 1000,
             follower: never,
             recovery: 1000,
         };
-        assert_eq!(ReplicationRates::resolve(&image, &node), expected);
+        assert_eq!(ReplicationThrottleRates::resolve(&image, &node), expected);
     }
 
     #[test]

@@ -12,7 +12,7 @@ use anyhow::{Context, ensure};
 use broker::control_plane::session::read_stored_metadata;
 use controller::quorum_recovery::{KnownNodes, SurvivingController, SurvivingControllerConfig};
 use protocol::BrokerId;
-use server::listener::PeerPolicy;
+use server::listener::InterNodeAccessPolicy;
 use storage::format::meta_properties;
 use transport::NodeSecurity;
 
@@ -93,7 +93,7 @@ impl RecoverQuorumArgs {
             let read = read_directory(&mut known, directory, own).await;
             read.with_context(|| format!("--log-dir {}", directory.display()))?;
         }
-        let policy = PeerPolicy::new(security.controllers, node.authorizer);
+        let policy = InterNodeAccessPolicy::new(security.controllers, node.authorizer);
         match discovery::listen_for_brokers(&settings.listen, policy).await {
             Ok(found) => known
                 .brokers

@@ -7,7 +7,7 @@ use metadata::configs::{list_items, listener_prefix};
 use security::Secret;
 
 use super::{
-    container_files::ContainerFiles, draft::ConfigDraft, kafka_variables::EnvironmentVariables,
+    container_files::ContainerFileSystem, draft::UnvalidatedNodeConfig, kafka_variables::EnvironmentVariables,
     properties::InitialUser,
 };
 
@@ -71,7 +71,7 @@ pub(super) fn current_name(name: &str) -> &str {
 /// Without `KAFKA_CLIENT_USERS` the missing file stays an error, so that a forgotten mount does not enable the default user.
 pub(super) fn without_generated_jaas_file(
     variables: &EnvironmentVariables,
-    files: &ContainerFiles,
+    files: &ContainerFileSystem,
 ) -> EnvironmentVariables {
     let path = format!("{}/kafka_jaas.conf", CONFIG_DIRS[1]);
     let mut variables = variables.clone();
@@ -103,7 +103,7 @@ impl BitnamiVariables {
     /// Reads Bitnami's variables, if the environment was written for Bitnami's Kafka image.
     pub(super) fn detect(
         variables: &EnvironmentVariables,
-        files: &ContainerFiles,
+        files: &ContainerFileSystem,
     ) -> anyhow::Result<Option<Self>> {
         if !EVIDENCE.iter().any(|name| variables.contains_key(*name)) {
             return Ok(None);
@@ -151,7 +151,7 @@ impl BitnamiVariables {
     }
 
     /// Adds the key store, trust store and client authentication for the TLS listeners.
-    pub(super) fn add_tls(&self, draft: &mut ConfigDraft, files: &ContainerFiles) -> anyhow::Result<()> {
+    pub(super) fn add_tls(&self, draft: &mut UnvalidatedNodeConfig, files: &ContainerFileSystem) -> anyhow::Result<()> {
         let listeners = draft.listeners_with(|protocol| protocol.ends_with("SSL"));
         if listeners.is_empty() {
             return Ok(());
@@ -233,8 +233,8 @@ impl BitnamiVariables {
     /// Adds the JAAS entries for the SASL listeners. Returns the SCRAM users of a new cluster.
     pub(super) fn add_users(
         &self,
-        draft: &mut ConfigDraft,
-        files: &ContainerFiles,
+        draft: &mut UnvalidatedNodeConfig,
+        files: &ContainerFileSystem,
     ) -> anyhow::Result<Vec<InitialUser>> {
         let listeners = draft.listeners_with(|protocol| protocol.starts_with("SASL_"));
         // A dedicated controller creates the users of the brokers' listeners.
@@ -363,7 +363,7 @@ impl BitnamiVariables {
 }
 
 /// The mechanisms of the listener with this key prefix.
-fn mechanisms(draft: &ConfigDraft, prefix: &str) -> Vec<String> {
+fn mechanisms(draft: &UnvalidatedNodeConfig, prefix: &str) -> Vec<String> {
     let key = "sasl.enabled.mechanisms";
     let list = draft.get(&format!("{prefix}{key}")).or_else(|| draft.get(key));
     let list = list_items(list.unwrap_or_default());

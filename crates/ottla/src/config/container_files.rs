@@ -31,13 +31,13 @@ const APACHE: [&str; 2] = ["/tmp/kraft-combined-logs", "/tmp/kafka-logs"];
 
 /// A read-only view of the container's file system.
 #[derive(Clone, Debug, Default)]
-pub(super) struct ContainerFiles {
+pub(super) struct ContainerFileSystem {
     /// The directory that stands for `/`; empty outside tests.
     root: Option<PathBuf>,
     mount_points: Vec<String>,
 }
 
-impl ContainerFiles {
+impl ContainerFileSystem {
     /// The file system of this process.
     pub(super) fn of_process() -> Self {
         let mounts = fs::read("/proc/self/mountinfo").unwrap_or_default();
@@ -114,7 +114,7 @@ mod tests {
     fn the_log_directory_follows_data_then_volumes_then_the_image_family() {
         let root = tempfile::tempdir().expect("temp dir");
         let dir = |mounts: &[&str], is_bitnami| {
-            ContainerFiles::below(root.path(), mounts).default_log_dir(is_bitnami)
+            ContainerFileSystem::below(root.path(), mounts).default_log_dir(is_bitnami)
         };
         assert_eq!(dir(&["/", "/tmp"], false), "/var/lib/kafka/data");
         assert_eq!(dir(&["/"], true), "/bitnami/kafka/data");

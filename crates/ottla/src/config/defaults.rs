@@ -1,12 +1,12 @@
 //! Translates Kafka's older keys, and adds the defaults that Kafka's container images have.
 
-use super::{draft::ConfigDraft, kafka_variables::KafkaVariables, single_node};
+use super::{draft::UnvalidatedNodeConfig, kafka_variables::KafkaVariables, single_node};
 
 const SOURCE: &str = "container default";
 
 /// Adds default values to the configuration `draft`. Returns true if it configures no cluster and was therefore
 /// completed to run as a single node.
-pub(super) fn complete(draft: &mut ConfigDraft, container: Option<&KafkaVariables>) -> anyhow::Result<bool> {
+pub(super) fn complete(draft: &mut UnvalidatedNodeConfig, container: Option<&KafkaVariables>) -> anyhow::Result<bool> {
     translate_broker_id(draft);
     if !draft.has("controller.quorum.voters") && single_node::has_quorum(draft) {
         draft.values.remove("controller.quorum.voters");
@@ -63,7 +63,7 @@ pub(super) fn complete(draft: &mut ConfigDraft, container: Option<&KafkaVariable
 
 /// Uses `broker.id` as `node.id` if that is not set. If the two differ, `broker.id` is kept and is later reported as
 /// having no effect.
-fn translate_broker_id(draft: &mut ConfigDraft) {
+fn translate_broker_id(draft: &mut UnvalidatedNodeConfig) {
     // -1 asks ZooKeeper for an id.
     let Some(id) = draft.get("broker.id").filter(|id| *id != "-1").map(str::to_owned) else {
         return;
@@ -77,7 +77,7 @@ fn translate_broker_id(draft: &mut ConfigDraft) {
 /// Sets a missing `listeners` key to listen on all interfaces at the advertised ports. If `advertised.listeners` is
 /// missing too and `is_local` is set, it advertises `localhost`, as the Apache Kafka image does, so that a published
 /// port works from the host.
-fn add_listeners(draft: &mut ConfigDraft, is_local: bool) {
+fn add_listeners(draft: &mut UnvalidatedNodeConfig, is_local: bool) {
     if draft.has("listeners") {
         return;
     }
@@ -98,7 +98,7 @@ fn add_listeners(draft: &mut ConfigDraft, is_local: bool) {
 }
 
 /// Adds the default listener of Bitnami's image for each role that has none.
-fn add_bitnami_listeners(draft: &mut ConfigDraft) {
+fn add_bitnami_listeners(draft: &mut UnvalidatedNodeConfig) {
     let roles = draft.list("process.roles");
     let mut listeners: Vec<String> = draft.list("listeners").into_iter().map(str::to_owned).collect();
     if listeners.is_empty() && roles.contains(&"broker") {

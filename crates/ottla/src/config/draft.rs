@@ -8,14 +8,14 @@ use super::properties::ConfigKeySources;
 
 /// A node's configuration before validation, while keys can still be translated and defaults added.
 #[derive(Default)]
-pub(super) struct ConfigDraft {
+pub(super) struct UnvalidatedNodeConfig {
     pub(super) values: BTreeMap<String, String>,
     pub(super) sources: ConfigKeySources,
     /// What the operator should know about how the keys were interpreted.
     pub(super) notices: Vec<String>,
 }
 
-impl ConfigDraft {
+impl UnvalidatedNodeConfig {
     /// The value, unless it is missing or empty.
     pub(super) fn get(&self, key: &str) -> Option<&str> {
         self.values

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use anyhow::{Context, bail, ensure};
 use broker::config::{
-    ControllerVoter, HostPort, ListenerConfig, SecurityProtocol, SharedListener, SharedListenerClientPolicy,
+    ControllerVoter, HostPort, ListenerConfig, SecurityProtocol, InterBrokerListenerServingClients, InterBrokerListenerClientAccess,
 };
 use protocol::BrokerId;
 use security::tls::ClientAuth;
@@ -33,7 +33,7 @@ pub(super) struct BrokerListeners {
     /// The listener that serves connections from other nodes.
     pub(super) inter_broker: Listener,
     /// Set if `inter_broker` is also among `clients`.
-    pub(super) shared: Option<SharedListener>,
+    pub(super) shared: Option<InterBrokerListenerServingClients>,
 }
 
 /// The protocol of the inter-broker listener with this name.
@@ -146,17 +146,17 @@ pub(super) fn sort_listeners(
         .text("ssl.client.auth")
         .is_some();
     let with_node_certificates = if is_needed || (is_wanted && has_client_auth) {
-        SharedListenerClientPolicy::AsConfigured
+        InterBrokerListenerClientAccess::AsConfigured
     } else if is_wanted || clients.iter().any(|other| trusts_alike(other, &listener)) {
-        SharedListenerClientPolicy::CertificateRequired
+        InterBrokerListenerClientAccess::CertificateRequired
     } else {
-        SharedListenerClientPolicy::Rejected
+        InterBrokerListenerClientAccess::Rejected
     };
     clients.push(listener);
     Ok(BrokerListeners {
         clients,
         inter_broker,
-        shared: Some(SharedListener {
+        shared: Some(InterBrokerListenerServingClients {
             with_node_certificates,
         }),
     })
@@ -250,7 +250,7 @@ mod tests {
     const TLS: &str = "ssl.keystore.type=PEM ssl.keystore.location=/k.pem ssl.truststore.type=PEM ssl.truststore.location=/ca.pem";
 
     /// The port for nodes and its clients, for settings that are separated by spaces.
-    fn sorted(controller: &str, settings: &str) -> anyhow::Result<(u16, Option<SharedListenerClientPolicy>)> {
+    fn sorted(controller: &str, settings: &str) -> anyhow::Result<(u16, Option<InterBrokerListenerClientAccess>)> {
         let settings: Vec<_> = settings
             .split(' ')
             .filter_map(|setting| setting.split_once('='))
@@ -281,7 +281,7 @@ mod tests {
 
     #[test]
     fn sharing_opens_no_way_around_another_listeners_authentication() {
-        use SharedListenerClientPolicy::{AsConfigured, CertificateRequired, Rejected};
+        use InterBrokerListenerClientAccess::{AsConfigured, CertificateRequired, Rejected};
         let own_ca = "listener.name.internal.ssl.truststore.location=/nodes.pem";
         for (client, internal, more, expected) in [
             ("PLAINTEXT", "PLAINTEXT", "", Some(Rejected)),
@@ -385,7 +385,7 @@ mod tests {
             ("localhost", &format!("{ssl} ottla.internal.tls=require"), 10_001),
         ] {
             let expected =
-                (!(10_000..20_000).contains(&port)).then_some(SharedListenerClientPolicy::AsConfigured);
+                (!(10_000..20_000).contains(&port)).then_some(InterBrokerListenerClientAccess::AsConfigured);
             assert_eq!(
                 sorted(controller, settings).expect("valid"),
                 (port, expected),
@@ -435,7 +435,7 @@ mod tests {
                 let (found, clients) = sorted(controller, &format!("{TLS} {settings}")).expect(&settings);
                 assert_eq!(found, port, "{settings}");
                 assert!(
-                    matches!(clients, None | Some(SharedListenerClientPolicy::Rejected)),
+                    matches!(clients, None | Some(InterBrokerListenerClientAccess::Rejected)),
                     "{settings}"
                 );
             }

@@ -8,7 +8,7 @@ use metadata::configs::{ConfigScope, config_kind, is_known_but_absent};
 
 use super::{
     bitnami::{self, BitnamiVariables},
-    container_files::ContainerFiles,
+    container_files::ContainerFileSystem,
     properties::IgnoredConfigEntry,
     unknown_keys,
 };
@@ -48,11 +48,11 @@ pub(super) struct KafkaVariables {
     pub(super) initial_controllers: Option<String>,
     /// Present if the set-up was written for Bitnami's image.
     pub(super) bitnami: Option<BitnamiVariables>,
-    pub(super) files: ContainerFiles,
+    pub(super) files: ContainerFileSystem,
 }
 
 impl KafkaVariables {
-    pub(super) fn read(variables: &EnvironmentVariables, files: ContainerFiles) -> anyhow::Result<Self> {
+    pub(super) fn read(variables: &EnvironmentVariables, files: ContainerFileSystem) -> anyhow::Result<Self> {
         let get = |name: &str| Some(variables.get(name)?.trim().to_owned()).filter(|value| !value.is_empty());
         let mut read = Self {
             cluster_id: CLUSTER_ID_VARIABLES.into_iter().find_map(get),
@@ -192,7 +192,7 @@ mod tests {
         let variables = pairs
             .iter()
             .map(|&(name, value)| (name.to_owned(), value.to_owned()));
-        KafkaVariables::read(&variables.collect(), ContainerFiles::default())
+        KafkaVariables::read(&variables.collect(), ContainerFileSystem::default())
     }
 
     #[test]

@@ -20,7 +20,7 @@ use metadata::{
 use security::Secret;
 
 use super::{
-    AutoFormatSettings, IgnoredConfigEntry, Properties, defaults, draft::ConfigDraft,
+    AutoFormatSettings, IgnoredConfigEntry, Properties, defaults, draft::UnvalidatedNodeConfig,
     kafka_variables::KafkaVariables, unapplied, unknown_keys,
 };
 use cli::providers;
@@ -196,8 +196,8 @@ impl ConfigLayers {
         (properties, errors)
     }
 
-    fn merge(&self) -> ConfigDraft {
-        let mut draft = ConfigDraft::default();
+    fn merge(&self) -> UnvalidatedNodeConfig {
+        let mut draft = UnvalidatedNodeConfig::default();
         for (key, value) in &self.file {
             draft.set(key, value, "file");
         }
@@ -218,7 +218,7 @@ impl ConfigLayers {
     }
 
     /// Adds the keys that follow from others, and decides whether the node formats itself.
-    fn complete(&self, draft: &mut ConfigDraft, properties: &mut Properties) -> anyhow::Result<()> {
+    fn complete(&self, draft: &mut UnvalidatedNodeConfig, properties: &mut Properties) -> anyhow::Result<()> {
         let container = self.container.as_ref();
         let is_single_node = defaults::complete(draft, container)?;
         // A key that is respelled must not replace one from a higher layer.

@@ -10,7 +10,7 @@ use anyhow::bail;
 
 use super::{
     ConfigLayers, Properties,
-    container_files::ContainerFiles,
+    container_files::ContainerFileSystem,
     kafka_variables::{EnvironmentVariables, KafkaVariables},
 };
 
@@ -26,7 +26,7 @@ pub(crate) fn load(file: Option<&Path>, settings: &[String]) -> anyhow::Result<P
 
 /// Collects the configuration sources of the node that this process would run.
 pub(crate) fn layers(file: Option<&Path>, settings: &[String]) -> anyhow::Result<ConfigLayers> {
-    layers_in(file, settings, &environment(), ContainerFiles::of_process())
+    layers_in(file, settings, &environment(), ContainerFileSystem::of_process())
 }
 
 /// Whether the environment variables forbid a controller that has no metadata log to bootstrap a new quorum.
@@ -46,7 +46,7 @@ fn layers_in(
     file: Option<&Path>,
     settings: &[String],
     variables: &EnvironmentVariables,
-    files: ContainerFiles,
+    files: ContainerFileSystem,
 ) -> anyhow::Result<ConfigLayers> {
     let variables = &super::bitnami::without_generated_jaas_file(variables, &files);
     let switch = flag(variables, SWITCH)?;

@@ -437,7 +437,7 @@ fn names_no_host(address: &HostPort) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use security::tls::TlsMigrationStage;
+    use security::tls::PlaintextToTlsMigrationStage;
 
     use super::*;
     use crate::config::ConfigLayers;
@@ -557,7 +557,7 @@ mod tests {
         assert_eq!(with(&[map]).expect("valid").step, None);
         assert_eq!(
             [step("accept"), step("dial")],
-            [TlsMigrationStage::Accept, TlsMigrationStage::Dial]
+            [PlaintextToTlsMigrationStage::Accept, PlaintextToTlsMigrationStage::Dial]
         );
         let contradiction = [
             ("security.inter.broker.protocol", "SSL"),

@@ -6,8 +6,8 @@ use anyhow::{Context, bail, ensure};
 use broker::config::SecurityProtocol;
 use protocol::BrokerId;
 use security::jaas::LoginModule;
-use security::node::{NodeListenerSettings, NodeLogin, NodeSaslMechanism, NodeSecuritySettings};
-use security::tls::{ClientAuth, TlsMigrationStage};
+use security::node::{NodeListenerSettings, InterNodeSaslCredentials, NodeSaslMechanism, NodeSecuritySettings};
+use security::tls::{ClientAuth, PlaintextToTlsMigrationStage};
 
 use super::inter_broker::{self, INTERNAL, NAME_KEY, PROTOCOL_KEY};
 use super::listeners::ProtocolMap;
@@ -90,9 +90,9 @@ pub(super) fn node_security(
         }
     };
     let step = reader.text(STEP_KEY).map(|step| match step.trim() {
-        "accept" => TlsMigrationStage::Accept,
-        "dial" => TlsMigrationStage::Dial,
-        _ => TlsMigrationStage::Require,
+        "accept" => PlaintextToTlsMigrationStage::Accept,
+        "dial" => PlaintextToTlsMigrationStage::Dial,
+        _ => PlaintextToTlsMigrationStage::Require,
     });
     let is_ssl = |listener: &NodeListenerSettings| {
         listener.is_local && listener.tls.is_some() && listener.sasl.is_none()
@@ -182,11 +182,11 @@ fn login(
     listener: &str,
     mechanism_key: &str,
     is_standalone: bool,
-) -> anyhow::Result<NodeLogin> {
+) -> anyhow::Result<InterNodeSaslCredentials> {
     let name = reader.or_default(mechanism_key)?;
     let Some(mechanism) = NodeSaslMechanism::from_name(name.trim()) else {
         if is_standalone {
-            return Ok(NodeLogin::generate());
+            return Ok(InterNodeSaslCredentials::generate());
         }
         let all = NodeSaslMechanism::ALL.map(NodeSaslMechanism::name).join(", ");
         bail!(
@@ -206,13 +206,13 @@ fn login(
             .filter(|value| !value.expose().is_empty())
     };
     match option("username").zip(option("password")) {
-        Some((user, password)) => Ok(NodeLogin {
+        Some((user, password)) => Ok(InterNodeSaslCredentials {
             mechanism,
             user: user.expose().to_owned(),
             password: password.clone(),
             is_generated: false,
         }),
-        None if is_standalone => Ok(NodeLogin::generate()),
+        None if is_standalone => Ok(InterNodeSaslCredentials::generate()),
         None => bail!(
             "{key} must have the options username and password, with which this node logs in to other nodes \
              ({mechanism_key}={name})"

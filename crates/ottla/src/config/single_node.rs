@@ -3,7 +3,7 @@
 
 use anyhow::{Context, ensure};
 
-use super::{draft::ConfigDraft, listeners::parse_list};
+use super::{draft::UnvalidatedNodeConfig, listeners::parse_list};
 
 const SOURCE: &str = "single-node default";
 
@@ -23,16 +23,16 @@ const REPLICA_COUNTS: [&str; 5] = [
 const FIRST_GENERATED_ID: i32 = 1001;
 
 /// Whether the configuration has neither roles nor a quorum.
-pub(super) fn has_no_cluster(draft: &ConfigDraft) -> bool {
+pub(super) fn has_no_cluster(draft: &UnvalidatedNodeConfig) -> bool {
     !draft.values.contains_key("process.roles") && !has_quorum(draft)
 }
 
-pub(super) fn has_quorum(draft: &ConfigDraft) -> bool {
+pub(super) fn has_quorum(draft: &UnvalidatedNodeConfig) -> bool {
     draft.has("controller.quorum.voters") || draft.has("controller.quorum.bootstrap.servers")
 }
 
 /// Translates the keys that Kafka 2 and older had in place of `listeners` and `advertised.listeners`.
-pub(super) fn translate_host_and_port(draft: &mut ConfigDraft) {
+pub(super) fn translate_host_and_port(draft: &mut UnvalidatedNodeConfig) {
     let mut take = |key: &str| draft.values.remove(key).filter(|value| !value.is_empty());
     let (host, port) = (take("host.name"), take("port"));
     let (advertised_host, advertised_port) = (take("advertised.host.name"), take("advertised.port"));
@@ -63,7 +63,7 @@ pub(super) fn translate_host_and_port(draft: &mut ConfigDraft) {
 }
 
 /// Makes the node a broker and the only controller.
-pub(super) fn complete(draft: &mut ConfigDraft) -> anyhow::Result<()> {
+pub(super) fn complete(draft: &mut UnvalidatedNodeConfig) -> anyhow::Result<()> {
     let is_zookeeper_mode = draft.has("zookeeper.connect");
     for key in REPLICA_COUNTS {
         // Each broker of a larger cluster would otherwise become a separate cluster.
@@ -99,7 +99,7 @@ pub(super) fn complete(draft: &mut ConfigDraft) -> anyhow::Result<()> {
 
 /// Rejects a broker whose id suggests that its cluster has other brokers, unless the operator sets
 /// `ottla.single.broker=true`.
-fn reject_further_broker(draft: &ConfigDraft) -> anyhow::Result<()> {
+fn reject_further_broker(draft: &UnvalidatedNodeConfig) -> anyhow::Result<()> {
     let id = draft.get("node.id").and_then(|id| id.parse().ok()).unwrap_or(1);
     let confirmation = draft.get("ottla.single.broker").unwrap_or_default();
     ensure!(
@@ -113,7 +113,7 @@ fn reject_further_broker(draft: &ConfigDraft) -> anyhow::Result<()> {
 
 /// Defaults the internal topics' replication factors and minimum ISR to 1, as Kafka's sample files do for a single
 /// broker.
-pub(super) fn set_internal_topic_defaults(draft: &mut ConfigDraft) {
+pub(super) fn set_internal_topic_defaults(draft: &mut UnvalidatedNodeConfig) {
     for key in [
         "offsets.topic.replication.factor",
         "transaction.state.log.replication.factor",
@@ -124,7 +124,7 @@ pub(super) fn set_internal_topic_defaults(draft: &mut ConfigDraft) {
 }
 
 /// Makes this node the only voter, on a new loopback listener unless it has a controller listener. Returns its address.
-pub(super) fn add_controller(draft: &mut ConfigDraft, is_zookeeper_mode: bool) -> anyhow::Result<String> {
+pub(super) fn add_controller(draft: &mut UnvalidatedNodeConfig, is_zookeeper_mode: bool) -> anyhow::Result<String> {
     let text = draft.get("listeners").unwrap_or_default().to_owned();
     let listeners = parse_list("listeners", &text)?;
     let names = draft.controller_listener_names();

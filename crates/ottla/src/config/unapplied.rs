@@ -29,11 +29,11 @@ const PLUGINS: [(&str, &[&str]); 4] = [
     ("ssl.engine.factory.class", &["DefaultSslEngineFactory"]),
 ];
 
-type ConfigValues = BTreeMap<String, String>;
+type ConfigValuesByKey = BTreeMap<String, String>;
 
 /// Rejects a configured Java authentication plugin, which Ottla cannot load. Ignoring it would authenticate clients by
 /// different rules than the operator intended.
-pub(super) fn reject_plugins(values: &ConfigValues) -> anyhow::Result<()> {
+pub(super) fn reject_plugins(values: &ConfigValuesByKey) -> anyhow::Result<()> {
     for (key, class) in values {
         let class = class.trim();
         if let Some((_, built_in)) = PLUGINS.iter().find(|(plugin, _)| key.ends_with(plugin)) {
@@ -51,7 +51,7 @@ pub(super) fn reject_plugins(values: &ConfigValues) -> anyhow::Result<()> {
 }
 
 /// Returns the listener names, in upper case, from a list such as `A://host:1,B://host:2` or `A:SSL,B:SSL`.
-fn names_in(values: &ConfigValues, key: &str) -> BTreeSet<String> {
+fn names_in(values: &ConfigValuesByKey, key: &str) -> BTreeSet<String> {
     let list = values
         .get(key)
         .map(String::as_str)
@@ -91,7 +91,7 @@ fn respelled(key: &str, listeners: &BTreeSet<String>) -> Option<String> {
 }
 
 /// Normalizes the spelling of each listener's keys. Returns the per-listener keys that match no configured listener.
-pub(super) fn match_listener_keys(values: &mut ConfigValues, overrides: &ConfigValues) -> Vec<String> {
+pub(super) fn match_listener_keys(values: &mut ConfigValuesByKey, overrides: &ConfigValuesByKey) -> Vec<String> {
     let lists = [
         "listeners",
         "controller.listener.names",
@@ -121,7 +121,7 @@ pub(super) fn match_listener_keys(values: &mut ConfigValues, overrides: &ConfigV
 
 /// Rejects a listener that would default to PLAINTEXT because it is missing from `listener.security.protocol.map`, on a
 /// node that is meant to be secured.
-pub(super) fn reject_unmapped_listeners(values: &ConfigValues) -> anyhow::Result<()> {
+pub(super) fn reject_unmapped_listeners(values: &ConfigValuesByKey) -> anyhow::Result<()> {
     let (mapped, listeners) = (names_in(values, PROTOCOL_MAP), names_in(values, "listeners"));
     let mut internal = names_in(values, "controller.listener.names");
     internal.extend(names_in(values, "inter.broker.listener.name"));
@@ -171,7 +171,7 @@ pub(super) fn reject_unmapped_listeners(values: &ConfigValues) -> anyhow::Result
 mod tests {
     use super::*;
 
-    fn values(pairs: &[(&str, &str)]) -> ConfigValues {
+    fn values(pairs: &[(&str, &str)]) -> ConfigValuesByKey {
         pairs
             .iter()
             .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
@@ -199,7 +199,7 @@ mod tests {
             ("listener.name.OUT.ssl.client.auth", "4"),
             ("listener.name.out_2.ssl.client.auth", "5"),
         ]);
-        let unmatched = match_listener_keys(&mut values, &ConfigValues::new());
+        let unmatched = match_listener_keys(&mut values, &ConfigValuesByKey::new());
         assert_eq!(unmatched, ["listener.name.out_2.ssl.client.auth"]);
         assert_eq!(values["listener.name.out.plain.connections.max.reauth.ms"], "1");
         assert_eq!(values["listener.name.my-app.ssl.client.auth"], "2");

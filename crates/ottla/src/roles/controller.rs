@@ -8,7 +8,7 @@ use metadata::configs::{NodeDefaults, node_default};
 use metrics_exporter_prometheus::PrometheusHandle;
 use protocol::IncarnationId;
 use server::http::Readiness;
-use server::listener::{ListenerServices, NodeServices, PeerPolicy, warn_of_exposure};
+use server::listener::{ListenerServices, InterNodeServices, InterNodeAccessPolicy, warn_of_exposure};
 use server::{http, listener};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -69,9 +69,9 @@ pub(super) async fn start(
             .map(|controller| controller.address.to_string())
             .collect(),
         formatting: match node.properties.auto_format {
-            None => controller::StorageFormatMode::Manual,
-            Some(_) if address.ip().is_loopback() => controller::StorageFormatMode::AutomaticOnLoopback,
-            Some(_) => controller::StorageFormatMode::Automatic,
+            None => controller::StorageFormattingTrigger::Manual,
+            Some(_) if address.ip().is_loopback() => controller::StorageFormattingTrigger::AutomaticOnLoopback,
+            Some(_) => controller::StorageFormattingTrigger::Automatic,
         },
         address: settings.advertised.to_string(),
         session_timeout: Duration::from_millis(number("broker.session.timeout.ms")?),
@@ -117,8 +117,8 @@ pub(super) async fn start(
     }
     tokio::spawn(quorum_watch::watch(&handle, node.voters.clone(), stopping));
     let users = handle.startup_users();
-    let policy = PeerPolicy::new(security.controllers.clone(), node.authorizer.clone());
-    let services = ListenerServices::for_nodes(NodeServices {
+    let policy = InterNodeAccessPolicy::new(security.controllers.clone(), node.authorizer.clone());
+    let services = ListenerServices::for_nodes(InterNodeServices {
         web: http::router(metrics.clone(), readiness, handle.routes()),
         policy: policy
             .following(handle.images())

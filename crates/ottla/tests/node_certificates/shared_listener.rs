@@ -7,7 +7,7 @@ use std::time::Instant;
 use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest};
 use protocol::grpc::v1::{ProbeRequest, node_client::NodeClient};
 use security::Secret;
-use security::node::{NodeLogin, NodeSaslMechanism};
+use security::node::{InterNodeSaslCredentials, NodeSaslMechanism};
 use security::scram::ScramMechanism;
 use transport::{CertificateAuthority, CertificateSubject};
 
@@ -183,7 +183,7 @@ fn probe(dialer: &Dialer, port: u16) -> Code {
 }
 
 fn logging_in(dialer: &Dialer, mechanism: NodeSaslMechanism, user: &str, password: &str) -> Dialer {
-    dialer.clone().with_login(NodeLogin {
+    dialer.clone().with_login(InterNodeSaslCredentials {
         mechanism,
         user: user.to_owned(),
         password: Secret::new(password),

@@ -16,7 +16,7 @@ const COMMIT: i16 = 1;
 
 /// How a transaction ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum TransactionEnd {
+pub enum TransactionOutcome {
     /// The transaction is aborted.
     Abort,
     /// The transaction is committed.
@@ -36,7 +36,7 @@ pub enum TransactionVersion {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EndMarker {
     /// How the transaction ended.
-    pub end: TransactionEnd,
+    pub end: TransactionOutcome,
     /// The epoch of the coordinator that ended it.
     pub coordinator_epoch: CoordinatorEpoch,
 }
@@ -45,8 +45,8 @@ impl EndMarker {
     /// The marker as a batch of 78 bytes, for the producer's partitions. `timestamp` is in ms since 1970.
     pub fn batch(self, producer_id: ProducerId, producer_epoch: ProducerEpoch, timestamp: i64) -> Vec<u8> {
         let kind = match self.end {
-            TransactionEnd::Abort => ABORT,
-            TransactionEnd::Commit => COMMIT,
+            TransactionOutcome::Abort => ABORT,
+            TransactionOutcome::Commit => COMMIT,
         };
         let (mut key, mut value) = ([0; 4], [0; 6]);
         key[2..].copy_from_slice(&kind.to_be_bytes());
@@ -74,8 +74,8 @@ impl EndMarker {
         let coordinator_epoch = i32::from_be_bytes(value.get(2..6)?.try_into().ok()?);
         Some(Self {
             end: match kind {
-                ABORT => TransactionEnd::Abort,
-                COMMIT => TransactionEnd::Commit,
+                ABORT => TransactionOutcome::Abort,
+                COMMIT => TransactionOutcome::Commit,
                 _ => return None,
             },
             coordinator_epoch: CoordinatorEpoch(coordinator_epoch),
@@ -108,7 +108,7 @@ mod tests {
 
     use super::*;
 
-    fn marker(end: TransactionEnd) -> EndMarker {
+    fn marker(end: TransactionOutcome) -> EndMarker {
         EndMarker {
             end,
             coordinator_epoch: CoordinatorEpoch(0x0102_0304),
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn a_marker_is_written_as_kafka_writes_it() {
-        for (end, kind) in [(TransactionEnd::Abort, 0), (TransactionEnd::Commit, 1)] {
+        for (end, kind) in [(TransactionOutcome::Abort, 0), (TransactionOutcome::Commit, 1)] {
             let batch = marker(end).batch(ProducerId(7), ProducerEpoch(3), 99);
             let header = BatchHeader::parse(&batch).expect("whole");
             assert_eq!((batch.len(), header.attributes), (78, 0x30));
@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn what_ends_no_transaction_is_no_marker() {
-        let whole = marker(TransactionEnd::Commit).batch(ProducerId(7), ProducerEpoch(3), 99);
+        let whole = marker(TransactionOutcome::Commit).batch(ProducerId(7), ProducerEpoch(3), 99);
         let emptied = super::super::emptied(&whole);
         let builder = |attributes| BatchBuilder {
             attributes,

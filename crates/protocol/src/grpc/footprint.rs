@@ -9,12 +9,12 @@ pub trait DecodedSizeEstimate {
     /// The memory limit for the message's elements, in bytes. `None` for messages that come from cluster nodes.
     const BOUND: Option<usize>;
     /// The fields that are repeated or contain repeated fields.
-    const PARTS: &'static [MessageField];
+    const PARTS: &'static [ProtobufFieldLayout];
 }
 
 /// A repeated field or a nested message.
 #[derive(Clone, Copy, Debug)]
-pub struct MessageField {
+pub struct ProtobufFieldLayout {
     /// The field's number.
     pub number: u32,
     /// The size of one element in memory. It is 0 for a singular message, which is stored inline in its parent.
@@ -25,12 +25,12 @@ pub struct MessageField {
     pub parts: &'static [Self],
 }
 
-/// The maximum number of [`MessageField`]s in one message.
+/// The maximum number of [`ProtobufFieldLayout`]s in one message.
 const MAX_PARTS: usize = 16;
 
 /// The memory that the elements of `message` use once it is decoded, including spare vector capacity. For malformed
 /// input it counts the fields before the error, which the decoder also allocates.
-pub fn footprint(mut message: &[u8], parts: &[MessageField]) -> usize {
+pub fn footprint(mut message: &[u8], parts: &[ProtobufFieldLayout]) -> usize {
     // The parts are generated at build time, so input cannot trigger this.
     assert!(
         parts.len() <= MAX_PARTS,

@@ -17,7 +17,7 @@ const TAG_COST: usize = 4;
 /// Checks that `body` starts with a valid request, and returns its size. `api` must have a schema for `version`.
 pub(super) fn check(api: &RequestSchema, version: i16, body: &[u8]) -> Result<usize, RequestValidationError> {
     let mut walker = RequestCursor::new(body);
-    let dialect = FlexibleVersionContext {
+    let dialect = ApiVersionAndFlexibleFlag {
         version,
         flexible: version >= api.flexible,
     };
@@ -27,7 +27,7 @@ pub(super) fn check(api: &RequestSchema, version: i16, body: &[u8]) -> Result<us
 
 /// The properties of the request's API version that determine how its fields are decoded.
 #[derive(Clone, Copy)]
-struct FlexibleVersionContext {
+struct ApiVersionAndFlexibleFlag {
     version: i16,
     flexible: bool,
 }
@@ -161,7 +161,7 @@ impl<'a> RequestCursor<'a> {
     fn fields(
         &mut self,
         fields: &[SchemaField],
-        dialect: FlexibleVersionContext,
+        dialect: ApiVersionAndFlexibleFlag,
     ) -> Result<(), RequestValidationError> {
         for field in fields {
             if field.tag.is_none() && (field.from..=field.to).contains(&dialect.version) {
@@ -177,7 +177,7 @@ impl<'a> RequestCursor<'a> {
     fn kind(
         &mut self,
         kind: &FieldType,
-        dialect: FlexibleVersionContext,
+        dialect: ApiVersionAndFlexibleFlag,
     ) -> Result<(), RequestValidationError> {
         let at = self.at;
         match *kind {
@@ -238,7 +238,7 @@ impl<'a> RequestCursor<'a> {
     fn tags(
         &mut self,
         fields: &[SchemaField],
-        dialect: FlexibleVersionContext,
+        dialect: ApiVersionAndFlexibleFlag,
     ) -> Result<(), RequestValidationError> {
         for _ in 0..self.unsigned_varint()? {
             let tag_at = self.at;

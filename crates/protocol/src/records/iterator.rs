@@ -13,7 +13,7 @@ use crate::batch::{BatchHeader, HeaderField, get_varint, put_varint};
 
 /// The required order of a batch's offset deltas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OffsetDeltaOrder {
+pub enum RequiredOffsetDeltaOrder {
     /// The offset deltas are 0, 1, 2, …, as a producer writes them.
     Contiguous,
     /// The offset deltas ascend but may have gaps, as after compaction.
@@ -190,7 +190,7 @@ pub fn put_with_timestamp_delta(out: &mut Vec<u8>, record: &[u8], delta: i64) ->
 #[derive(Debug)]
 pub struct RecordIterator<R> {
     input: R,
-    deltas: OffsetDeltaOrder,
+    deltas: RequiredOffsetDeltaOrder,
     base_timestamp: i64,
     last_offset_delta: i32,
     record_count: i32,
@@ -209,7 +209,7 @@ pub struct RecordIterator<R> {
 )]
 impl<R: BufRead> RecordIterator<R> {
     /// Starts before the first record. `input` yields the batch's decompressed records.
-    pub fn new(input: R, header: &BatchHeader, deltas: OffsetDeltaOrder) -> Self {
+    pub fn new(input: R, header: &BatchHeader, deltas: RequiredOffsetDeltaOrder) -> Self {
         Self {
             input,
             deltas,
@@ -225,7 +225,7 @@ impl<R: BufRead> RecordIterator<R> {
 
     /// Like [`RecordIterator::new`], but keeps the bytes of the last record for [`RecordIterator::record`]. The buffer grows
     /// with the bytes actually read, up to the size of the largest record.
-    pub fn keeping(input: R, header: &BatchHeader, deltas: OffsetDeltaOrder) -> Self {
+    pub fn keeping(input: R, header: &BatchHeader, deltas: RequiredOffsetDeltaOrder) -> Self {
         Self {
             kept: Some(Vec::new()),
             ..Self::new(input, header, deltas)
@@ -289,8 +289,8 @@ impl<R: BufRead> RecordIterator<R> {
             return Err(MalformedRecordReason::Extent.into());
         }
         let in_order = match self.deltas {
-            OffsetDeltaOrder::Contiguous => offset_delta == self.index,
-            OffsetDeltaOrder::Ascending => offset_delta > self.previous_delta,
+            RequiredOffsetDeltaOrder::Contiguous => offset_delta == self.index,
+            RequiredOffsetDeltaOrder::Ascending => offset_delta > self.previous_delta,
         };
         if !in_order || offset_delta > self.last_offset_delta {
             return Err(MalformedRecordReason::OffsetDelta(offset_delta).into());
@@ -454,7 +454,7 @@ mod tests {
         let (header, records) = batch();
         // A buffer of three bytes, so that fields straddle reads.
         let input = io::BufReader::with_capacity(3, &records[..]);
-        let mut walk = RecordIterator::keeping(input, &header, OffsetDeltaOrder::Contiguous);
+        let mut walk = RecordIterator::keeping(input, &header, RequiredOffsetDeltaOrder::Contiguous);
         let first = walk.next_record().expect("sound").expect("first");
         assert_eq!(walk.record(), &records[..8]);
         assert_eq!((first.key, first.timestamp), (None, 102));
@@ -481,7 +481,7 @@ mod tests {
                 record_count: 1,
                 ..header
             };
-            let mut walk = RecordIterator::keeping(&out[..], &again, OffsetDeltaOrder::Ascending);
+            let mut walk = RecordIterator::keeping(&out[..], &again, RequiredOffsetDeltaOrder::Ascending);
             let view = walk.next_record().expect("sound").expect("one");
             assert_eq!(view.timestamp, 100_i64.wrapping_add(delta));
             assert_eq!(view.header_keys(walk.record()).len(), 2);
@@ -498,7 +498,7 @@ mod tests {
         fn foreign_bytes_end_the_walk_without_a_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
             let (header, _) = batch();
             let header = BatchHeader { record_count: i32::MAX, last_offset_delta: i32::MAX, ..header };
-            let mut walk = RecordIterator::keeping(&bytes[..], &header, OffsetDeltaOrder::Ascending);
+            let mut walk = RecordIterator::keeping(&bytes[..], &header, RequiredOffsetDeltaOrder::Ascending);
             let mut walked = 0;
             while let Ok(Some(view)) = walk.next_record() {
                 walked += 1;

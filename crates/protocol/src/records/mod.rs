@@ -15,9 +15,9 @@ mod timestamp_search;
 
 pub use decompress::{DecompressionLimits, open};
 pub use iterator::{
-    MalformedRecordReason, OffsetDeltaOrder, RecordByteRange, RecordIterator, RecordIteratorError,
+    MalformedRecordReason, RequiredOffsetDeltaOrder, RecordByteRange, RecordIterator, RecordIteratorError,
     RecordView, put_with_timestamp_delta,
 };
 pub use plain::{is_plain, open_odd};
-pub use recompress::{CompressionTarget, RecompressError, recompress};
+pub use recompress::{TargetCodecAndLevel, RecompressError, recompress};
 pub use timestamp_search::{TimestampSearchError, first_at_or_after, largest_timestamp};

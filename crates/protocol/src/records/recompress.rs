@@ -8,14 +8,14 @@ use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 
 /// The codec and level with which to compress a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CompressionTarget {
+pub struct TargetCodecAndLevel {
     /// The codec.
     pub compression: Compression,
     /// The compression level, as in `compression.gzip.level` and similar keys. `None` uses the codec's default.
     pub level: Option<i32>,
 }
 
-impl From<Compression> for CompressionTarget {
+impl From<Compression> for TargetCodecAndLevel {
     fn from(compression: Compression) -> Self {
         Self {
             compression,
@@ -47,7 +47,7 @@ pub enum RecompressError {
 pub fn recompress(
     original: &[u8],
     mut opened: impl Read,
-    target: impl Into<CompressionTarget>,
+    target: impl Into<TargetCodecAndLevel>,
     limit: usize,
 ) -> Result<Vec<u8>, RecompressError> {
     let target = target.into();

@@ -3,7 +3,7 @@
 use std::{io::BufRead, ops::ControlFlow};
 
 use super::decompress::{DecompressionLimits, open};
-use super::iterator::{MalformedRecordReason, OffsetDeltaOrder, RecordIterator, RecordIteratorError};
+use super::iterator::{MalformedRecordReason, RequiredOffsetDeltaOrder, RecordIterator, RecordIteratorError};
 use crate::{
     Offset,
     batch::{self, BatchError, BatchHeader, Compression, TimestampType},
@@ -90,7 +90,7 @@ fn visit_opened<T>(
     header: &BatchHeader,
     mut each: impl FnMut(i64, Offset) -> ControlFlow<T>,
 ) -> Result<Option<T>, TimestampSearchError> {
-    let mut walk = RecordIterator::new(records, header, OffsetDeltaOrder::Ascending);
+    let mut walk = RecordIterator::new(records, header, RequiredOffsetDeltaOrder::Ascending);
     loop {
         match walk.next_record() {
             Ok(Some(record)) => {

@@ -10,7 +10,7 @@ use storage::{DirectorySpace, DirectoryStatus, FullDisk, ReplicaSize};
 use tokio::sync::watch;
 
 use super::{HostedReplica, ReplicaManager};
-use crate::{DirectoryAssignmentError, DirectoryChannel, PartitionReadError};
+use crate::{DirectoryAssignmentError, LogDirAssignmentChannel, PartitionReadError};
 
 /// The delay between attempts to report a replica's log directory to the controller.
 const REPORT_RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -52,7 +52,7 @@ pub struct ReplicaLogDescription {
 impl ReplicaManager {
     /// Sets the channel for reporting log directories to the controller. Call it once, before the first image is
     /// applied.
-    pub fn set_directory_channel(&self, channel: Arc<dyn DirectoryChannel>) {
+    pub fn set_directory_channel(&self, channel: Arc<dyn LogDirAssignmentChannel>) {
         let first = self.shared.set_directory_channel(channel);
         debug_assert!(first, "the directory channel is set only once");
     }

@@ -39,13 +39,13 @@ pub(super) struct LogDirMoves {
 
 #[derive(Debug)]
 struct RunningLogDirMove {
-    signals: LogDirMoveSignals,
+    signals: LogDirMoveCancellationTokens,
     task: JoinHandle<()>,
 }
 
 /// The signals between the task of a log directory move and the code that stops it.
 #[derive(Clone, Debug, Default)]
-struct LogDirMoveSignals {
+struct LogDirMoveCancellationTokens {
     /// Cancels the move. The task stops at the next point at which one directory has all records and the metadata names
     /// that directory.
     cancel: CancellationToken,
@@ -198,9 +198,9 @@ impl ReplicaManager {
         let (Some((future, to)), Some(manager)) = (self.shared.logs.future(tp), self.me.upgrade()) else {
             return;
         };
-        let signals = LogDirMoveSignals {
+        let signals = LogDirMoveCancellationTokens {
             cancel: self.stop.child_token(),
-            ..LogDirMoveSignals::default()
+            ..LogDirMoveCancellationTokens::default()
         };
         let task = LogDirMoveTask {
             manager,

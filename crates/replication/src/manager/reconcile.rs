@@ -15,7 +15,7 @@ use futures::StreamExt as _;
 use metadata::{
     ClusterImage, ConfigResource, PartitionRegistration, Topic,
     configs::{
-        CleanerSettings, ReplicationRates, ThrottleSide, TopicSettings, disk_reserve, follower_cache_bytes,
+        CleanerSettings, ReplicationThrottleRates, ThrottleSide, TopicSettings, disk_reserve, follower_cache_bytes,
         is_throttled, min_insync_replicas, move_bytes_per_second,
     },
     delta::ImageDelta,
@@ -90,7 +90,7 @@ impl ReplicaManager {
         self.shared.follower_cache_bytes.store(cached, Ordering::Relaxed);
         self.shared
             .throttles
-            .set(ReplicationRates::resolve(&newer, &self.node_defaults));
+            .set(ReplicationThrottleRates::resolve(&newer, &self.node_defaults));
         let first = applied.epoch.is_none();
         let affected = if (applied.epoch, applied.lease) == (Some(my_epoch), Some(lease)) {
             self.affected(&ImageDelta::between(older, &newer), &newer)

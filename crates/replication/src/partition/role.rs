@@ -10,7 +10,7 @@ use super::{DeferredActions, Partition, ThrottleConfig};
 use crate::{
     PartitionAssignment, PartitionEffects, PartitionState, Role, RoleError, RoleTransition,
     change_log::log_change,
-    disk::{DiskQueueFull, SerialExecutorPause},
+    disk::{DiskQueueFull, SerialExecutorPauseGuard},
     shared::LeadershipLease,
 };
 
@@ -127,7 +127,7 @@ impl Partition {
 
     /// Pauses the replica's log operations. Waits for the queued ones, and starts no more until the returned guard is
     /// dropped.
-    pub(crate) async fn hold(&self) -> Result<SerialExecutorPause, DiskQueueFull> {
+    pub(crate) async fn hold(&self) -> Result<SerialExecutorPauseGuard, DiskQueueFull> {
         self.strand.hold().await
     }
 

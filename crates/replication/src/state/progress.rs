@@ -9,7 +9,7 @@ use crate::{FollowerStatus, LogPosition, MonotonicTime};
 
 /// The leader's log end offset at a point in time. Once the follower has reached `end`, it counts as caught up at `at`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct CatchUpSample {
+struct LeaderEndOffsetAtTime {
     at: MonotonicTime,
     end: Offset,
 }
@@ -28,7 +28,7 @@ pub struct FollowerProgress {
     log_start: Option<Offset>,
     condition: Option<FollowerStatus>,
     compaction: CompactionProgress,
-    mark: CatchUpSample,
+    mark: LeaderEndOffsetAtTime,
     caught_up_at: Option<MonotonicTime>,
 }
 
@@ -43,7 +43,7 @@ impl FollowerProgress {
             log_start: None,
             condition: None,
             compaction: CompactionProgress::default(),
-            mark: CatchUpSample { at: now, end },
+            mark: LeaderEndOffsetAtTime { at: now, end },
             caught_up_at: in_sync.then_some(now),
         }
     }
@@ -71,7 +71,7 @@ impl FollowerProgress {
         self.durable = Some(durable);
         self.log_end = Some(position.log_end);
         self.log_start = Some(position.log_start);
-        let here = CatchUpSample {
+        let here = LeaderEndOffsetAtTime {
             at: now,
             end: leader_end,
         };

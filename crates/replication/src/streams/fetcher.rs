@@ -10,8 +10,8 @@ use tokio::sync::mpsc;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::follower_stream::{
-    FollowerStreamCommand, FollowerStreamContext, FollowerStreamTask, StreamAssignmentSerialNumber,
-    StreamSwitchRequest,
+    FollowerStreamCommand, FollowerStreamContext, FollowerStreamTask, PartitionToStreamAssignmentId,
+    MovePartitionToOtherStreamRequest,
 };
 use super::link::LeaderConnector;
 use super::lost_leaders::DisconnectedLeaders;
@@ -62,7 +62,7 @@ struct PartitionStreamAssignment {
     /// Whether the metadata has the replica in the ISR.
     in_sync: bool,
     lane: ReplicationStreamKind,
-    serial: StreamAssignmentSerialNumber,
+    serial: PartitionToStreamAssignmentId,
 }
 
 impl PartitionStreamAssignment {
@@ -84,7 +84,7 @@ impl PartitionStreamAssignment {
             leader_epoch,
             in_sync: following.in_sync,
             lane,
-            serial: StreamAssignmentSerialNumber(0),
+            serial: PartitionToStreamAssignmentId(0),
         }
     }
 
@@ -168,7 +168,7 @@ impl FetcherManagerInner {
         mut place: PartitionStreamAssignment,
     ) {
         places.serial += 1;
-        place.serial = StreamAssignmentSerialNumber(places.serial);
+        place.serial = PartitionToStreamAssignmentId(places.serial);
         places.partitions.insert(partition, place);
         let lanes = places
             .leaders
@@ -209,7 +209,7 @@ impl FetcherManagerInner {
         }
     }
 
-    fn on_move(weak: &Weak<Self>, moved: StreamSwitchRequest, from: ReplicationStreamKind) {
+    fn on_move(weak: &Weak<Self>, moved: MovePartitionToOtherStreamRequest, from: ReplicationStreamKind) {
         let Some(shared) = weak.upgrade() else {
             return;
         };

@@ -39,7 +39,7 @@ const QUIET_FAILURES: u32 = 5;
 /// A sequence number that distinguishes successive assignments of one partition to a replication stream (the in-sync or
 /// the catch-up stream).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct StreamAssignmentSerialNumber(pub(super) u64);
+pub(super) struct PartitionToStreamAssignmentId(pub(super) u64);
 
 /// A command to the task that runs one replication stream to a leader. Commands are processed in order.
 #[derive(Clone, Copy, Debug)]
@@ -48,7 +48,7 @@ pub(super) enum FollowerStreamCommand {
     Assign {
         partition: TopicPartition,
         leader_epoch: LeaderEpoch,
-        serial: StreamAssignmentSerialNumber,
+        serial: PartitionToStreamAssignmentId,
     },
     /// Stop following the partition on this replication stream.
     Unassign(TopicPartition),
@@ -59,9 +59,9 @@ pub(super) enum FollowerStreamCommand {
 
 /// A request to switch a partition between the in-sync and the catch-up replication stream.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct StreamSwitchRequest {
+pub(super) struct MovePartitionToOtherStreamRequest {
     pub(super) partition: TopicPartition,
-    pub(super) serial: StreamAssignmentSerialNumber,
+    pub(super) serial: PartitionToStreamAssignmentId,
 }
 
 /// The dependencies of the task that runs one replication stream to a leader.
@@ -72,7 +72,7 @@ pub(super) struct FollowerStreamContext {
     pub(super) partitions: Arc<dyn FollowerPartitions>,
     /// Called when a partition must switch between the in-sync and the catch-up replication stream, after this stream
     /// has released it.
-    pub(super) on_move: Box<dyn Fn(StreamSwitchRequest) + Send + Sync>,
+    pub(super) on_move: Box<dyn Fn(MovePartitionToOtherStreamRequest) + Send + Sync>,
 }
 
 /// The result of a completed log operation.
@@ -126,7 +126,7 @@ pub(super) struct FollowerStreamTask {
     stream: StreamState,
     began: Instant,
     moved: Arc<ChangedPartitions>,
-    assigned: HashMap<TopicPartition, (StreamAssignmentSerialNumber, Option<SubscriptionGuard>)>,
+    assigned: HashMap<TopicPartition, (PartitionToStreamAssignmentId, Option<SubscriptionGuard>)>,
     in_flight: InFlightFutures<CompletedLogOperation>,
     failures: u32,
     /// Whether the outbound channel is full.
@@ -281,7 +281,7 @@ impl FollowerStreamTask {
         }
         for partition in self.state.take_moves() {
             if let Some((serial, _)) = self.assigned.remove(&partition) {
-                (self.context.on_move)(StreamSwitchRequest { partition, serial });
+                (self.context.on_move)(MovePartitionToOtherStreamRequest { partition, serial });
             }
         }
         if self.state.is_empty() {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use super::set::{AclsByPrincipal, PrefixMatches};
+use super::set::{AclsByPrincipal, MatchingAclPrefixIterator};
 use super::{ANY_NAME, AclEntry, AclSet, Operation, PatternType, Permission, ResourceType};
 use crate::Principal;
 
@@ -166,7 +166,7 @@ impl Authorizer {
                 rule.permission == Permission::Allow && matches_allowance(rule.operation, operation)
             })
         };
-        let covered = |name: &str| PrefixMatches::of(name, &of_type.prefixed).any(|(_, rules)| denied(rules));
+        let covered = |name: &str| MatchingAclPrefixIterator::of(name, &of_type.prefixed).any(|(_, rules)| denied(rules));
         let literal = of_type
             .literal
             .iter()

@@ -211,7 +211,7 @@ impl AclSet {
             let named = of_type.literal.get_key_value(name).filter(|_| name != ANY_NAME);
             let literal = any.into_iter().chain(named);
             let literal = literal.map(|(name, rules)| (PatternType::Literal, name.as_str(), rules));
-            let prefixed = PrefixMatches::of(name, &of_type.prefixed);
+            let prefixed = MatchingAclPrefixIterator::of(name, &of_type.prefixed);
             literal.chain(prefixed.map(|(name, rules)| (PatternType::Prefixed, name, rules)))
         })
     }
@@ -241,12 +241,12 @@ impl AclEntry {
 ///
 /// Each step finds the greatest key that is not above the remaining name. That key is either a prefix, or its common
 /// prefix with the name bounds the length of the next match.
-pub(super) struct PrefixMatches<'a> {
+pub(super) struct MatchingAclPrefixIterator<'a> {
     left: Option<&'a str>,
     keys: &'a OrdMap<String, AclsByPrincipal>,
 }
 
-impl<'a> PrefixMatches<'a> {
+impl<'a> MatchingAclPrefixIterator<'a> {
     pub(super) fn of(name: &'a str, keys: &'a OrdMap<String, AclsByPrincipal>) -> Self {
         Self {
             left: Some(name).filter(|_| !keys.is_empty()),
@@ -255,7 +255,7 @@ impl<'a> PrefixMatches<'a> {
     }
 }
 
-impl<'a> Iterator for PrefixMatches<'a> {
+impl<'a> Iterator for MatchingAclPrefixIterator<'a> {
     type Item = (&'a str, &'a AclsByPrincipal);
 
     fn next(&mut self) -> Option<Self::Item> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::tokens::{JaasSyntax, JaasToken, JaasTokenizer};
+use super::tokens::{JaasSourceKind, JaasToken, JaasTokenizer};
 use super::{InvalidJaas, LoginModule};
 use crate::Secret;
 
@@ -27,7 +27,7 @@ impl JaasFile {
     /// Reads `Name { package.Class required name="value" …; … };`. As in Java, `${name}` in a value stands for one of the
     /// system `properties`.
     pub fn parse(text: &str, properties: &BTreeMap<String, String>) -> Result<Self, InvalidJaasFile> {
-        let mut tokens = JaasTokenizer::new(text.trim_start_matches('\u{feff}'), JaasSyntax::File);
+        let mut tokens = JaasTokenizer::new(text.trim_start_matches('\u{feff}'), JaasSourceKind::File);
         Self::read(&mut tokens, properties).map_err(|problem| InvalidJaasFile {
             line: tokens.line(),
             problem,

@@ -6,7 +6,7 @@ mod tokens;
 use std::collections::BTreeMap;
 
 use crate::Secret;
-use tokens::{JaasSyntax, JaasToken, JaasTokenizer};
+use tokens::{JaasSourceKind, JaasToken, JaasTokenizer};
 
 pub use file::{InvalidJaasFile, JAAS_FILE_PROPERTY, JaasFile, module_for, system_properties};
 
@@ -54,7 +54,7 @@ pub enum InvalidJaas {
 impl LoginModule {
     /// Reads `package.Class required name="value" …;`.
     pub fn parse(text: &str) -> Result<Self, InvalidJaas> {
-        let mut tokens = JaasTokenizer::new(text, JaasSyntax::Value);
+        let mut tokens = JaasTokenizer::new(text, JaasSourceKind::Value);
         let Some(JaasToken::Text(class)) = tokens.read()? else {
             return Err(InvalidJaas::Empty);
         };

@@ -13,7 +13,7 @@ pub(super) enum JaasToken {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum JaasSyntax {
+pub(super) enum JaasSourceKind {
     /// The syntax of a `sasl.jaas.config` value, in which an unquoted option value may contain braces and comment
     /// markers.
     Value,
@@ -23,12 +23,12 @@ pub(super) enum JaasSyntax {
 pub(super) struct JaasTokenizer<'a> {
     text: &'a str,
     rest: &'a str,
-    syntax: JaasSyntax,
+    syntax: JaasSourceKind,
     after_equals: bool,
 }
 
 impl<'a> JaasTokenizer<'a> {
-    pub(super) fn new(text: &'a str, syntax: JaasSyntax) -> Self {
+    pub(super) fn new(text: &'a str, syntax: JaasSourceKind) -> Self {
         Self {
             text,
             rest: text,
@@ -55,8 +55,8 @@ impl<'a> JaasTokenizer<'a> {
         let symbol = match first {
             '=' => JaasToken::Equals,
             ';' => JaasToken::Semicolon,
-            '{' if self.syntax == JaasSyntax::File => JaasToken::Open,
-            '}' if self.syntax == JaasSyntax::File => JaasToken::Close,
+            '{' if self.syntax == JaasSourceKind::File => JaasToken::Open,
+            '}' if self.syntax == JaasSourceKind::File => JaasToken::Close,
             '"' | '\'' => return self.quoted(first).map(|text| Some(JaasToken::Text(text))),
             _ => return Ok(Some(JaasToken::Text(self.word()))),
         };
@@ -67,7 +67,7 @@ impl<'a> JaasTokenizer<'a> {
     fn skip_comments(&mut self) -> Result<(), InvalidJaas> {
         loop {
             self.rest = self.rest.trim_start();
-            if self.after_equals && self.syntax == JaasSyntax::Value {
+            if self.after_equals && self.syntax == JaasSourceKind::Value {
                 return Ok(());
             }
             if let Some(comment) = self.rest.strip_prefix("/*") {
@@ -88,7 +88,7 @@ impl<'a> JaasTokenizer<'a> {
                     .any(|start| self.rest[at..].starts_with(start));
             next.is_whitespace()
                 || matches!(next, '=' | ';' | '"' | '\'')
-                || (self.syntax == JaasSyntax::File && ends_in_file)
+                || (self.syntax == JaasSourceKind::File && ends_in_file)
         };
         let end = self
             .rest

@@ -10,7 +10,7 @@ use subtle::ConstantTimeEq;
 use super::KerberosError;
 
 const BLOCK: usize = 16;
-type Block = [u8; BLOCK];
+type AesBlock = [u8; BLOCK];
 
 /// What a key is used for. Each usage derives its own keys.
 #[derive(Clone, Copy, Debug)]
@@ -24,7 +24,7 @@ pub(super) enum KeyUsage {
 
 /// The last byte of a key derivation's label.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum KeyPurpose {
+enum DerivedKeyKind {
     Checksum = 0x99,
     Encryption = 0xaa,
     Integrity = 0x55,
@@ -130,12 +130,12 @@ impl KerberosKey {
     }
 
     pub(super) fn checksum(&self, usage: KeyUsage, parts: &[&[u8]]) -> Vec<u8> {
-        self.mac(usage, KeyPurpose::Checksum, parts)
+        self.mac(usage, DerivedKeyKind::Checksum, parts)
     }
 
     pub(super) fn encrypt(&self, usage: KeyUsage, message: &[u8]) -> Vec<u8> {
         let plaintext = [&random_bytes(BLOCK), message].concat();
-        let ciphertext = AesCipher::new(&self.derive(usage, KeyPurpose::Encryption)).encrypt_cts(&plaintext);
+        let ciphertext = AesCipher::new(&self.derive(usage, DerivedKeyKind::Encryption)).encrypt_cts(&plaintext);
         let mac = self.integrity(usage, &plaintext, &ciphertext);
         [ciphertext, mac].concat()
     }
@@ -148,20 +148,20 @@ impl KerberosKey {
             .filter(|&length| length >= BLOCK)?;
         let (ciphertext, mac) = data.split_at(length);
         let mut plaintext =
-            AesCipher::new(&self.derive(usage, KeyPurpose::Encryption)).decrypt_cts(ciphertext);
+            AesCipher::new(&self.derive(usage, DerivedKeyKind::Encryption)).decrypt_cts(ciphertext);
         let is_intact: bool = self.integrity(usage, &plaintext, ciphertext).ct_eq(mac).into();
         is_intact.then(|| plaintext.split_off(BLOCK))
     }
 
     fn integrity(&self, usage: KeyUsage, plaintext: &[u8], ciphertext: &[u8]) -> Vec<u8> {
         if self.profile.is_sha2() {
-            self.mac(usage, KeyPurpose::Integrity, &[&[0; BLOCK], ciphertext])
+            self.mac(usage, DerivedKeyKind::Integrity, &[&[0; BLOCK], ciphertext])
         } else {
-            self.mac(usage, KeyPurpose::Integrity, &[plaintext])
+            self.mac(usage, DerivedKeyKind::Integrity, &[plaintext])
         }
     }
 
-    fn mac(&self, usage: KeyUsage, purpose: KeyPurpose, parts: &[&[u8]]) -> Vec<u8> {
+    fn mac(&self, usage: KeyUsage, purpose: DerivedKeyKind, parts: &[&[u8]]) -> Vec<u8> {
         self.hmac(&self.derive(usage, purpose), parts, self.profile.mac_bytes)
     }
 
@@ -173,12 +173,12 @@ impl KerberosKey {
         context.sign().as_ref()[..length].to_vec()
     }
 
-    fn derive(&self, usage: KeyUsage, purpose: KeyPurpose) -> Vec<u8> {
+    fn derive(&self, usage: KeyUsage, purpose: DerivedKeyKind) -> Vec<u8> {
         let label = [0, 0, 0, usage as u8, purpose as u8];
         if self.profile.is_sha2() {
             let length = match purpose {
-                KeyPurpose::Encryption => self.profile.key_bytes,
-                KeyPurpose::Checksum | KeyPurpose::Integrity => self.profile.mac_bytes,
+                DerivedKeyKind::Encryption => self.profile.key_bytes,
+                DerivedKeyKind::Checksum | DerivedKeyKind::Integrity => self.profile.mac_bytes,
             };
             let bits = (length as u32 * 8).to_be_bytes();
             return self.hmac(&self.bytes, &[&[0, 0, 0, 1], &label, &[0], &bits], length);
@@ -198,7 +198,7 @@ fn random_bytes(length: usize) -> Vec<u8> {
 
 /// Expands a key derivation label to one cipher block with the n-fold function (RFC 3961, section 5.1). Copies of the
 /// label, each rotated 13 bits further, are added in ones' complement.
-fn n_fold(label: [u8; 5]) -> Block {
+fn n_fold(label: [u8; 5]) -> AesBlock {
     let label = label.iter().fold(0, |sum, &byte| sum << 8 | u64::from(byte));
     let copies = (0..BLOCK).flat_map(|copy| {
         let shift = 13 * copy % 40;
@@ -230,8 +230,8 @@ impl AesCipher {
         }
     }
 
-    fn encrypt(&self, block: Block) -> Block {
-        let mut block = aes::Block::from(block);
+    fn encrypt(&self, block: AesBlock) -> AesBlock {
+        let mut block = aes::AesBlock::from(block);
         match self {
             Self::Aes128(cipher) => cipher.encrypt_block(&mut block),
             Self::Aes256(cipher) => cipher.encrypt_block(&mut block),
@@ -239,8 +239,8 @@ impl AesCipher {
         block.into()
     }
 
-    fn decrypt(&self, block: Block) -> Block {
-        let mut block = aes::Block::from(block);
+    fn decrypt(&self, block: AesBlock) -> AesBlock {
+        let mut block = aes::AesBlock::from(block);
         match self {
             Self::Aes128(cipher) => cipher.decrypt_block(&mut block),
             Self::Aes256(cipher) => cipher.decrypt_block(&mut block),
@@ -277,13 +277,13 @@ impl AesCipher {
     }
 }
 
-fn padded_blocks(bytes: &[u8]) -> Vec<Block> {
+fn padded_blocks(bytes: &[u8]) -> Vec<AesBlock> {
     let mut blocks = vec![[0; BLOCK]; bytes.len().div_ceil(BLOCK)];
     blocks.as_flattened_mut()[..bytes.len()].copy_from_slice(bytes);
     blocks
 }
 
-fn xor(left: Block, right: Block) -> Block {
+fn xor(left: AesBlock, right: AesBlock) -> AesBlock {
     (u128::from_ne_bytes(left) ^ u128::from_ne_bytes(right)).to_ne_bytes()
 }
 
@@ -314,7 +314,7 @@ mod tests {
     #[test]
     fn derivation_and_decryption_match_rfc_8009() {
         let key = KerberosKey::new(19, &hex("3705D96080C17728A0E800EAB6E0D23C")).expect("valid");
-        let checksum_key = key.derive(KeyUsage::Ticket, KeyPurpose::Checksum);
+        let checksum_key = key.derive(KeyUsage::Ticket, DerivedKeyKind::Checksum);
         assert_eq!(checksum_key, hex("B31A018A48F54776F403E9A396325DC3"));
         let empty = hex("EF85FB890BB8472F4DAB20394DCA781DAD877EDA39D50C870C0D5A0A8E48C718");
         assert_eq!(key.decrypt(KeyUsage::Ticket, &empty), Some(Vec::new()));

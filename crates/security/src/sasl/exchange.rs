@@ -12,7 +12,7 @@ use crate::scram::{ScramChallenge, ScramCredential, ScramMechanism, ScramServer}
 
 /// A lookup that the exchange needs before it can continue. It may be slow.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum CredentialLookup {
+pub enum CredentialLookupRequest {
     /// Look up the user's credential ([`scram::credential_for`](crate::scram::credential_for)) and generate a nonce.
     Credential {
         /// The user name.
@@ -33,27 +33,27 @@ pub enum CredentialLookup {
     Ticket(Vec<u8>),
 }
 
-/// The result of a [`CredentialLookup`].
+/// The result of a [`CredentialLookupRequest`].
 #[derive(Clone, Debug)]
 pub enum CredentialLookupResult {
-    /// The result of [`CredentialLookup::Credential`].
+    /// The result of [`CredentialLookupRequest::Credential`].
     Credential {
         /// The user's credential, or a decoy if the user does not exist.
         credential: ScramCredential,
         /// The server's nonce: printable ASCII without commas, never used before.
         nonce: String,
     },
-    /// The result of [`CredentialLookup::Password`].
-    Password(PasswordCheck),
-    /// The result of [`CredentialLookup::Token`].
+    /// The result of [`CredentialLookupRequest::Password`].
+    Password(PasswordCheckResult),
+    /// The result of [`CredentialLookupRequest::Token`].
     Token(Result<Token, TokenError>),
-    /// The result of [`CredentialLookup::Ticket`].
+    /// The result of [`CredentialLookupRequest::Ticket`].
     Ticket(Result<Box<SecurityContext>, KerberosError>),
 }
 
 /// Whether a password is the user's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PasswordCheck {
+pub enum PasswordCheckResult {
     /// The password is correct.
     Right,
     /// The password is wrong, or the user does not exist.
@@ -89,7 +89,7 @@ pub(super) enum ExchangeStep {
     /// Send this challenge and wait for the client's response.
     Say(SaslExchange, Vec<u8>),
     /// Perform this lookup.
-    Ask(SaslExchange, CredentialLookup),
+    Ask(SaslExchange, CredentialLookupRequest),
     /// The client is authenticated.
     Proved(AuthenticatedUser),
 }
@@ -110,7 +110,7 @@ impl SaslExchange {
         match self {
             Self::Begun(SaslMechanism::Plain) => {
                 let PlainMessage { user, password } = PlainMessage::read(message)?;
-                let question = CredentialLookup::Password {
+                let question = CredentialLookupRequest::Password {
                     user: user.clone(),
                     password,
                 };
@@ -121,19 +121,19 @@ impl SaslExchange {
                 let user = server.user().to_owned();
                 Ok(ExchangeStep::Ask(
                     Self::Asked(server),
-                    CredentialLookup::Credential { user, mechanism },
+                    CredentialLookupRequest::Credential { user, mechanism },
                 ))
             }
             Self::Begun(SaslMechanism::OAuthBearer) => {
                 let BearerMessage { acts_for, token } = BearerMessage::read(message)?;
                 Ok(ExchangeStep::Ask(
                     Self::Presented { acts_for },
-                    CredentialLookup::Token(token),
+                    CredentialLookupRequest::Token(token),
                 ))
             }
             Self::Begun(SaslMechanism::Gssapi) => Ok(ExchangeStep::Ask(
                 Self::VerifyingTicket,
-                CredentialLookup::Ticket(message.to_vec()),
+                CredentialLookupRequest::Ticket(message.to_vec()),
             )),
             Self::MutualResponseSent(context) if message.is_empty() => Ok(Self::continue_kerberos(context)),
             Self::MutualResponseSent(_) => Err(LoginFailureReason::Malformed(
@@ -186,14 +186,14 @@ impl SaslExchange {
                 let message = challenge.message().to_vec();
                 Ok(ExchangeStep::Say(Self::Challenged(Box::new(challenge)), message))
             }
-            (Self::Named(user), CredentialLookupResult::Password(PasswordCheck::Right)) => {
+            (Self::Named(user), CredentialLookupResult::Password(PasswordCheckResult::Right)) => {
                 Ok(ExchangeStep::Proved(AuthenticatedUser {
                     user,
                     last: Vec::new(),
                     valid_for: None,
                 }))
             }
-            (Self::Named(user), CredentialLookupResult::Password(PasswordCheck::Wrong)) => {
+            (Self::Named(user), CredentialLookupResult::Password(PasswordCheckResult::Wrong)) => {
                 Err(LoginFailureReason::Password { user })
             }
             (Self::Presented { acts_for }, CredentialLookupResult::Token(Ok(token))) => {

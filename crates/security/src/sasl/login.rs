@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::exchange::{AuthenticatedUser, ExchangeStep, SaslExchange};
-use super::{CredentialLookup, CredentialLookupResult, LoginFailureReason, SaslMechanism, SaslSettings};
+use super::{CredentialLookupRequest, CredentialLookupResult, LoginFailureReason, SaslMechanism, SaslSettings};
 use crate::Principal;
 
 /// The minimum interval between re-authentications.
@@ -57,7 +57,7 @@ pub enum LoginAction {
     /// Send this challenge and wait for the client's response.
     Say(Vec<u8>),
     /// Perform this lookup and pass the result to [`LoginStateMachine::learn`].
-    Ask(CredentialLookup),
+    Ask(CredentialLookupRequest),
     /// The client is authenticated. Send the mechanism's final message.
     Done {
         /// The authenticated principal.

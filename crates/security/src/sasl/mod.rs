@@ -1,7 +1,7 @@
 //! SASL authentication.
 //!
 //! [`LoginStateMachine`] is one connection's state machine. It takes requests and the time, and returns either a response or a
-//! lookup ([`CredentialLookup`]) for the connection's owner to perform.
+//! lookup ([`CredentialLookupRequest`]) for the connection's owner to perform.
 
 mod bearer;
 mod exchange;
@@ -13,7 +13,7 @@ mod settings;
 mod tests;
 mod token;
 
-pub use exchange::{CredentialLookup, CredentialLookupResult, PasswordCheck};
+pub use exchange::{CredentialLookupRequest, CredentialLookupResult, PasswordCheckResult};
 pub use login::{
     ApiVersionsSupport, AuthenticatedSession, LoginAction, LoginRequest, LoginStateMachine, SaslFraming,
 };

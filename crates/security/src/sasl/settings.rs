@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use subtle::ConstantTimeEq;
 
-use super::PasswordCheck;
+use super::PasswordCheckResult;
 use crate::Secret;
 use crate::kerberos::KerberosSettings;
 use crate::scram::{self, ScramCredentials, ScramMechanism};
@@ -96,7 +96,7 @@ pub struct OAuthBearerSettings {
 
 impl SaslSettings {
     /// Checks a PLAIN login: against the listener's own users or, if it has none, against the cluster's.
-    pub fn check_password(&self, cluster: &ScramCredentials, user: &str, password: &Secret) -> PasswordCheck {
+    pub fn check_password(&self, cluster: &ScramCredentials, user: &str, password: &Secret) -> PasswordCheckResult {
         let right = match &self.plain_users {
             Some(users) => users.get(user).is_some_and(|expected| {
                 let (expected, given) = (expected.expose().as_bytes(), password.expose().as_bytes());
@@ -114,9 +114,9 @@ impl SaslSettings {
             },
         };
         if right {
-            PasswordCheck::Right
+            PasswordCheckResult::Right
         } else {
-            PasswordCheck::Wrong
+            PasswordCheckResult::Wrong
         }
     }
 
@@ -126,15 +126,15 @@ impl SaslSettings {
         cluster: &ScramCredentials,
         user: &str,
         password: &Secret,
-    ) -> PasswordCheck {
+    ) -> PasswordCheckResult {
         let is_plain = self.mechanisms.contains(&SaslMechanism::Plain)
-            && self.check_password(cluster, user, password) == PasswordCheck::Right;
+            && self.check_password(cluster, user, password) == PasswordCheckResult::Right;
         let is_scram =
             |mechanism| scram::credential_for(cluster, user, mechanism).is_of(mechanism, password.expose());
         if is_plain || self.scram_mechanisms().any(is_scram) {
-            PasswordCheck::Right
+            PasswordCheckResult::Right
         } else {
-            PasswordCheck::Wrong
+            PasswordCheckResult::Wrong
         }
     }
 
@@ -188,7 +188,7 @@ mod tests {
             };
             let accepts = |password: &&str| {
                 settings.check_basic_password(&cluster, "app", &Secret::new(*password))
-                    == PasswordCheck::Right
+                    == PasswordCheckResult::Right
             };
             let accepted: Vec<&str> = ["old", "new", "file"].into_iter().filter(accepts).collect();
             assert_eq!(accepted, expected, "{:?}", settings.mechanisms);

@@ -55,23 +55,23 @@ impl Talk {
         }
     }
 
-    fn resolve_lookup(&self, question: CredentialLookup) -> CredentialLookupResult {
+    fn resolve_lookup(&self, question: CredentialLookupRequest) -> CredentialLookupResult {
         match question {
-            CredentialLookup::Credential { user, mechanism } => CredentialLookupResult::Credential {
+            CredentialLookupRequest::Credential { user, mechanism } => CredentialLookupResult::Credential {
                 credential: scram::credential_for(&self.credentials, &user, mechanism),
                 nonce: "SERVER".to_owned(),
             },
-            CredentialLookup::Password { user, password } => CredentialLookupResult::Password(
+            CredentialLookupRequest::Password { user, password } => CredentialLookupResult::Password(
                 settings(None).check_password(&self.credentials, &user, &password),
             ),
-            CredentialLookup::Token(token) => CredentialLookupResult::Token(match token.expose() {
+            CredentialLookupRequest::Token(token) => CredentialLookupResult::Token(match token.expose() {
                 "good" => Ok(Token {
                     subject: "alice".to_owned(),
                     valid_for: 60 * SECOND,
                 }),
                 _ => Err(TokenError::Signature),
             }),
-            CredentialLookup::Ticket(_) => unreachable!("GSSAPI is not enabled"),
+            CredentialLookupRequest::Ticket(_) => unreachable!("GSSAPI is not enabled"),
         }
     }
 
@@ -257,7 +257,7 @@ fn a_connection_stays_its_users() {
     let Ok(LoginAction::Ask(_)) = talk.login.on_message(bob, talk.now) else {
         panic!("the password is checked");
     };
-    let right = CredentialLookupResult::Password(PasswordCheck::Right);
+    let right = CredentialLookupResult::Password(PasswordCheckResult::Right);
     assert!(matches!(
         talk.login.learn(right, talk.now),
         Err(LoginFailureReason::OtherPrincipal(_, _))

@@ -4,5 +4,5 @@ mod settings;
 
 pub use settings::{
     CertificateRenewalPolicy, ClientAuth, ClientTlsSettings, KeyStore, NodeTlsSettings, StorePasswords,
-    TlsMigrationStage, TlsSettings, TlsVersion, TrustStore,
+    PlaintextToTlsMigrationStage, TlsSettings, TlsVersion, TrustStore,
 };

@@ -126,7 +126,7 @@ pub struct NodeTlsSettings {
     /// The node's own certificate, and the cluster's CA.
     pub tls: TlsSettings,
     /// The stage of the migration to TLS.
-    pub step: TlsMigrationStage,
+    pub step: PlaintextToTlsMigrationStage,
     /// `node.id`, which the certificate must name.
     pub node_id: i32,
     /// The hosts that the node advertises to other nodes.
@@ -136,7 +136,7 @@ pub struct NodeTlsSettings {
 /// The stage of a cluster's migration from plaintext to TLS (`ottla.internal.tls`). Each stage is one rolling restart,
 /// so that all nodes can always reach each other.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum TlsMigrationStage {
+pub enum PlaintextToTlsMigrationStage {
     /// The node accepts plaintext and TLS, and connects with plaintext.
     Accept,
     /// The node accepts plaintext and TLS, and connects with TLS.

@@ -11,7 +11,7 @@ use axum::http::{HeaderValue, Method, StatusCode, Version, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
-use super::origin::{KnownHosts, is_own_origin, split_authority};
+use super::origin::{AllowedHostNames, is_own_origin, split_authority};
 
 /// Rejects a request to a gRPC method if it does not look like a gRPC client's, for example a cross-site request from a
 /// browser.
@@ -88,7 +88,7 @@ fn is_from_other_site<B>(request: &http::Request<B>) -> bool {
 fn is_trusted_host<B>(request: &http::Request<B>, name: &str) -> bool {
     let names = request
         .extensions()
-        .get::<KnownHosts>()
+        .get::<AllowedHostNames>()
         .cloned()
         .unwrap_or_default();
     !name.contains('.') || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok() || names.has(name)
@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     fn request(method: &str, version: Version, headers: &[(&str, &str)]) -> http::Request<()> {
-        let names = KnownHosts::new(["kafka-1.example".to_owned()]);
+        let names = AllowedHostNames::new(["kafka-1.example".to_owned()]);
         let builder = http::Request::builder()
             .method(method)
             .version(version)

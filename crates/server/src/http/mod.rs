@@ -35,7 +35,7 @@ pub type ReadinessProbe = Arc<dyn Fn() -> Readiness + Send + Sync>;
 /// extension, the names are withheld.
 #[derive(Clone)]
 #[expect(missing_debug_implementations, reason = "it holds only a closure")]
-pub struct MetricNamesPolicy(pub Arc<RequestPredicate>);
+pub struct TopicAndGroupMetricsAuthorizer(pub Arc<RequestPredicate>);
 
 type RequestPredicate = dyn Fn(&tonic::Request<()>) -> bool + Send + Sync;
 
@@ -68,7 +68,7 @@ pub fn router(
 
 async fn metrics_page(State(pages): State<HttpRouteState>, request: Request) -> Response {
     let request = tonic::Request::from_http(request.map(drop));
-    let policy = request.extensions().get::<MetricNamesPolicy>();
+    let policy = request.extensions().get::<TopicAndGroupMetricsAuthorizer>();
     let with_names = policy.is_some_and(|policy| policy.0(&request));
     // Rendering time grows with the number of replicas and open files, so keep it off the async workers.
     match tokio::task::spawn_blocking(move || pages.metrics.render(with_names) + &process::render()).await {

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 /// The host names under which browsers may reach this broker, in addition to loopback names such as `localhost`.
 #[derive(Clone, Debug, Default)]
-pub struct KnownHosts(Arc<BTreeSet<String>>);
+pub struct AllowedHostNames(Arc<BTreeSet<String>>);
 
-impl KnownHosts {
+impl AllowedHostNames {
     /// Builds the set from host names and addresses without ports.
     pub fn new(names: impl IntoIterator<Item = String>) -> Self {
         let names = names.into_iter().map(|name| bare(&name).to_ascii_lowercase());

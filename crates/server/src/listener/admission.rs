@@ -14,7 +14,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::gate::{ConnectionPermit, ConnectionRejection};
 use super::overflow::OverLimitConnections;
-use super::peer_policy::NodeAccessDenial;
+use super::peer_policy::InterNodeAccessError;
 use super::{ClientServices, DRAIN, ListenerServices, Peer};
 
 /// Why a connection may not use the client services.
@@ -30,7 +30,7 @@ pub(super) enum ClientAdmissionError {
     #[error("the broker is shutting down")]
     Stopping,
     #[error(transparent)]
-    Denied(NodeAccessDenial),
+    Denied(InterNodeAccessError),
 }
 
 /// A connection's place under the client connection limits or in the overflow reserve. It is held until the connection
@@ -112,7 +112,7 @@ impl ConnectionAdmission {
             .as_ref()
             .is_some_and(|nodes| nodes.policy.lacks_tls(peer))
         {
-            return Err(ClientAdmissionError::Denied(NodeAccessDenial::NoTls));
+            return Err(ClientAdmissionError::Denied(InterNodeAccessError::NoTls));
         }
         // With node certificates, the handshake accepts a missing certificate, and one that maps to no principal.
         let is_anonymous = peer.principal == security::Principal::anonymous();
@@ -121,7 +121,7 @@ impl ConnectionAdmission {
             .as_ref()
             .is_some_and(|nodes| nodes.policy.listener.has_node_certificate());
         if has_node_certificate && clients.requires_certificate && is_anonymous {
-            return Err(ClientAdmissionError::Denied(NodeAccessDenial::NoCertificate));
+            return Err(ClientAdmissionError::Denied(InterNodeAccessError::NoCertificate));
         }
         Ok(clients)
     }

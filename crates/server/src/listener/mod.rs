@@ -35,7 +35,7 @@ use tracing::{debug, warn};
 pub use bind::{BindError, bind};
 pub use gate::{ConnectionLimiter, ConnectionLimits, MetadataImageSource};
 pub use peer::Peer;
-pub use peer_policy::{PeerPolicy, warn_of_exposure};
+pub use peer_policy::{InterNodeAccessPolicy, warn_of_exposure};
 pub use routing::HELLO_HEADER;
 pub use sniffed::{MaybeTlsStream, RewoundStream, SniffedStream};
 pub use tls::{TlsMode, keep_certificate};
@@ -44,7 +44,7 @@ pub use web::Http2Windows;
 use admission::{ClientAdmissionError, ConnectionAdmission};
 use node_login::LoginError;
 use overflow::OverLimitConnections;
-use peer_policy::NodeAccessDenial;
+use peer_policy::InterNodeAccessError;
 use routing::ConnectionRouter;
 use sniff::DetectedProtocol;
 
@@ -72,7 +72,7 @@ pub struct ListenerServices {
     /// The services for clients, if the port has any.
     pub clients: Option<ClientServices>,
     /// The services for the cluster's nodes, if the port has any.
-    pub nodes: Option<NodeServices>,
+    pub nodes: Option<InterNodeServices>,
 }
 
 /// A port's services for clients.
@@ -93,16 +93,16 @@ pub struct ClientServices {
 
 /// A port's services for the cluster's nodes.
 #[derive(Debug)]
-pub struct NodeServices {
+pub struct InterNodeServices {
     /// The router for gRPC, health check and metrics requests.
     pub web: Router,
     /// The peers that may call these services.
-    pub policy: PeerPolicy,
+    pub policy: InterNodeAccessPolicy,
 }
 
 impl ListenerServices {
     /// A port that serves only nodes.
-    pub fn for_nodes(nodes: NodeServices) -> Self {
+    pub fn for_nodes(nodes: InterNodeServices) -> Self {
         Self {
             tls: TlsMode::of_nodes(&nodes.policy.listener),
             clients: None,
@@ -262,7 +262,7 @@ impl ListenerState {
     fn log_rejected_client(&self, peer: SocketAddr, reason: &ClientAdmissionError) {
         match reason {
             ClientAdmissionError::Stopping => {}
-            ClientAdmissionError::Denied(NodeAccessDenial::NoTls) => self.should_log(peer, PLAINTEXT_ON_TLS),
+            ClientAdmissionError::Denied(InterNodeAccessError::NoTls) => self.should_log(peer, PLAINTEXT_ON_TLS),
             refused => {
                 if let Some(turn) = self.rejections.may_log() {
                     warn!(%peer, %refused, "connection refused{turn}");

@@ -4,13 +4,13 @@ use std::io;
 use std::sync::Arc;
 
 use security::Principal;
-use security::node::{NodeSaslMechanism, NodeUsers, nonce};
+use security::node::{NodeSaslMechanism, InterNodeLoginVerifier, nonce};
 use security::sasl::PlainMessage;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
-use transport::node_login::{MAGIC, Reply, read_message};
+use transport::node_login::{MAGIC, SaslServerResponse, read_message};
 
-use super::peer_policy::NodeAccessDenial;
-use super::{Peer, PeerPolicy};
+use super::peer_policy::InterNodeAccessError;
+use super::{Peer, InterNodeAccessPolicy};
 
 /// The error message for a login with wrong credentials. The detailed reason is only logged.
 const WRONG_CREDENTIALS: &str = "the user or the password is wrong: check username and password in the listener's \
@@ -32,20 +32,20 @@ pub(super) enum LoginError {
 /// SASL.
 pub(super) async fn accept(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
-    policy: &PeerPolicy,
+    policy: &InterNodeAccessPolicy,
     peer: &Peer,
 ) -> Result<Option<Principal>, LoginError> {
     stream.read_exact(&mut [0; MAGIC.len()]).await?;
     let mechanism = read_message(stream).await?;
     let Some(users) = policy.users() else {
-        Reply::NoSasl.write(stream).await?;
+        SaslServerResponse::NoSasl.write(stream).await?;
         return Ok(None);
     };
     let known = str::from_utf8(&mechanism)
         .ok()
         .and_then(NodeSaslMechanism::from_name);
     let result = match known {
-        _ if policy.lacks_tls(peer) => Err(LoginError::Mismatch(NodeAccessDenial::NoTls.to_string())),
+        _ if policy.lacks_tls(peer) => Err(LoginError::Mismatch(InterNodeAccessError::NoTls.to_string())),
         Some(mechanism) if users.supports(mechanism) => exchange(stream, policy, users, mechanism).await,
         _ => Err(LoginError::Mismatch(format!(
             "{} is not among the listener's sasl.enabled.mechanisms",
@@ -54,7 +54,7 @@ pub(super) async fn accept(
     };
     let error = match result {
         Ok((user, last)) => {
-            Reply::Accepted(last).write(stream).await?;
+            SaslServerResponse::Accepted(last).write(stream).await?;
             return Ok(Some(Principal::user(&user)));
         }
         Err(error) => error,
@@ -66,18 +66,18 @@ pub(super) async fn accept(
     };
     policy.delay_failure(users, peer.address.ip()).await;
     // The peer may have given up, and the reason for the failure is more useful than that.
-    let _ = Reply::Rejected(reason).write(stream).await;
+    let _ = SaslServerResponse::Rejected(reason).write(stream).await;
     Err(error)
 }
 
 /// Runs the SASL exchange, and returns the authenticated user and the mechanism's final message.
 async fn exchange(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
-    policy: &PeerPolicy,
-    users: &Arc<NodeUsers>,
+    policy: &InterNodeAccessPolicy,
+    users: &Arc<InterNodeLoginVerifier>,
     mechanism: NodeSaslMechanism,
 ) -> Result<(String, Vec<u8>), LoginError> {
-    Reply::Challenge(Vec::new()).write(stream).await?;
+    SaslServerResponse::Challenge(Vec::new()).write(stream).await?;
     let message = read_message(stream).await?;
     let users = Arc::clone(users);
     match mechanism {
@@ -102,7 +102,7 @@ async fn exchange(
                 .await
                 .map_err(io::Error::from)?;
             let challenge = challenge.map_err(wrong)?;
-            Reply::Challenge(challenge.message().to_vec())
+            SaslServerResponse::Challenge(challenge.message().to_vec())
                 .write(stream)
                 .await?;
             let user = challenge.user().to_owned();

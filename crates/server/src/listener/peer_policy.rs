@@ -18,21 +18,21 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use metadata::ClusterImage;
 use protocol::Offset;
 use security::acl::{AclResource, AclSubject, Authorizer, CLUSTER, Operation, ResourceType};
-use security::node::NodeUsers;
-use security::sasl::PasswordCheck;
+use security::node::InterNodeLoginVerifier;
+use security::sasl::PasswordCheckResult;
 use security::scram::ScramCredentials;
 use security::{Principal, Secret};
 use tokio::sync::Semaphore;
 use tonic::Status;
-use transport::{NodeAuthentication, NodeListener, PeerCertificateIdentity};
+use transport::{NodeAuthentication, InterNodeListenerSecurity, PeerCertificateIdentity};
 
 use super::{MetadataImageSource, Peer};
 use crate::login_failures::LoginFailures;
 
 /// The access rules of a listener's node services.
 #[derive(Debug)]
-pub struct PeerPolicy {
-    pub(super) listener: NodeListener,
+pub struct InterNodeAccessPolicy {
+    pub(super) listener: InterNodeListenerSecurity,
     authorizer: Option<Arc<Authorizer>>,
     images: Option<Box<dyn MetadataImageSource>>,
     /// The SCRAM users that are accepted during startup, and the offset that the metadata image must reach before its
@@ -47,7 +47,7 @@ pub struct PeerPolicy {
 
 /// Why a peer may not call the node services.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum NodeAccessDenial {
+pub(super) enum InterNodeAccessError {
     #[error("this listener requires TLS: set security.protocol to SSL or SASL_SSL")]
     NoTls,
     #[error("this port requires a node certificate from the cluster's CA")]
@@ -62,7 +62,7 @@ pub(super) enum NodeAccessDenial {
     ClusterActionDenied(Principal),
 }
 
-impl NodeAccessDenial {
+impl InterNodeAccessError {
     /// Converts the denial to a response. Its gRPC status is never FAILED_PRECONDITION, because a controller that
     /// receives that code considers the probed node dead.
     pub(super) fn into_response(self, is_grpc: bool) -> Response<Body> {
@@ -80,9 +80,9 @@ impl NodeAccessDenial {
     }
 }
 
-impl PeerPolicy {
+impl InterNodeAccessPolicy {
     /// The policy of a node that has no metadata.
-    pub fn new(listener: NodeListener, authorizer: Option<Arc<Authorizer>>) -> Self {
+    pub fn new(listener: InterNodeListenerSecurity, authorizer: Option<Arc<Authorizer>>) -> Self {
         Self {
             listener,
             authorizer,
@@ -110,18 +110,18 @@ impl PeerPolicy {
     }
 
     /// Whether `peer` may call the node services. `login` is its SASL principal.
-    pub(super) fn check_node(&self, peer: &Peer, login: Option<&Principal>) -> Result<(), NodeAccessDenial> {
+    pub(super) fn check_node(&self, peer: &Peer, login: Option<&Principal>) -> Result<(), InterNodeAccessError> {
         match (&self.listener.authentication, peer.membership) {
             (
                 NodeAuthentication::NodeCertificate | NodeAuthentication::NodeOrClientCertificate,
                 PeerCertificateIdentity::Node(_),
             ) => return Ok(()),
-            (NodeAuthentication::NodeCertificate, _) => return Err(NodeAccessDenial::NoNodeCertificate),
+            (NodeAuthentication::NodeCertificate, _) => return Err(InterNodeAccessError::NoNodeCertificate),
             _ => {}
         }
         match self.authenticate(peer, login)? {
             Some(principal) if !self.has_cluster_action(principal, peer.address) => {
-                Err(NodeAccessDenial::ClusterActionDenied(principal.clone()))
+                Err(InterNodeAccessError::ClusterActionDenied(principal.clone()))
             }
             _ => Ok(()),
         }
@@ -133,14 +133,14 @@ impl PeerPolicy {
         &self,
         peer: &'a Peer,
         login: Option<&'a Principal>,
-    ) -> Result<Option<&'a Principal>, NodeAccessDenial> {
+    ) -> Result<Option<&'a Principal>, InterNodeAccessError> {
         match &self.listener.authentication {
             NodeAuthentication::Migrating => Ok(None),
-            _ if self.lacks_tls(peer) => Err(NodeAccessDenial::NoTls),
+            _ if self.lacks_tls(peer) => Err(InterNodeAccessError::NoTls),
             NodeAuthentication::None => Ok(None),
-            NodeAuthentication::Sasl(_) => login.map(Some).ok_or(NodeAccessDenial::NoLogin),
+            NodeAuthentication::Sasl(_) => login.map(Some).ok_or(InterNodeAccessError::NoLogin),
             _ if peer.has_certificate() => Ok(Some(&peer.principal)),
-            _ => Err(NodeAccessDenial::NoCertificate),
+            _ => Err(InterNodeAccessError::NoCertificate),
         }
     }
 
@@ -185,7 +185,7 @@ impl PeerPolicy {
     }
 
     /// The listener's users, if it uses SASL.
-    pub(super) fn users(&self) -> Option<&Arc<NodeUsers>> {
+    pub(super) fn users(&self) -> Option<&Arc<InterNodeLoginVerifier>> {
         match &self.listener.authentication {
             NodeAuthentication::Sasl(users) => Some(users),
             _ => None,
@@ -218,7 +218,7 @@ impl PeerPolicy {
     }
 
     /// Delays the response to a failed login, to slow down guessing.
-    pub(super) async fn delay_failure(&self, users: &NodeUsers, address: IpAddr) {
+    pub(super) async fn delay_failure(&self, users: &InterNodeLoginVerifier, address: IpAddr) {
         let delay = users.settings().failure_delay;
         tokio::time::sleep(self.failures.note(address, delay, Instant::now())).await;
     }
@@ -236,7 +236,7 @@ impl PeerPolicy {
             checking
                 .settings()
                 .check_basic_password(cluster, &user, &password)
-                == PasswordCheck::Right
+                == PasswordCheckResult::Right
         };
         if self.hash_within(&self.basic_hashing, check).await {
             return Some(principal);
@@ -256,7 +256,7 @@ fn parse_basic(authorization: &HeaderValue) -> Option<(String, Secret)> {
 }
 
 /// Warns if the node services at `address` are open to other machines.
-pub fn warn_of_exposure(listener: &NodeListener, address: SocketAddr) {
+pub fn warn_of_exposure(listener: &InterNodeListenerSecurity, address: SocketAddr) {
     if !listener.is_authenticated() && !address.ip().is_loopback() {
         tracing::warn!(
             %address,
@@ -271,7 +271,7 @@ mod tests {
 
     use protocol::{BrokerId, ClusterId};
     use security::acl::NoAclPolicy;
-    use security::node::{NodeLogin, listener_settings};
+    use security::node::{InterNodeSaslCredentials, listener_settings};
 
     use super::*;
 
@@ -284,16 +284,16 @@ mod tests {
         }
     }
 
-    fn policy(authentication: NodeAuthentication, without_acl: Option<NoAclPolicy>) -> PeerPolicy {
+    fn policy(authentication: NodeAuthentication, without_acl: Option<NoAclPolicy>) -> InterNodeAccessPolicy {
         let authorizer = without_acl.map(|without_acl| Authorizer {
             super_users: [Principal::user("admin")].into(),
             without_acl,
         });
-        let listener = NodeListener {
+        let listener = InterNodeListenerSecurity {
             tls: None,
             authentication,
         };
-        PeerPolicy::new(listener, authorizer.map(Arc::new))
+        InterNodeAccessPolicy::new(listener, authorizer.map(Arc::new))
     }
 
     fn peer(membership: PeerCertificateIdentity, user: &str) -> Peer {
@@ -336,19 +336,19 @@ mod tests {
 
     #[test]
     fn a_login_needs_cluster_action_and_missing_metadata_grants_nothing() {
-        let own = NodeLogin {
+        let own = InterNodeSaslCredentials {
             user: "own".to_owned(),
             is_generated: false,
-            ..NodeLogin::generate()
+            ..InterNodeSaslCredentials::generate()
         };
-        let users = NodeUsers::new(listener_settings(Vec::new(), None, Duration::ZERO), [own]);
+        let users = InterNodeLoginVerifier::new(listener_settings(Vec::new(), None, Duration::ZERO), [own]);
         let sasl = NodeAuthentication::Sasl(Arc::new(users));
         let peer = peer(PeerCertificateIdentity::Guest, "admin");
         let nodes = |without_acl, has_metadata: bool| {
             let mut image = ClusterImage::default();
             image.cluster_id = has_metadata.then(|| ClusterId::new("test").expect("valid"));
             let policy = policy(sasl.clone(), without_acl).following(Fixed(Arc::new(image)));
-            assert_eq!(policy.check_node(&peer, None), Err(NodeAccessDenial::NoLogin));
+            assert_eq!(policy.check_node(&peer, None), Err(InterNodeAccessError::NoLogin));
             let is_node = |user: &&str| policy.check_node(&peer, Some(&Principal::user(user))).is_ok();
             ["admin", "own", "alice"]
                 .into_iter()
@@ -363,7 +363,7 @@ mod tests {
 
     #[test]
     fn a_denial_is_not_mistaken_for_a_dead_node() {
-        let response = NodeAccessDenial::NoNodeCertificate.into_response(true);
+        let response = InterNodeAccessError::NoNodeCertificate.into_response(true);
         let code = Status::from_header_map(response.headers())
             .expect("a status")
             .code();

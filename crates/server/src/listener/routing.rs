@@ -21,8 +21,8 @@ use tracing::warn;
 use transport::PeerCertificateIdentity;
 
 use super::admission::{ClientAdmissionError, ConnectionAdmission};
-use super::peer_policy::NodeAccessDenial;
-use super::{Http2Windows, ListenerState, NodeServices, Peer};
+use super::peer_policy::InterNodeAccessError;
+use super::{Http2Windows, ListenerState, InterNodeServices, Peer};
 use crate::metric_names;
 
 /// The gRPC metadata key with which a broker identifies itself in a call to the admin service.
@@ -103,7 +103,7 @@ impl ConnectionRouter {
 
     async fn handle_node_request(
         &self,
-        nodes: &NodeServices,
+        nodes: &InterNodeServices,
         mut request: Request<Incoming>,
     ) -> Response<Body> {
         // Orchestrators must always be able to probe a node's health.
@@ -154,7 +154,7 @@ impl ConnectionRouter {
 
 fn rejection(reason: ClientAdmissionError, is_grpc: bool) -> Response<Body> {
     match reason {
-        ClientAdmissionError::Denied(denial) => NodeAccessDenial::into_response(denial, is_grpc),
+        ClientAdmissionError::Denied(denial) => InterNodeAccessError::into_response(denial, is_grpc),
         reason if is_grpc => Status::unavailable(reason.to_string()).into_http(),
         reason => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
     }

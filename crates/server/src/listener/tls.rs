@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
-use transport::{Certificate, NodeListener, ReloadOutcome, ServerTls};
+use transport::{Certificate, InterNodeListenerSecurity, ReloadOutcome, ServerTls};
 
 use super::peer::Peer;
 use super::sniffed::{MaybeTlsStream, RewoundStream};
@@ -39,8 +39,8 @@ pub enum TlsMode {
 
 impl TlsMode {
     /// The mode of a node's internal port. Plaintext is always accepted, because health checks are open to everyone.
-    /// [`PeerPolicy`](super::PeerPolicy) restricts all other requests.
-    pub fn of_nodes(listener: &NodeListener) -> Self {
+    /// [`InterNodeAccessPolicy`](super::InterNodeAccessPolicy) restricts all other requests.
+    pub fn of_nodes(listener: &InterNodeListenerSecurity) -> Self {
         listener.tls.clone().map_or(Self::Never, Self::Either)
     }
 }

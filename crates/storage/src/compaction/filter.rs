@@ -7,7 +7,7 @@ use protocol::batch::{
     BatchError, BatchHeader, CompactedHeaderFields, Compression, HEADER_LEN, TimestampType, emptied, thin,
 };
 use protocol::records::{
-    DecompressionLimits, OffsetDeltaOrder, RecompressError, RecordIterator, RecordIteratorError, RecordView,
+    DecompressionLimits, RequiredOffsetDeltaOrder, RecompressError, RecordIterator, RecordIteratorError, RecordView,
     open, put_with_timestamp_delta, recompress,
 };
 
@@ -83,7 +83,7 @@ pub(crate) struct FilteredBatch {
 
 /// The result of a first pass over a batch's records.
 #[derive(Clone, Copy, Debug)]
-struct RecordSummary {
+struct BatchRetainedRecordCounts {
     read: u64,
     kept: u64,
     without_key: u64,
@@ -167,8 +167,8 @@ impl CompactionFilter<'_> {
         batch: &[u8],
         header: &BatchHeader,
         status: BatchContext,
-    ) -> Result<RecordSummary, FilterError> {
-        let mut survey = RecordSummary {
+    ) -> Result<BatchRetainedRecordCounts, FilterError> {
+        let mut survey = BatchRetainedRecordCounts {
             read: 0,
             kept: 0,
             without_key: 0,
@@ -246,7 +246,7 @@ pub(crate) fn walk<'a>(
     let records = &batch[HEADER_LEN..];
     Ok(match header.compression()? {
         Compression::None => {
-            StoredRecordIterator::InPlace(RecordIterator::new(records, header, OffsetDeltaOrder::Ascending))
+            StoredRecordIterator::InPlace(RecordIterator::new(records, header, RequiredOffsetDeltaOrder::Ascending))
         }
         codec => {
             let opened =
@@ -254,7 +254,7 @@ pub(crate) fn walk<'a>(
             StoredRecordIterator::Decompressing(RecordIterator::keeping(
                 opened,
                 header,
-                OffsetDeltaOrder::Ascending,
+                RequiredOffsetDeltaOrder::Ascending,
             ))
         }
     })

@@ -3,7 +3,7 @@
 use std::{fs::File, io::Write, os::unix::fs::FileExt, path::Path};
 
 use protocol::batch::{BatchHeader, Compression, HEADER_LEN, TimestampType, verify_crc};
-use protocol::records::{DecompressionLimits, OffsetDeltaOrder, RecordIterator, RecordView, open};
+use protocol::records::{DecompressionLimits, RequiredOffsetDeltaOrder, RecordIterator, RecordView, open};
 use protocol::{Offset, ProducerId};
 
 use super::{DumpError, DumpOptions, DumpSummary};
@@ -124,7 +124,7 @@ fn print_records(
         writeln!(out, "| the records are compressed and cannot be opened")?;
         return Ok(());
     };
-    let mut walk = RecordIterator::keeping(opened, header, OffsetDeltaOrder::Ascending);
+    let mut walk = RecordIterator::keeping(opened, header, RequiredOffsetDeltaOrder::Ascending);
     loop {
         match walk.next_record() {
             Ok(Some(record)) => print_record(header, &record, walk.record(), options, out)?,

@@ -13,7 +13,7 @@ use super::*;
 use crate::format::{TransactionIndexEntry, producer_snapshot};
 use crate::log::{LeaderAppend, Log, OpenOptions};
 use crate::log_config::LogConfig;
-use crate::producers::{AppendOrigin, TransactionBeginPermission};
+use crate::producers::{AppendOrigin, TransactionVerificationStatus};
 
 const T0: i64 = 1_700_000_000_000;
 
@@ -52,7 +52,7 @@ fn closed_log(dir: &Path) {
             leader_epoch: LeaderEpoch(3),
             now_ms: T0,
             log_append_time: None,
-            origin: AppendOrigin::Client(TransactionBeginPermission::Inside),
+            origin: AppendOrigin::Client(TransactionVerificationStatus::Inside),
         })
         .expect("append");
     }

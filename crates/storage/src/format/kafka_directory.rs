@@ -37,7 +37,7 @@ const BROKER_FILES: [&str; 3] = [
      (docs/coming-from-kafka.md)",
     dir.display()
 )]
-pub struct KafkaDirectory {
+pub struct ApacheKafkaLogDirError {
     dir: PathBuf,
     evidence: String,
 }
@@ -45,7 +45,7 @@ pub struct KafkaDirectory {
 /// Fails if the directory belongs to Apache Kafka, or does not exist and would be created inside one that does. A
 /// directory in which Ottla has run is accepted, because earlier releases ran in directories that Kafka's tool had
 /// formatted.
-pub fn check(dir: &Path) -> Result<(), KafkaDirectory> {
+pub fn check(dir: &Path) -> Result<(), ApacheKafkaLogDirError> {
     let mut ancestors = dir.ancestors().map(|dir| {
         if dir.as_os_str().is_empty() {
             Path::new(".")
@@ -62,7 +62,7 @@ pub fn check(dir: &Path) -> Result<(), KafkaDirectory> {
     }
     evidence(dir).map_or(Ok(()), |evidence| {
         let dir = dir.to_owned();
-        Err(KafkaDirectory { dir, evidence })
+        Err(ApacheKafkaLogDirError { dir, evidence })
     })
 }
 

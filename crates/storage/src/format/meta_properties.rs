@@ -44,7 +44,7 @@ pub enum MetaPropertiesError {
     },
     /// The directory is Kafka's.
     #[error(transparent)]
-    Kafka(#[from] super::kafka_directory::KafkaDirectory),
+    Kafka(#[from] super::kafka_directory::ApacheKafkaLogDirError),
     /// A version that this build does not know.
     #[error("{} has version {version:?}, this build knows version 1", path.display())]
     Version {

@@ -55,12 +55,12 @@ pub struct PreparedLogRead {
     /// The byte range from a batch at or before the requested offset to the segment's end.
     bytes: Range<u64>,
     /// A summary of the batches that [`Self::records`] last returned, and the offset after them.
-    returned: Mutex<Option<(ReturnedBatchSummary, Offset)>>,
+    returned: Mutex<Option<(TransactionalBatchesInRead, Offset)>>,
 }
 
 /// The information kept about a read's batches, to determine later whether any of them is transactional.
 #[derive(Debug)]
-enum ReturnedBatchSummary {
+enum TransactionalBatchesInRead {
     Located { has_transactions: bool },
     Copied(Bytes),
 }
@@ -118,10 +118,10 @@ impl PreparedLogRead {
 
     fn returned_no_transactions(&self, next: Offset) -> bool {
         match &*self.returned.lock() {
-            Some((ReturnedBatchSummary::Located { has_transactions }, end)) => {
+            Some((TransactionalBatchesInRead::Located { has_transactions }, end)) => {
                 *end == next && !has_transactions
             }
-            Some((ReturnedBatchSummary::Copied(batches), end)) => {
+            Some((TransactionalBatchesInRead::Copied(batches), end)) => {
                 *end == next && has_no_transactions(batches)
             }
             None => false,
@@ -172,7 +172,7 @@ impl PreparedLogRead {
             return None;
         }
         self.note_end(next, bytes.end);
-        *self.returned.lock() = Some((ReturnedBatchSummary::Located { has_transactions }, next));
+        *self.returned.lock() = Some((TransactionalBatchesInRead::Located { has_transactions }, next));
         let range = FileRange {
             log: Arc::clone(&self.log),
             generation: self.generation,
@@ -217,7 +217,7 @@ impl PreparedLogRead {
                 self.note_end(next, bytes.end);
                 self.log.note_verified(&self.segment, self.generation, bytes);
                 let batches = Bytes::from(buffer).slice(range);
-                *self.returned.lock() = Some((ReturnedBatchSummary::Copied(batches.clone()), next));
+                *self.returned.lock() = Some((TransactionalBatchesInRead::Copied(batches.clone()), next));
                 Some((Records::Memory(batches), next))
             }
             BatchSelection::Nothing => Some(self.nothing()),

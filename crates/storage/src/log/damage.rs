@@ -28,7 +28,7 @@ const VERIFIED_PER_BYTE: u64 = 16;
 
 /// The offset limits for a batch at which reading may resume.
 #[derive(Clone, Copy, Debug)]
-struct NextValidBatchOffsetBounds {
+struct OffsetBoundsForBatchAfterCorruption {
     /// The batch must not end before this offset.
     from: Offset,
     /// No batch of the segment begins before this offset.
@@ -37,7 +37,7 @@ struct NextValidBatchOffsetBounds {
     end: Offset,
 }
 
-impl NextValidBatchOffsetBounds {
+impl OffsetBoundsForBatchAfterCorruption {
     fn is(self, header: &BatchHeader) -> bool {
         header.last_offset() >= self.from && self.may_be(header)
     }
@@ -50,7 +50,7 @@ impl NextValidBatchOffsetBounds {
 
 /// Whether the data after a batch is consistent with it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum TrailingDataCheck {
+enum NextBatchConsistency {
     /// The data is consistent: a batch with later offsets follows, or the segment ends.
     Agrees,
     /// A batch with earlier offsets follows, so one of the two base offsets is corrupt.
@@ -63,7 +63,7 @@ enum TrailingDataCheck {
 /// headers of large batches. The budget always allows one batch as large as the segment. It grows with the bytes
 /// searched, so later batches are still found after such a value.
 #[derive(Clone, Copy, Debug)]
-struct ChecksumBudget {
+struct CorruptionScanCrcByteLimit {
     /// The initial budget, which is the size of the segment in bytes.
     left: u64,
     /// The number of byte positions searched.
@@ -72,7 +72,7 @@ struct ChecksumBudget {
     verified: u64,
 }
 
-impl ChecksumBudget {
+impl CorruptionScanCrcByteLimit {
     fn new(left: u64) -> Self {
         Self {
             left,
@@ -118,7 +118,7 @@ impl Log {
         for (i, segment) in segments.iter().enumerate().skip(at) {
             let (file, size) = (segment.file()?, segment.size());
             let bytes = SegmentBytes { file: &file, size };
-            let wanted = NextValidBatchOffsetBounds {
+            let wanted = OffsetBoundsForBatchAfterCorruption {
                 from,
                 base: segment.base(),
                 end: segments
@@ -159,7 +159,7 @@ impl Log {
 impl SegmentBytes<'_> {
     /// Scans from `begin`, a batch position from the index, and returns the base offset and position of the first
     /// matching batch.
-    fn first(&self, begin: u64, wanted: NextValidBatchOffsetBounds) -> io::Result<Option<(Offset, u64)>> {
+    fn first(&self, begin: u64, wanted: OffsetBoundsForBatchAfterCorruption) -> io::Result<Option<(Offset, u64)>> {
         // As in a normal read, ignore an incorrect index.
         let fits = |(header, _): (BatchHeader, u64)| header.base_offset <= wanted.from;
         let begin = if self.whole_at(begin)?.is_some_and(fits) {
@@ -168,7 +168,7 @@ impl SegmentBytes<'_> {
             0
         };
         let mut scanner = self.scanner(begin);
-        let mut budget = ChecksumBudget::new(self.size - begin.min(self.size));
+        let mut budget = CorruptionScanCrcByteLimit::new(self.size - begin.min(self.size));
         loop {
             let position = scanner.position();
             // Only a checksum proves where a batch ends.
@@ -176,7 +176,7 @@ impl SegmentBytes<'_> {
                 Ok(None) => return Ok(None),
                 Ok(Some((header, _))) => {
                     let end = scanner.position();
-                    if wanted.is(&header) && self.behind(&header, end)? != TrailingDataCheck::Contradicts {
+                    if wanted.is(&header) && self.behind(&header, end)? != NextBatchConsistency::Contradicts {
                         return Ok(Some((header.base_offset, position)));
                     }
                 }
@@ -193,8 +193,8 @@ impl SegmentBytes<'_> {
     fn search(
         &self,
         begin: u64,
-        wanted: NextValidBatchOffsetBounds,
-        budget: &mut ChecksumBudget,
+        wanted: OffsetBoundsForBatchAfterCorruption,
+        budget: &mut CorruptionScanCrcByteLimit,
     ) -> io::Result<Option<u64>> {
         let mut at = begin;
         let mut chunk = vec![0; CHUNK as usize];
@@ -212,7 +212,7 @@ impl SegmentBytes<'_> {
                     && header.size as u64 <= self.size - position
                     && wanted.may_be(&header)
                     // A record value inside a corrupt batch may itself look like a batch.
-                    && self.behind(&header, position + header.size as u64)? == TrailingDataCheck::Agrees
+                    && self.behind(&header, position + header.size as u64)? == NextBatchConsistency::Agrees
                     && budget.allows(header.size as u64)
                     && self.whole_at(position)?.is_some()
                 {
@@ -235,13 +235,13 @@ impl SegmentBytes<'_> {
     }
 
     /// Checks whether the data at `end`, where the batch with `header` ends, is consistent with that batch.
-    fn behind(&self, header: &BatchHeader, end: u64) -> io::Result<TrailingDataCheck> {
+    fn behind(&self, header: &BatchHeader, end: u64) -> io::Result<NextBatchConsistency> {
         match self.scanner(end).reading(HEADER_LEN as u64).next_header() {
             Ok(Some((next, _))) if next.base_offset < header.next_offset() => {
-                Ok(TrailingDataCheck::Contradicts)
+                Ok(NextBatchConsistency::Contradicts)
             }
-            Ok(_) => Ok(TrailingDataCheck::Agrees),
-            Err(ScanError::Damage(_)) => Ok(TrailingDataCheck::Damaged),
+            Ok(_) => Ok(NextBatchConsistency::Agrees),
+            Err(ScanError::Damage(_)) => Ok(NextBatchConsistency::Damaged),
             Err(ScanError::Io(error)) => Err(error),
         }
     }
@@ -527,12 +527,12 @@ mod tests {
 
         let file = File::open(FileKind::Log.path(&log.dir(), Offset(0))).expect("open");
         let size = file.metadata().expect("metadata").len();
-        let wanted = NextValidBatchOffsetBounds {
+        let wanted = OffsetBoundsForBatchAfterCorruption {
             from: Offset(0),
             base: Offset(0),
             end: Offset(10),
         };
-        let mut budget = ChecksumBudget::new(size);
+        let mut budget = CorruptionScanCrcByteLimit::new(size);
         let bytes = SegmentBytes { file: &file, size };
         assert!(bytes.search(1, wanted, &mut budget).expect("searched").is_some());
         assert!(budget.verified <= (1 + VERIFIED_PER_BYTE) * size, "{budget:?}");

@@ -111,20 +111,20 @@ struct CleanerState {
     /// Logs that are being cleaned.
     busy: HashSet<TopicPartition>,
     /// Logs that cannot be cleaned, and why.
-    uncleanable: HashMap<TopicPartition, (LogInstanceKey, String)>,
+    uncleanable: HashMap<TopicPartition, (LogRefAndTruncationCount, String)>,
     /// The logs whose compaction has failed, with the time until which other logs take precedence.
-    postponed: HashMap<TopicPartition, (LogInstanceKey, MonotonicClock)>,
+    postponed: HashMap<TopicPartition, (LogRefAndTruncationCount, MonotonicClock)>,
     last_run: Instant,
 }
 
 /// Identifies a log instance and generation. A failure does not carry over to a replacement log or past a truncation.
 #[derive(Clone, Debug)]
-struct LogInstanceKey {
+struct LogRefAndTruncationCount {
     log: Weak<Log>,
     generation: u64,
 }
 
-impl LogInstanceKey {
+impl LogRefAndTruncationCount {
     fn of(log: &Arc<Log>) -> Self {
         Self {
             log: Arc::downgrade(log),
@@ -143,7 +143,7 @@ impl CleanerState {
             .uncleanable
             .get(partition)
             .is_none_or(|(subject, _)| !subject.is(log));
-        let due = |(subject, until): &(LogInstanceKey, MonotonicClock)| {
+        let due = |(subject, until): &(LogRefAndTruncationCount, MonotonicClock)| {
             !subject.is(log) || *until <= MonotonicClock::now()
         };
         !self.busy.contains(partition) && cleanable && self.postponed.get(partition).is_none_or(due)
@@ -154,7 +154,7 @@ impl CleanerState {
 struct CompactionJob {
     partition: TopicPartition,
     log: Arc<Log>,
-    subject: LogInstanceKey,
+    subject: LogRefAndTruncationCount,
     dirtiness: DirtyStats,
 }
 
@@ -296,7 +296,7 @@ impl LogManager {
     }
 
     /// Handles a failure to compact a log or to compute its dirtiness.
-    fn put_off(&self, partition: TopicPartition, log: &Log, subject: LogInstanceKey, error: &CompactError) {
+    fn put_off(&self, partition: TopicPartition, log: &Log, subject: LogRefAndTruncationCount, error: &CompactError) {
         let dir = log.dir();
         let mut state = self.cleaners.state.lock();
         match error {
@@ -331,7 +331,7 @@ impl LogManager {
                 continue;
             }
             // Capture the identity first, so that any failure is attributed to the log's current state.
-            let subject = LogInstanceKey::of(&log);
+            let subject = LogRefAndTruncationCount::of(&log);
             let may_clean = self.cleaners.state.lock().may_clean(&partition, &log);
             let dirtiness = match caught(|| dirtiness_of(&log, now_ms, bounds(partition))) {
                 Ok(Some(dirtiness)) => dirtiness,
@@ -356,7 +356,7 @@ impl LogManager {
             }
         }
         let mut state = self.cleaners.state.lock();
-        let hosted = |partition: &TopicPartition, subject: &LogInstanceKey| {
+        let hosted = |partition: &TopicPartition, subject: &LogRefAndTruncationCount| {
             let log = self.get(*partition);
             log.is_some_and(|log| subject.is(&log))
         };

@@ -31,7 +31,7 @@ use crate::format::meta_properties::MetaProperties;
 use crate::format::{meta_properties, partition_metadata};
 use crate::fs::durable_file::sync_dir;
 use crate::fs::{disk, syncfs};
-use crate::health::{DirectoryChangeNotifier, DirectoryHealth};
+use crate::health::{LogDirHealthChangeNotifier, DirectoryHealth};
 
 const LOCK_FILE: &str = ".lock";
 /// The names that are ignored when checking whether a directory is empty. File systems and interrupted formatting
@@ -200,7 +200,7 @@ impl DataDirectory {
         path: &Path,
         cluster_id: Option<&ClusterId>,
         node_id: BrokerId,
-        notifier: &Arc<DirectoryChangeNotifier>,
+        notifier: &Arc<LogDirHealthChangeNotifier>,
     ) -> Result<Self, OpenError> {
         crate::format::kafka_directory::check(path).map_err(meta_properties::MetaPropertiesError::from)?;
         if !path.is_dir() {

@@ -24,7 +24,7 @@ const PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(10)];
 
 /// A requested replica that could not be opened or created.
 #[derive(Clone, Debug)]
-struct PendingRetry {
+struct PendingLogOpenRetry {
     name: PartitionName,
     home: Option<DirectoryId>,
     config: LogConfig,
@@ -34,12 +34,12 @@ struct PendingRetry {
 
 /// The replicas to retry, and the listener to notify when one opens.
 #[derive(Default)]
-pub(super) struct OpenRetryQueue {
-    wanted: Mutex<HashMap<TopicPartition, PendingRetry>>,
+pub(super) struct LogOpenRetryQueue {
+    wanted: Mutex<HashMap<TopicPartition, PendingLogOpenRetry>>,
     listener: OnceLock<Box<dyn Fn(TopicPartition) + Send + Sync>>,
 }
 
-impl fmt::Debug for OpenRetryQueue {
+impl fmt::Debug for LogOpenRetryQueue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Retries")
             .field("wanted", &self.wanted.lock().len())
@@ -69,7 +69,7 @@ impl LogManager {
             return;
         }
         let pause = wanted.get(&partition).map_or(PAUSES[0], |wanted| wanted.pause);
-        let again = PendingRetry {
+        let again = PendingLogOpenRetry {
             name: name.clone(),
             home,
             config: config.clone(),
@@ -102,7 +102,7 @@ impl LogManager {
         let Some((partition, wanted)) = self.first_due(now) else {
             return;
         };
-        let PendingRetry {
+        let PendingLogOpenRetry {
             name, home, config, ..
         } = &wanted;
         let outcome = {
@@ -132,7 +132,7 @@ impl LogManager {
         }
     }
 
-    fn first_due(&self, now: MonotonicClock) -> Option<(TopicPartition, PendingRetry)> {
+    fn first_due(&self, now: MonotonicClock) -> Option<(TopicPartition, PendingLogOpenRetry)> {
         let wanted = self.retries.wanted.lock();
         let due = wanted.iter().filter(|(_, wanted)| wanted.due <= now);
         let first = due.min_by_key(|(id, wanted)| (wanted.due, **id));

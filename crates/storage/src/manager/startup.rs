@@ -23,7 +23,7 @@ use super::deletion_clock::wall_clock_ms;
 use super::directory::{CheckpointedOffsets, DataDirectory, DirectoryStartupState};
 use super::duplicate_replicas::ReplicaCopy;
 use super::names::DirectorySuffix;
-use super::retry::OpenRetryQueue;
+use super::retry::LogOpenRetryQueue;
 use super::strays::StrayReason;
 use super::{
     BackgroundThread, HostedLog, LogManager, LogManagerConfig, MonotonicClock, OfflineReplica, OpenError,
@@ -35,7 +35,7 @@ use crate::format::checkpoint::PartitionName;
 use crate::format::partition_metadata;
 use crate::format::partition_metadata::PartitionMetadataError;
 use crate::fs::descriptors;
-use crate::health::DirectoryChangeNotifier;
+use crate::health::LogDirHealthChangeNotifier;
 use crate::log::{Log, OpenOptions};
 use crate::recovery::RecoveryReport;
 
@@ -129,7 +129,7 @@ impl LogManager {
     /// `meta.properties`, or has the same id as another.
     pub fn open(config: LogManagerConfig, boot_id: &str) -> Result<(Arc<Self>, StartupReport), OpenError> {
         let limit = descriptors::raise_limit();
-        let notifier = Arc::new(DirectoryChangeNotifier::default());
+        let notifier = Arc::new(LogDirHealthChangeNotifier::default());
         let (opened, mut offline_directories) = open_directories(&config, &notifier)?;
         let (mut directories, mut found) = (Vec::new(), Vec::new());
         for directory in opened {
@@ -163,7 +163,7 @@ impl LogManager {
             preferred_dirs: log_dir_move::PreferredLogDirs::default(),
             remover: super::remover::DirectoryRemover::default(),
             aside: parking_lot::Mutex::default(),
-            retries: OpenRetryQueue::default(),
+            retries: LogOpenRetryQueue::default(),
             background: BackgroundThread::default(),
             cleaners,
         };
@@ -567,7 +567,7 @@ type FailedDirectories = Vec<(PathBuf, OpenError)>;
 /// usable.
 fn open_directories(
     config: &LogManagerConfig,
-    notifier: &Arc<DirectoryChangeNotifier>,
+    notifier: &Arc<LogDirHealthChangeNotifier>,
 ) -> Result<(Vec<DataDirectory>, FailedDirectories), OpenError> {
     let (mut opened, mut failing) = (Vec::new(), FailedDirectories::new());
     for path in &config.log_dirs {

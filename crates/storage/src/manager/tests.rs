@@ -15,7 +15,7 @@ use super::*;
 use crate::format::checkpoint::RECOVERY_POINTS;
 use crate::format::{checkpoint, meta_properties, partition_metadata};
 use crate::log::{AppendOutcome, LeaderAppend, ReadRequest};
-use crate::producers::{AppendOrigin, TransactionBeginPermission};
+use crate::producers::{AppendOrigin, TransactionVerificationStatus};
 
 mod claims;
 mod cleaning;
@@ -81,7 +81,7 @@ fn append(log: &Log, value: &str) -> Offset {
             leader_epoch: LeaderEpoch(0),
             now_ms: 1_000,
             log_append_time: None,
-            origin: AppendOrigin::Client(TransactionBeginPermission::Inside),
+            origin: AppendOrigin::Client(TransactionVerificationStatus::Inside),
         })
         .expect("append");
     match outcome {

@@ -16,17 +16,17 @@ use super::{ProducerState, SequenceCheck, SequenceError};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendOrigin {
     /// A producer. Its sequence is validated and duplicates are detected.
-    Client(TransactionBeginPermission),
+    Client(TransactionVerificationStatus),
     /// A coordinator that writes its own records, such as committed offsets. In a transaction they carry the producer's
     /// id and epoch. Every batch has sequence 0, and none is treated as a duplicate.
-    Coordinator(TransactionBeginPermission),
+    Coordinator(TransactionVerificationStatus),
     /// A transaction coordinator that writes a marker: one batch from [`EndMarker::batch`].
     Marker(TransactionVersion),
 }
 
 /// Whether a batch may begin a transaction in the partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TransactionBeginPermission {
+pub enum TransactionVerificationStatus {
     /// The batch may not begin a transaction. It is non-transactional or belongs to a transaction that is already open
     /// here.
     Inside,
@@ -60,10 +60,10 @@ impl VerificationGuard {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransactionVerification {
     /// No verification is needed, because the producer's transaction is open here. Append with
-    /// [`TransactionBeginPermission::Inside`].
+    /// [`TransactionVerificationStatus::Inside`].
     Open,
     /// Ask the coordinator whether the partition belongs to the transaction (or have it added), then append with
-    /// [`TransactionBeginPermission::Begin`].
+    /// [`TransactionVerificationStatus::Begin`].
     Ask(VerificationGuard),
 }
 
@@ -231,9 +231,9 @@ impl ProducerState {
         &self,
         producer_id: ProducerId,
         header: &BatchHeader,
-        permit: TransactionBeginPermission,
+        permit: TransactionVerificationStatus,
     ) -> Result<(), SequenceError> {
-        let is_v2 = matches!(permit, TransactionBeginPermission::Begin(guard) if guard.version == TransactionVersion::V2);
+        let is_v2 = matches!(permit, TransactionVerificationStatus::Begin(guard) if guard.version == TransactionVersion::V2);
         if is_v2 && header.base_sequence != 0 && self.get(producer_id).is_none() {
             return Err(SequenceError::OutOfOrder {
                 producer_id,
@@ -248,12 +248,12 @@ impl ProducerState {
         &self,
         producer_id: ProducerId,
         header: &BatchHeader,
-        permit: TransactionBeginPermission,
+        permit: TransactionVerificationStatus,
         leader_epoch: LeaderEpoch,
     ) -> Result<(), TransactionError> {
         // Markers written by other leaders do not invalidate guards here, so the open transaction may be later than the
         // verified one.
-        if let TransactionBeginPermission::Begin(guard) = permit
+        if let TransactionVerificationStatus::Begin(guard) = permit
             && guard.leader_epoch != leader_epoch
         {
             return Err(TransactionError::NewLeadership {
@@ -275,7 +275,7 @@ impl ProducerState {
                 producer_id,
                 first_offset,
             }),
-            Some(_) if matches!(permit, TransactionBeginPermission::Begin(guard) if is_void(guard)) => {
+            Some(_) if matches!(permit, TransactionVerificationStatus::Begin(guard) if is_void(guard)) => {
                 Err(TransactionError::NotBegun { producer_id })
             }
             Some(_) if is_current => Ok(()),
@@ -286,14 +286,14 @@ impl ProducerState {
             }),
             None if !header.is_transactional() => Ok(()),
             None => match permit {
-                TransactionBeginPermission::Unverified => Ok(()),
-                TransactionBeginPermission::Begin(guard)
+                TransactionVerificationStatus::Unverified => Ok(()),
+                TransactionVerificationStatus::Begin(guard)
                     if (guard.producer_id, guard.epoch) == (producer_id, header.producer_epoch)
                         && !is_void(guard) =>
                 {
                     Ok(())
                 }
-                TransactionBeginPermission::Begin(_) | TransactionBeginPermission::Inside => {
+                TransactionVerificationStatus::Begin(_) | TransactionVerificationStatus::Inside => {
                     Err(TransactionError::NotBegun { producer_id })
                 }
             },

@@ -4,7 +4,7 @@ use std::{collections::HashMap, ops::ControlFlow, sync::Arc};
 
 use protocol::{
     Offset, ProducerId,
-    batch::{BatchHeader, EndMarker, TransactionEnd},
+    batch::{BatchHeader, EndMarker, TransactionOutcome},
 };
 
 use super::Segment;
@@ -48,7 +48,7 @@ impl Segment {
         let mut has_abort = false;
         self.walk(|header, marker| {
             indexes.add(header, 0);
-            has_abort |= marker.is_some_and(|marker| marker.end == TransactionEnd::Abort);
+            has_abort |= marker.is_some_and(|marker| marker.end == TransactionOutcome::Abort);
             ControlFlow::Continue(())
         })?;
         let mut aborted = Vec::new();

@@ -30,9 +30,9 @@ use crate::log::page_cache;
 /// The position below which bytes of a segment may have been handed to a socket. Senders share the lock, and a
 /// [`PendingTruncation`] excludes them.
 #[derive(Debug)]
-pub(super) struct SocketSendPositionLock(RwLock<AtomicU64>);
+pub(super) struct ZeroCopySendTruncationLock(RwLock<AtomicU64>);
 
-impl SocketSendPositionLock {
+impl ZeroCopySendTruncationLock {
     /// Creates the watermark at `size`, because an earlier process may have sent any of the existing bytes.
     pub(super) fn new(size: u64) -> Self {
         Self(RwLock::new(AtomicU64::new(size)))
@@ -45,18 +45,18 @@ pub(crate) struct PendingTruncation<'a> {
     segment: &'a Segment,
     file: Arc<File>,
     len: u64,
-    copy: Option<SegmentPrefixCopy>,
+    copy: Option<TruncatedSegmentTempFile>,
     _no_senders: RwLockWriteGuard<'a, AtomicU64>,
 }
 
 /// A temporary file with the leading bytes of a segment that remain after a truncation.
 #[derive(Debug)]
-struct SegmentPrefixCopy {
+struct TruncatedSegmentTempFile {
     file: Arc<File>,
     path: PathBuf,
 }
 
-impl Drop for SegmentPrefixCopy {
+impl Drop for TruncatedSegmentTempFile {
     fn drop(&mut self) {
         // After the rename there is nothing to remove. After an error, the next start removes it.
         let _ = disk::remove(&self.path);
@@ -91,12 +91,12 @@ impl Segment {
         })
     }
 
-    fn copy_prefix(&self, from: &File, len: u64) -> Result<SegmentPrefixCopy, StorageError> {
+    fn copy_prefix(&self, from: &File, len: u64) -> Result<TruncatedSegmentTempFile, StorageError> {
         let source = self.path(FileKind::Log);
         let mut path = source.clone().into_os_string();
         path.push(TEMP_SUFFIX);
         let path = PathBuf::from(path);
-        let copy = SegmentPrefixCopy {
+        let copy = TruncatedSegmentTempFile {
             file: Arc::new(disk::create(&path)?),
             path,
         };

@@ -8,7 +8,7 @@ use protocol::{
 };
 use storage::{
     AppendError, AppendInfo, AppendOrigin, AppendOutcome, LeaderAppend, Log, LogConfig, OpenOptions,
-    ReadOutcome, ReadRequest, StorageError, TransactionBeginPermission,
+    ReadOutcome, ReadRequest, StorageError, TransactionVerificationStatus,
 };
 use tempfile::TempDir;
 
@@ -126,7 +126,7 @@ pub(crate) fn try_lead(log: &Log, batches: Bytes, epoch: i32) -> Result<AppendOu
     // Control records are a transaction's end; and nobody asks a coordinator about its beginning.
     let origin = match header {
         Ok(header) if header.is_control() => AppendOrigin::Marker(TransactionVersion::V1),
-        _ => AppendOrigin::Client(TransactionBeginPermission::Unverified),
+        _ => AppendOrigin::Client(TransactionVerificationStatus::Unverified),
     };
     append_from(log, origin, batches, epoch)
 }

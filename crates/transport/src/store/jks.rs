@@ -7,7 +7,7 @@ use pkcs12::pbe_params::EncryptedPrivateKeyInfo;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use sha1::{Digest, Sha1};
 
-use super::{CertificateStoreError, CertificateStorePurpose, StoreContents, pbe};
+use super::{CertificateStoreError, KeyStoreOrTrustStore, StoreContents, pbe};
 
 const DIGEST_LENGTH: usize = 20;
 /// A constant that Java adds to the integrity digest.
@@ -18,7 +18,7 @@ const TRUSTED_CERTIFICATE_ENTRY: u32 = 2;
 
 pub(super) fn read(
     bytes: &[u8],
-    access: CertificateStorePurpose<'_>,
+    access: KeyStoreOrTrustStore<'_>,
 ) -> Result<StoreContents, CertificateStoreError> {
     let (body, digest) = bytes.split_last_chunk::<DIGEST_LENGTH>().ok_or_else(truncated)?;
     if let Some(password) = access.store_password()

@@ -42,7 +42,7 @@ impl From<der::Error> for CertificateStoreError {
 
 /// What a store is opened for, with the passwords that this needs.
 #[derive(Clone, Copy)]
-pub(crate) enum CertificateStorePurpose<'a> {
+pub(crate) enum KeyStoreOrTrustStore<'a> {
     Keys {
         store_password: Option<&'a str>,
         key_password: Option<&'a str>,
@@ -51,7 +51,7 @@ pub(crate) enum CertificateStorePurpose<'a> {
     Trust { store_password: Option<&'a str> },
 }
 
-impl<'a> CertificateStorePurpose<'a> {
+impl<'a> KeyStoreOrTrustStore<'a> {
     fn store_password(self) -> Option<&'a str> {
         match self {
             Self::Keys { store_password, .. } | Self::Trust { store_password } => store_password,
@@ -99,7 +99,7 @@ impl StoreContents {
         store_password: Option<&str>,
         key_password: Option<&str>,
     ) -> Result<Self, CertificateStoreError> {
-        let access = CertificateStorePurpose::Keys {
+        let access = KeyStoreOrTrustStore::Keys {
             store_password,
             key_password,
         };
@@ -108,10 +108,10 @@ impl StoreContents {
 
     /// Reads a trust store. As in Java, its integrity is checked only if there is a password.
     pub fn of_trust_store(bytes: &[u8], store_password: Option<&str>) -> Result<Self, CertificateStoreError> {
-        Self::read(bytes, CertificateStorePurpose::Trust { store_password })
+        Self::read(bytes, KeyStoreOrTrustStore::Trust { store_password })
     }
 
-    fn read(bytes: &[u8], access: CertificateStorePurpose<'_>) -> Result<Self, CertificateStoreError> {
+    fn read(bytes: &[u8], access: KeyStoreOrTrustStore<'_>) -> Result<Self, CertificateStoreError> {
         match bytes {
             [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => jks::read(bytes, access),
             // A DER sequence of more than 127 bytes, which no text begins with.
@@ -123,10 +123,10 @@ impl StoreContents {
     /// Adds an encrypted key. `decrypt` returns `None` for a wrong password.
     fn add_encrypted_key(
         &mut self,
-        access: CertificateStorePurpose<'_>,
+        access: KeyStoreOrTrustStore<'_>,
         decrypt: impl Fn(&str) -> Result<Option<PrivateKeyDer<'static>>, CertificateStoreError>,
     ) {
-        let CertificateStorePurpose::Keys {
+        let KeyStoreOrTrustStore::Keys {
             store_password,
             key_password,
         } = access

@@ -6,11 +6,11 @@ use der::Decode;
 use pkcs12::pbe_params::EncryptedPrivateKeyInfo;
 use rustls::pki_types::PrivateKeyDer;
 
-use super::{CertificateStoreError, CertificateStorePurpose, StoreContents, pbe};
+use super::{CertificateStoreError, KeyStoreOrTrustStore, StoreContents, pbe};
 
 pub(super) fn read(
     bytes: &[u8],
-    access: CertificateStorePurpose<'_>,
+    access: KeyStoreOrTrustStore<'_>,
 ) -> Result<StoreContents, CertificateStoreError> {
     // Concatenated files can have a byte order mark in the middle, and can lack the line break between two blocks.
     let text = decode_text(bytes)
@@ -55,7 +55,7 @@ fn add_block(
     contents: &mut StoreContents,
     label: &str,
     words: &[&str],
-    access: CertificateStorePurpose<'_>,
+    access: KeyStoreOrTrustStore<'_>,
 ) -> Result<(), CertificateStoreError> {
     let damaged = |part: &str| CertificateStoreError::Damaged(format!("invalid {part} in a {label} block"));
     let decode = |words: &[&str]| STANDARD.decode(words.concat()).map_err(|_| damaged("Base64"));
@@ -64,7 +64,7 @@ fn add_block(
             contents.certificates.push(decode(words)?.into());
             return Ok(());
         }
-        _ if matches!(access, CertificateStorePurpose::Trust { .. }) => return Ok(()),
+        _ if matches!(access, KeyStoreOrTrustStore::Trust { .. }) => return Ok(()),
         "ENCRYPTED PRIVATE KEY" => {
             let info = EncryptedPrivateKeyInfo::from_der(&decode(words)?)?;
             contents.add_encrypted_key(access, |password| pbe::decrypt_key(&info, password));

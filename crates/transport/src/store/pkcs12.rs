@@ -12,7 +12,7 @@ use pkcs12::{CertBag, MacData};
 use ring::hmac;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use super::{CertificateStoreError, CertificateStorePurpose, StoreContents, pbe};
+use super::{CertificateStoreError, KeyStoreOrTrustStore, StoreContents, pbe};
 
 const DATA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.7.1");
 const ENCRYPTED_DATA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.7.6");
@@ -26,7 +26,7 @@ const SHA512: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.
 
 pub(super) fn read(
     bytes: &[u8],
-    access: CertificateStorePurpose<'_>,
+    access: KeyStoreOrTrustStore<'_>,
 ) -> Result<StoreContents, CertificateStoreError> {
     if bytes.get(1) == Some(&0x80) {
         return Err(CertificateStoreError::Unsupported(
@@ -84,7 +84,7 @@ pub(super) fn read(
 
 fn open(
     safe: &ContentInfo,
-    access: CertificateStorePurpose<'_>,
+    access: KeyStoreOrTrustStore<'_>,
 ) -> Result<SafeContents, CertificateStoreError> {
     let content = safe.content.to_der()?;
     match safe.content_type {

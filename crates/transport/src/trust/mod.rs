@@ -26,7 +26,7 @@ use x509_parser::prelude::{GeneralName, X509Certificate, X509Version};
 use crate::StoreContents;
 use crate::material::{TlsError, provider};
 use crate::source::{TlsFileContents, TlsMaterialSource};
-use crate::validation::{CertificateUsage, check_usage, is_issuer, parse};
+use crate::validation::{ServerOrClientUsage, check_usage, is_issuer, parse};
 
 pub(crate) use verifiers::{AcceptAnyServerVerifier, ClientVerifier, HostCheck, ServerVerifier};
 
@@ -117,7 +117,7 @@ impl TrustAnchors {
         &self,
         leaf: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-        usage: CertificateUsage,
+        usage: ServerOrClientUsage,
         now: UnixTime,
     ) -> Result<(), Error> {
         match parse(leaf) {
@@ -132,10 +132,10 @@ impl TrustAnchors {
         }
         match (usage, &self.client_verifier) {
             (_, None) => Err(CertificateError::UnknownIssuer.into()),
-            (CertificateUsage::Client, Some(verifier)) => {
+            (ServerOrClientUsage::Client, Some(verifier)) => {
                 verifier.verify_client_cert(leaf, intermediates, now).map(drop)
             }
-            (CertificateUsage::Server, Some(_)) => {
+            (ServerOrClientUsage::Server, Some(_)) => {
                 let leaf = ParsedCertificate::try_from(leaf)?;
                 verify_server_cert_signed_by_trust_anchor(
                     &leaf,

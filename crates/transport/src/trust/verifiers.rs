@@ -15,7 +15,7 @@ use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, 
 use super::{TrustAnchors, host_name, version1};
 use crate::Certificate;
 use crate::rejected_client::explain;
-use crate::validation::{CertificateUsage, parse};
+use crate::validation::{ServerOrClientUsage, parse};
 
 /// How a client checks that the server's certificate is for the host that it connected to.
 #[derive(Clone, Copy, Debug)]
@@ -107,7 +107,7 @@ impl ServerCertVerifier for ServerVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         self.trust
-            .verify(leaf, intermediates, CertificateUsage::Server, now)?;
+            .verify(leaf, intermediates, ServerOrClientUsage::Server, now)?;
         let is_node = || Certificate::read(leaf).is_ok_and(|peer| peer.node().is_some());
         let is_strict = self.host_check.expects_node && !is_node();
         if self.host_check.enabled || is_strict {
@@ -152,7 +152,7 @@ impl ClientCertVerifier for ClientVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         self.trust
-            .verify(leaf, intermediates, CertificateUsage::Client, now)
+            .verify(leaf, intermediates, ServerOrClientUsage::Client, now)
             .inspect_err(|error| explain(error, leaf, now, &self.place))?;
         Ok(ClientCertVerified::assertion())
     }

@@ -10,7 +10,7 @@ use x509_parser::extensions::ParsedExtension;
 use x509_parser::prelude::X509Certificate;
 
 use super::{TrustAnchors, check_validity, has_name_constraints, is_authority};
-use crate::validation::{CertificateUsage, check_usage, parse};
+use crate::validation::{ServerOrClientUsage, check_usage, parse};
 
 /// The maximum number of intermediate certificates and, below, of signature checks. These are webpki's limits, which
 /// bound the work that a peer can cause.
@@ -24,7 +24,7 @@ pub(super) fn verify(
     trust: &TrustAnchors,
     leaf: &[u8],
     intermediates: &[CertificateDer<'_>],
-    usage: CertificateUsage,
+    usage: ServerOrClientUsage,
     now: UnixTime,
 ) -> Result<(), CertificateError> {
     let leaf = SignedCertificate::parse(leaf).filter(|leaf| leaf.field_count == VERSION_1_FIELDS);

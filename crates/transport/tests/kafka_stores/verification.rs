@@ -5,7 +5,7 @@ use std::sync::Arc;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use security::tls::{NodeTlsSettings, TlsMigrationStage, TlsVersion};
+use security::tls::{NodeTlsSettings, PlaintextToTlsMigrationStage, TlsVersion};
 use tokio::io::AsyncWriteExt;
 use transport::{ClientTls, ServerTls};
 
@@ -240,7 +240,7 @@ async fn a_client_certificate_cannot_pass_for_a_node_by_its_common_name() {
     tls.verify_host_name = false;
     let settings = NodeTlsSettings {
         tls,
-        step: TlsMigrationStage::Require,
+        step: PlaintextToTlsMigrationStage::Require,
         node_id: 1,
         hosts: Vec::new(),
     };

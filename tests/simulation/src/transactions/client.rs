@@ -7,7 +7,7 @@ use coordinator::transaction::{
     AddPartitions, EndTransaction, InitializeProducer, ProducerIdAndEpoch, TransactionPartitions,
     TransactionRequest, TransactionalId,
 };
-use protocol::batch::{TransactionEnd, TransactionVersion};
+use protocol::batch::{TransactionOutcome, TransactionVersion};
 use protocol::{CONSUMER_OFFSETS, ErrorCode, PartitionIndex, ProducerId, TRANSACTION_STATE, TopicName};
 
 use super::topics::Transient;
@@ -74,7 +74,7 @@ pub(super) enum Wish {
     /// Writes the next record.
     Write,
     CommitPosition,
-    End(TransactionEnd),
+    End(TransactionOutcome),
 }
 
 /// A transaction as its client sees it.
@@ -90,7 +90,7 @@ pub(super) struct Open {
     pub(super) transient: Option<Transient>,
     pub(super) added: BTreeSet<Place>,
     position_committed: bool,
-    end: TransactionEnd,
+    end: TransactionOutcome,
     /// The transaction can only be aborted.
     failed: bool,
 }
@@ -135,7 +135,7 @@ pub(super) enum Heard {
     /// It retries the request.
     Again,
     /// Its transaction has ended with this result.
-    Ended(TransactionEnd),
+    Ended(TransactionOutcome),
     /// It must restart as a new process.
     Fatal(ErrorCode),
 }
@@ -212,9 +212,9 @@ impl Client {
             added: BTreeSet::new(),
             position_committed: false,
             end: if random.chance(20) {
-                TransactionEnd::Abort
+                TransactionOutcome::Abort
             } else {
-                TransactionEnd::Commit
+                TransactionOutcome::Commit
             },
             failed: false,
         };
@@ -224,7 +224,7 @@ impl Client {
 
     fn next_wish(&self, open: &Open) -> Wish {
         let place = match (open.transient, open.records.get(open.written)) {
-            _ if open.failed => return Wish::End(TransactionEnd::Abort),
+            _ if open.failed => return Wish::End(TransactionOutcome::Abort),
             (Some(transient), _) => Place::Transient(transient),
             (None, Some(&(partition, _))) => Place::Output(partition),
             (None, None) if open.position_committed => return Wish::End(open.end),
@@ -257,7 +257,7 @@ impl Client {
                     return Heard::Next;
                 };
                 let open = self.open.take().expect("only what is open is ended");
-                if end == TransactionEnd::Commit {
+                if end == TransactionOutcome::Commit {
                     self.position += open.records.len() as u64;
                 }
                 self.requested_change = if open.failed && self.version == TransactionVersion::V1 {
@@ -316,13 +316,13 @@ impl Client {
                     | ErrorCode::InvalidTxnState
                     | ErrorCode::OutOfOrderSequenceNumber
             ),
-            Wish::Add(_) | Wish::End(TransactionEnd::Commit) => code == ErrorCode::TransactionAbortable,
-            Wish::Initialize(_) | Wish::Position | Wish::End(TransactionEnd::Abort) => false,
+            Wish::Add(_) | Wish::End(TransactionOutcome::Commit) => code == ErrorCode::TransactionAbortable,
+            Wish::Initialize(_) | Wish::Position | Wish::End(TransactionOutcome::Abort) => false,
         };
         match &mut self.open {
             Some(open) if must_abort => {
                 open.failed = true;
-                self.requested_change = Wish::End(TransactionEnd::Abort);
+                self.requested_change = Wish::End(TransactionOutcome::Abort);
                 Heard::MustAbort
             }
             _ => Heard::Fatal(code),

@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use coordinator::runtime::{
-    CoordinatorRecord, CoordinatorResult, CoordinatorShard, EventTime, LogRecord, ReplyToken,
+    CoordinatorRecord, CoordinatorResult, CoordinatorShard, EventTime, LogRecord, RequestCorrelationToken,
     ResponseSendCondition,
 };
 use coordinator::transaction::ProducerIdAndEpoch;
 use protocol::{ErrorCode, Offset};
 use replication::EndTransaction;
-use storage::producers::{AppendOrigin, TransactionBeginPermission};
+use storage::producers::{AppendOrigin, TransactionVerificationStatus};
 
 use super::log::{Content, Log, Writer};
 
@@ -19,8 +19,8 @@ pub(super) struct Host<S: CoordinatorShard, A> {
     pub(super) shard: S,
     end: Offset,
     tokens: u64,
-    requested: BTreeMap<ReplyToken, A>,
-    waiting: VecDeque<(Offset, ReplyToken, S::Reply)>,
+    requested: BTreeMap<RequestCorrelationToken, A>,
+    waiting: VecDeque<(Offset, RequestCorrelationToken, S::Reply)>,
     ordered: VecDeque<(Offset, S::Command)>,
 }
 
@@ -97,7 +97,7 @@ impl<S: CoordinatorShard, A> Host<S, A> {
         requester: A,
     ) -> Leaving<S, A> {
         self.tokens += 1;
-        let token = ReplyToken(self.tokens);
+        let token = RequestCorrelationToken(self.tokens);
         self.requested.insert(token, requester);
         let writer = S::writer(&request);
         let outcome = self.shard.handle(now, token, request);
@@ -169,7 +169,7 @@ impl<S: CoordinatorShard, A> Host<S, A> {
         if !outcome.records.is_empty() {
             let content = Content::Records(outcome.records.clone());
             let placed = log.append(
-                AppendOrigin::Coordinator(TransactionBeginPermission::Inside),
+                AppendOrigin::Coordinator(TransactionVerificationStatus::Inside),
                 None,
                 content,
             );

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coordinator::transaction::ProducerIdAndEpoch;
-use protocol::batch::TransactionEnd;
+use protocol::batch::TransactionOutcome;
 use protocol::{Offset, ProducerEpoch, ProducerId};
 
 use super::client::{PARTITIONS, copied, transaction_of};
@@ -15,7 +15,7 @@ struct Life {
     values: Vec<(usize, u64)>,
     /// Whether a commit was ever requested.
     commit_asked: bool,
-    told: Option<TransactionEnd>,
+    told: Option<TransactionOutcome>,
 }
 
 #[derive(Debug, Default)]
@@ -54,7 +54,7 @@ impl Judge {
         self.transactions[transaction].commit_asked = true;
     }
 
-    pub(super) fn told(&mut self, transaction: usize, end: TransactionEnd) {
+    pub(super) fn told(&mut self, transaction: usize, end: TransactionOutcome) {
         self.transactions[transaction].told = Some(end);
     }
 
@@ -101,7 +101,7 @@ impl Judge {
             }
             let is_committed = count != 0;
             let is_right = match life.told {
-                Some(end) => is_committed == (end == TransactionEnd::Commit),
+                Some(end) => is_committed == (end == TransactionOutcome::Commit),
                 None => life.commit_asked || !is_committed,
             };
             if !is_right {

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use coordinator::group::{GroupClient, GroupReply, GroupRequest, GroupShard, VisibleTopics};
-use coordinator::group_runtime::{GroupContext, GroupRequestWithCaller};
-use coordinator::runtime::{EventTime, ReplyToken, TransactionalProducerContext};
+use coordinator::group::{RequestingClientInfo, GroupReply, GroupRequest, GroupShard, AuthorizedTopicsFilter};
+use coordinator::group_runtime::{GroupConfigAndTopicMetadata, GroupRequestWithCaller};
+use coordinator::runtime::{EventTime, RequestCorrelationToken, TransactionalProducerContext};
 use coordinator::transaction::{
-    AddPartitions, MarkerReport, ProducerIdAndEpoch, TransactionPartitions, TransactionReply,
+    AddPartitions, WriteTxnMarkersProgressReport, ProducerIdAndEpoch, TransactionPartitions, TransactionReply,
     TransactionRequest, TransactionShard, TransactionalId, VerifyPartitions,
 };
 use kafka_protocol::messages::TxnOffsetCommitRequest;
@@ -18,13 +18,13 @@ use kafka_protocol::protocol::StrBytes;
 use protocol::batch::TransactionVersion;
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicId, TopicPartition};
 use replication::EndTransaction;
-use storage::producers::{AppendOrigin, TransactionBeginPermission, TransactionVerification};
+use storage::producers::{AppendOrigin, TransactionVerificationStatus, TransactionVerification};
 
 use super::Fault;
 use super::client::{Place, Response};
 use super::host::{Host, Leaving, mark, replay};
 use super::log::{Content, Log, Writer};
-use super::pending::{InFlightMarker, LeaderLocation, NamedPartition as Named, PendingMarkers};
+use super::pending::{InFlightMarker, LeaderLocation, TopicNameAndPartition as Named, PendingMarkers};
 use super::topics::Topics;
 use super::world::{Event, Sender, World};
 
@@ -51,7 +51,7 @@ pub(super) struct Entering {
     producer: ProducerIdAndEpoch,
     version: TransactionVersion,
     what: What,
-    permit: TransactionBeginPermission,
+    permit: TransactionVerificationStatus,
     /// The number of requests sent to the coordinator.
     requested: u32,
 }
@@ -82,7 +82,7 @@ impl Entering {
             producer,
             version,
             what,
-            permit: TransactionBeginPermission::Inside,
+            permit: TransactionVerificationStatus::Inside,
             requested: 0,
         }
     }
@@ -93,7 +93,7 @@ impl Entering {
 pub(super) enum Asker {
     Client(Sender),
     Leader(Box<Entering>),
-    Seat(u64, MarkerReport),
+    Seat(u64, WriteTxnMarkersProgressReport),
 }
 
 /// A request that waits for an offset to be committed.
@@ -156,11 +156,11 @@ impl World {
             Err(_) => self.reject(&pending_batch, ErrorCode::InvalidProducerEpoch),
             Ok(TransactionVerification::Open) => self.append(&pending_batch),
             Ok(TransactionVerification::Ask(_)) if self.fault == Some(Fault::NobodyAsks) => {
-                pending_batch.permit = TransactionBeginPermission::Unverified;
+                pending_batch.permit = TransactionVerificationStatus::Unverified;
                 self.append(&pending_batch);
             }
             Ok(TransactionVerification::Ask(guard)) => {
-                pending_batch.permit = TransactionBeginPermission::Begin(guard);
+                pending_batch.permit = TransactionVerificationStatus::Begin(guard);
                 self.send_question(pending_batch, 0);
             }
         }
@@ -395,7 +395,7 @@ impl World {
         let log = &self.logs[&place];
         match place {
             Place::Offsets if self.groups.is_none() => {
-                self.groups = Some(Host::load(log, &GroupContext::default(), now));
+                self.groups = Some(Host::load(log, &GroupConfigAndTopicMetadata::default(), now));
             }
             Place::State if self.transactions.is_none() => {
                 self.transactions = Some(Host::load(log, &self.config, now));
@@ -414,7 +414,7 @@ impl World {
         let differs = match place {
             Place::Output(_) | Place::Transient(_) => false,
             Place::Offsets => self.groups.as_ref().is_some_and(|host| {
-                let replayed: GroupShard = replay(log, &GroupContext::default());
+                let replayed: GroupShard = replay(log, &GroupConfigAndTopicMetadata::default());
                 replayed.snapshot() != host.shard.snapshot()
             }),
             Place::State => self.transactions.as_mut().is_some_and(|host| {
@@ -509,7 +509,7 @@ impl World {
         };
         let now = self.now();
         let host = self.groups.as_mut().ok_or(ErrorCode::NotCoordinator)?;
-        let outcome = host.shard.handle(now, &caller(8), ReplyToken(u64::MAX), request);
+        let outcome = host.shard.handle(now, &caller(8), RequestCorrelationToken(u64::MAX), request);
         let reply = outcome.replies.into_iter().next().map(|response| response.reply);
         let Some(GroupReply::FetchOffsets(reply)) = reply else {
             unreachable!("an answer about offsets");
@@ -680,7 +680,7 @@ impl World {
         }
     }
 
-    pub(super) fn reported(&mut self, seat: u64, report: &MarkerReport, response: Result<(), ErrorCode>) {
+    pub(super) fn reported(&mut self, seat: u64, report: &WriteTxnMarkersProgressReport, response: Result<(), ErrorCode>) {
         let now = self.instant();
         if let Some(Seat { markers, .. }) = self.seats.get_mut(&seat) {
             markers.reported(report, response, now);
@@ -689,12 +689,12 @@ impl World {
     }
 }
 
-fn caller(api_version: i16) -> GroupClient {
-    GroupClient {
+fn caller(api_version: i16) -> RequestingClientInfo {
+    RequestingClientInfo {
         client_id: text("copier"),
         client_host: text("/127.0.0.1"),
         api_version,
-        topics: VisibleTopics::All,
+        topics: AuthorizedTopicsFilter::All,
     }
 }
 
@@ -720,7 +720,7 @@ fn find(
 /// the log does not record those.
 fn describe(shard: &mut TransactionShard, name: usize, now: EventTime) -> String {
     let id = TransactionalId::from(format!("copier-{name}").as_str());
-    let outcome = shard.handle(now, ReplyToken(u64::MAX), TransactionRequest::Describe(id));
+    let outcome = shard.handle(now, RequestCorrelationToken(u64::MAX), TransactionRequest::Describe(id));
     let reply = outcome.replies.into_iter().next().map(|response| response.reply);
     match reply {
         Some(Ok(TransactionReply::Described(mut view))) => {

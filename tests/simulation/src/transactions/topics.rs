@@ -16,7 +16,7 @@ use super::Fault;
 use super::client::Place;
 use super::known_partitions::knows_partitions;
 use super::log::Log;
-use super::pending::MetadataCatchUpSequenceNumber;
+use super::pending::MetadataRefreshId;
 use super::world::{Event, World};
 
 /// When topic changes end. This is later than the other faults, because few transactions complete during a metadata lag
@@ -210,7 +210,7 @@ impl World {
     pub(super) fn check_metadata(
         &mut self,
         number: u64,
-        check: MetadataCatchUpSequenceNumber,
+        check: MetadataRefreshId,
         offset: usize,
     ) {
         let Some(seat) = self.seats.get_mut(&number) else {

@@ -6,19 +6,19 @@ use std::collections::{BTreeMap, BinaryHeap};
 use coordinator::group::GroupShard;
 use coordinator::runtime::EventTime;
 use coordinator::transaction::{
-    MarkerReport, ProducerIdAndEpoch, TransactionConfig, TransactionFeatureLevel, TransactionMetadata,
+    WriteTxnMarkersProgressReport, ProducerIdAndEpoch, TransactionConfig, TransactionFeatureLevel, TransactionMetadata,
     TransactionPartitions, TransactionRequest, TransactionShard, TransactionStatus, record,
 };
-use protocol::batch::{TransactionEnd, TransactionVersion};
+use protocol::batch::{TransactionOutcome, TransactionVersion};
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-use storage::producers::{AppendOrigin, TransactionBeginPermission};
+use storage::producers::{AppendOrigin, TransactionVerificationStatus};
 
 use super::client::{Client, Heard, PARTITIONS, Place, Response, TIMEOUT_MS, Wish};
 use super::compaction::CompactedPartition;
 use super::host::Host;
 use super::judge::Judge;
 use super::log::{Content, Log};
-use super::pending::{InFlightMarker, MetadataCatchUpSequenceNumber};
+use super::pending::{InFlightMarker, MetadataRefreshId};
 use super::serving::{Asked, Asker, Entering, Seat, Waiter, What};
 use super::topics::Topics;
 use super::{Counts, Fault, Report};
@@ -58,7 +58,7 @@ pub(super) enum Event {
     Mark(Box<InFlightMarker>, Option<u64>),
     /// The result of writing a marker reaches the broker that sent it.
     Marked(u64, Box<InFlightMarker>, Result<(), ErrorCode>),
-    Reported(u64, MarkerReport, Result<(), ErrorCode>),
+    Reported(u64, WriteTxnMarkersProgressReport, Result<(), ErrorCode>),
     Attend(u64),
     Tick,
     Read,
@@ -71,7 +71,7 @@ pub(super) enum Event {
     /// A broker whose metadata had stalled catches up.
     CatchUp(u64),
     /// A broker has the controller's committed offset, and waits for its image to reach it.
-    CheckMetadata(u64, MetadataCatchUpSequenceNumber, usize),
+    CheckMetadata(u64, MetadataRefreshId, usize),
     /// A replica of the compacted partition fetches, compacts, goes down, returns or becomes the leader.
     Compaction,
 }
@@ -224,7 +224,7 @@ impl World {
         });
         let content = Content::Records(known.collect());
         let written = self.log(Place::State).append(
-            AppendOrigin::Coordinator(TransactionBeginPermission::Inside),
+            AppendOrigin::Coordinator(TransactionVerificationStatus::Inside),
             None,
             content,
         );
@@ -396,7 +396,7 @@ impl World {
             }
             (None, ..) => Asked::Position(client.name),
         };
-        if let (Wish::End(TransactionEnd::Commit), Some(open)) = (client.requested_change, &client.open) {
+        if let (Wish::End(TransactionOutcome::Commit), Some(open)) = (client.requested_change, &client.open) {
             let number = open.number;
             self.validate.commit_asked(number);
         }
@@ -442,16 +442,16 @@ impl World {
                 self.validate
                     .told(open.expect("a transaction that was open"), end);
                 match end {
-                    TransactionEnd::Commit => {
+                    TransactionOutcome::Commit => {
                         self.counts.committed += 1;
                         self.committed_ms[name] = now_ms;
                     }
-                    TransactionEnd::Abort => self.counts.aborted += 1,
+                    TransactionOutcome::Abort => self.counts.aborted += 1,
                 }
             }
         }
         let knows_position = matches!(response, Response::Position(_))
-            || received == Heard::Ended(TransactionEnd::Commit) && goes_on && self.random.chance(60);
+            || received == Heard::Ended(TransactionOutcome::Commit) && goes_on && self.random.chance(60);
         if knows_position {
             let number = self.validate.next_transaction();
             let transient = self.topics.newest().filter(|_| self.random.chance(50));

@@ -28,13 +28,14 @@ use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
 use causes::OutOfSyncAnalyzer;
 use partitions::{PartitionProblemKind, PartitionProblems};
 
-/// The timeout for responses from brokers and controllers. A node that is slower is reported as a problem.
+/// How long the health check waits for a response from a broker or controller. A node that is slower is reported as a
+/// problem.
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// The maximum number of problems listed. The counts still include all of them.
+/// The maximum number of problems listed in a health report. The report's totals still count all of them.
 const MAX_PROBLEMS: usize = 100;
 /// The fractions of free disk space below which a disk is reported as a warning and as critical.
 const LITTLE_ROOM: (f64, f64) = (0.1, 0.05);
-/// The advice for a full disk.
+/// The advice that the health report gives for a full disk.
 const MAKE_ROOM: &str = "Lower `retention.ms` or `retention.bytes` of large topics, delete unused topics, or add disks or \
                          brokers. Deleted data frees its space after `file.delete.delay.ms`, or at once if the disk is full.";
 
@@ -72,7 +73,7 @@ async fn look(service: &CallerScopedBrokerService) -> Result<DescribeHealthRespo
     let quorum = quorum.ok();
     let leader = quorum.as_ref().map(|quorum| BrokerId(quorum.leader_id));
     let voters = quorum.iter().flat_map(|quorum| &quorum.voters);
-    let seen = HealthObservations {
+    let seen = HealthReportInputs {
         image: &image,
         controller: leader.filter(|leader| leader.get() >= 0),
         voters: voters.map(|voter| BrokerId(voter.node_id)).collect(),
@@ -83,11 +84,11 @@ async fn look(service: &CallerScopedBrokerService) -> Result<DescribeHealthRespo
     Ok(seen.validate())
 }
 
-/// The observations from which the health report is computed.
-struct HealthObservations<'a> {
+/// The metadata, quorum state and log directory details that are collected to compute the cluster health report.
+struct HealthReportInputs<'a> {
     image: &'a ClusterImage,
     controller: Option<BrokerId>,
-    /// Empty if no controller responded.
+    /// The node ids of the controller quorum's voters. Empty if no controller responded.
     voters: BTreeSet<BrokerId>,
     /// How many voters this broker's `controller.quorum.voters` lists.
     configured_voters: usize,
@@ -134,7 +135,7 @@ fn argument(topic: &str) -> String {
     format!("{separator}{topic}")
 }
 
-impl HealthObservations<'_> {
+impl HealthReportInputs<'_> {
     fn validate(&self) -> DescribeHealthResponse {
         let image = self.image;
         let mut problems = Vec::new();
@@ -315,7 +316,7 @@ fn of_disk(id: BrokerId, directory: &BrokerLogDirectory) -> Option<HealthProblem
     })
 }
 
-/// A short summary that begins with the worst problem.
+/// A short summary of the health report that begins with the worst problem.
 fn summary(health: &DescribeHealthResponse) -> String {
     let count =
         |count: u32, one: &str, many: &str| format!("{count} {}", if count == 1 { one } else { many });

@@ -1,7 +1,7 @@
 //! The public administration service (`proto/ottla/v1/admin.proto`), on the client port of every broker.
 //!
-//! Reads are served from this broker's image. Changes are forwarded to the active controller, and return once this
-//! broker has applied the result.
+//! Reads are served from this broker's metadata image. Changes are forwarded to the active controller, and return once
+//! this broker has applied the result.
 
 mod acls;
 mod convert;
@@ -61,20 +61,21 @@ use crate::control_plane::controller_client::ControllerError;
 use crate::peers::admin;
 use crate::relay::kafka_error;
 use crate::service::{
-    CallerScopedBrokerService, CoordinatorFreshnessCheck, DescribeConfigsError, ForwardingPolicy,
+    CallerScopedBrokerService, MetadataFreshnessCheckMethod, DescribeConfigsError, ForwardingPolicy,
     NoMetadataYet,
 };
 
-/// The timeout for a change if the caller gives none.
+/// The timeout for an admin operation that changes metadata, if the caller gives none.
 const DEFAULT_TIMEOUT_MS: u32 = 30_000;
 /// The maximum timeout that a caller can request.
 const LONGEST_TIMEOUT_MS: u32 = 300_000;
-/// Added to the controller's timeout, so that its own timeout error arrives before the local deadline.
+/// The time that this broker waits beyond the timeout that it sends to the controller, so that the controller's own
+/// timeout error arrives first.
 const MARGIN: Duration = Duration::from_millis(500);
 /// The timeout for a query to the controller or another broker.
 const QUESTION: Duration = Duration::from_secs(5);
 
-/// The admin service of one listener.
+/// The gRPC `Admin` service of one client listener.
 #[derive(Clone, Debug)]
 pub struct AdminService {
     broker: Arc<BrokerContext>,
@@ -88,13 +89,14 @@ impl AdminService {
         Self { broker, listener }
     }
 
-    /// The [`CallerScopedBrokerService`] for the request's sender.
+    /// Returns the [`CallerScopedBrokerService`] that runs operations with the permissions of the request's sender.
     fn service<T>(&self, request: &Request<T>) -> CallerScopedBrokerService {
         let caller = Caller::over_grpc(request, &self.listener);
         CallerScopedBrokerService::new(Arc::clone(&self.broker), caller).notifying(request)
     }
 
-    /// The request's forwarding policy. A request from another broker is not forwarded again.
+    /// Whether this request may be forwarded to other brokers. A request that came from another broker is not forwarded
+    /// again.
     fn reach<T>(&self, request: &Request<T>) -> ForwardingPolicy {
         if self.is_passed_on(request) {
             ForwardingPolicy::Here
@@ -732,7 +734,7 @@ impl Admin for AdminService {
         let service = self.service(&request);
         service.known_view()?;
         let reach = self.reach(&request);
-        let confirmation = CoordinatorFreshnessCheck::of_request(reach, request.metadata());
+        let confirmation = MetadataFreshnessCheckMethod::of_request(reach, request.metadata());
         let listed = service
             .list_every_transaction(request.into_inner(), reach, confirmation)
             .await?;
@@ -856,7 +858,8 @@ impl Admin for AdminService {
     }
 }
 
-/// Parses a scope and a name into a configuration resource. The error goes in the response body.
+/// Parses a resource type (`scope`) and a name into a configuration resource. An error is meant for the response body,
+/// not for a gRPC status.
 fn config_resource(
     scope: i32,
     name: &str,

@@ -22,7 +22,8 @@ use tonic::Status;
 
 use crate::api::console::ConsoleApiError;
 
-/// The size of the chunks in which a download is sent. A download can be interrupted only between chunks.
+/// The size of the chunks in which an HTTP file download is sent. If the client loses access, the download can be
+/// interrupted only between chunks.
 const PIECE_BYTES: usize = 64 << 10;
 
 /// The paths of gRPC methods that respond with a stream.
@@ -48,14 +49,14 @@ pub(super) async fn serve_until(
 ) -> Response {
     let end = end.boxed().shared();
     let is_grpc_stream = STREAMING.contains(request.uri().path());
-    let request = request.map(|body| InterruptibleBody::wrap(body, BodyFraming::Request, end.clone()));
+    let request = request.map(|body| InterruptibleBody::wrap(body, ResponseBodyFraming::Request, end.clone()));
     let response = next.run(request).await;
     let framing = if is_grpc_stream {
-        BodyFraming::Grpc
+        ResponseBodyFraming::Grpc
     } else if has_type(response.headers(), "application/x-ndjson") {
-        BodyFraming::JsonLines
+        ResponseBodyFraming::JsonLines
     } else if has_type(response.headers(), "application/octet-stream") {
-        BodyFraming::Download
+        ResponseBodyFraming::Download
     } else {
         return response;
     };
@@ -80,9 +81,10 @@ fn has_type(headers: &HeaderMap, prefix: &str) -> bool {
     media_type.is_some_and(|value| value.as_bytes().starts_with(prefix.as_bytes()))
 }
 
-/// The framing of a response body, which determines how an interruption is reported in it.
+/// The framing of a response body, which determines how an error is written into it when the client loses access
+/// mid-stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum BodyFraming {
+enum ResponseBodyFraming {
     Request,
     /// gRPC: each frame holds complete messages.
     Grpc,
@@ -91,19 +93,19 @@ enum BodyFraming {
     Download,
 }
 
-type StreamInterruptFuture = Shared<BoxFuture<'static, Status>>;
+type AccessRevokedFuture = Shared<BoxFuture<'static, Status>>;
 
 struct InterruptibleBody {
     inner: Body,
-    framing: BodyFraming,
+    framing: ResponseBodyFraming,
     /// The signal that interrupts the body. `None` once the body has ended.
-    end: Option<StreamInterruptFuture>,
-    /// The part of a download's current frame that has not been sent yet.
+    end: Option<AccessRevokedFuture>,
+    /// The unsent remainder of the current HTTP body frame of a file download, which is sent in smaller chunks.
     rest: Bytes,
 }
 
 impl InterruptibleBody {
-    fn wrap(inner: Body, framing: BodyFraming, end: StreamInterruptFuture) -> Body {
+    fn wrap(inner: Body, framing: ResponseBodyFraming, end: AccessRevokedFuture) -> Body {
         if inner.is_end_stream() {
             return inner;
         }
@@ -117,13 +119,13 @@ impl InterruptibleBody {
 
     fn last_frame(&self, status: Status) -> Result<Frame<Bytes>, axum::Error> {
         match self.framing {
-            BodyFraming::Request | BodyFraming::Download => Err(axum::Error::new(status)),
-            BodyFraming::Grpc => {
+            ResponseBodyFraming::Request | ResponseBodyFraming::Download => Err(axum::Error::new(status)),
+            ResponseBodyFraming::Grpc => {
                 let mut trailers = HeaderMap::new();
                 status.add_header(&mut trailers).map_err(axum::Error::new)?;
                 Ok(Frame::trailers(trailers))
             }
-            BodyFraming::JsonLines => {
+            ResponseBodyFraming::JsonLines => {
                 let mut line = ConsoleApiError::of(&status).line();
                 line.push(b'\n');
                 Ok(Frame::data(line.into()))
@@ -151,7 +153,7 @@ impl HttpBody for InterruptibleBody {
         if self.rest.is_empty() {
             let frame = ready!(Pin::new(&mut self.inner).poll_frame(cx));
             match frame.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref()) {
-                Some(data) if self.framing == BodyFraming::Download => self.rest = data.clone(),
+                Some(data) if self.framing == ResponseBodyFraming::Download => self.rest = data.clone(),
                 Some(_) => return Poll::Ready(frame),
                 None => {
                     self.end = None;

@@ -9,7 +9,7 @@ use rand::RngExt;
 use rand::distr::Alphanumeric;
 use security::kerberos::{KerberosError, SecurityContext};
 use security::sasl::{
-    CredentialLookup, CredentialLookupResult, PasswordCheck, SaslSettings, Token, TokenError, verify_token,
+    CredentialLookupRequest, CredentialLookupResult, PasswordCheckResult, SaslSettings, Token, TokenError, verify_token,
 };
 use security::{Secret, scram};
 use server::login_failures::LoginFailures;
@@ -20,7 +20,7 @@ use super::kerberos::{KerberosAcceptor, KeytabFileError};
 use super::provider_keys::{JwksCache, JwksUnavailable};
 use crate::control_plane::session::MetadataImageStore;
 
-/// The length of a nonce in characters, which gives more than 128 random bits.
+/// The length of a SCRAM nonce in characters, which gives more than 128 random bits.
 const NONCE: usize = 24;
 
 /// Why a listener cannot verify logins.
@@ -83,18 +83,18 @@ impl CredentialVerifier {
         sleep(self.failures.note(address, delay, Instant::now())).await;
     }
 
-    pub(crate) async fn resolve_lookup(&self, question: CredentialLookup) -> CredentialLookupResult {
+    pub(crate) async fn resolve_lookup(&self, question: CredentialLookupRequest) -> CredentialLookupResult {
         match question {
-            CredentialLookup::Credential { user, mechanism } => CredentialLookupResult::Credential {
+            CredentialLookupRequest::Credential { user, mechanism } => CredentialLookupResult::Credential {
                 credential: scram::credential_for(&self.images.current().scram_credentials, &user, mechanism),
                 nonce: nonce(),
             },
-            CredentialLookup::Password { user, password } => CredentialLookupResult::Password(
+            CredentialLookupRequest::Password { user, password } => CredentialLookupResult::Password(
                 self.check_with(SaslSettings::check_password, user, password)
                     .await,
             ),
-            CredentialLookup::Token(token) => CredentialLookupResult::Token(self.check_token(&token).await),
-            CredentialLookup::Ticket(token) => {
+            CredentialLookupRequest::Token(token) => CredentialLookupResult::Token(self.check_token(&token).await),
+            CredentialLookupRequest::Ticket(token) => {
                 CredentialLookupResult::Ticket(self.check_ticket(token).await.map(Box::new))
             }
         }
@@ -113,17 +113,17 @@ impl CredentialVerifier {
     }
 
     /// Whether any mechanism of the listener would accept this password.
-    pub(crate) async fn check_basic_password(&self, user: String, password: Secret) -> PasswordCheck {
+    pub(crate) async fn check_basic_password(&self, user: String, password: Secret) -> PasswordCheckResult {
         self.check_with(SaslSettings::check_basic_password, user, password)
             .await
     }
 
     async fn check_with(
         &self,
-        check: fn(&SaslSettings, &scram::ScramCredentials, &str, &Secret) -> PasswordCheck,
+        check: fn(&SaslSettings, &scram::ScramCredentials, &str, &Secret) -> PasswordCheckResult,
         user: String,
         password: Secret,
-    ) -> PasswordCheck {
+    ) -> PasswordCheckResult {
         let _turn = self
             .hashing
             .acquire()

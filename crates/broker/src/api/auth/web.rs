@@ -15,7 +15,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use parking_lot::Mutex;
 use ring::hmac;
-use security::sasl::{PasswordCheck, SaslMechanism};
+use security::sasl::{PasswordCheckResult, SaslMechanism};
 use security::scram::http::{AUTHENTICATION_INFO, AuthHeaderParameters, MECHANISMS};
 use security::scram::{self, ScramChallenge, ScramCredentials, ScramMechanism, ScramServer};
 use security::{Principal, Secret};
@@ -31,7 +31,7 @@ use server::log_limiter::LogRateLimiter;
 
 /// The paths of health probes, which need no authentication.
 const OPEN: [&str; 3] = ["/livez", "/readyz", "/grpc.health.v1.Health/"];
-/// The maximum number of cached passwords. At this limit, the cache is cleared.
+/// The maximum number of verified HTTP Basic passwords that are cached. At this limit, the cache is cleared.
 const REMEMBERED: usize = 10_000;
 
 /// Requires authentication for `router`. Handlers find the caller's [`Principal`] in the request's extensions.
@@ -75,7 +75,7 @@ struct HttpAuthenticator {
 struct PendingScramExchange {
     mechanism: ScramMechanism,
     challenge: ScramChallenge,
-    /// The credential that the challenge was made from.
+    /// The user's stored SCRAM credential, whose salt and iteration count were sent in the challenge.
     credential: scram::ScramCredential,
 }
 
@@ -87,7 +87,7 @@ enum AuthorizationHeaderOutcome {
         /// The SCRAM server proof, which is sent in the `Authentication-Info` header.
         server_proof: Option<AuthHeaderParameters>,
     },
-    /// The client has to respond to this `WWW-Authenticate`.
+    /// Authentication needs another round trip. The string is the `WWW-Authenticate` challenge to send to the client.
     Challenge(String),
 }
 
@@ -193,7 +193,7 @@ impl HttpAuthenticator {
                 let check = self
                     .verifier
                     .check_basic_password(user.to_owned(), Secret::new(password));
-                if check.await == PasswordCheck::Wrong {
+                if check.await == PasswordCheckResult::Wrong {
                     return Err(format!("wrong password for user {user:?}, or no such user"));
                 }
                 let principal = Principal::user(user);
@@ -291,7 +291,7 @@ impl HttpAuthenticator {
     }
 }
 
-/// 401, or UNAUTHENTICATED if the request was a gRPC call.
+/// The response to an unauthenticated request: HTTP 401, or UNAUTHENTICATED if the request was a gRPC call.
 fn unauthenticated(request: &HeaderMap) -> Response {
     const WHY: &str = "authentication is required: send a valid Authorization header";
     if interrupt::is_grpc(request) {

@@ -40,7 +40,7 @@ const STREAMED_BYTES: usize = 72 << 20;
 /// The console's client id, which quotas use.
 const CLIENT_ID: &str = "ottla-console";
 
-/// The state shared by all JSON calls on a broker.
+/// The state shared by all requests to the console's JSON API on a broker.
 #[derive(Clone, Debug)]
 pub(crate) struct JsonApiState {
     reading: Arc<Semaphore>,
@@ -143,7 +143,7 @@ pub(super) async fn call(
     Ok(([(header::CONTENT_TYPE, media_type)], json).into_response())
 }
 
-/// A client of the broker's own services.
+/// Creates an in-process gRPC client for the broker's own services, with a message size limit of `largest` bytes.
 pub(super) async fn client(grpc: &Routes, largest: usize) -> Result<Grpc<Routes>, ConsoleApiError> {
     let mut client = Grpc::new(grpc.clone()).max_decoding_message_size(largest);
     match client.ready().await {
@@ -234,7 +234,7 @@ mod tests {
     use tokio_util::sync::CancellationToken;
     use tower::ServiceExt;
 
-    use super::super::{AuthorizationMode, ConsoleBrokerInfo, ConsoleLoginMethod, ConsoleRights, KnownHosts};
+    use super::super::{AuthorizationMode, ConsoleBrokerInfo, ConsoleLoginMethod, ConsoleRights, AllowedHostNames};
     use super::*;
     use crate::config::ConsoleAccess;
     use crate::control_plane::identity::NodeIdentity;
@@ -248,7 +248,7 @@ mod tests {
                 access,
                 validated: AuthorizationMode::Disabled,
             },
-            names: KnownHosts::default(),
+            names: AllowedHostNames::default(),
             about: ConsoleBrokerInfo {
                 identity: Arc::new(identity),
                 login: ConsoleLoginMethod::None,

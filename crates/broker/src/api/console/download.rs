@@ -28,17 +28,17 @@ pub(super) struct DownloadQuery {
     topic: String,
     partition: i32,
     offset: i64,
-    part: RecordPart,
+    part: RecordKeyOrValue,
 }
 
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum RecordPart {
+enum RecordKeyOrValue {
     Key,
     Value,
 }
 
-impl RecordPart {
+impl RecordKeyOrValue {
     const fn name(self) -> &'static str {
         match self {
             Self::Key => "key",
@@ -124,8 +124,8 @@ async fn find(console: &Console, wanted: &DownloadQuery, request: Request) -> Re
         .find(|record| record.offset == wanted.offset);
     let record = record.ok_or_else(|| missing("record"))?;
     let bytes = match wanted.part {
-        RecordPart::Key => record.key,
-        RecordPart::Value => record.value,
+        RecordKeyOrValue::Key => record.key,
+        RecordKeyOrValue::Value => record.value,
     };
     bytes.ok_or_else(|| missing(wanted.part.name()))
 }

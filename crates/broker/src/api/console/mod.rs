@@ -23,23 +23,23 @@ use tonic::service::Routes;
 pub(crate) use call::JsonApiState;
 pub(crate) use failure::ConsoleApiError;
 pub(crate) use rights::{AuthorizationMode, ConsoleRights};
-use server::http::origin::KnownHosts;
+use server::http::origin::AllowedHostNames;
 pub(crate) use session::{ConsoleBrokerInfo, ConsoleLoginMethod};
 
-/// The console of one listener.
+/// The web console (static pages and JSON API) as served on one listener.
 #[derive(Clone, Debug)]
 pub(crate) struct Console {
     /// The same services that gRPC clients call.
     pub(crate) grpc: Routes,
     pub(crate) rights: ConsoleRights,
     /// The host names that browsers may use for this broker.
-    pub(crate) names: KnownHosts,
+    pub(crate) names: AllowedHostNames,
     pub(crate) about: ConsoleBrokerInfo,
     pub(crate) calls: JsonApiState,
 }
 
 impl Console {
-    /// The routes for the console's pages and calls. Empty if the console is off.
+    /// The HTTP routes for the console's pages and JSON API. Empty if the console is disabled.
     pub(crate) fn router(self) -> Router {
         if self.rights.are_off() {
             return Router::new();

@@ -4,7 +4,7 @@
 //!
 //! - `Host` is the name that the browser resolved. An attacker's DNS can point a name at this broker but cannot change
 //!   the header.
-//! - `ClientTlsSource` identifies the calling page.
+//! - `Origin` identifies the calling page.
 //! - A custom header on a cross-site request requires a CORS preflight, which this server never grants.
 
 use std::sync::Arc;
@@ -14,12 +14,13 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
-use server::http::origin::{KnownHosts, is_own_origin, split_authority};
+use server::http::origin::{AllowedHostNames, is_own_origin, split_authority};
 
 use super::Console;
 use super::failure::ConsoleApiError;
 
-/// The custom header that the console's pages and deliberate API clients send.
+/// The custom header that every console API request must carry. A page from another site cannot send it without a CORS
+/// preflight.
 const CONSOLE: HeaderName = HeaderName::from_static("ottla-console");
 /// The header in which a browser reports the calling page's relation to this origin.
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
@@ -61,7 +62,7 @@ pub(super) async fn enter(State(console): State<Arc<Console>>, request: Request,
 }
 
 /// The reason for rejecting a request, if any.
-fn reject<B>(names: &KnownHosts, request: &http::Request<B>) -> Option<String> {
+fn reject<B>(names: &AllowedHostNames, request: &http::Request<B>) -> Option<String> {
     let headers = request.headers();
     // HTTP/2 carries the host in the URI's authority.
     let authority = request.uri().authority().map(ToString::to_string);
@@ -109,7 +110,7 @@ mod tests {
     use super::*;
 
     fn refused(method: &str, uri: &str, headers: &[(&str, &str)]) -> Option<String> {
-        let names = KnownHosts::new(["Kafka-1.example".to_owned(), "10.0.0.5".to_owned(), String::new()]);
+        let names = AllowedHostNames::new(["Kafka-1.example".to_owned(), "10.0.0.5".to_owned(), String::new()]);
         let mut request = http::Request::builder().method(method).uri(uri);
         for (name, value) in headers {
             request = request.header(*name, *value);

@@ -9,7 +9,7 @@ use kafka_protocol::messages::ApiKey;
 use protocol::ErrorCode;
 
 use super::RequestContext;
-use super::dispatch::{FatalRequestError, RequestStartFuture};
+use super::dispatch::{FatalRequestError, RequestDispatchFuture};
 use super::handlers;
 use crate::metric_names;
 
@@ -22,14 +22,14 @@ pub struct KafkaApi {
     pub advertised_from: i16,
     /// The lowest version that is served. A lower one closes the connection.
     pub served_from: i16,
-    /// Highest version, advertised and served.
+    /// The highest version of the API that is advertised and served.
     pub to: i16,
     /// Decodes a request body whose lengths and counts have been validated, and starts its handler.
     pub(crate) begin: RequestHandlerFn,
 }
 
 /// A function that decodes a request body and starts its handler.
-pub(crate) type RequestHandlerFn = fn(RequestContext, Bytes) -> Result<RequestStartFuture, FatalRequestError>;
+pub(crate) type RequestHandlerFn = fn(RequestContext, Bytes) -> Result<RequestDispatchFuture, FatalRequestError>;
 
 /// API names by key.
 static NAMES: LazyLock<BTreeMap<i16, String>> = LazyLock::new(|| {
@@ -38,7 +38,7 @@ static NAMES: LazyLock<BTreeMap<i16, String>> = LazyLock::new(|| {
 });
 
 impl KafkaApi {
-    /// An API whose advertised versions are all served.
+    /// Creates a table entry for an API that advertises and serves the versions `from` to `to`.
     pub(crate) const fn new(key: ApiKey, from: i16, to: i16, begin: RequestHandlerFn) -> Self {
         Self {
             key,

@@ -16,12 +16,12 @@ use storage::TransferMode;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::dispatch::{ClassifiedRequest, FatalRequestError, ResponseFuture, ValidatedFrame};
+use super::dispatch::{RequestOrUnsupportedApiVersions, FatalRequestError, ResponseFuture, ValidatedRequestFrame};
 use super::frame::FrameError;
 use super::frames::{FrameReader, RequestFrame};
 use super::handlers::api_versions;
 use super::login::{SaslAuthenticator, SaslLoginError};
-use super::rejected_batches::RejectedBatches;
+use super::rejected_batches::RejectedProduceBatches;
 use super::response_writer::ResponseWriter;
 use super::throttle::ThrottledRequest;
 use super::{EncodedResponse, RequestContext, dispatch, throttle};
@@ -156,17 +156,17 @@ async fn run(
     let mut only_produce = true;
     // At most one request is starting at a time, so appends follow arrival order. Nothing is read meanwhile, so a
     // received batch is appended even if the client has disconnected.
-    let mut starting: Option<OrderedRequestPhaseFuture> = None;
-    let mut held: Option<ClassifiedRequest> = None;
+    let mut starting: Option<InOrderRequestDispatchFuture> = None;
+    let mut held: Option<RequestOrUnsupportedApiVersions> = None;
     let mut memory = MemoryReservation::default();
     let mut deadline = Instant::now() + idle;
     // A client over its quota gets the response immediately, and its connection is then muted (KIP-219).
     let mut muted_until: Option<Instant> = None;
 
     loop {
-        let may_start = |next: &mut ClassifiedRequest| match next {
-            ClassifiedRequest::UnknownApiVersions { .. } => true,
-            ClassifiedRequest::Request(next) => {
+        let may_start = |next: &mut RequestOrUnsupportedApiVersions| match next {
+            RequestOrUnsupportedApiVersions::UnknownApiVersions { .. } => true,
+            RequestOrUnsupportedApiVersions::Request(next) => {
                 in_flight.is_empty()
                     || (only_produce
                         && next.api.key == ApiKey::Produce
@@ -180,7 +180,7 @@ async fn run(
             let again =
                 again.and_then(|authenticator| authenticator.begins_again(&next).then_some(authenticator));
             match (next, again) {
-                (ClassifiedRequest::Request(checked), Some(authenticator)) => {
+                (RequestOrUnsupportedApiVersions::Request(checked), Some(authenticator)) => {
                     let versions = |checked| response(&broker, &client, checked);
                     let login = authenticator.log_in(Some(checked), &mut frames, versions);
                     if stop.run_until_cancelled(login).await.transpose()?.is_none() {
@@ -188,13 +188,13 @@ async fn run(
                     }
                     deadline = Instant::now() + idle;
                 }
-                (ClassifiedRequest::Request(checked), None) => {
+                (RequestOrUnsupportedApiVersions::Request(checked), None) => {
                     only_produce = checked.api.key == ApiKey::Produce;
                     let memory = std::mem::take(&mut memory);
                     let refused = Arc::clone(&rejected_batches);
                     starting = Some(start(&broker, &client, checked, memory, transfer, refused)?);
                 }
-                (ClassifiedRequest::UnknownApiVersions { correlation_id }, _) => {
+                (RequestOrUnsupportedApiVersions::UnknownApiVersions { correlation_id }, _) => {
                     let response =
                         api_versions::unsupported(correlation_id).map_err(FatalRequestError::from)?;
                     in_flight.push_back(Box::pin(std::future::ready((0, Ok(Some(response).into())))));
@@ -265,10 +265,10 @@ async fn run(
     }
 }
 
-/// A pending response, with the size of its request.
+/// A future for a request that is being handled. It resolves to the request's size in bytes and its outcome.
 type InFlightRequest = BoxFuture<'static, (usize, Result<RequestOutcome, FatalRequestError>)>;
 
-/// The outcome of a request.
+/// The result of handling a request: the response to send, if any, and the throttle time.
 struct RequestOutcome {
     response: Option<EncodedResponse>,
     /// The throttle time for exceeding a quota.
@@ -282,20 +282,20 @@ impl From<Option<EncodedResponse>> for RequestOutcome {
     }
 }
 
-/// The first phase of handling a request, which runs in request order. It resolves to the request's size and its
-/// pending response.
-type OrderedRequestPhaseFuture = BoxFuture<'static, Result<(usize, InFlightRequest), FatalRequestError>>;
+/// The part of handling a request that must finish before the connection's next request starts, such as queueing a
+/// Produce request's appends. It resolves to the request's size and the future of its response.
+type InOrderRequestDispatchFuture = BoxFuture<'static, Result<(usize, InFlightRequest), FatalRequestError>>;
 
 /// Starts a request, which holds `memory` until its response is ready. The returned future records request metrics.
 fn start(
     broker: &Arc<BrokerContext>,
     client: &Arc<ClientConnection>,
-    checked: ValidatedFrame,
+    checked: ValidatedRequestFrame,
     memory: MemoryReservation,
     transfer: TransferMode,
-    rejected_batches: Arc<Mutex<RejectedBatches>>,
-) -> Result<OrderedRequestPhaseFuture, FatalRequestError> {
-    let ValidatedFrame {
+    rejected_batches: Arc<Mutex<RejectedProduceBatches>>,
+) -> Result<InOrderRequestDispatchFuture, FatalRequestError> {
+    let ValidatedRequestFrame {
         api,
         version,
         correlation_id,
@@ -387,11 +387,11 @@ async fn within_quotas(
     })
 }
 
-/// Handles a request while no other is in flight.
+/// Handles one request to completion, for use when no other request is in flight on the connection.
 async fn response(
     broker: &Arc<BrokerContext>,
     client: &Arc<ClientConnection>,
-    checked: ValidatedFrame,
+    checked: ValidatedRequestFrame,
 ) -> Result<Option<EncodedResponse>, FatalRequestError> {
     let (memory, refused) = (MemoryReservation::default(), Arc::default());
     let (_, pending) = start(broker, client, checked, memory, TransferMode::Copy, refused)?.await?;

@@ -29,7 +29,7 @@ pub(crate) enum FatalRequestError {
     UnsupportedVersion {
         /// The API key.
         key: ApiKey,
-        /// The client's version.
+        /// The API version in the client's request.
         version: i16,
     },
     /// The request's lengths and counts were valid, but the codec could not decode it.
@@ -50,9 +50,9 @@ pub(crate) enum FatalRequestError {
     Unacknowledged(protocol::ErrorCode),
 }
 
-/// The first phase of handling a request, which runs in request order. It resolves to the future that produces the
-/// response.
-pub(crate) type RequestStartFuture =
+/// The part of handling a request that must finish before the connection's next request starts, such as queueing a
+/// Produce request's appends. It resolves to the future that produces the response.
+pub(crate) type RequestDispatchFuture =
     Pin<Box<dyn Future<Output = Result<ResponseFuture, FatalRequestError>> + Send>>;
 
 /// A pending response. It resolves to `None` if the request has no response (acks=0).
@@ -61,7 +61,7 @@ pub(crate) type ResponseFuture =
 
 /// A request frame whose header has been parsed and whose body has valid lengths and counts.
 #[derive(Debug)]
-pub(crate) struct ValidatedFrame {
+pub(crate) struct ValidatedRequestFrame {
     pub(crate) api: &'static KafkaApi,
     pub(crate) version: i16,
     pub(crate) correlation_id: i32,
@@ -69,19 +69,19 @@ pub(crate) struct ValidatedFrame {
     pub(crate) body: Bytes,
 }
 
-/// The kind of request in a frame.
+/// The result of parsing a frame's header: a request to dispatch, or an ApiVersions request in an unsupported version.
 #[derive(Debug)]
-pub(crate) enum ClassifiedRequest {
-    /// A request for a handler.
-    Request(ValidatedFrame),
+pub(crate) enum RequestOrUnsupportedApiVersions {
+    /// A valid request that is ready to be dispatched to its API's handler.
+    Request(ValidatedRequestFrame),
     /// An ApiVersions request in an unsupported version. The broker responds without reading its body.
     UnknownApiVersions {
-        /// Echoed in the response.
+        /// The request's correlation id, which the response echoes.
         correlation_id: i32,
     },
 }
 
-impl ClassifiedRequest {
+impl RequestOrUnsupportedApiVersions {
     /// Whether it is a request of this API.
     pub(crate) fn is(&self, key: ApiKey) -> bool {
         matches!(self, Self::Request(checked) if checked.api.key == key)
@@ -89,7 +89,7 @@ impl ClassifiedRequest {
 }
 
 /// Parses a frame's request header, and validates the lengths and counts in its body.
-pub(crate) fn classify(frame: &Bytes) -> Result<ClassifiedRequest, FatalRequestError> {
+pub(crate) fn classify(frame: &Bytes) -> Result<RequestOrUnsupportedApiVersions, FatalRequestError> {
     // The first eight bytes are the same in every header version.
     let Some(&[k0, k1, v0, v1, c0, c1, c2, c3]) = frame.first_chunk::<8>() else {
         return Err(FatalRequestError::UnknownApi(-1));
@@ -98,7 +98,7 @@ pub(crate) fn classify(frame: &Bytes) -> Result<ClassifiedRequest, FatalRequestE
     let api = api::find(key).ok_or(FatalRequestError::UnknownApi(key))?;
     if !api.serves(version) {
         if api.key == ApiKey::ApiVersions {
-            return Ok(ClassifiedRequest::UnknownApiVersions {
+            return Ok(RequestOrUnsupportedApiVersions::UnknownApiVersions {
                 correlation_id: i32::from_be_bytes([c0, c1, c2, c3]),
             });
         }
@@ -110,7 +110,7 @@ pub(crate) fn classify(frame: &Bytes) -> Result<ClassifiedRequest, FatalRequestE
     let (header, header_len) = guard::parse_header(frame)?;
     let body = frame.slice(header_len..);
     guard::check_body(api.key, version, &body)?;
-    Ok(ClassifiedRequest::Request(ValidatedFrame {
+    Ok(RequestOrUnsupportedApiVersions::Request(ValidatedRequestFrame {
         api,
         version,
         correlation_id: header.correlation_id,
@@ -125,14 +125,15 @@ pub(crate) fn begin(
     api: &KafkaApi,
     request: RequestContext,
     body: Bytes,
-) -> Result<RequestStartFuture, FatalRequestError> {
+) -> Result<RequestDispatchFuture, FatalRequestError> {
     (api.begin)(request, body)
 }
 
-/// Wraps a handler that needs no ordering. Its work begins when the response is polled.
+/// Wraps a handler that has no work to do before the connection's next request starts. All its work happens when the
+/// response future is polled.
 pub(crate) fn started(
     response: impl Future<Output = Result<Option<EncodedResponse>, FatalRequestError>> + Send + 'static,
-) -> RequestStartFuture {
+) -> RequestDispatchFuture {
     let pending: ResponseFuture = Box::pin(response);
     Box::pin(std::future::ready(Ok(pending)))
 }
@@ -158,7 +159,7 @@ pub(crate) fn run<M, R, F, Fut>(
     request: RequestContext,
     body: Bytes,
     handle: F,
-) -> Result<RequestStartFuture, FatalRequestError>
+) -> Result<RequestDispatchFuture, FatalRequestError>
 where
     M: Decodable,
     R: Encodable + HeaderVersion,

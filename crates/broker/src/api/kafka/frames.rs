@@ -6,7 +6,7 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
 use futures::{Stream, StreamExt};
-use replication::ReplicaCopyAdmissionQueue;
+use replication::ReplicaCopyConcurrencyLimiter;
 use tokio::io::AsyncRead;
 use tokio_util::codec::FramedRead;
 
@@ -16,18 +16,19 @@ use server::listener::stall::StallTimer;
 
 /// The initial capacity of the read buffer.
 const CAPACITY: usize = 16 * 1024;
-/// The size above which a frame is read in pieces, each of which waits its turn in the queue for bulk I/O. It exceeds a
-/// usual Produce request. Such frames fill newly allocated memory, which is slow.
+/// The size above which a request frame is read in pieces that are interleaved with other connections' large reads and
+/// writes. It exceeds a usual Produce request. Such frames fill newly allocated memory, which is slow.
 const BULK_FRAME: usize = 2 << 20;
 
 /// A client's stream of frames. It enforces the memory budget and times out a client that stalls while holding memory.
 pub(crate) struct FrameReader<R> {
     cut: FramedRead<R, FrameDecoder>,
     memory: ClientMemoryPool,
-    bulk: ReplicaCopyAdmissionQueue,
+    bulk: ReplicaCopyConcurrencyLimiter,
     /// The size of the incoming frame, if it is large.
     size: usize,
-    /// The pending wait in the queue for bulk I/O, after which the next piece of a large frame may be read.
+    /// The wait for this connection's turn to read the next piece of a large frame. Large transfers take turns so that
+    /// they do not delay other clients.
     piece: Option<BoxFuture<'static, ()>>,
     /// The pending memory reservation for a large frame. Nothing is read until it is granted.
     turn: Option<BoxFuture<'static, MemoryReservation>>,
@@ -56,7 +57,7 @@ impl<R: AsyncRead> FrameReader<R> {
         read: R,
         largest: usize,
         memory: ClientMemoryPool,
-        bulk: ReplicaCopyAdmissionQueue,
+        bulk: ReplicaCopyConcurrencyLimiter,
     ) -> Self {
         Self {
             cut: FramedRead::with_capacity(read, FrameDecoder::new(largest), CAPACITY),
@@ -74,12 +75,13 @@ impl<R: AsyncRead> FrameReader<R> {
         self.cut.get_mut()
     }
 
-    /// Applies these bounds from the next frame on.
+    /// Applies these frame size limits from the next frame on.
     pub(crate) fn expect(&mut self, bounds: FrameSizeLimits) {
         self.cut.decoder_mut().expect(bounds);
     }
 
-    /// Ready when the connection may read the next piece of the frame.
+    /// Polls for this connection's turn to read the next piece of a large frame. Large transfers take turns so that
+    /// they do not delay other clients.
     fn poll_piece(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if self.size > BULK_FRAME {
             let (bulk, size) = (self.bulk.clone(), self.size);
@@ -166,13 +168,13 @@ mod tests {
             ours,
             100 * MIB,
             memory.clone(),
-            ReplicaCopyAdmissionQueue::default(),
+            ReplicaCopyConcurrencyLimiter::default(),
         );
         let mut second = FrameReader::new(
             other.1,
             100 * MIB,
             memory.clone(),
-            ReplicaCopyAdmissionQueue::default(),
+            ReplicaCopyConcurrencyLimiter::default(),
         );
         tokio::spawn(async move { client.write_all(&frame(3 * MIB)).await.map(|()| client) });
         let writing = tokio::spawn(async move {
@@ -201,7 +203,7 @@ mod tests {
             ours,
             100 * MIB,
             memory.clone(),
-            ReplicaCopyAdmissionQueue::default(),
+            ReplicaCopyConcurrencyLimiter::default(),
         );
         client
             .write_all(&frame(30 * MIB)[..MIB])

@@ -23,7 +23,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, timeout_at};
 
 use super::EncodedResponse;
-use super::dispatch::{self, ClassifiedRequest, FatalRequestError, ValidatedFrame};
+use super::dispatch::{self, RequestOrUnsupportedApiVersions, FatalRequestError, ValidatedRequestFrame};
 use super::frame::FrameSizeLimits;
 use super::frames::FrameReader;
 use super::handlers::api_versions;
@@ -76,7 +76,7 @@ pub(super) struct SaslAuthenticator {
 #[derive(Debug)]
 enum LoginMessage {
     /// ApiVersions, in a version that is served.
-    Versions(ValidatedFrame),
+    Versions(ValidatedRequestFrame),
     /// ApiVersions, in an unsupported version.
     UnknownVersions { correlation_id: i32 },
     /// SaslHandshake.
@@ -95,7 +95,7 @@ enum LoginMessage {
     Other,
 }
 
-/// The header fields needed to encode a response.
+/// The request's header fields that are needed to encode its response.
 #[derive(Clone, Copy, Debug)]
 struct ResponseHeaderFields {
     version: i16,
@@ -127,7 +127,7 @@ impl SaslAuthenticator {
     }
 
     /// Whether this request starts re-authentication. Otherwise it is handled as a normal request.
-    pub(super) fn begins_again(&mut self, request: &ClassifiedRequest) -> bool {
+    pub(super) fn begins_again(&mut self, request: &RequestOrUnsupportedApiVersions) -> bool {
         request.is(ApiKey::SaslHandshake) && self.login.may_begin_again(std::time::Instant::now())
     }
 
@@ -135,9 +135,9 @@ impl SaslAuthenticator {
     /// handles ApiVersions.
     pub(super) async fn log_in<S, V>(
         &mut self,
-        first: Option<ValidatedFrame>,
+        first: Option<ValidatedRequestFrame>,
         frames: &mut FrameReader<S>,
-        versions: impl Fn(ValidatedFrame) -> V,
+        versions: impl Fn(ValidatedRequestFrame) -> V,
     ) -> Result<Principal, SaslLoginError>
     where
         S: AsyncRead + AsyncWrite + Unpin,
@@ -159,9 +159,9 @@ impl SaslAuthenticator {
 
     async fn talk<S, V>(
         &mut self,
-        first: Option<ValidatedFrame>,
+        first: Option<ValidatedRequestFrame>,
         frames: &mut FrameReader<S>,
-        versions: impl Fn(ValidatedFrame) -> V,
+        versions: impl Fn(ValidatedRequestFrame) -> V,
     ) -> Result<Principal, SaslLoginError>
     where
         S: AsyncRead + AsyncWrite + Unpin,
@@ -247,14 +247,14 @@ impl LoginMessage {
             return Ok(Self::Other);
         }
         match dispatch::classify(&frame)? {
-            ClassifiedRequest::Request(checked) => Self::request(checked),
-            ClassifiedRequest::UnknownApiVersions { correlation_id } => {
+            RequestOrUnsupportedApiVersions::Request(checked) => Self::request(checked),
+            RequestOrUnsupportedApiVersions::UnknownApiVersions { correlation_id } => {
                 Ok(Self::UnknownVersions { correlation_id })
             }
         }
     }
 
-    fn request(checked: ValidatedFrame) -> Result<Self, FatalRequestError> {
+    fn request(checked: ValidatedRequestFrame) -> Result<Self, FatalRequestError> {
         let reply = ResponseHeaderFields {
             version: checked.version,
             correlation_id: checked.correlation_id,
@@ -289,7 +289,7 @@ impl LoginMessage {
         }
     }
 
-    /// The response to this message, or `None` if the protocol has no way to respond.
+    /// Encodes the response to this SASL message, or returns `None` if the protocol has no way to respond to it.
     fn response(
         self,
         settings: &SaslSettings,
@@ -358,8 +358,8 @@ fn code(step: &Result<LoginAction, LoginFailureReason>) -> i16 {
     code.code()
 }
 
-fn decode<M: Decodable>(checked: ValidatedFrame) -> Result<M, FatalRequestError> {
-    let ValidatedFrame {
+fn decode<M: Decodable>(checked: ValidatedRequestFrame) -> Result<M, FatalRequestError> {
+    let ValidatedRequestFrame {
         api, version, body, ..
     } = checked;
     dispatch::decode_as(api.key, version, body)

@@ -21,12 +21,12 @@ use tokio::time::Instant;
 
 use super::topic_ref::TopicRef;
 
-/// How long errors are kept after the last rejection. In-flight batches arrive within this time, which is the clients'
-/// default `request.timeout.ms`.
+/// How long a connection remembers its rejected batches after the last rejection. The producer's other in-flight
+/// batches arrive within this time, which is the clients' default `request.timeout.ms`.
 const KEPT_FOR: Duration = Duration::from_secs(30);
 
-/// The maximum number of rejections tracked per connection. One per partition that the producer writes to is enough.
-/// Beyond the limit, the result of the log append is returned unchanged.
+/// The maximum number of rejected batches that a connection remembers in order to fail the same producer's next batch
+/// too. One per partition is enough. Further rejections are not remembered.
 const LIMIT: usize = 4096;
 
 /// Identifies a sequence number of one producer epoch in one partition. It is stored as a hash, because topic names can
@@ -64,14 +64,15 @@ impl BatchSequenceRange {
 /// The batches that were rejected on one connection and whose successors from the same producer may still be in flight.
 /// Performs no I/O.
 #[derive(Debug, Default)]
-pub(crate) struct RejectedBatches {
+pub(crate) struct RejectedProduceBatches {
     /// The error of each rejected batch, keyed by the first sequence number of the batch that follows it.
     errors: HashMap<ProducerSequenceHash, ErrorCode>,
     last_rejection: Option<Instant>,
 }
 
-impl RejectedBatches {
-    /// Checks an arriving batch. If this returns an error, the batch must not be appended.
+impl RejectedProduceBatches {
+    /// Returns the error of the producer's previous batch if that batch was just rejected. The arriving batch must then
+    /// fail with this error instead of being appended.
     pub(crate) fn arrive(&mut self, batch: BatchSequenceRange, now: Instant) -> Option<ErrorCode> {
         if now > self.last_rejection? + KEPT_FOR {
             *self = Self::default();

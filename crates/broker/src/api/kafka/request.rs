@@ -10,24 +10,24 @@ use kafka_protocol::{
 use parking_lot::Mutex;
 use storage::{FileRange, TransferMode};
 
-use super::rejected_batches::RejectedBatches;
+use super::rejected_batches::RejectedProduceBatches;
 use crate::service::CallerScopedBrokerService;
 
 /// The context that a handler receives with the decoded request.
 #[derive(Clone, Debug)]
 pub(crate) struct RequestContext {
-    /// The operations available to the sender.
+    /// The broker's operations, authorized for the client that sent the request.
     pub(crate) service: CallerScopedBrokerService,
     /// The API.
     pub(crate) key: ApiKey,
     /// The API version that the client chose.
     pub(crate) version: i16,
-    /// Echoed in the response.
+    /// The request's correlation id, which the response echoes.
     pub(crate) correlation_id: i32,
-    /// How the connection sends records.
+    /// Whether fetched records are copied through memory or sent from segment files with `sendfile` on this connection.
     pub(crate) transfer: TransferMode,
     /// The connection's batches that failed with a retriable error.
-    pub(crate) rejected_batches: Arc<Mutex<RejectedBatches>>,
+    pub(crate) rejected_batches: Arc<Mutex<RejectedProduceBatches>>,
 }
 
 /// An encoded response, including its length prefix. Record batches are separate chunks, so that they are written

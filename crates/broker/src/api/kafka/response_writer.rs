@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::{Buf, Bytes};
-use replication::ReplicaCopyAdmissionQueue;
+use replication::ReplicaCopyConcurrencyLimiter;
 use socket2::SockRef;
 use storage::FileRange;
 use tokio::io::{AsyncWrite, AsyncWriteExt, Interest};
@@ -20,8 +20,8 @@ use crate::metric_names;
 use server::listener::SniffedStream;
 use server::listener::stall::StallTimer;
 
-/// The maximum number of bytes that one write step sends from a file. Sending from memory costs several times more, and
-/// has a lower limit.
+/// The maximum number of bytes sent from a segment file in one write, before other connections get a turn. Sending from
+/// memory costs several times more, and has a lower limit.
 const FILE_STEP: usize = 1 << 20;
 const COPY_STEP: usize = 256 << 10;
 const SLICES_MAX: usize = 64;
@@ -29,11 +29,11 @@ const SLICES_MAX: usize = 64;
 /// Writes responses. Fails with [`io::ErrorKind::TimedOut`] if the client stops reading.
 pub(super) struct ResponseWriter<'a> {
     memory: &'a ClientMemoryPool,
-    bulk: &'a ReplicaCopyAdmissionQueue,
+    bulk: &'a ReplicaCopyConcurrencyLimiter,
 }
 
 impl<'a> ResponseWriter<'a> {
-    pub(super) fn new(memory: &'a ClientMemoryPool, bulk: &'a ReplicaCopyAdmissionQueue) -> Self {
+    pub(super) fn new(memory: &'a ClientMemoryPool, bulk: &'a ReplicaCopyConcurrencyLimiter) -> Self {
         Self { memory, bulk }
     }
 
@@ -146,7 +146,7 @@ mod tests {
     async fn write(mut stream: impl AsyncWrite + Unpin, chunks: &[Bytes]) -> io::Result<()> {
         let (memory, bulk) = (
             ClientMemoryPool::new(1 << 30),
-            ReplicaCopyAdmissionQueue::default(),
+            ReplicaCopyConcurrencyLimiter::default(),
         );
         let writer = ResponseWriter::new(&memory, &bulk);
         writer.write_chunks(&mut stream, chunks.to_vec().into()).await

@@ -11,7 +11,8 @@ use crate::partitions::validation::BatchValidator;
 
 /// The maximum uncompressed size of a multi-record batch, even if the topic allows more.
 const BATCH_BYTES: usize = 1 << 20;
-/// Batches up to this size are compressed inline, which takes well under a millisecond.
+/// The largest batch that is compressed on the async task instead of a blocking thread. This size takes well under a
+/// millisecond.
 const BRIEF: usize = 16 << 10;
 
 /// A record that has been assigned to a partition.
@@ -118,7 +119,7 @@ pub(super) async fn compress(
 mod tests {
     use protocol::batch::{BatchHeader, verify_crc};
     use protocol::grpc::v1::RecordHeader;
-    use protocol::records::{OffsetDeltaOrder, RecordByteRange, RecordIterator};
+    use protocol::records::{RequiredOffsetDeltaOrder, RecordByteRange, RecordIterator};
 
     use super::*;
 
@@ -166,7 +167,7 @@ mod tests {
             (header.producer_id, header.base_sequence),
             (Some(ProducerId(7)), 11)
         );
-        let mut walk = RecordIterator::keeping(&batch[HEADER_LEN..], &header, OffsetDeltaOrder::Contiguous);
+        let mut walk = RecordIterator::keeping(&batch[HEADER_LEN..], &header, RequiredOffsetDeltaOrder::Contiguous);
         let first = walk.next_record().expect("sound").expect("first");
         assert_eq!(first.key.map(|key| key.of(walk.record())), Some(&b"k"[..]));
         assert_eq!((first.value, first.timestamp), (None, 500));

@@ -7,17 +7,17 @@ use replication::{FetchIsolation, FetchedRecords};
 use tokio::time::{Instant, sleep};
 
 use crate::partitions::read::FetchLimits;
-use crate::relay::PartitionRead;
+use crate::relay::PartitionReadRequest;
 use crate::service::{AuthorizationGrant, CallerScopedBrokerService};
 
-/// How long a read is retried.
+/// How long a read from a partition leader is retried.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The delay between retries.
+/// The delay between attempts to read from a partition leader.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The parameters of one read.
+/// The parameters of one read from a partition leader.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct LeaderReadParams {
+pub(super) struct ReadFromLeaderParams {
     pub(super) tp: TopicPartition,
     pub(super) from: Offset,
     pub(super) isolation: FetchIsolation,
@@ -29,7 +29,7 @@ pub(super) struct LeaderReadParams {
 pub(super) async fn read(
     service: &CallerScopedBrokerService,
     grant: AuthorizationGrant,
-    read: LeaderReadParams,
+    read: ReadFromLeaderParams,
 ) -> Result<FetchedRecords, ErrorCode> {
     let limits = FetchLimits {
         isolation: read.isolation,
@@ -37,7 +37,7 @@ pub(super) async fn read(
         max_bytes: read.max_bytes,
         wait_until: None,
     };
-    let wanted = [PartitionRead {
+    let wanted = [PartitionReadRequest {
         tp: read.tp,
         from: read.from,
         last_epoch: None,

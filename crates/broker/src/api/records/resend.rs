@@ -73,7 +73,7 @@ async fn find(service: &CallerScopedBrokerService, request: &ResendRequest) -> R
     let view = confirmed_view(service, &request.topic, Some(request.partition)).await?;
     let topic = topic_to_read(&view, &request.topic)?;
     let grant: AuthorizationGrant = topic.grant;
-    let there = leaders::LeaderReadParams {
+    let there = leaders::ReadFromLeaderParams {
         tp: TopicPartition::new(topic.id, PartitionIndex(request.partition)),
         from: Offset(request.offset),
         isolation: FetchIsolation::ReadUncommitted,

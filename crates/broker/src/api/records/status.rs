@@ -6,7 +6,7 @@ use protocol::ErrorCode;
 use protocol::grpc::v1::KafkaError;
 use tonic::{Code, Status};
 
-use crate::control_plane::controller_client::MetadataUnconfirmed;
+use crate::control_plane::controller_client::MetadataReadBarrierTimeout;
 use crate::relay::{code_of, kafka_error};
 
 /// The maximum message length. A status is sent in HTTP headers, and its message may quote client input.
@@ -23,7 +23,7 @@ struct RpcStatus {
     details: Vec<RpcStatusDetail>,
 }
 
-/// `google.protobuf.Any`.
+/// One error detail of a gRPC status, encoded as `google.protobuf.Any`.
 #[derive(Clone, PartialEq, Message)]
 struct RpcStatusDetail {
     #[prost(string, tag = "1")]
@@ -61,8 +61,8 @@ pub(super) fn refused(code: ErrorCode, why: impl Into<String>) -> Status {
     of(&kafka_error(code, why))
 }
 
-impl From<MetadataUnconfirmed> for Status {
-    fn from(error: MetadataUnconfirmed) -> Self {
+impl From<MetadataReadBarrierTimeout> for Status {
+    fn from(error: MetadataReadBarrierTimeout) -> Self {
         of(&error.into())
     }
 }

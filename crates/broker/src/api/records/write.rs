@@ -31,7 +31,7 @@ use crate::service::{AuthorizationGrant, AuthorizedMetadataView, CallerScopedBro
 /// The delay before retrying a rejected append.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Records to write, with their shared options.
+/// Records that a gRPC client produces to one topic, with the options that apply to all of them.
 #[derive(Debug)]
 pub(super) struct RecordsToProduce {
     pub(super) topic: String,
@@ -43,7 +43,7 @@ pub(super) struct RecordsToProduce {
 
 /// The options shared by all batches of a [`RecordsToProduce`].
 #[derive(Clone, Copy)]
-struct BatchOptions {
+struct ProduceBatchOptions {
     /// The authorization to write to the topic.
     grant: AuthorizationGrant,
     acks: Acks,
@@ -57,13 +57,14 @@ struct BatchOptions {
 struct PartitionWriteResults {
     tp: TopicPartition,
     results: Vec<(usize, ProducedRecord)>,
-    /// The sequence for the next batch. `None` after a failed batch, or if the write is not idempotent.
+    /// The producer id and sequence number for the partition's next batch. `None` after a failed batch, or if the write
+    /// is not idempotent.
     sequence: Option<IdempotentSequence>,
 }
 
 impl RecordsService {
-    /// Writes the records and returns one result per record, in order. If a producer is needed, one is borrowed and
-    /// left in `producer` for the next call. It is discarded after a failure.
+    /// Produces the records and returns one result per record, in order. If the write needs an idempotent producer id,
+    /// one is taken from the pool and left in `producer` for the next call. It is discarded after a failure.
     pub(super) async fn write(
         &self,
         service: &CallerScopedBrokerService,
@@ -79,7 +80,7 @@ impl RecordsService {
         let settings = service.topic_settings(&topic.name);
         let compressed = writing.compression != Compression::None
             || matches!(settings.compression, TopicCompression::Fixed(codec) if codec != Compression::None);
-        let batch_options = BatchOptions {
+        let batch_options = ProduceBatchOptions {
             grant,
             acks: writing.acks,
             compression: writing.compression,
@@ -161,7 +162,7 @@ pub(super) async fn append_once(
     batch: Bytes,
     deadline: Instant,
 ) -> Result<AppendedBatch, Status> {
-    let batch_options = BatchOptions {
+    let batch_options = ProduceBatchOptions {
         grant,
         acks: Acks::All,
         compression: Compression::None,
@@ -182,7 +183,7 @@ async fn write_partition(
     tp: TopicPartition,
     records: Vec<PartitionedRecord>,
     mut sequence: Option<IdempotentSequence>,
-    batch_options: BatchOptions,
+    batch_options: ProduceBatchOptions,
 ) -> PartitionWriteResults {
     let mut results = Vec::with_capacity(records.len());
     let mut rest = &records[..];
@@ -217,7 +218,7 @@ async fn write_batch(
     service: &CallerScopedBrokerService,
     tp: TopicPartition,
     batch: Bytes,
-    batch_options: BatchOptions,
+    batch_options: ProduceBatchOptions,
 ) -> Result<AppendedBatch, AppendError> {
     let batch = batches::compress(service.validator(), batch, batch_options.compression).await?;
     let mut images = service.images();

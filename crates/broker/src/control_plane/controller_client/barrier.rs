@@ -13,45 +13,47 @@ use protocol::grpc::v1::AlterConfigsRequest;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout_at};
 
-use super::{ControllerClient, MetadataWaitPolicy, RetrySafety};
+use super::{ControllerClient, WaitForLocalMetadataPolicy, RetrySafety};
 
 /// The combined timeout for the controller's response and for this broker to catch up.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// After a failure, calls fail immediately for this long, so that a request for many groups does not wait once per
-/// group.
+/// How long metadata read barriers fail immediately after one has failed, so that a request for many groups does not
+/// wait for the controller once per group.
 const BACKOFF: Duration = Duration::from_millis(100);
 
 /// The broker could not confirm in time that its metadata is current.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("this broker cannot confirm that its metadata is current; retry in a moment")]
-pub(crate) struct MetadataUnconfirmed;
+pub(crate) struct MetadataReadBarrierTimeout;
 
-/// Lets concurrent callers share one request to the controller.
+/// Fetches the committed metadata offset from the active controller, so that a read can wait until this broker has
+/// caught up. Concurrent callers share one request.
 #[derive(Debug, Default)]
 pub(super) struct MetadataReadBarrier {
-    /// When the last successful request was sent, and the offset that it returned.
+    /// When the last successful request to the controller was sent, and the committed metadata offset that it returned.
     last: Mutex<Option<(Instant, Offset)>>,
     failed_at: parking_lot::Mutex<Option<Instant>>,
 }
 
 impl ControllerClient {
     /// Returns a metadata image that this broker has applied and that contains everything committed before this call.
-    pub(crate) async fn current_image(&self) -> Result<Arc<ClusterImage>, MetadataUnconfirmed> {
+    pub(crate) async fn current_image(&self) -> Result<Arc<ClusterImage>, MetadataReadBarrierTimeout> {
         let deadline = Instant::now() + TIMEOUT;
         let offset = self.committed_offset(deadline).await?;
         let applied = self.images.wait_for_offset(offset, deadline).await;
-        applied.map_err(|_| MetadataUnconfirmed)
+        applied.map_err(|_| MetadataReadBarrierTimeout)
     }
 
-    /// As [`Self::current_image`], without waiting for the replicas to apply the image.
-    pub(crate) async fn current_received_image(&self) -> Result<Arc<ClusterImage>, MetadataUnconfirmed> {
+    /// Like [`Self::current_image`], returns a metadata image that contains everything committed before this call, but
+    /// does not wait until this broker's replicas have applied it.
+    pub(crate) async fn current_received_image(&self) -> Result<Arc<ClusterImage>, MetadataReadBarrierTimeout> {
         let deadline = Instant::now() + TIMEOUT;
         let offset = self.committed_offset(deadline).await?;
         let received = self.images.wait_until_received(offset, deadline).await;
         received.ok_or_else(|| self.barrier.fail())
     }
 
-    async fn committed_offset(&self, deadline: Instant) -> Result<Offset, MetadataUnconfirmed> {
+    async fn committed_offset(&self, deadline: Instant) -> Result<Offset, MetadataReadBarrierTimeout> {
         let called = Instant::now();
         if self
             .barrier
@@ -59,10 +61,10 @@ impl ControllerClient {
             .lock()
             .is_some_and(|at| called < at + BACKOFF)
         {
-            return Err(MetadataUnconfirmed);
+            return Err(MetadataReadBarrierTimeout);
         }
         let last = timeout_at(deadline, self.barrier.last.lock()).await;
-        let mut last = last.map_err(|_| MetadataUnconfirmed)?;
+        let mut last = last.map_err(|_| MetadataReadBarrierTimeout)?;
         if let Some((sent, offset)) = *last
             && sent > called
         {
@@ -78,7 +80,7 @@ impl ControllerClient {
             request,
             deadline,
             RetrySafety::Harmless,
-            MetadataWaitPolicy::Response,
+            WaitForLocalMetadataPolicy::Response,
             async |mut rpc, request| rpc.alter_configs(request).await.map(tonic::Response::into_inner),
         );
         let header = reply.await.ok().and_then(|reply| reply.header);
@@ -89,8 +91,8 @@ impl ControllerClient {
 }
 
 impl MetadataReadBarrier {
-    fn fail(&self) -> MetadataUnconfirmed {
+    fn fail(&self) -> MetadataReadBarrierTimeout {
         *self.failed_at.lock() = Some(Instant::now());
-        MetadataUnconfirmed
+        MetadataReadBarrierTimeout
     }
 }

@@ -32,7 +32,7 @@ use tokio::time::{Instant, timeout_at};
 use tonic::transport::Channel;
 use tracing::debug;
 
-pub(crate) use barrier::MetadataUnconfirmed;
+pub(crate) use barrier::MetadataReadBarrierTimeout;
 pub use error::ControllerError;
 pub use locator::{ActiveController, ControllerLocator, LocateControllerError, RejectionByController};
 pub use voter_cache::{VoterAddress, VoterCache};
@@ -56,8 +56,8 @@ enum RetrySafety {
 
 /// Whether the caller waits until the result is visible in this broker's metadata.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum MetadataWaitPolicy {
-    /// Return as soon as the response arrives.
+enum WaitForLocalMetadataPolicy {
+    /// Return as soon as the controller's response arrives, without waiting for this broker's metadata to catch up.
     Response,
     /// Wait until this broker's metadata image has reached the response's committed offset.
     OwnImage,
@@ -90,7 +90,7 @@ macro_rules! calls {
                         request,
                         deadline,
                         RetrySafety::$repeat,
-                        MetadataWaitPolicy::$visibility,
+                        WaitForLocalMetadataPolicy::$visibility,
                         async |mut rpc, request| {
                             rpc.$name(request).await.map(tonic::Response::into_inner)
                         },
@@ -119,7 +119,8 @@ calls! {
     alter_configs(AlterConfigsRequest) -> AlterConfigsReply, Never, OwnImage;
     /// Elects preferred leaders, or any replica if an unclean election is requested.
     elect_leaders(ElectLeadersRequest) -> ElectLeadersReply, Never, OwnImage;
-    /// Elects replicas that an operator has chosen. Repeating the request skips partitions that it already changed.
+    /// Restores leaderless partitions by electing the replicas that an operator has chosen. Repeating the request skips
+    /// partitions that it already changed.
     recover_partitions(RecoverPartitionsRequest) -> RecoverPartitionsReply, Never, OwnImage;
     /// Starts or cancels reassignments. One that is already running is not started again.
     alter_partition_reassignments(AlterPartitionReassignmentsRequest) -> AlterPartitionReassignmentsReply, Harmless, OwnImage;
@@ -129,7 +130,7 @@ calls! {
     assign_directories(AssignDirectoriesRequest) -> AssignDirectoriesReply, Harmless, Response;
     /// Allocates a block of producer ids. A block whose response was lost is never used.
     allocate_producer_ids(AllocateProducerIdsRequest) -> AllocateProducerIdsReply, Harmless, Response;
-    /// Starts or stops draining a broker. Idempotent.
+    /// Starts or stops draining a broker, which moves all its replicas to other brokers. Idempotent.
     drain_broker(DrainBrokerRequest) -> DrainBrokerReply, Harmless, OwnImage;
     /// Describes the balancer's automatic reassignments. Read-only.
     describe_balance(DescribeBalanceRequest) -> DescribeBalanceReply, Harmless, Response;
@@ -171,7 +172,7 @@ impl ControllerClient {
             request,
             deadline,
             RetrySafety::Harmless,
-            MetadataWaitPolicy::Response,
+            WaitForLocalMetadataPolicy::Response,
             async |mut rpc, request| match rpc.prepare_shutdown(request).await {
                 Err(status) if status.code() == tonic::Code::Unimplemented => Ok(PrepareShutdownReply {
                     header: Some(ControllerReplyHeader {
@@ -204,7 +205,7 @@ impl ControllerClient {
         request: Q,
         deadline: Instant,
         repeat: RetrySafety,
-        visibility: MetadataWaitPolicy,
+        visibility: WaitForLocalMetadataPolicy,
         send: impl AsyncFn(ControllerRpc<Channel>, Q) -> Result<R, tonic::Status>,
     ) -> Result<R, ControllerError> {
         let mut pause = RETRY_PAUSE;
@@ -247,7 +248,7 @@ impl ControllerClient {
                 }
                 Ok(Ok(reply)) => match self.validate(&reply, &active)? {
                     RetryDecision::Done(offset) => {
-                        if visibility == MetadataWaitPolicy::OwnImage
+                        if visibility == WaitForLocalMetadataPolicy::OwnImage
                             && self.images.wait_for_offset(offset, deadline).await.is_err()
                         {
                             return Err(ControllerError::NotSeenYet);

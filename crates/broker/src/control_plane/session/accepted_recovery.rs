@@ -22,22 +22,24 @@ const FILE: &str = "accepted-recovery";
 const PREFIX: &str = "version=1\nstart.offsets=";
 const FILE_BYTES: usize = 4096;
 
-/// The quorum recovery that this broker has accepted, if any, persisted in a file in every log directory.
+/// The rebuilt controller quorum (`ottla quorum recover`) that this broker has agreed to follow, if any. The agreement
+/// is persisted in a file in every log directory.
 #[derive(Debug, Default)]
 pub(super) struct AcceptedQuorumRecovery {
     files: Vec<PathBuf>,
-    vote: Mutex<Option<QuorumRecoveryAcceptance>>,
-    /// Held during a write, so that readers of `vote` never wait for a disk.
+    vote: Mutex<Option<AcceptedQuorumRecoveryFileContents>>,
+    /// Serializes writes to the files. It is a separate lock, so that readers of the in-memory state never wait for a
+    /// disk.
     writing: Mutex<()>,
 }
 
 #[derive(Debug)]
-struct QuorumRecoveryAcceptance {
+struct AcceptedQuorumRecoveryFileContents {
     recovery: Offset,
     replaces: Vec<Offset>,
 }
 
-impl QuorumRecoveryAcceptance {
+impl AcceptedQuorumRecoveryFileContents {
     fn parse(text: &str) -> Option<Self> {
         let offsets = text.strip_prefix(PREFIX)?.lines().next()?.split(',');
         let mut offsets = offsets.map(|offset| offset.parse().ok().map(Offset));
@@ -59,7 +61,7 @@ impl AcceptedQuorumRecovery {
         let files: Vec<PathBuf> = directories.iter().map(|directory| directory.join(FILE)).collect();
         let vote = files
             .iter()
-            .find_map(|file| QuorumRecoveryAcceptance::parse(&std::fs::read_to_string(file).ok()?));
+            .find_map(|file| AcceptedQuorumRecoveryFileContents::parse(&std::fs::read_to_string(file).ok()?));
         Self {
             files,
             vote: Mutex::new(vote),
@@ -67,7 +69,7 @@ impl AcceptedQuorumRecovery {
         }
     }
 
-    /// The metadata log offset at which the accepted quorum recovery starts, if there is one.
+    /// The metadata log offset at which the rebuilt controller quorum starts, if this broker has agreed to follow one.
     pub(super) fn get(&self) -> Option<Offset> {
         self.vote.lock().as_ref().map(|vote| vote.recovery)
     }
@@ -77,13 +79,14 @@ impl AcceptedQuorumRecovery {
         self.get().map_or(&[], |_| &self.files)
     }
 
-    /// Whether the metadata image comes from a quorum that the accepted recovery replaces.
+    /// Whether the metadata image comes from an old controller quorum, which the rebuilt quorum that this broker agreed
+    /// to follow replaces.
     pub(super) fn replaces(&self, image: &ClusterImage) -> bool {
         self.vote.lock().as_ref().is_some_and(|vote| vote.replaces(image))
     }
 
-    /// Durably accepts the quorum recovery `recovery`. If another recovery was already accepted, the new one is
-    /// accepted only if it replaces that one. Blocking.
+    /// Durably agrees to follow the rebuilt controller quorum whose metadata log starts at offset `recovery`. If the
+    /// broker has already agreed to another one, that one must be listed in `replaces`. Blocking.
     pub(super) fn accept(&self, recovery: Offset, replaces: Vec<Offset>) -> io::Result<bool> {
         let _writing = self.writing.lock();
         match self.get() {
@@ -100,7 +103,7 @@ impl AcceptedQuorumRecovery {
         // One directory is enough: a failed disk must not block the recovery.
         let written = self.files.iter().map(|file| overwrite(file, &text));
         written.reduce(Result::or).unwrap_or(Ok(()))?;
-        *self.vote.lock() = Some(QuorumRecoveryAcceptance { recovery, replaces });
+        *self.vote.lock() = Some(AcceptedQuorumRecoveryFileContents { recovery, replaces });
         Ok(true)
     }
 
@@ -115,8 +118,9 @@ impl AcceptedQuorumRecovery {
         }
     }
 
-    /// Clears the accepted recovery once the broker has durably applied a metadata `image` of the recovered quorum.
-    /// From then on, the stored metadata makes the broker reject the old quorum. Blocking.
+    /// Clears the stored agreement to follow a rebuilt controller quorum, once the broker has durably applied a
+    /// metadata `image` from that quorum. From then on, the stored metadata makes the broker reject the old quorum.
+    /// Blocking.
     pub(super) fn clear_if_followed(&self, image: &ClusterImage) {
         let _writing = self.writing.lock();
         if self.get().is_some() && !self.replaces(image) {

@@ -22,7 +22,7 @@ use super::lease::watch_lease;
 use super::shared_state::SessionState;
 use super::size_reports::ReportedReplicaSizes;
 use super::state_machine::{
-    ControllerSessionStateMachine, MetadataLogView, RegistrationRejected, SessionAction, SessionEndReason,
+    ControllerSessionStateMachine, LocalMetadataState, RegistrationRejected, SessionAction, SessionEndReason,
 };
 use super::{
     BrokerRegistrationInfo, MetadataImageListener, MetadataImageStore, MetadataStore, SessionStatus,
@@ -36,15 +36,15 @@ const MAX_MESSAGE_BYTES: usize = 16 << 20;
 /// The capacity of the queue of messages to the controller. A controller that reads none of them also sends no
 /// responses, so the session times out.
 const OUTBOUND: usize = 16;
-/// The first pause between two attempts; it doubles up to [`RETRY_PAUSE_MAX`].
+/// The initial delay between attempts to open a session with the controller. It doubles up to [`RETRY_PAUSE_MAX`].
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(100);
 /// How often an unreachable quorum is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
-/// The delay before reconnecting after this broker has rejected a controller quorum. `ottla quorum recover` listens for
-/// brokers for longer than this.
+/// The delay before reconnecting after this broker has refused to follow a controller quorum whose metadata log differs
+/// from its own. `ottla quorum recover` listens for brokers for longer than this.
 const REJECTED_PAUSE: Duration = Duration::from_secs(1);
-/// How often the broker logs why it rejects the controller quorum.
+/// How often the broker logs why it refuses to follow a controller quorum whose metadata log differs from its own.
 const LOG_REJECTION_EVERY: Duration = Duration::from_secs(30);
 /// How long a broker that is shutting down looks for a controller.
 const LEAVE_WITHOUT_SESSION: Duration = Duration::from_secs(1);
@@ -118,7 +118,7 @@ pub struct SessionDependencies {
     pub consumer: Arc<dyn MetadataImageListener>,
     /// Publishes the broker epoch of each registration.
     pub broker_epoch: watch::Sender<Option<BrokerEpoch>>,
-    /// The metadata that the broker has applied.
+    /// The on-disk copy of the metadata that the broker has applied.
     pub store: Arc<MetadataStore>,
 }
 
@@ -151,7 +151,7 @@ pub fn start(parts: SessionDependencies, stop: CancellationToken) -> SessionHand
     tokio::spawn(watch_lease(Arc::clone(&shared), timings.timeout, stop.clone()));
     locator.announce(&introduction.internal_address);
     let client = ControllerSessionClient {
-        memory: MetadataLogView::new(identity.node_id(), store),
+        memory: LocalMetadataState::new(identity.node_id(), store),
         identity,
         introduction,
         timings,
@@ -178,7 +178,7 @@ struct ControllerSessionClient {
     shared: Arc<SessionState>,
     broker_epoch: watch::Sender<Option<BrokerEpoch>>,
     want_shutdown: watch::Receiver<bool>,
-    memory: MetadataLogView,
+    memory: LocalMetadataState,
     stop: CancellationToken,
 }
 
@@ -282,9 +282,9 @@ impl ControllerSessionClient {
         }
     }
 
-    /// Returns the reason if the attempt reached a different quorum than the one that this broker followed, and the
-    /// broker has metadata that a quorum recovery may need. A broker without metadata exits instead, because it is
-    /// merely misconfigured.
+    /// Returns the reason if the connection attempt reached a different controller quorum than the one that this broker
+    /// followed before. The broker then keeps running, because `ottla quorum recover` may need its metadata. A broker
+    /// without metadata exits instead, because it is merely misconfigured.
     fn foreign_quorum(&self, attempt: &SessionAttemptOutcome) -> Option<String> {
         if let SessionAttemptOutcome::Ended {
             end: SessionEndReason::Refused(RegistrationRejected::Replaced(replaced)),
@@ -310,8 +310,8 @@ impl ControllerSessionClient {
         }
     }
 
-    /// Drops everything that was learned from a rejected quorum, including its epoch. The next quorum is verified from its first
-    /// entry on, as after a restart.
+    /// Drops everything learned from a controller quorum that this broker has refused to follow, including its epoch.
+    /// The next quorum's metadata log is verified from its first entry on, as after a restart.
     fn forget_quorum(&mut self) {
         if !self.shared.status.borrow().rejects_quorum {
             self.shared.resign();
@@ -319,7 +319,7 @@ impl ControllerSessionClient {
                 .status
                 .send_modify(|status| status.rejects_quorum = true);
         }
-        self.memory = MetadataLogView::new(self.identity.node_id(), Arc::clone(&self.memory.store));
+        self.memory = LocalMetadataState::new(self.identity.node_id(), Arc::clone(&self.memory.store));
         self.locator.reset();
     }
 

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use metadata::{ClusterImage, MetadataPosition};
+use metadata::{ClusterImage, MetadataLogPosition};
 use protocol::{LineageId, Offset};
 
 /// The controller quorum's metadata log does not contain the entries that this broker has applied.
@@ -14,16 +14,16 @@ use protocol::{LineageId, Offset};
      partitions that its metadata lacks, stop this broker and remove {}",
     .known.offset, .known.epoch, lineage_text(.known.lineage), list(.files)
 )]
-pub struct ForeignMetadataLogError {
-    /// A description of the quorum's metadata position, with which the message begins.
+pub struct MetadataLogMismatchError {
+    /// A description of how far the controller quorum's metadata log reaches, with which the error message begins.
     pub found: String,
     /// The position of the last metadata entry that this broker has applied.
-    pub known: MetadataPosition,
+    pub known: MetadataLogPosition,
     /// The files that record the applied metadata. An operator removes them to make the broker follow the new quorum.
     pub files: Vec<PathBuf>,
 }
 
-impl ForeignMetadataLogError {
+impl MetadataLogMismatchError {
     /// Describes the position of a quorum's metadata image, for [`Self::found`].
     pub(super) fn describe(image: &ClusterImage) -> String {
         let offset = image.offset.map_or(-1, Offset::get);
@@ -34,7 +34,8 @@ impl ForeignMetadataLogError {
     }
 }
 
-/// A quorum that was replaced by a recovery which this broker has accepted.
+/// The error for reaching an old controller quorum after this broker has agreed to follow the one that `ottla quorum
+/// recover` rebuilt to replace it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "this broker has accepted a recovery that replaces this quorum. Start the recovered controller, or stop all controllers \
@@ -42,8 +43,8 @@ impl ForeignMetadataLogError {
      remove {}",
     list(.files)
 )]
-pub struct ReplacedQuorumError {
-    /// The files that hold the accepted recovery.
+pub struct QuorumSupersededByRecoveryError {
+    /// The files that record this broker's agreement to follow the rebuilt quorum.
     pub files: Vec<PathBuf>,
 }
 

@@ -17,7 +17,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use metadata::MetadataPosition;
+use metadata::MetadataLogPosition;
 use protocol::{LeaderEpoch, Offset};
 use tracing::warn;
 
@@ -29,14 +29,14 @@ const SLOT: usize = 4096;
 
 /// The file in one log directory that stores the position of the last applied metadata entry.
 #[derive(Debug)]
-pub(super) struct MetadataPositionFile {
+pub(super) struct LastAppliedMetadataOffsetFile {
     path: PathBuf,
-    position: Option<MetadataPosition>,
+    position: Option<MetadataLogPosition>,
     /// The open file and the next slot to write. `None` until the first write.
     open: Option<(File, u64)>,
 }
 
-impl MetadataPositionFile {
+impl LastAppliedMetadataOffsetFile {
     pub(super) fn path_in(directory: &Path) -> PathBuf {
         directory.join(FILE)
     }
@@ -58,12 +58,12 @@ impl MetadataPositionFile {
         }
     }
 
-    pub(super) fn get(&self) -> Option<MetadataPosition> {
+    pub(super) fn get(&self) -> Option<MetadataLogPosition> {
         self.position
     }
 
     /// Stores the metadata position durably, unless the file already has this position or a later one. Blocking.
-    pub(super) fn write(&mut self, position: MetadataPosition) -> io::Result<()> {
+    pub(super) fn write(&mut self, position: MetadataLogPosition) -> io::Result<()> {
         if self
             .position
             .is_some_and(|stored| stored.offset >= position.offset)
@@ -86,7 +86,7 @@ impl MetadataPositionFile {
     }
 }
 
-fn render(position: MetadataPosition) -> String {
+fn render(position: MetadataLogPosition) -> String {
     let lineage = position.lineage.map(|id| id.to_string()).unwrap_or_default();
     let body = format!(
         "{VERSION}lineage.id={lineage}\ncontroller.epoch={}\noffset={}\n",
@@ -97,7 +97,7 @@ fn render(position: MetadataPosition) -> String {
 }
 
 /// Parses one slot of the file. Returns `None` if the slot was never written, is torn, or has another format version.
-fn parse(slot: &[u8]) -> Option<MetadataPosition> {
+fn parse(slot: &[u8]) -> Option<MetadataLogPosition> {
     let text = str::from_utf8(slot).ok()?.trim_end_matches(['\0', '\n']);
     let (body, crc) = text.split_at(text.rfind("crc32c=")?);
     if crc != format!("crc32c={:08x}", crc32c::crc32c(body.as_bytes())) {
@@ -109,7 +109,7 @@ fn parse(slot: &[u8]) -> Option<MetadataPosition> {
         "" => None,
         id => Some(id.parse().ok()?),
     };
-    Some(MetadataPosition {
+    Some(MetadataLogPosition {
         lineage,
         epoch: LeaderEpoch(value("controller.epoch")?.parse().ok()?),
         offset: Offset(value("offset")?.parse().ok()?),
@@ -126,17 +126,17 @@ mod tests {
     fn a_torn_write_leaves_the_position_before_it() {
         let dir = tempfile::tempdir().unwrap();
         let lineage = Some(LineageId::random());
-        let at = |offset| MetadataPosition {
+        let at = |offset| MetadataLogPosition {
             lineage,
             epoch: LeaderEpoch(3),
             offset: Offset(offset),
         };
-        let mut file = MetadataPositionFile::open(dir.path());
+        let mut file = LastAppliedMetadataOffsetFile::open(dir.path());
         assert_eq!(file.get(), None);
         for offset in 5..9 {
             file.write(at(offset)).unwrap();
         }
-        assert_eq!(MetadataPositionFile::open(dir.path()).get(), Some(at(8)));
+        assert_eq!(LastAppliedMetadataOffsetFile::open(dir.path()).get(), Some(at(8)));
 
         let whole = std::fs::read(&file.path).unwrap();
         assert_eq!(whole.len(), 2 * SLOT);
@@ -144,7 +144,7 @@ mod tests {
             let mut torn = whole.clone();
             torn[slot * SLOT + 40] ^= 1;
             std::fs::write(&file.path, torn).unwrap();
-            let latest = MetadataPositionFile::open(dir.path()).get().unwrap();
+            let latest = LastAppliedMetadataOffsetFile::open(dir.path()).get().unwrap();
             assert!(latest == at(7) || latest == at(8), "{latest:?}");
         }
     }

@@ -98,11 +98,11 @@ fn checksum(length: [u8; 4], message: &[u8]) -> [u8; 4] {
 pub(super) struct MetadataJournal {
     directory: PathBuf,
     /// The open journal file. `None` until this process has written a snapshot, and after a failed write.
-    open: Option<OpenJournal>,
+    open: Option<OpenJournalFile>,
 }
 
 #[derive(Debug)]
-struct OpenJournal {
+struct OpenJournalFile {
     file: File,
     offset: Option<Offset>,
     /// How many more bytes of entries may be appended.
@@ -145,7 +145,7 @@ impl MetadataJournal {
         }
         let path = self.directory.join(FILE);
         storage::write_for_owner(&path, &snapshot)?;
-        self.open = Some(OpenJournal {
+        self.open = Some(OpenJournalFile {
             file: OpenOptions::new().append(true).open(&path)?,
             offset: image.offset,
             room: snapshot.len().max(MIN_ENTRY_BYTES),
@@ -154,7 +154,7 @@ impl MetadataJournal {
     }
 }
 
-impl OpenJournal {
+impl OpenJournalFile {
     /// Encodes the entries that must be appended to bring the journal up to `image`. Returns `None` if an entry is
     /// missing or they exceed the journal's remaining space.
     fn frames_up_to(&self, image: &ClusterImage, entries: &[CommittedEntry]) -> Option<Vec<u8>> {

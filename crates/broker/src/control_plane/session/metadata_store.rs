@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use metadata::{ClusterImage, MetadataPosition};
+use metadata::{ClusterImage, MetadataLogPosition};
 use parking_lot::Mutex;
 use protocol::grpc::v1::{CommittedEntry, MetadataStatus};
 use protocol::{BrokerId, DirectoryId, Offset, TopicPartition};
@@ -23,8 +23,8 @@ use tokio::time::timeout;
 use tracing::warn;
 
 use super::accepted_recovery::AcceptedQuorumRecovery;
-use super::foreign_metadata::{ForeignMetadataLogError, ReplacedQuorumError};
-use super::last_metadata::MetadataPositionFile;
+use super::foreign_metadata::{MetadataLogMismatchError, QuorumSupersededByRecoveryError};
+use super::last_metadata::LastAppliedMetadataOffsetFile;
 use super::metadata_journal::{MetadataJournal, read_stored_metadata};
 
 /// The maximum memory for metadata entries that wait to be stored. Beyond it, a snapshot is written instead.
@@ -50,7 +50,7 @@ struct MetadataStoreState {
     image: Option<Arc<ClusterImage>>,
     /// The metadata log positions that a quorum must contain for this broker to accept it. They are read from the log
     /// directories at startup, and later come from the image that this process has applied.
-    positions: Vec<MetadataPosition>,
+    positions: Vec<MetadataLogPosition>,
     /// The metadata images that the previous process stored, by log directory. They are kept until this process stores
     /// its first image.
     earlier: Vec<(DirectoryId, Arc<ClusterImage>)>,
@@ -69,7 +69,7 @@ struct MetadataStoreDirectory {
 #[derive(Debug)]
 struct StoredMetadataFiles {
     journal: MetadataJournal,
-    position: MetadataPositionFile,
+    position: LastAppliedMetadataOffsetFile,
     /// A stored metadata image that the operator told the broker to abandon. Its file is kept under another name if the
     /// new quorum lacks that metadata.
     abandoned: Option<ClusterImage>,
@@ -83,7 +83,7 @@ impl MetadataStore {
         let mut state = MetadataStoreState::default();
         let mut opened = Vec::new();
         for (path, id) in directories {
-            let position = MetadataPositionFile::open(path);
+            let position = LastAppliedMetadataOffsetFile::open(path);
             let mut stored = read_stored_metadata(path)
                 .inspect_err(|error| warn!(%error, "the stored metadata cannot be read; it will be replaced"))
                 .unwrap_or_default();
@@ -96,7 +96,7 @@ impl MetadataStore {
                 if let Some(image) = stored.take_if(same_log) {
                     state
                         .positions
-                        .extend(MetadataPosition::of(&image).filter(|at| at.offset > noted.offset));
+                        .extend(MetadataLogPosition::of(&image).filter(|at| at.offset > noted.offset));
                     state.earlier.push((*id, Arc::new(image)));
                 }
             }
@@ -128,7 +128,7 @@ impl MetadataStore {
 
     /// The position of the last metadata entry that this broker has applied. It is ahead of [`Self::image`] if the
     /// newest image could not be stored.
-    pub fn position(&self) -> Option<MetadataPosition> {
+    pub fn position(&self) -> Option<MetadataLogPosition> {
         let state = self.state.lock();
         state.positions.iter().copied().max_by_key(|at| at.offset)
     }
@@ -151,7 +151,7 @@ impl MetadataStore {
     }
 
     /// Rejects a metadata image that does not extend the metadata history that this broker has applied.
-    pub(super) fn check(&self, image: &ClusterImage) -> Result<(), ForeignMetadataLogError> {
+    pub(super) fn check(&self, image: &ClusterImage) -> Result<(), MetadataLogMismatchError> {
         let (positions, applied) = {
             let state = self.state.lock();
             (state.positions.clone(), state.image.clone())
@@ -159,31 +159,31 @@ impl MetadataStore {
         let missing = positions.into_iter().filter(|at| !at.is_in_log_of(image));
         let missing = missing.max_by_key(|at| at.offset).or_else(|| {
             let applied = applied.filter(|applied| !image.continues(applied))?;
-            MetadataPosition::of(&applied)
+            MetadataLogPosition::of(&applied)
         });
         missing.map_or(Ok(()), |known| {
-            Err(self.foreign(ForeignMetadataLogError::describe(image), known))
+            Err(self.foreign(MetadataLogMismatchError::describe(image), known))
         })
     }
 
     /// Rejects a metadata image from an old quorum, if this broker has accepted a recovery that replaces that quorum.
-    pub(super) fn check_not_replaced(&self, image: &ClusterImage) -> Result<(), ReplacedQuorumError> {
+    pub(super) fn check_not_replaced(&self, image: &ClusterImage) -> Result<(), QuorumSupersededByRecoveryError> {
         if !self.accepted.replaces(image) {
             return Ok(());
         }
-        Err(ReplacedQuorumError {
+        Err(QuorumSupersededByRecoveryError {
             files: self.accepted.files().to_vec(),
         })
     }
 
     /// Builds the error for a quorum whose metadata log lacks the position `known`, which this broker has applied.
-    pub(super) fn foreign(&self, found: String, known: MetadataPosition) -> ForeignMetadataLogError {
+    pub(super) fn foreign(&self, found: String, known: MetadataLogPosition) -> MetadataLogMismatchError {
         let directories = self.directories.iter();
-        ForeignMetadataLogError {
+        MetadataLogMismatchError {
             found,
             known,
             files: directories
-                .map(|directory| MetadataPositionFile::path_in(&directory.path))
+                .map(|directory| LastAppliedMetadataOffsetFile::path_in(&directory.path))
                 .collect(),
         }
     }
@@ -250,7 +250,7 @@ impl MetadataStore {
     fn advance(&self, image: &Arc<ClusterImage>) -> (Arc<[CommittedEntry]>, bool) {
         let mut state = self.state.lock();
         state.image = Some(Arc::clone(image));
-        state.positions = MetadataPosition::of(image).into_iter().collect();
+        state.positions = MetadataLogPosition::of(image).into_iter().collect();
         state.earlier.clear();
         let is_first = !std::mem::replace(&mut state.has_applied, true);
         let is_applied = |entry: &&CommittedEntry| Some(Offset(entry.offset)) <= image.offset;
@@ -296,7 +296,7 @@ impl MetadataStoreDirectory {
         }
         let stored = files.journal.store(image, entries);
         // The position is overwritten in place, which works on a full disk too.
-        let noted = match MetadataPosition::of(image) {
+        let noted = match MetadataLogPosition::of(image) {
             Some(position) if with_position || stored.is_err() => files.position.write(position),
             _ => Ok(()),
         };

@@ -37,7 +37,7 @@ use protocol::{BrokerEpoch, DirectoryId, TopicPartition};
 use tokio::sync::watch;
 
 pub use client::{SessionDependencies, SessionHandle, start};
-pub use foreign_metadata::{ForeignMetadataLogError, ReplacedQuorumError};
+pub use foreign_metadata::{MetadataLogMismatchError, QuorumSupersededByRecoveryError};
 pub use image_store::{MetadataImageStore, MetadataWaitTimeout};
 pub use metadata_journal::read_stored_metadata;
 pub use metadata_store::MetadataStore;

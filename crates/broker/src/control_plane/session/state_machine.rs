@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use metadata::{ApplyError, ClusterImage, MetadataPosition, SnapshotError, SnapshotReader};
+use metadata::{ApplyError, ClusterImage, MetadataLogPosition, SnapshotError, SnapshotReader};
 use protocol::grpc::v1::controller_message::Message;
 use protocol::grpc::v1::{
     BrokerState, CommittedEntries, ControllerAddress, ControllerMessage, QuorumVoter, QuorumVoters,
@@ -10,7 +10,7 @@ use protocol::grpc::v1::{
 };
 use protocol::{BrokerEpoch, BrokerId, ClusterId, ErrorCode, LeaderEpoch, Offset};
 
-use super::{ForeignMetadataLogError, MetadataStore, ReplacedQuorumError};
+use super::{MetadataLogMismatchError, MetadataStore, QuorumSupersededByRecoveryError};
 
 const OTHER_ENTRY: &str = "the quorum's metadata log is shorter than this broker's, or has diverged";
 
@@ -30,10 +30,10 @@ pub enum RegistrationRejected {
     },
     /// The quorum lacks metadata that this broker has applied.
     #[error(transparent)]
-    ForeignMetadata(#[from] ForeignMetadataLogError),
+    ForeignMetadata(#[from] MetadataLogMismatchError),
     /// A recovery has replaced the quorum.
     #[error(transparent)]
-    Replaced(#[from] ReplacedQuorumError),
+    Replaced(#[from] QuorumSupersededByRecoveryError),
     /// This version cannot apply an entry of the metadata log.
     #[error("failed to apply the metadata log: {0}")]
     Entry(#[from] ApplyError),
@@ -90,7 +90,7 @@ pub(super) enum SessionAction {
 /// The broker's local copy of the metadata and its position in the metadata log, kept across sessions with the
 /// controller.
 #[derive(Debug, Default)]
-pub(super) struct MetadataLogView {
+pub(super) struct LocalMetadataState {
     broker: BrokerId,
     /// The result of applying every committed entry received.
     pub(super) image: ClusterImage,
@@ -106,7 +106,7 @@ pub(super) struct MetadataLogView {
     is_vouched_for: bool,
 }
 
-impl MetadataLogView {
+impl LocalMetadataState {
     pub(super) fn new(broker: BrokerId, store: Arc<MetadataStore>) -> Self {
         Self {
             broker,
@@ -118,11 +118,11 @@ impl MetadataLogView {
     /// The last metadata entry that this broker has, which the controller looks up in its log. If the process has no
     /// metadata image yet, this is the last entry applied before the restart. The controller then only confirms that
     /// entry ([`SessionAction::VouchedFor`]), and the next session requests the image.
-    pub(super) fn last_entry(&self) -> Option<MetadataPosition> {
-        MetadataPosition::of(&self.image).or_else(|| self.to_vouch_for())
+    pub(super) fn last_entry(&self) -> Option<MetadataLogPosition> {
+        MetadataLogPosition::of(&self.image).or_else(|| self.to_vouch_for())
     }
 
-    fn to_vouch_for(&self) -> Option<MetadataPosition> {
+    fn to_vouch_for(&self) -> Option<MetadataLogPosition> {
         let is_open = self.image.offset.is_none() && !self.is_vouched_for;
         self.store.position().filter(|_| is_open)
     }
@@ -147,14 +147,14 @@ impl MetadataLogView {
 /// The state machine of one session with the controller, starting at the broker's registration message.
 #[derive(Debug)]
 pub(super) struct ControllerSessionStateMachine<'a> {
-    memory: &'a mut MetadataLogView,
+    memory: &'a mut LocalMetadataState,
     registered: Option<(BrokerEpoch, Offset)>,
     snapshot: Option<SnapshotReader>,
     was_unfenced: bool,
 }
 
 impl<'a> ControllerSessionStateMachine<'a> {
-    pub(super) fn new(memory: &'a mut MetadataLogView) -> Self {
+    pub(super) fn new(memory: &'a mut LocalMetadataState) -> Self {
         Self {
             memory,
             registered: None,
@@ -285,16 +285,16 @@ impl<'a> ControllerSessionStateMachine<'a> {
                 image.offset, self.memory.image.offset
             )));
         }
-        if let Some(known) = MetadataPosition::of(&self.memory.image)
+        if let Some(known) = MetadataLogPosition::of(&self.memory.image)
             && !image.continues(&self.memory.image)
         {
-            return Err(self.rejection(ForeignMetadataLogError::describe(&image), known));
+            return Err(self.rejection(MetadataLogMismatchError::describe(&image), known));
         }
         self.memory.image = image;
         self.image_step()
     }
 
-    fn rejection(&self, found: String, known: MetadataPosition) -> SessionEndReason {
+    fn rejection(&self, found: String, known: MetadataLogPosition) -> SessionEndReason {
         SessionEndReason::Refused(self.memory.store.foreign(found, known).into())
     }
 
@@ -362,7 +362,7 @@ mod tests {
     use prost::Message as _;
     use protocol::grpc::v1::{CommittedEntry, KafkaError, MetadataEntry, NotActive};
 
-    use super::super::last_metadata::MetadataPositionFile;
+    use super::super::last_metadata::LastAppliedMetadataOffsetFile;
     use super::*;
 
     fn message(epoch: i32, message: Message) -> ControllerMessage {
@@ -402,7 +402,7 @@ mod tests {
 
     #[test]
     fn images_show_once_they_contain_the_registration() {
-        let mut memory = MetadataLogView::default();
+        let mut memory = LocalMetadataState::default();
         let mut session = ControllerSessionStateMachine::new(&mut memory);
         assert_eq!(
             session.on_message(message(1, registered(2))),
@@ -424,16 +424,16 @@ mod tests {
     }
 
     /// A broker whose last run had applied this entry.
-    fn remembering(offset: i64) -> (tempfile::TempDir, MetadataLogView) {
+    fn remembering(offset: i64) -> (tempfile::TempDir, LocalMetadataState) {
         let dir = tempfile::tempdir().expect("temp dir");
-        let position = MetadataPosition {
+        let position = MetadataLogPosition {
             lineage: None,
             epoch: LeaderEpoch(1),
             offset: Offset(offset),
         };
-        MetadataPositionFile::open(dir.path()).write(position).unwrap();
+        LastAppliedMetadataOffsetFile::open(dir.path()).write(position).unwrap();
         let store = MetadataStore::open(&[(dir.path().to_owned(), protocol::DirectoryId::ZERO)]);
-        (dir, MetadataLogView::new(BrokerId(1), Arc::new(store)))
+        (dir, LocalMetadataState::new(BrokerId(1), Arc::new(store)))
     }
 
     #[test]
@@ -483,7 +483,7 @@ mod tests {
 
     #[test]
     fn a_gap_in_the_log_ends_the_session() {
-        let mut memory = MetadataLogView::default();
+        let mut memory = LocalMetadataState::default();
         let mut session = ControllerSessionStateMachine::new(&mut memory);
         let end = session.on_message(message(1, entries([1])));
         assert!(matches!(end, Err(SessionEndReason::Broken(_))), "{end:?}");
@@ -497,7 +497,7 @@ mod tests {
             ..MetadataEntry::default()
         };
         for (catch_up_to, kept) in [(1, Some(Offset(1))), (5, None)] {
-            let mut memory = MetadataLogView::default();
+            let mut memory = LocalMetadataState::default();
             let mut session = ControllerSessionStateMachine::new(&mut memory);
             assert!(session.on_message(message(1, registered(catch_up_to))).is_ok());
             assert!(session.on_message(message(1, entries(0..2))).is_ok());
@@ -514,7 +514,7 @@ mod tests {
 
     #[test]
     fn an_older_controller_is_not_obeyed() {
-        let mut memory = MetadataLogView::default();
+        let mut memory = LocalMetadataState::default();
         let mut session = ControllerSessionStateMachine::new(&mut memory);
         assert!(session.on_message(message(5, registered(0))).is_ok());
         let mut later = ControllerSessionStateMachine::new(&mut memory);
@@ -536,7 +536,7 @@ mod tests {
 
     #[test]
     fn fencing_counts_only_after_unfencing() {
-        let mut memory = MetadataLogView::default();
+        let mut memory = LocalMetadataState::default();
         let mut session = ControllerSessionStateMachine::new(&mut memory);
         assert!(session.on_message(message(1, registered(0))).is_ok());
         assert!(session.on_message(message(1, state(true))).is_ok());
@@ -554,7 +554,7 @@ mod tests {
                 code: i32::from(code.code()),
                 message: String::from("no"),
             };
-            ControllerSessionStateMachine::new(&mut MetadataLogView::default())
+            ControllerSessionStateMachine::new(&mut LocalMetadataState::default())
                 .on_message(message(1, Message::Refused(error)))
         };
         assert_eq!(

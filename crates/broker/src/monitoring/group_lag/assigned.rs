@@ -8,17 +8,17 @@ use std::sync::Arc;
 
 use coordinator::group::GroupLag;
 
-use super::{CommittedPosition, NamedPartition};
+use super::{CommittedPosition, TopicNameAndPartition};
 
 /// For each group, the end offset of each assigned partition without a commit, at the time when the assignment was
 /// first seen.
 #[derive(Debug, Default)]
-pub(super) struct EndOffsetsAtAssignment(BTreeMap<String, BTreeMap<NamedPartition, i64>>);
+pub(super) struct EndOffsetsAtAssignment(BTreeMap<String, BTreeMap<TopicNameAndPartition, i64>>);
 
 impl EndOffsetsAtAssignment {
     /// Records the groups' current partition assignments and forgets all others. `ends` has the end offsets, except for
     /// partitions whose leaders did not respond.
-    pub(super) fn update(&mut self, groups: &[GroupLag], ends: &BTreeMap<NamedPartition, i64>) {
+    pub(super) fn update(&mut self, groups: &[GroupLag], ends: &BTreeMap<TopicNameAndPartition, i64>) {
         let mut before = std::mem::take(&mut self.0);
         for group in groups.iter().filter(|group| !group.uncommitted.is_empty()) {
             let known = before.remove(group.group.as_str()).unwrap_or_default();

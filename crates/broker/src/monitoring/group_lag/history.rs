@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use protocol::grpc::v1::{DescribeGroupLagResponse, LagSample, LagTrend, PartitionLag};
 use tokio::time::Instant;
 
-use super::{ConsumerLag, INTERVAL, NamedPartition};
+use super::{ConsumerLag, INTERVAL, TopicNameAndPartition};
 
 /// The interval between retained samples.
 const APART: Duration = Duration::from_secs(30);
@@ -34,7 +34,7 @@ const NOTABLE: (f64, f64) = (0.1, 10.0);
 pub(super) struct GroupLagMeasurement {
     pub(super) group: String,
     /// The committed offset and the lag of each partition.
-    pub(super) places: Vec<(NamedPartition, Option<i64>, ConsumerLag)>,
+    pub(super) places: Vec<(TopicNameAndPartition, Option<i64>, ConsumerLag)>,
 }
 
 /// The lag samples of the last hour. Clones share the state.
@@ -46,7 +46,7 @@ pub(crate) struct LagHistory(Arc<Mutex<BTreeMap<String, GroupHistory>>>);
 struct GroupHistory {
     /// Oldest first. The newest sample is replaced until it is [`APART`] from the one before it.
     samples: VecDeque<GroupLagSample>,
-    places: BTreeMap<NamedPartition, PartitionProgress>,
+    places: BTreeMap<TopicNameAndPartition, PartitionProgress>,
     /// The time of the last measurement at which the group's lag was within [`KEEPING_UP`].
     kept_up_at: Option<Instant>,
 }
@@ -116,7 +116,7 @@ impl LagHistory {
 }
 
 impl GroupHistory {
-    fn take(&mut self, now: Instant, now_ms: i64, places: Vec<(NamedPartition, Option<i64>, ConsumerLag)>) {
+    fn take(&mut self, now: Instant, now_ms: i64, places: Vec<(TopicNameAndPartition, Option<i64>, ConsumerLag)>) {
         let mut before = std::mem::take(&mut self.places);
         for (place, committed, lag) in places {
             let known = before.remove(&place).filter(|known| known.committed == committed);

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{CommittedPosition, NamedPartition};
+use super::{CommittedPosition, TopicNameAndPartition};
 
 /// The maximum number of searches for a first unread record in one lag measurement.
 const MAX_SEARCHES: usize = 1000;
@@ -20,10 +20,10 @@ const RECHECK_AFTER: Duration = Duration::from_secs(60);
 const NEAR_END: i64 = 100;
 
 #[derive(Debug, Default)]
-pub(super) struct FirstUnreadOffsets(BTreeMap<CommittedPosition, FirstUnreadOffsetSearch>);
+pub(super) struct FirstUnconsumedOffsetCache(BTreeMap<CommittedPosition, FirstUnconsumedOffsetSearch>);
 
 #[derive(Clone, Copy, Debug, Default)]
-struct FirstUnreadOffsetSearch {
+struct FirstUnconsumedOffsetSearch {
     /// The partition's first offset, once known.
     start: Option<i64>,
     /// The partition's end at the last measurement.
@@ -34,7 +34,7 @@ struct FirstUnreadOffsetSearch {
     found_at: Option<Instant>,
 }
 
-impl FirstUnreadOffsets {
+impl FirstUnconsumedOffsetCache {
     /// Records the groups' current positions and forgets all others. Returns the positions whose first unread record
     /// must be searched for, each with the offset to search from. `starts` and `ends` lack the partitions whose leaders
     /// did not respond.
@@ -42,8 +42,8 @@ impl FirstUnreadOffsets {
         &mut self,
         now: Instant,
         positions: BTreeSet<CommittedPosition>,
-        starts: &BTreeMap<NamedPartition, i64>,
-        ends: &BTreeMap<NamedPartition, i64>,
+        starts: &BTreeMap<TopicNameAndPartition, i64>,
+        ends: &BTreeMap<TopicNameAndPartition, i64>,
     ) -> Vec<(CommittedPosition, i64)> {
         let mut before = std::mem::take(&mut self.0);
         let mut due = Vec::new();
@@ -97,13 +97,13 @@ mod tests {
 
     /// One measurement of a partition that starts at 0; returns the offsets that were searched from.
     fn measure(
-        unread: &mut FirstUnreadOffsets,
+        unread: &mut FirstUnconsumedOffsetCache,
         now: Instant,
         committed: i64,
         end: i64,
         result: i64,
     ) -> Vec<i64> {
-        let place: NamedPartition = (Arc::from("orders"), 0);
+        let place: TopicNameAndPartition = (Arc::from("orders"), 0);
         let at = |offset| BTreeMap::from([(place.clone(), offset)]);
         let positions = BTreeSet::from([(place.clone(), Some(committed))]);
         let searches = unread.plan(now, positions, &at(0), &at(end));
@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     fn a_search_is_repeated_only_when_its_result_may_have_changed() {
-        let (mut unread, now) = (FirstUnreadOffsets::default(), Instant::now());
+        let (mut unread, now) = (FirstUnconsumedOffsetCache::default(), Instant::now());
         let later = now + RECHECK_AFTER;
         assert_eq!(measure(&mut unread, now, 5, 6, 6), [5]);
         assert!(
@@ -138,11 +138,11 @@ mod tests {
 
     #[test]
     fn searches_are_limited_and_take_turns() {
-        let (mut unread, now) = (FirstUnreadOffsets::default(), Instant::now());
+        let (mut unread, now) = (FirstUnconsumedOffsetCache::default(), Instant::now());
         let places = (0..)
             .take(MAX_SEARCHES + 7)
             .map(|index| (Arc::from("orders"), index));
-        let ends: BTreeMap<NamedPartition, i64> = places.map(|place| (place, 1)).collect();
+        let ends: BTreeMap<TopicNameAndPartition, i64> = places.map(|place| (place, 1)).collect();
         for expected in [MAX_SEARCHES, 7, 0] {
             let positions = ends.keys().map(|place| (place.clone(), Some(0))).collect();
             let searches = unread.plan(now, positions, &BTreeMap::new(), &ends);

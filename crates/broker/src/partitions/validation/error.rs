@@ -24,7 +24,7 @@ pub enum RecordError {
     #[error(transparent)]
     Batch(#[from] BatchError),
     /// The batch is larger than the topic's `max.message.bytes`, as sent or after recompression.
-    #[error("the batch is {} bytes, but the topic's max.message.bytes is {limit}", SizeDisplay(*size, *limit))]
+    #[error("the batch is {} bytes, but the topic's max.message.bytes is {limit}", OversizedByteCountDisplay(*size, *limit))]
     TooLarge {
         /// The batch size, or 0 if recompression stopped at the limit.
         size: usize,
@@ -78,7 +78,7 @@ pub enum RecordError {
         what: MalformedRecordReason,
     },
     /// Some well-formed records are invalid, which rejects the whole batch.
-    #[error("one or more records have been rejected: {}", FirstErrorsDisplay(faults))]
+    #[error("one or more records have been rejected: {}", FirstRecordErrorsDisplay(faults))]
     Records {
         /// The errors of the first thousand invalid records.
         faults: Vec<RecordViolation>,
@@ -157,9 +157,9 @@ impl RecordError {
 }
 
 /// Displays a size, or "more than" the limit if the size is unknown.
-struct SizeDisplay(usize, usize);
+struct OversizedByteCountDisplay(usize, usize);
 
-impl fmt::Display for SizeDisplay {
+impl fmt::Display for OversizedByteCountDisplay {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self(0, limit) => write!(f, "more than {limit}"),
@@ -169,9 +169,9 @@ impl fmt::Display for SizeDisplay {
 }
 
 /// Displays the first three record errors in the format of Kafka's error message.
-struct FirstErrorsDisplay<'a>(&'a [RecordViolation]);
+struct FirstRecordErrorsDisplay<'a>(&'a [RecordViolation]);
 
-impl fmt::Display for FirstErrorsDisplay<'_> {
+impl fmt::Display for FirstRecordErrorsDisplay<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (i, fault) in self.0.iter().take(3).enumerate() {
             let separator = if i == 0 { "" } else { "; " };

@@ -7,7 +7,7 @@ use metadata::configs::TopicCompression;
 use protocol::batch;
 use protocol::batch::{BatchError, BatchHeader, Compression, TimestampType};
 use protocol::records::{
-    CompressionTarget, DecompressionLimits, MalformedRecordReason, OffsetDeltaOrder, RecompressError,
+    TargetCodecAndLevel, DecompressionLimits, MalformedRecordReason, RequiredOffsetDeltaOrder, RecompressError,
     RecordIterator, RecordIteratorError, is_plain, open, open_odd, recompress,
 };
 
@@ -115,7 +115,7 @@ fn validate_within(
     let batches = match rules.compression {
         TopicCompression::Fixed(target) if target != source => {
             let opened = open(source, &batches[batch::HEADER_LEN..], rules.bounds());
-            let target = CompressionTarget {
+            let target = TargetCodecAndLevel {
                 compression: target,
                 level: rules.compression_level,
             };
@@ -291,7 +291,7 @@ fn walk(
     header: &BatchHeader,
     rules: &RecordValidationRules,
 ) -> Result<BatchMaxTimestamp, RecordError> {
-    let mut walk = RecordIterator::new(records, header, OffsetDeltaOrder::Contiguous);
+    let mut walk = RecordIterator::new(records, header, RequiredOffsetDeltaOrder::Contiguous);
     let mut faults = Vec::new();
     let mut seen = BatchMaxTimestamp {
         max: -1,
@@ -351,7 +351,7 @@ fn of_walk(error: RecordIteratorError, index: i32) -> RecordError {
 fn compress_again(
     batches: &[u8],
     opened: io::Result<impl Read>,
-    target: CompressionTarget,
+    target: TargetCodecAndLevel,
     limit: usize,
 ) -> Result<Bytes, RecordError> {
     opened

@@ -5,14 +5,14 @@
 //! flight, because under transaction protocol version 1 a late marker would end the producer's next transaction.
 //!
 //! A partition that the broker's image lacks may be deleted, or newer than the image. Its marker is dropped only after
-//! a [`MetadataCatchUpSequenceNumber`] that began after the command arrived, and so after the partition joined the transaction.
+//! a [`MetadataRefreshId`] that began after the command arrived, and so after the partition joined the transaction.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use coordinator::transaction::{
-    MarkerCommand, MarkerReport, MarkerResult, ProducerIdAndEpoch, TransactionPartitions, TransactionalId,
+    WriteTxnMarkersCommand, WriteTxnMarkersProgressReport, WriteTxnMarkersResult, ProducerIdAndEpoch, TransactionPartitions, TransactionalId,
 };
 use metadata::ClusterImage;
 use protocol::batch::{EndMarker, TransactionVersion};
@@ -29,7 +29,7 @@ const REPORT_AFTER: u32 = 15;
 const REPORT_PAUSE: Duration = Duration::from_millis(20);
 
 /// A partition, identified by topic name as in the transaction log.
-pub(super) type NamedPartition = (TopicName, PartitionIndex);
+pub(super) type TopicNameAndPartition = (TopicName, PartitionIndex);
 
 /// The location of a partition's leader, according to this broker's metadata image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub(super) enum LeaderLocation {
 
 impl LeaderLocation {
     /// Looks a partition up by its topic's name.
-    pub(super) fn of(image: &ClusterImage, (topic, partition): &NamedPartition) -> Self {
+    pub(super) fn of(image: &ClusterImage, (topic, partition): &TopicNameAndPartition) -> Self {
         let found = image.topic(topic.as_str()).and_then(|topic| {
             let registration = topic.partitions.get(partition)?;
             Some((TopicPartition::new(topic.id, *partition), registration))
@@ -61,13 +61,13 @@ impl LeaderLocation {
 /// Identifies one catch-up of this broker's metadata image to the controller's committed offset. These checks are
 /// numbered in the order in which they begin.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct MetadataCatchUpSequenceNumber(u64);
+pub(super) struct MetadataRefreshId(u64);
 
 /// A marker in flight.
 #[derive(Clone, Debug)]
 pub(super) struct InFlightMarker {
     pub(super) transactional_id: TransactionalId,
-    pub(super) place: NamedPartition,
+    pub(super) place: TopicNameAndPartition,
     pub(super) tp: TopicPartition,
     /// The transaction's producer.
     pub(super) producer: ProducerIdAndEpoch,
@@ -77,14 +77,14 @@ pub(super) struct InFlightMarker {
 
 /// The actions that are due now.
 #[derive(Debug, Default)]
-pub(super) struct DueMarkerActions {
+pub(super) struct MarkerRequestsReadyToSend {
     /// Markers by destination broker. The result of each must be passed to [`PendingMarkers::responded`].
     pub(super) calls: BTreeMap<BrokerId, Vec<InFlightMarker>>,
     /// The transaction marker results to send to the coordinator. Each report must then be acknowledged with
     /// [`PendingMarkers::reported`].
-    pub(super) reports: Vec<MarkerReport>,
+    pub(super) reports: Vec<WriteTxnMarkersProgressReport>,
     /// A metadata catch-up to begin now, and to retry until it can be [completed](PendingMarkers::metadata_checked).
-    pub(super) check: Option<MetadataCatchUpSequenceNumber>,
+    pub(super) check: Option<MetadataRefreshId>,
 }
 
 /// The state of one partition's marker.
@@ -104,7 +104,7 @@ enum MarkerState {
 
 /// The state of a coordinator's command to write one transaction's markers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum MarkerCommandState {
+enum WriteTxnMarkersCommandState {
     /// Markers are being sent, until every partition has a final result.
     Writing,
     /// A partition has seen a newer coordinator epoch. No more markers are sent, and the fencing is reported once no
@@ -116,26 +116,26 @@ enum MarkerCommandState {
 
 /// The state of a report to the coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum MarkerReportState {
+enum ReportToCoordinatorState {
     /// The next report may be sent from this time.
     From(Instant),
     OnItsWay,
 }
 
 #[derive(Debug)]
-struct PendingMarkerCommand {
-    order: MarkerCommand,
-    status: MarkerCommandState,
+struct PendingWriteTxnMarkersCommand {
+    order: WriteTxnMarkersCommand,
+    status: WriteTxnMarkersCommandState,
     /// The markers that have no final result yet, by partition.
-    markers: BTreeMap<NamedPartition, MarkerState>,
+    markers: BTreeMap<TopicNameAndPartition, MarkerState>,
     on_their_way: usize,
     /// The partitions whose transaction markers have a final result that the coordinator has not acknowledged yet.
     settled: TransactionPartitions,
-    reporting: MarkerReportState,
+    reporting: ReportToCoordinatorState,
     /// The command that will replace this one.
-    next: Option<MarkerCommand>,
+    next: Option<WriteTxnMarkersCommand>,
     /// The first metadata catch-up that begins after the latest command arrived.
-    decisive_check: MetadataCatchUpSequenceNumber,
+    decisive_check: MetadataRefreshId,
     /// Whether a marker is waiting for the metadata catch-up `decisive_check` to complete.
     needs_check: bool,
 }
@@ -143,28 +143,28 @@ struct PendingMarkerCommand {
 /// The markers of all transactions that this broker is ending.
 #[derive(Debug, Default)]
 pub(super) struct PendingMarkers {
-    pending: BTreeMap<TransactionalId, PendingMarkerCommand>,
+    pending: BTreeMap<TransactionalId, PendingWriteTxnMarkersCommand>,
     /// The transactions that may have work due now.
     touched: BTreeSet<TransactionalId>,
     /// The deadlines of delayed work.
     timers: BTreeSet<(Instant, TransactionalId)>,
     /// The last metadata catch-up that began. Only one runs at a time.
-    check_begun: MetadataCatchUpSequenceNumber,
-    check_completed: MetadataCatchUpSequenceNumber,
+    check_begun: MetadataRefreshId,
+    check_completed: MetadataRefreshId,
 }
 
 impl PendingMarkers {
     /// Accepts a command, replacing any earlier one for the same transactional id.
-    pub(super) fn take(&mut self, order: MarkerCommand, now: Instant) {
+    pub(super) fn take(&mut self, order: WriteTxnMarkersCommand, now: Instant) {
         debug_assert!(
             !order.partitions.is_empty(),
             "a marker command without partitions would never complete: {order:?}"
         );
         let id = order.transactional_id.clone();
-        let decisive_check = MetadataCatchUpSequenceNumber(self.check_begun.0 + 1);
+        let decisive_check = MetadataRefreshId(self.check_begun.0 + 1);
         match self.pending.entry(id.clone()) {
             Entry::Vacant(entry) => {
-                entry.insert(PendingMarkerCommand::new(order, decisive_check, now));
+                entry.insert(PendingWriteTxnMarkersCommand::new(order, decisive_check, now));
             }
             Entry::Occupied(mut entry) => {
                 let pending = entry.get_mut();
@@ -185,7 +185,7 @@ impl PendingMarkers {
     }
 
     /// Records whether the coordinator accepted a report.
-    pub(super) fn reported(&mut self, report: &MarkerReport, response: Result<(), ErrorCode>, now: Instant) {
+    pub(super) fn reported(&mut self, report: &WriteTxnMarkersProgressReport, response: Result<(), ErrorCode>, now: Instant) {
         let id = &report.transactional_id;
         let Some(pending) = self.pending.get_mut(id) else {
             return;
@@ -205,7 +205,7 @@ impl PendingMarkers {
 
     /// Records that the metadata catch-up `check` has completed, so every later metadata image contains what was
     /// committed when it began.
-    pub(super) fn metadata_checked(&mut self, check: MetadataCatchUpSequenceNumber) {
+    pub(super) fn metadata_checked(&mut self, check: MetadataRefreshId) {
         self.check_completed = check;
         self.cluster_changed();
     }
@@ -225,14 +225,14 @@ impl PendingMarkers {
     pub(super) fn due(
         &mut self,
         now: Instant,
-        find: impl Fn(&NamedPartition) -> LeaderLocation,
-    ) -> DueMarkerActions {
+        find: impl Fn(&TopicNameAndPartition) -> LeaderLocation,
+    ) -> MarkerRequestsReadyToSend {
         while self.timers.first().is_some_and(|(due, _)| *due <= now)
             && let Some((_, id)) = self.timers.pop_first()
         {
             self.touched.insert(id);
         }
-        let mut todo = DueMarkerActions::default();
+        let mut todo = MarkerRequestsReadyToSend::default();
         for id in std::mem::take(&mut self.touched) {
             let Some(pending) = self.pending.get_mut(&id) else {
                 continue;
@@ -243,13 +243,13 @@ impl PendingMarkers {
                 todo.check = Some(self.check_begun);
             }
             match next {
-                NextDueTime::Done => {
+                NextMarkerAttemptTime::Done => {
                     self.pending.remove(&id);
                 }
-                NextDueTime::At(due) => {
+                NextMarkerAttemptTime::At(due) => {
                     self.timers.insert((due, id));
                 }
-                NextDueTime::Event => {}
+                NextMarkerAttemptTime::Event => {}
             }
         }
         todo
@@ -257,7 +257,7 @@ impl PendingMarkers {
 }
 
 /// When a command is next due for processing.
-enum NextDueTime {
+enum NextMarkerAttemptTime {
     /// The command is finished, so it is never due again.
     Done,
     At(Instant),
@@ -265,8 +265,8 @@ enum NextDueTime {
     Event,
 }
 
-impl PendingMarkerCommand {
-    fn new(order: MarkerCommand, decisive_check: MetadataCatchUpSequenceNumber, now: Instant) -> Self {
+impl PendingWriteTxnMarkersCommand {
+    fn new(order: WriteTxnMarkersCommand, decisive_check: MetadataRefreshId, now: Instant) -> Self {
         let waits = MarkerState::Waits {
             until: now,
             tried: None,
@@ -274,13 +274,13 @@ impl PendingMarkerCommand {
         };
         let places = order.partitions.iter();
         Self {
-            status: MarkerCommandState::Writing,
+            status: WriteTxnMarkersCommandState::Writing,
             markers: places
                 .map(|(topic, partition)| ((topic.clone(), partition), waits))
                 .collect(),
             on_their_way: 0,
             settled: TransactionPartitions::default(),
-            reporting: MarkerReportState::From(now),
+            reporting: ReportToCoordinatorState::From(now),
             next: None,
             decisive_check,
             needs_check: false,
@@ -288,7 +288,7 @@ impl PendingMarkerCommand {
         }
     }
 
-    fn responded(&mut self, place: &NamedPartition, response: Result<(), ErrorCode>, now: Instant) {
+    fn responded(&mut self, place: &TopicNameAndPartition, response: Result<(), ErrorCode>, now: Instant) {
         let Some(&MarkerState::OnItsWay { to, attempts }) = self.markers.get(place) else {
             unreachable!("only markers in flight get responses");
         };
@@ -301,8 +301,8 @@ impl PendingMarkerCommand {
             error,
             ErrorCode::TransactionCoordinatorFenced | ErrorCode::InvalidProducerEpoch
         );
-        if is_final && self.status == MarkerCommandState::Writing {
-            self.status = MarkerCommandState::Refused;
+        if is_final && self.status == WriteTxnMarkersCommandState::Writing {
+            self.status = WriteTxnMarkersCommandState::Refused;
         }
         let attempts = attempts + 1;
         if attempts == REPORT_AFTER {
@@ -324,19 +324,19 @@ impl PendingMarkerCommand {
         self.markers.insert(place.clone(), waits);
     }
 
-    fn reported(&mut self, told: &MarkerResult, response: Result<(), ErrorCode>, now: Instant) {
-        self.reporting = MarkerReportState::From(now);
+    fn reported(&mut self, told: &WriteTxnMarkersResult, response: Result<(), ErrorCode>, now: Instant) {
+        self.reporting = ReportToCoordinatorState::From(now);
         match (response, told) {
-            (Ok(()), MarkerResult::Settled(partitions)) => self.settled = self.settled.without(partitions),
+            (Ok(()), WriteTxnMarkersResult::Settled(partitions)) => self.settled = self.settled.without(partitions),
             // The coordinator or its successor issues a new command for the remaining markers.
-            (Ok(()), MarkerResult::Refused) | (Err(ErrorCode::NotCoordinator), _) => {
-                self.status = MarkerCommandState::Over;
+            (Ok(()), WriteTxnMarkersResult::Refused) | (Err(ErrorCode::NotCoordinator), _) => {
+                self.status = WriteTxnMarkersCommandState::Over;
             }
-            (Err(_), _) => self.reporting = MarkerReportState::From(now + REPORT_PAUSE),
+            (Err(_), _) => self.reporting = ReportToCoordinatorState::From(now + REPORT_PAUSE),
         }
     }
 
-    fn settle(&mut self, place: &NamedPartition) {
+    fn settle(&mut self, place: &TopicNameAndPartition) {
         self.markers.remove(place);
         self.settled.insert(place.0.clone(), place.1);
     }
@@ -345,30 +345,30 @@ impl PendingMarkerCommand {
     fn advance(
         &mut self,
         now: Instant,
-        find: impl Fn(&NamedPartition) -> LeaderLocation,
-        checked: MetadataCatchUpSequenceNumber,
-        todo: &mut DueMarkerActions,
-    ) -> NextDueTime {
+        find: impl Fn(&TopicNameAndPartition) -> LeaderLocation,
+        checked: MetadataRefreshId,
+        todo: &mut MarkerRequestsReadyToSend,
+    ) -> NextMarkerAttemptTime {
         if self.on_their_way == 0
             && let Some(next) = self.next.take()
         {
             *self = Self::new(next, self.decisive_check, now);
         }
         if self.next.is_some() {
-            return NextDueTime::Event;
+            return NextMarkerAttemptTime::Event;
         }
         match self.status {
-            MarkerCommandState::Over if self.on_their_way == 0 => NextDueTime::Done,
-            MarkerCommandState::Refused if self.on_their_way == 0 => {
-                self.report(now, MarkerResult::Refused, todo)
+            WriteTxnMarkersCommandState::Over if self.on_their_way == 0 => NextMarkerAttemptTime::Done,
+            WriteTxnMarkersCommandState::Refused if self.on_their_way == 0 => {
+                self.report(now, WriteTxnMarkersResult::Refused, todo)
             }
-            MarkerCommandState::Over | MarkerCommandState::Refused => NextDueTime::Event,
-            MarkerCommandState::Writing => {
+            WriteTxnMarkersCommandState::Over | WriteTxnMarkersCommandState::Refused => NextMarkerAttemptTime::Event,
+            WriteTxnMarkersCommandState::Writing => {
                 let again = self.send(now, find, checked, todo);
                 let reported = self.report_settled(now, todo);
                 match (again, reported) {
-                    (Some(again), NextDueTime::At(report)) => NextDueTime::At(again.min(report)),
-                    (Some(again), _) => NextDueTime::At(again),
+                    (Some(again), NextMarkerAttemptTime::At(report)) => NextMarkerAttemptTime::At(again.min(report)),
+                    (Some(again), _) => NextMarkerAttemptTime::At(again),
                     (None, reported) => reported,
                 }
             }
@@ -379,9 +379,9 @@ impl PendingMarkerCommand {
     fn send(
         &mut self,
         now: Instant,
-        find: impl Fn(&NamedPartition) -> LeaderLocation,
-        checked: MetadataCatchUpSequenceNumber,
-        todo: &mut DueMarkerActions,
+        find: impl Fn(&TopicNameAndPartition) -> LeaderLocation,
+        checked: MetadataRefreshId,
+        todo: &mut MarkerRequestsReadyToSend,
     ) -> Option<Instant> {
         let mut again: Option<Instant> = None;
         let mut gone = Vec::new();
@@ -422,32 +422,32 @@ impl PendingMarkerCommand {
 
     /// Reports to the coordinator the partitions whose transaction markers have a final result. It first waits for
     /// markers that are on their first attempt, but not for those that are being retried.
-    fn report_settled(&mut self, now: Instant, todo: &mut DueMarkerActions) -> NextDueTime {
+    fn report_settled(&mut self, now: Instant, todo: &mut MarkerRequestsReadyToSend) -> NextMarkerAttemptTime {
         if self.markers.is_empty() && self.settled.is_empty() {
-            return NextDueTime::Done;
+            return NextMarkerAttemptTime::Done;
         }
         let is_late = |marker: &MarkerState| {
             let (MarkerState::Waits { attempts, .. } | MarkerState::OnItsWay { attempts, .. }) = marker;
             *attempts > 0
         };
         if self.settled.is_empty() || !self.markers.values().all(is_late) {
-            return NextDueTime::Event;
+            return NextMarkerAttemptTime::Event;
         }
-        self.report(now, MarkerResult::Settled(self.settled.clone()), todo)
+        self.report(now, WriteTxnMarkersResult::Settled(self.settled.clone()), todo)
     }
 
-    fn report(&mut self, now: Instant, markers: MarkerResult, todo: &mut DueMarkerActions) -> NextDueTime {
+    fn report(&mut self, now: Instant, markers: WriteTxnMarkersResult, todo: &mut MarkerRequestsReadyToSend) -> NextMarkerAttemptTime {
         match self.reporting {
-            MarkerReportState::From(then) if now < then => return NextDueTime::At(then),
-            MarkerReportState::OnItsWay => return NextDueTime::Event,
-            MarkerReportState::From(_) => {}
+            ReportToCoordinatorState::From(then) if now < then => return NextMarkerAttemptTime::At(then),
+            ReportToCoordinatorState::OnItsWay => return NextMarkerAttemptTime::Event,
+            ReportToCoordinatorState::From(_) => {}
         }
-        self.reporting = MarkerReportState::OnItsWay;
-        todo.reports.push(MarkerReport {
+        self.reporting = ReportToCoordinatorState::OnItsWay;
+        todo.reports.push(WriteTxnMarkersProgressReport {
             transactional_id: self.order.transactional_id.clone(),
             command_id: self.order.command_id,
             markers,
         });
-        NextDueTime::Event
+        NextMarkerAttemptTime::Event
     }
 }

@@ -4,20 +4,20 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use coordinator::runtime::{CoordinatorRecord, EventTime, ReplyToken};
+use coordinator::runtime::{CoordinatorRecord, EventTime, RequestCorrelationToken};
 use coordinator::transaction::{
-    AddPartitions, EndTransaction, InitializeProducer, MarkerReport, ProducerIdAndEpoch, TransactionConfig,
+    AddPartitions, EndTransaction, InitializeProducer, WriteTxnMarkersProgressReport, ProducerIdAndEpoch, TransactionConfig,
     TransactionCoordinatorResult, TransactionFeatureLevel, TransactionPartitions, TransactionReply,
     TransactionReplyResult, TransactionRequest, TransactionShard, TransactionStatus, TransactionalId,
 };
 use proptest::prelude::*;
-use protocol::batch::{TransactionEnd, TransactionVersion};
+use protocol::batch::{TransactionOutcome, TransactionVersion};
 use protocol::{BrokerId, CoordinatorEpoch, ErrorCode, PartitionIndex, ProducerId, TopicId, TopicPartition};
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::pending::{
-    InFlightMarker, LeaderLocation, MetadataCatchUpSequenceNumber, NamedPartition, PendingMarkers,
+    InFlightMarker, LeaderLocation, MetadataRefreshId, TopicNameAndPartition, PendingMarkers,
 };
 
 const PLACES: i32 = 4;
@@ -29,7 +29,7 @@ enum Step {
     Transaction {
         client: u8,
         partitions: u8,
-        end: TransactionEnd,
+        end: TransactionOutcome,
     },
     Written(usize),
     /// It may have been written, or not.
@@ -50,7 +50,7 @@ enum Step {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let end = prop_oneof![Just(TransactionEnd::Abort), Just(TransactionEnd::Commit)];
+    let end = prop_oneof![Just(TransactionOutcome::Abort), Just(TransactionOutcome::Commit)];
     let leader = |id| {
         LeaderLocation::LedBy(
             BrokerId(id),
@@ -84,17 +84,17 @@ struct World {
     epoch: CoordinatorEpoch,
     log: Vec<CoordinatorRecord>,
     pending: PendingMarkers,
-    places: BTreeMap<NamedPartition, LeaderLocation>,
+    places: BTreeMap<TopicNameAndPartition, LeaderLocation>,
     /// On their way.
     sent: Vec<InFlightMarker>,
-    reports: Vec<MarkerReport>,
-    check: Option<MetadataCatchUpSequenceNumber>,
+    reports: Vec<WriteTxnMarkersProgressReport>,
+    check: Option<MetadataRefreshId>,
     start: Instant,
     now: Instant,
     producers: BTreeMap<u8, ProducerIdAndEpoch>,
 }
 
-fn place(index: i32) -> NamedPartition {
+fn place(index: i32) -> TopicNameAndPartition {
     ("orders".parse().expect("a topic's name"), PartitionIndex(index))
 }
 
@@ -167,11 +167,11 @@ impl World {
     }
 
     fn ask(&mut self, request: TransactionRequest) -> TransactionReplyResult {
-        let outcome = self.shard.handle(self.time(), ReplyToken(0), request);
+        let outcome = self.shard.handle(self.time(), RequestCorrelationToken(0), request);
         self.commit(outcome).expect("an answer")
     }
 
-    fn transaction(&mut self, client: u8, mask: u8, end: TransactionEnd) {
+    fn transaction(&mut self, client: u8, mask: u8, end: TransactionOutcome) {
         let id = client_id(client);
         let producer = match self.producers.get(&client) {
             Some(producer) => *producer,
@@ -354,7 +354,7 @@ fn commit_in_partition_0(client: u8) -> Step {
     Step::Transaction {
         client,
         partitions: 1,
-        end: TransactionEnd::Commit,
+        end: TransactionOutcome::Commit,
     }
 }
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::transaction::{MarkerReport, TransactionRequest};
+use coordinator::transaction::{WriteTxnMarkersProgressReport, TransactionRequest};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -14,10 +14,10 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::pending::{InFlightMarker, LeaderLocation, MetadataCatchUpSequenceNumber, PendingMarkers};
+use super::pending::{InFlightMarker, LeaderLocation, MetadataRefreshId, PendingMarkers};
 use super::write_markers_locally;
 use crate::context::BrokerContext;
-use crate::coordinators::transactions::MarkerCommandQueue;
+use crate::coordinators::transactions::WriteTxnMarkersCommandQueue;
 
 /// How long a leader may wait for replication before the marker is retried. A leader that resigns responds immediately.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -33,8 +33,8 @@ const MAX_PER_REQUEST: usize = 10_000;
 /// The outcome of an asynchronous request that the transaction marker writer made.
 enum MarkerWriterEvent {
     Answered(InFlightMarker, Result<(), ErrorCode>),
-    Reported(MarkerReport, Result<(), ErrorCode>),
-    MetadataChecked(MetadataCatchUpSequenceNumber),
+    Reported(WriteTxnMarkersProgressReport, Result<(), ErrorCode>),
+    MetadataChecked(MetadataRefreshId),
 }
 
 /// The channel on which request outcomes return to the writer.
@@ -43,7 +43,7 @@ type MarkerEventSender = mpsc::UnboundedSender<MarkerWriterEvent>;
 /// Writes markers until `stop`. The next coordinator reissues the commands for any that remain unwritten.
 pub(crate) async fn write_markers(
     broker: Arc<BrokerContext>,
-    mut orders: MarkerCommandQueue,
+    mut orders: WriteTxnMarkersCommandQueue,
     stop: CancellationToken,
 ) {
     let mut images = broker.images.subscribe();
@@ -101,7 +101,7 @@ pub(crate) async fn write_markers(
 /// Waits until the broker's metadata image is known to be current, however long the controller is unavailable.
 async fn check_metadata(
     broker: Arc<BrokerContext>,
-    check: MetadataCatchUpSequenceNumber,
+    check: MetadataRefreshId,
     told: MarkerEventSender,
 ) {
     while let Err(error) = broker.controller.current_image().await {
@@ -150,7 +150,7 @@ async fn send(
     }
 }
 
-async fn notify(broker: Arc<BrokerContext>, report: MarkerReport, told: MarkerEventSender) {
+async fn notify(broker: Arc<BrokerContext>, report: WriteTxnMarkersProgressReport, told: MarkerEventSender) {
     let request = TransactionRequest::Report(report.clone());
     let response = broker
         .transactions

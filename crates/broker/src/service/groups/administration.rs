@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::PAUSE;
-use super::coordinator_lookup::{CoordinatorCallAttempts, CoordinatorCallOptions, CoordinatorLocation};
+use super::coordinator_lookup::{RetryableCoordinatorCall, CoordinatorCallOptions, CoordinatorLocation};
 use crate::relay::kafka_error;
 use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
 
@@ -106,7 +106,7 @@ impl CallerScopedBrokerService {
         if let Err(refused) = self.authorize_group(call.right(), &group) {
             return C::Response::failed(kafka_error(refused, "not authorized"));
         }
-        let administering = GroupAdminAttempts {
+        let administering = RetryableGroupAdminCall {
             service: self,
             verdicts: RetryState::new(call.effect(), C::DONE_BEFORE),
             call,
@@ -115,13 +115,13 @@ impl CallerScopedBrokerService {
     }
 }
 
-struct GroupAdminAttempts<'a, C> {
+struct RetryableGroupAdminCall<'a, C> {
     service: &'a CallerScopedBrokerService,
     call: C,
     verdicts: RetryState,
 }
 
-impl<C: GroupAdminCall> CoordinatorCallAttempts for GroupAdminAttempts<'_, C> {
+impl<C: GroupAdminCall> RetryableCoordinatorCall for RetryableGroupAdminCall<'_, C> {
     type Response = C::Response;
 
     async fn ask(&mut self, coordinator: CoordinatorLocation) -> C::Response {

@@ -28,7 +28,7 @@ pub(super) struct CoordinatorCallOptions {
 }
 
 /// A coordinator call and its retry policy.
-pub(super) trait CoordinatorCallAttempts {
+pub(super) trait RetryableCoordinatorCall {
     /// The result of an attempt.
     type Response;
 
@@ -44,7 +44,7 @@ pub(super) trait CoordinatorCallAttempts {
 
 impl CallerScopedBrokerService {
     /// Calls the group's coordinator, with retries.
-    pub(super) async fn at_coordinator<A: CoordinatorCallAttempts>(
+    pub(super) async fn at_coordinator<A: RetryableCoordinatorCall>(
         &self,
         group: &str,
         search: CoordinatorCallOptions,

@@ -21,7 +21,7 @@ use tonic::{Code, ConnectError, Response, Status};
 
 use super::coordinator_lookup::CoordinatorLocation;
 use super::retry::{CoordinatorResponseFuture, may_find_it, unavailable};
-use crate::control_plane::controller_client::MetadataUnconfirmed;
+use crate::control_plane::controller_client::MetadataReadBarrierTimeout;
 use crate::coordinators::coordinator_of;
 use crate::relay::{code_of, kafka_error};
 use crate::service::CallerScopedBrokerService;
@@ -254,7 +254,7 @@ impl CallerScopedBrokerService {
             .map(
                 |offset| match unconfirmed.check(&offset.topic, offset.partition) {
                     Ok(()) => rejection_of(&image, offset),
-                    Err(error) => Some(kafka_error(error, MetadataUnconfirmed.to_string())),
+                    Err(error) => Some(kafka_error(error, MetadataReadBarrierTimeout.to_string())),
                 },
             )
             .collect();

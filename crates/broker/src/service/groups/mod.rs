@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::group::{GroupClient, GroupReply, GroupRequest, VisibleTopics};
+use coordinator::group::{RequestingClientInfo, GroupReply, GroupRequest, AuthorizedTopicsFilter};
 use kafka_protocol::messages::ListGroupsRequest;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::protocol::StrBytes;
@@ -52,9 +52,9 @@ pub(crate) struct LocallyCoordinatedGroups {
 
 impl CallerScopedBrokerService {
     /// The caller's client details, in the form that the group coordinator expects for a member.
-    fn member(&self, api_version: i16) -> GroupClient {
+    fn member(&self, api_version: i16) -> RequestingClientInfo {
         let address = self.caller().connection.address.ip();
-        GroupClient {
+        RequestingClientInfo {
             client_id: self.caller().client_id.clone(),
             // Kafka uses Java's `hostname/address` format, with an empty host name.
             client_host: StrBytes::from_string(format!("/{address}")),
@@ -64,12 +64,12 @@ impl CallerScopedBrokerService {
     }
 
     /// The topics that the client's subscription pattern may match.
-    fn visible_topics(&self) -> VisibleTopics {
+    fn visible_topics(&self) -> AuthorizedTopicsFilter {
         if !self.has_authorizer() {
-            return VisibleTopics::All;
+            return AuthorizedTopicsFilter::All;
         }
         let view = self.view();
-        VisibleTopics::Some(Arc::new(move |topic| {
+        AuthorizedTopicsFilter::Some(Arc::new(move |topic| {
             view.may_with_topic(topic, Operation::Describe)
         }))
     }

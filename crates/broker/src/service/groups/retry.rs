@@ -9,7 +9,7 @@ use protocol::{BrokerId, ErrorCode};
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
-use super::coordinator_lookup::{CoordinatorCallAttempts, CoordinatorCallOptions, CoordinatorLocation};
+use super::coordinator_lookup::{RetryableCoordinatorCall, CoordinatorCallOptions, CoordinatorLocation};
 use crate::relay::{code_of, is_permanent, kafka_error};
 use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
 
@@ -57,7 +57,7 @@ struct RetryingCoordinatorCall<'a, T> {
     is_over: bool,
 }
 
-impl<T: Send> CoordinatorCallAttempts for RetryingCoordinatorCall<'_, T> {
+impl<T: Send> RetryableCoordinatorCall for RetryingCoordinatorCall<'_, T> {
     type Response = Result<T, KafkaError>;
 
     async fn ask(&mut self, coordinator: CoordinatorLocation) -> Self::Response {

@@ -14,12 +14,12 @@ use tokio::time::Instant;
 use crate::partitions::append::AppendError;
 use crate::partitions::read::FetchLimits;
 use crate::partitions::validation::BatchValidator;
-use crate::relay::{AppendedBatch, PartitionRead, RequestRelay};
+use crate::relay::{AppendedBatch, PartitionReadRequest, LeaderAndCoordinatorRouter};
 use crate::service::CallerScopedBrokerService;
 use crate::service::access::AuthorizationGrant;
 
 impl CallerScopedBrokerService {
-    /// Appends one batch on `leader`. The caller must already be authorized for the topic. See [`RequestRelay::append`].
+    /// Appends one batch on `leader`. The caller must already be authorized for the topic. See [`LeaderAndCoordinatorRouter::append`].
     pub(crate) async fn append_at(
         &self,
         grant: AuthorizationGrant,
@@ -29,7 +29,7 @@ impl CallerScopedBrokerService {
         acks: Acks,
         deadline: Instant,
     ) -> Result<AppendedBatch, AppendError> {
-        let relay = RequestRelay::new(Arc::clone(self.broker(grant)));
+        let relay = LeaderAndCoordinatorRouter::new(Arc::clone(self.broker(grant)));
         relay.append(leader, tp, batch, acks, deadline).await
     }
 
@@ -38,10 +38,10 @@ impl CallerScopedBrokerService {
         &self,
         grant: AuthorizationGrant,
         leader: BrokerId,
-        reads: &[PartitionRead],
+        reads: &[PartitionReadRequest],
         limits: FetchLimits,
     ) -> Vec<Result<FetchedRecords, ErrorCode>> {
-        let relay = RequestRelay::new(Arc::clone(self.broker(grant)));
+        let relay = LeaderAndCoordinatorRouter::new(Arc::clone(self.broker(grant)));
         let found = relay.read(leader, reads, limits).await;
         let bytes = found.iter().flatten().map(|found| found.records.len()).sum();
         self.charge_quota(QuotaKey::ConsumerByteRate, bytes);

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use coordinator::transaction::{ProducerIdAndEpoch, TransactionPartitions, TransactionalId};
 use metadata::configs::verifies_partitions;
 use protocol::{ErrorCode, PartitionIndex, TopicName, batch::TransactionVersion};
-use replication::{Acks, PendingAppendHandle, TransactionBeginPermission, TransactionVerification};
+use replication::{Acks, PendingAppendHandle, TransactionVerificationStatus, TransactionVerification};
 use security::acl::Operation;
 
 use crate::coordinators::transactions_served;
@@ -34,7 +34,7 @@ pub(crate) struct ProduceOptions {
 
 /// The records for one partition, which must form exactly one batch.
 #[derive(Clone, Debug)]
-pub(crate) struct ProducedPartitionData<'a> {
+pub(crate) struct PartitionRecordsToProduce<'a> {
     pub(crate) topic: &'a TopicRef,
     pub(crate) partition: PartitionIndex,
     pub(crate) records: Option<Bytes>,
@@ -55,7 +55,7 @@ pub(crate) struct CooperativeYieldBudget {
 }
 
 impl CooperativeYieldBudget {
-    async fn take(&mut self, produced: &ProducedPartitionData<'_>) {
+    async fn take(&mut self, produced: &PartitionRecordsToProduce<'_>) {
         if self.looked_at > TURN_BYTES {
             self.looked_at = 0;
             tokio::task::yield_now().await;
@@ -67,7 +67,7 @@ impl CooperativeYieldBudget {
 /// A validated batch that waits for transaction verification.
 struct PendingTransactionalBatch {
     validated: ValidatedBatch,
-    permit: TransactionBeginPermission,
+    permit: TransactionVerificationStatus,
     /// The producer, if the batch is transactional.
     producer: Option<ProducerIdAndEpoch>,
     /// The partition, if the coordinator must verify it first.
@@ -78,7 +78,7 @@ impl CallerScopedBrokerService {
     /// Validates the records and queues the append. Appends happen in the order in which these calls complete.
     pub(crate) async fn produce(
         &self,
-        produced: ProducedPartitionData<'_>,
+        produced: PartitionRecordsToProduce<'_>,
         options: ProduceOptions,
         turns: &mut CooperativeYieldBudget,
     ) -> Result<PendingAppendHandle, AppendError> {
@@ -86,7 +86,7 @@ impl CallerScopedBrokerService {
         let view = self.view();
         let topic = look_up(produced.topic, &view)?;
         let producing = self.producing(options);
-        let ProducedPartitionData {
+        let PartitionRecordsToProduce {
             partition, records, ..
         } = produced;
         let (broker, image) = (self.broker(topic.grant), view.whole(topic.grant));
@@ -100,7 +100,7 @@ impl CallerScopedBrokerService {
     pub(crate) async fn produce_in_transaction(
         &self,
         transaction: ProducerTransaction,
-        produced: Vec<ProducedPartitionData<'_>>,
+        produced: Vec<PartitionRecordsToProduce<'_>>,
         options: ProduceOptions,
     ) -> Vec<Result<PendingAppendHandle, AppendError>> {
         let reject = |error, why: &str| {
@@ -139,7 +139,7 @@ impl CallerScopedBrokerService {
     /// Validates one partition's records and determines whether the coordinator must verify the partition.
     async fn enter(
         &self,
-        produced: ProducedPartitionData<'_>,
+        produced: PartitionRecordsToProduce<'_>,
         options: ProduceOptions,
         version: TransactionVersion,
     ) -> Result<PendingTransactionalBatch, AppendError> {
@@ -158,7 +158,7 @@ impl CallerScopedBrokerService {
         let Some((id, epoch)) = validated.transactional_producer() else {
             return Ok(PendingTransactionalBatch {
                 validated,
-                permit: TransactionBeginPermission::Inside,
+                permit: TransactionVerificationStatus::Inside,
                 producer: None,
                 requested: None,
             });
@@ -166,10 +166,10 @@ impl CallerScopedBrokerService {
         let nobody_asks =
             version == TransactionVersion::V1 && !verifies_partitions(image, &broker.config.node_defaults);
         let (permit, requested) = match validated.replica().join_transaction(id, epoch, version)? {
-            TransactionVerification::Open => (TransactionBeginPermission::Inside, None),
-            TransactionVerification::Ask(_) if nobody_asks => (TransactionBeginPermission::Unverified, None),
+            TransactionVerification::Open => (TransactionVerificationStatus::Inside, None),
+            TransactionVerification::Ask(_) if nobody_asks => (TransactionVerificationStatus::Unverified, None),
             TransactionVerification::Ask(guard) => (
-                TransactionBeginPermission::Begin(guard),
+                TransactionVerificationStatus::Begin(guard),
                 Some((topic.name.clone(), partition)),
             ),
         };
@@ -186,19 +186,19 @@ impl CallerScopedBrokerService {
         &self,
         transaction: ProducerTransaction,
         pending_batch: &[Result<PendingTransactionalBatch, AppendError>],
-    ) -> TransactionRejection {
+    ) -> TransactionVerificationFailure {
         let pending_batch = || pending_batch.iter().flatten();
         let producers: BTreeSet<ProducerIdAndEpoch> = pending_batch()
             .filter_map(|pending_batch| pending_batch.producer)
             .collect();
         if producers.len() > 1 {
-            return TransactionRejection::Transactional;
+            return TransactionVerificationFailure::Transactional;
         }
         let requested: TransactionPartitions = pending_batch()
             .filter_map(|pending_batch| pending_batch.requested.clone())
             .collect();
         let Some(producer) = producers.into_iter().next().filter(|_| !requested.is_empty()) else {
-            return TransactionRejection::Missing(TransactionPartitions::default());
+            return TransactionVerificationFailure::Missing(TransactionPartitions::default());
         };
         let ProducerTransaction {
             transactional_id,
@@ -215,8 +215,8 @@ impl CallerScopedBrokerService {
         };
         // Each partition was authorized when its batch was validated.
         match join(self.broker(AuthorizationGrant::FREE), joining).await {
-            Ok(missing) => TransactionRejection::Missing(missing),
-            Err(error) => TransactionRejection::Asked(error),
+            Ok(missing) => TransactionVerificationFailure::Missing(missing),
+            Err(error) => TransactionVerificationFailure::Asked(error),
         }
     }
 
@@ -233,7 +233,7 @@ impl CallerScopedBrokerService {
 
 /// The batches of a request that transaction verification rejects.
 #[derive(Debug)]
-enum TransactionRejection {
+enum TransactionVerificationFailure {
     /// All transactional batches, because the request has batches of several producers.
     Transactional,
     /// All batches that needed verification, because the coordinator call failed.
@@ -242,7 +242,7 @@ enum TransactionRejection {
     Missing(TransactionPartitions),
 }
 
-impl TransactionRejection {
+impl TransactionVerificationFailure {
     /// The error for this batch, if it is rejected.
     fn why(&self, pending_batch: &PendingTransactionalBatch) -> Option<AppendError> {
         match self {

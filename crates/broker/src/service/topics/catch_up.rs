@@ -7,14 +7,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use coordinator::group::{GroupClient, GroupReply, GroupRequest};
+use coordinator::group::{RequestingClientInfo, GroupReply, GroupRequest};
 use metadata::ClusterImage;
 use protocol::grpc::v1::KafkaError;
 use protocol::{ErrorCode, PartitionIndex, TopicId};
 use security::acl::Operation;
 use tokio::time::Instant;
 
-use crate::control_plane::controller_client::{ControllerClient, MetadataUnconfirmed};
+use crate::control_plane::controller_client::{ControllerClient, MetadataReadBarrierTimeout};
 use crate::control_plane::session::MetadataImageStore;
 use crate::relay::kafka_error;
 use crate::service::CallerScopedBrokerService;
@@ -25,9 +25,9 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The partitions of a request whose existence this broker could not confirm with the controller, by topic.
 #[derive(Debug, Default)]
-pub(crate) struct PartitionsOfUnknownExistence(BTreeMap<String, BTreeSet<i32>>);
+pub(crate) struct PartitionsMissingFromStaleMetadata(BTreeMap<String, BTreeSet<i32>>);
 
-impl PartitionsOfUnknownExistence {
+impl PartitionsMissingFromStaleMetadata {
     /// Catches up with the controller's metadata if `in_doubt` lists any partitions, that is, partitions that may not
     /// exist. If the catch-up fails, returns all of them as unconfirmed.
     async fn after_catching_up(controller: &ControllerClient, in_doubt: Vec<(&str, i32)>) -> Self {
@@ -59,8 +59,8 @@ impl PartitionsOfUnknownExistence {
 
     /// Returns an error if this broker could not confirm with the controller whether one of the partitions exists. This
     /// is for requests that succeed or fail as a whole.
-    pub(crate) fn check_all(&self) -> Result<(), MetadataUnconfirmed> {
-        self.0.is_empty().then_some(()).ok_or(MetadataUnconfirmed)
+    pub(crate) fn check_all(&self) -> Result<(), MetadataReadBarrierTimeout> {
+        self.0.is_empty().then_some(()).ok_or(MetadataReadBarrierTimeout)
     }
 
     /// Replaces UNKNOWN_TOPIC_OR_PARTITION with an error that clients retry, if this broker could not confirm that the
@@ -68,13 +68,13 @@ impl PartitionsOfUnknownExistence {
     pub(crate) fn make_retriable(&self, topic: &str, partition: i32, error: &mut Option<KafkaError>) {
         let unknown = i32::from(ErrorCode::UnknownTopicOrPartition.code());
         if self.contains(topic, partition) && error.as_ref().is_some_and(|error| error.code == unknown) {
-            *error = Some(MetadataUnconfirmed.into());
+            *error = Some(MetadataReadBarrierTimeout.into());
         }
     }
 }
 
-impl From<MetadataUnconfirmed> for KafkaError {
-    fn from(error: MetadataUnconfirmed) -> Self {
+impl From<MetadataReadBarrierTimeout> for KafkaError {
+    fn from(error: MetadataReadBarrierTimeout) -> Self {
         kafka_error(ErrorCode::LeaderNotAvailable, error.to_string())
     }
 }
@@ -86,16 +86,16 @@ impl CallerScopedBrokerService {
         &self,
         allowed: Result<AuthorizationGrant, ErrorCode>,
         mut partitions: Vec<(&str, i32)>,
-    ) -> PartitionsOfUnknownExistence {
+    ) -> PartitionsMissingFromStaleMetadata {
         let Ok(grant) = allowed else {
-            return PartitionsOfUnknownExistence::default();
+            return PartitionsMissingFromStaleMetadata::default();
         };
         let (broker, view) = (self.broker(grant), self.view());
         if broker.images.is_in_contact() {
             keep_unsettled(&broker.images, &mut partitions);
         }
         partitions.retain(|(topic, _)| view.may_with_topic(topic, Operation::Read));
-        PartitionsOfUnknownExistence::after_catching_up(&broker.controller, partitions).await
+        PartitionsMissingFromStaleMetadata::after_catching_up(&broker.controller, partitions).await
     }
 
     /// Brings this broker's metadata up to date if one of `partitions` is unknown or about to change, so that a later
@@ -103,11 +103,11 @@ impl CallerScopedBrokerService {
     pub(crate) async fn confirm_partitions(
         &self,
         mut partitions: Vec<(&str, i32)>,
-    ) -> PartitionsOfUnknownExistence {
+    ) -> PartitionsMissingFromStaleMetadata {
         let (broker, view) = (self.broker(AuthorizationGrant::FREE), self.view());
         keep_unsettled(&broker.images, &mut partitions);
         partitions.retain(|(topic, _)| view.may_with_topic(topic, Operation::Describe));
-        PartitionsOfUnknownExistence::after_catching_up(&broker.controller, partitions).await
+        PartitionsMissingFromStaleMetadata::after_catching_up(&broker.controller, partitions).await
     }
 
     /// Fetches committed offsets from the local coordinator, omitting topics whose deletion this broker has received
@@ -115,7 +115,7 @@ impl CallerScopedBrokerService {
     pub(in crate::service) async fn fetch_current_offsets(
         &self,
         grant: AuthorizationGrant,
-        caller: GroupClient,
+        caller: RequestingClientInfo,
         request: GroupRequest,
     ) -> GroupReply {
         let broker = self.broker(grant);

@@ -2,7 +2,7 @@
 
 use coordinator::transaction::{InitializeProducer, TransactionRequest, TransactionStatus, TransactionView};
 use futures::StreamExt;
-use protocol::batch::{EndMarker, TransactionEnd, TransactionVersion};
+use protocol::batch::{EndMarker, TransactionOutcome, TransactionVersion};
 use protocol::grpc::v1::abort_transaction_request::Transaction;
 use protocol::grpc::v1::{
     AbortTransactionRequest, AbortTransactionResponse, FindHangingTransactionsRequest, KafkaError,
@@ -222,7 +222,7 @@ impl TransactionAdmin<'_> {
             producer_id: open.producer_id,
             producer_epoch: open.epoch,
             marker: EndMarker {
-                end: TransactionEnd::Abort,
+                end: TransactionOutcome::Abort,
                 coordinator_epoch: coordinator_epoch.unwrap_or(CoordinatorEpoch(0)),
             },
             // V1 uses the records' producer epoch. The producer may already be using the next one.

@@ -14,7 +14,7 @@ use protocol::grpc::v1::{
 };
 use tonic::Response;
 
-use super::{CoordinatorFreshnessCheck, RESPONSE, TransactionAdmin};
+use super::{MetadataFreshnessCheckMethod, RESPONSE, TransactionAdmin};
 use crate::service::ForwardingPolicy;
 
 /// How long a transaction may outlast the maximum timeout. Coordinators check timeouts only periodically, and writing
@@ -25,7 +25,7 @@ const GRACE: Duration = Duration::from_secs(300);
 type PartitionTransactionKey = (String, i32, i64);
 
 /// The transactional id that owns each transaction in a partition.
-type TransactionalIdsByTransaction = BTreeMap<PartitionTransactionKey, String>;
+type TransactionalIdsByOpenTransaction = BTreeMap<PartitionTransactionKey, String>;
 
 /// The open transactions that partition leaders reported.
 #[derive(Debug, Default)]
@@ -169,7 +169,7 @@ impl TransactionAdmin<'_> {
     pub(super) async fn known_to_coordinators(
         self,
         open: &[HangingTransaction],
-    ) -> Result<TransactionalIdsByTransaction, Vec<String>> {
+    ) -> Result<TransactionalIdsByOpenTransaction, Vec<String>> {
         let mut producer_ids: Vec<i64> = open.iter().map(|open| open.producer_id).collect();
         producer_ids.sort_unstable();
         producer_ids.dedup();
@@ -181,14 +181,14 @@ impl TransactionAdmin<'_> {
             .list(
                 request,
                 ForwardingPolicy::Cluster,
-                CoordinatorFreshnessCheck::Controller,
+                MetadataFreshnessCheckMethod::Controller,
             )
             .await;
         let listed = listed.map_err(|status| vec![status.message().to_owned()])?;
         if !listed.unavailable.is_empty() {
             return Err(listed.unavailable);
         }
-        let mut known = TransactionalIdsByTransaction::new();
+        let mut known = TransactionalIdsByOpenTransaction::new();
         for listed in listed.transactions {
             let id = listed.transactional_id;
             let described = self.describe(&id, ForwardingPolicy::Cluster).await;

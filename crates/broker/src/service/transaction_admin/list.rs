@@ -10,19 +10,19 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Request, Response, Status};
 
 use super::{PAUSE, RESPONSE, TIMEOUT, TransactionAdmin, coordinators};
-use crate::control_plane::controller_client::MetadataUnconfirmed;
+use crate::control_plane::controller_client::MetadataReadBarrierTimeout;
 use crate::control_plane::session::MetadataImageStore;
 use crate::coordinators::transactions_served;
 use crate::service::ForwardingPolicy;
 
 /// The header with which a broker tells another that recent controller heartbeats suffice as proof of current metadata
-/// ([`CoordinatorFreshnessCheck::Heartbeats`]). Older brokers ignore it.
+/// ([`MetadataFreshnessCheckMethod::Heartbeats`]). Older brokers ignore it.
 const HEARTBEATS_SUFFICE: &str = "ottla-heartbeats-suffice";
 
 /// How a broker checks that its metadata names the current transaction coordinators, before it reports a transaction
 /// list as complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CoordinatorFreshnessCheck {
+pub(crate) enum MetadataFreshnessCheckMethod {
     /// Check that the metadata is current with a request to the controller. This is for callers that act on a
     /// transaction's absence from the list.
     Controller,
@@ -31,7 +31,7 @@ pub(crate) enum CoordinatorFreshnessCheck {
     Heartbeats,
 }
 
-impl CoordinatorFreshnessCheck {
+impl MetadataFreshnessCheckMethod {
     /// Returns how the request's sender requires this broker to check that its metadata is current.
     pub(crate) fn of_request(reach: ForwardingPolicy, headers: &MetadataMap) -> Self {
         if reach == ForwardingPolicy::Here && !headers.contains_key(HEARTBEATS_SUFFICE) {
@@ -64,7 +64,7 @@ impl TransactionAdmin<'_> {
         self,
         request: ListTransactionsRequest,
         reach: ForwardingPolicy,
-        confirmation: CoordinatorFreshnessCheck,
+        confirmation: MetadataFreshnessCheckMethod,
     ) -> Result<ListTransactionsResponse, Status> {
         let filter = filter(&request)?;
         if reach == ForwardingPolicy::Here {
@@ -111,8 +111,8 @@ impl TransactionAdmin<'_> {
 
     async fn confirm_coordinators(
         self,
-        confirmation: CoordinatorFreshnessCheck,
-    ) -> Result<(), MetadataUnconfirmed> {
+        confirmation: MetadataFreshnessCheckMethod,
+    ) -> Result<(), MetadataReadBarrierTimeout> {
         if confirmation.needs_controller(&self.0.images) {
             self.0.controller.current_image().await?;
         }
@@ -123,7 +123,7 @@ impl TransactionAdmin<'_> {
         self,
         id: BrokerId,
         request: ListTransactionsRequest,
-        confirmation: CoordinatorFreshnessCheck,
+        confirmation: MetadataFreshnessCheckMethod,
     ) -> ListTransactionsResponse {
         let reply = if id == self.0.config.node_id {
             self.list_all_here(&request, confirmation).await
@@ -145,7 +145,7 @@ impl TransactionAdmin<'_> {
     async fn list_all_here(
         self,
         request: &ListTransactionsRequest,
-        confirmation: CoordinatorFreshnessCheck,
+        confirmation: MetadataFreshnessCheckMethod,
     ) -> Result<ListTransactionsResponse, Status> {
         Ok(self.list_transactions_here(filter(request)?, confirmation).await)
     }
@@ -153,7 +153,7 @@ impl TransactionAdmin<'_> {
     async fn list_transactions_here(
         self,
         filter: ListFilter,
-        confirmation: CoordinatorFreshnessCheck,
+        confirmation: MetadataFreshnessCheckMethod,
     ) -> ListTransactionsResponse {
         let me = self.0.config.node_id;
         // An unlisted transaction counts as hanging, so this broker must know every shard that is assigned to it.
@@ -228,28 +228,28 @@ mod tests {
         let images = MetadataImageStore::new();
         images.publish(image(1, &[]));
         assert!(
-            CoordinatorFreshnessCheck::Heartbeats.needs_controller(&images),
+            MetadataFreshnessCheckMethod::Heartbeats.needs_controller(&images),
             "no heartbeat yet"
         );
         images.note_contact(SessionTimings {
             heartbeat: Duration::from_secs(1),
             timeout: Duration::from_secs(60),
         });
-        assert!(!CoordinatorFreshnessCheck::Heartbeats.needs_controller(&images));
-        assert!(CoordinatorFreshnessCheck::Controller.needs_controller(&images));
+        assert!(!MetadataFreshnessCheckMethod::Heartbeats.needs_controller(&images));
+        assert!(MetadataFreshnessCheckMethod::Controller.needs_controller(&images));
         images.receive(&image(2, &[(TRANSACTION_STATE, 7)]));
         assert!(
-            CoordinatorFreshnessCheck::Heartbeats.needs_controller(&images),
+            MetadataFreshnessCheckMethod::Heartbeats.needs_controller(&images),
             "new coordinators"
         );
 
         for confirmation in [
-            CoordinatorFreshnessCheck::Controller,
-            CoordinatorFreshnessCheck::Heartbeats,
+            MetadataFreshnessCheckMethod::Controller,
+            MetadataFreshnessCheckMethod::Heartbeats,
         ] {
             let passed_on = confirmation.pass_on(());
             assert_eq!(
-                CoordinatorFreshnessCheck::of_request(ForwardingPolicy::Here, passed_on.metadata()),
+                MetadataFreshnessCheckMethod::of_request(ForwardingPolicy::Here, passed_on.metadata()),
                 confirmation
             );
         }

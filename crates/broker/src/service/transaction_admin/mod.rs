@@ -20,7 +20,7 @@ use security::acl::Operation;
 
 use tonic::Status;
 
-pub(crate) use self::list::CoordinatorFreshnessCheck;
+pub(crate) use self::list::MetadataFreshnessCheckMethod;
 use super::{CallerScopedBrokerService, ForwardingPolicy};
 use crate::context::BrokerContext;
 use crate::relay::kafka_error;
@@ -42,7 +42,7 @@ impl CallerScopedBrokerService {
         &self,
         request: ListTransactionsRequest,
         reach: ForwardingPolicy,
-        confirmation: CoordinatorFreshnessCheck,
+        confirmation: MetadataFreshnessCheckMethod,
     ) -> Result<ListTransactionsResponse, Status> {
         let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
         TransactionAdmin(self.broker(grant))

@@ -13,7 +13,7 @@ use crate::service::{CallerScopedBrokerService, TopicRef};
 
 /// A transaction marker for one partition.
 #[derive(Clone, Debug)]
-pub(crate) struct ClientTransactionMarker {
+pub(crate) struct WriteTxnMarkersRequestEntry {
     pub(crate) topic: TopicRef,
     pub(crate) partition: PartitionIndex,
     pub(crate) end: EndTransaction,
@@ -29,7 +29,7 @@ impl CallerScopedBrokerService {
     /// order.
     pub(crate) async fn write_markers(
         &self,
-        markers: Vec<ClientTransactionMarker>,
+        markers: Vec<WriteTxnMarkersRequestEntry>,
         deadline: Instant,
     ) -> Vec<Result<(), ErrorCode>> {
         let image = self.image();

@@ -10,7 +10,7 @@ use coordinator::transaction::{
     AddPartitions, EndTransaction, InitializeProducer, ProducerIdAndEpoch, TransactionPartitions,
     TransactionReply, TransactionRequest, TransactionalId,
 };
-use protocol::batch::{TransactionEnd, TransactionVersion};
+use protocol::batch::{TransactionOutcome, TransactionVersion};
 use protocol::{CONSUMER_OFFSETS, ErrorCode, ProducerId, TopicName};
 use security::acl::Operation;
 
@@ -99,7 +99,7 @@ impl CallerScopedBrokerService {
         &self,
         transactional_id: TransactionalId,
         producer: ProducerIdAndEpoch,
-        end: TransactionEnd,
+        end: TransactionOutcome,
         version: TransactionVersion,
     ) -> Result<ProducerIdAndEpoch, ErrorCode> {
         let grant = self.authorize_transactional_id(Operation::Write, transactional_id.as_str())?;

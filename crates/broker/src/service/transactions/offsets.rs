@@ -13,7 +13,7 @@ use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use metadata::configs::verifies_partitions;
 use protocol::batch::TransactionVersion;
 use protocol::{CONSUMER_OFFSETS, ErrorCode, ProducerEpoch, ProducerId, TopicPartition};
-use replication::{PartitionAppendError, TransactionBeginPermission, TransactionVerification};
+use replication::{PartitionAppendError, TransactionVerificationStatus, TransactionVerification};
 use security::acl::Operation;
 
 use crate::coordinators::transactions_served;
@@ -96,8 +96,8 @@ impl CallerScopedBrokerService {
         let nobody_asks =
             version == TransactionVersion::V1 && !verifies_partitions(&image, &broker.config.node_defaults);
         let permit = match joining.map_err(code_for_group)? {
-            TransactionVerification::Open => TransactionBeginPermission::Inside,
-            TransactionVerification::Ask(_) if nobody_asks => TransactionBeginPermission::Unverified,
+            TransactionVerification::Open => TransactionVerificationStatus::Inside,
+            TransactionVerification::Ask(_) if nobody_asks => TransactionVerificationStatus::Unverified,
             TransactionVerification::Ask(guard) => {
                 let requested = AddOrVerifyPartitions {
                     transactional_id: request.transactional_id.as_str().into(),
@@ -110,7 +110,7 @@ impl CallerScopedBrokerService {
                 if !missing.is_empty() {
                     return Err(ErrorCode::TransactionAbortable);
                 }
-                TransactionBeginPermission::Begin(guard)
+                TransactionVerificationStatus::Begin(guard)
             }
         };
         Ok(TransactionalProducerContext {

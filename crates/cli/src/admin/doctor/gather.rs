@@ -11,7 +11,7 @@ use protocol::grpc::v1::{
     DiagnoseBrokerRequest, ListBrokersRequest,
 };
 
-use super::observation::{ClockOffset, ClusterObservation, DoctorObservation, ProbeOutcome, ProbedAddress};
+use super::observation::{ClockOffset, CollectedClusterDiagnostics, CollectedDiagnostics, ProbeOutcome, ProbedAddress};
 use crate::admin::bootstrap::{CallError, call, connect};
 use crate::admin::{AuthenticatedAdminClient, ClientConfig};
 
@@ -21,7 +21,7 @@ struct ConnectionAttempt {
     client: Option<AuthenticatedAdminClient>,
 }
 
-pub(super) async fn gather(config: &ClientConfig, addresses: &[String]) -> DoctorObservation {
+pub(super) async fn gather(config: &ClientConfig, addresses: &[String]) -> CollectedDiagnostics {
     let attempts = join_all(addresses.iter().map(|address| attempt(config, address))).await;
     let usable = attempts
         .iter()
@@ -32,7 +32,7 @@ pub(super) async fn gather(config: &ClientConfig, addresses: &[String]) -> Docto
         Some((_, entry, client)) => Some(cluster(config, entry, client, &attempts).await),
         None => None,
     };
-    DoctorObservation {
+    CollectedDiagnostics {
         security: config.security,
         bootstrap: attempts.into_iter().map(|attempt| attempt.contact).collect(),
         cluster,
@@ -85,7 +85,7 @@ async fn cluster(
     entry: &ProbedAddress,
     client: &AuthenticatedAdminClient,
     bootstrap: &[ConnectionAttempt],
-) -> ClusterObservation {
+) -> CollectedClusterDiagnostics {
     let brokers = call(client.clone().list_brokers(ListBrokersRequest {}))
         .await
         .map(|listed| listed.brokers);
@@ -127,7 +127,7 @@ async fn cluster(
     let contacts = advertised
         .into_iter()
         .map(|(id, attempt)| (id, attempt.map(|attempt| attempt.contact)));
-    ClusterObservation {
+    CollectedClusterDiagnostics {
         entry: entry.clone(),
         advertised: contacts.collect(),
         brokers,

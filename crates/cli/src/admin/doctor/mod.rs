@@ -1,6 +1,6 @@
 //! `ottla doctor`: connects like a client, queries every node, and reports problems with suggested fixes.
 //!
-//! `gather` does all I/O and returns a `DoctorObservation`. `checks` is a pure function from that to a `DoctorReport`.
+//! `gather` does all I/O and returns a `CollectedDiagnostics`. `checks` is a pure function from that to a `DoctorReport`.
 
 mod checks;
 mod gather;

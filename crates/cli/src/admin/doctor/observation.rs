@@ -12,11 +12,11 @@ use crate::admin::bootstrap::CallError;
 use crate::admin::client_config::ClientSecurity;
 
 #[derive(Clone, Debug)]
-pub(super) struct DoctorObservation {
+pub(super) struct CollectedDiagnostics {
     pub(super) security: ClientSecurity,
     pub(super) bootstrap: Vec<ProbedAddress>,
     /// `None` if no bootstrap server accepted this client.
-    pub(super) cluster: Option<ClusterObservation>,
+    pub(super) cluster: Option<CollectedClusterDiagnostics>,
 }
 
 /// An address that this machine has tried.
@@ -42,7 +42,7 @@ pub(super) struct ClockOffset {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct ClusterObservation {
+pub(super) struct CollectedClusterDiagnostics {
     /// The bootstrap server that was asked about the cluster.
     pub(super) entry: ProbedAddress,
     /// Each broker's advertised address. `None` if the broker lacks the listener.
@@ -79,7 +79,7 @@ impl ProbedAddress {
     }
 }
 
-impl ClusterObservation {
+impl CollectedClusterDiagnostics {
     /// The diagnoses that were received.
     pub(super) fn diagnosed(&self) -> impl Iterator<Item = (BrokerId, &DiagnoseBrokerResponse)> {
         self.diagnoses

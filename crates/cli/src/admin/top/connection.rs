@@ -15,7 +15,7 @@ pub(super) struct BrokerConnection {
 }
 
 /// The broker addresses that `top` can connect to.
-pub(super) struct BrokerCandidates {
+pub(super) struct BrokerAddressesToTry {
     config: ClientConfig,
     /// The bootstrap servers. The list is never empty.
     bootstrap: Vec<String>,
@@ -34,7 +34,7 @@ fn is_stale((_, listener): &ConnectionWithListenerInfo) -> bool {
     listener.as_ref().is_some_and(|listener| listener.stale_metadata)
 }
 
-impl BrokerCandidates {
+impl BrokerAddressesToTry {
     pub(super) fn new(config: ClientConfig, bootstrap: Vec<String>) -> Self {
         Self {
             config,

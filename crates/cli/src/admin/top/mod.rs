@@ -22,7 +22,7 @@ use tokio::sync::watch;
 
 use super::bootstrap::{BootstrapOptions, block_on};
 use crate::printable::printable;
-use connection::BrokerCandidates;
+use connection::BrokerAddressesToTry;
 use snapshot::ClusterSnapshot;
 use terminal::{Terminal, TerminalEvent};
 use view::ViewState;
@@ -46,7 +46,7 @@ impl TopArgs {
     pub fn run(self) -> anyhow::Result<ExitCode> {
         let config = self.bootstrap.client_config()?;
         let addresses = self.bootstrap.addresses(&config)?;
-        let mut brokers = BrokerCandidates::new(config, addresses);
+        let mut brokers = BrokerAddressesToTry::new(config, addresses);
         ensure!(
             stdin().is_terminal() && stdout().is_terminal(),
             "top needs a terminal for its input and output (docker exec -it, ssh -t); in scripts, use \

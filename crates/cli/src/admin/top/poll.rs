@@ -12,7 +12,7 @@ use protocol::grpc::v1::{
 };
 use tokio::sync::watch::Sender;
 
-use super::connection::{BrokerCandidates, BrokerConnection};
+use super::connection::{BrokerAddressesToTry, BrokerConnection};
 use super::snapshot::{ClusterSnapshot, GroupLagTrend};
 use crate::admin::AuthenticatedAdminClient;
 use crate::admin::bootstrap::call;
@@ -27,7 +27,7 @@ const LAGS_AT_ONCE: usize = 8;
 const LAGS_FOR: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(
-    mut brokers: BrokerCandidates,
+    mut brokers: BrokerAddressesToTry,
     interval: Duration,
     snapshot: Sender<ClusterSnapshot>,
 ) -> Infallible {

@@ -4,7 +4,7 @@ use metadata::{BrokerRegistration, PartitionRegistration};
 use protocol::{BrokerId, TopicPartition};
 
 use super::{BalancingRound, ReassignmentObstacle, operators};
-use crate::decisions::free_space::DiskSpaceFit;
+use crate::decisions::free_space::FreeSpaceRatingForReplica;
 
 /// Why no broker can take a replica now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -107,7 +107,7 @@ fn best(
             && !round.is_avoided(tp, id)
             && allowed(id);
         let fit = is_possible.then(|| round.placer.space.fit(id, tp));
-        fit.filter(|&fit| fit != DiskSpaceFit::TooLarge)
+        fit.filter(|&fit| fit != FreeSpaceRatingForReplica::TooLarge)
     };
     let ranked = live()
         .filter(|&id| round.has_capacity(id))
@@ -115,7 +115,7 @@ fn best(
     let busy = || live().filter(|&id| !round.has_capacity(id)).filter_map(fit);
     match ranked.min() {
         // A nearly full disk must not get replicas just because the brokers with ample space are busy.
-        Some((DiskSpaceFit::Tight, ..)) if busy().any(|fit| fit == DiskSpaceFit::Ample) => {
+        Some((FreeSpaceRatingForReplica::Tight, ..)) if busy().any(|fit| fit == FreeSpaceRatingForReplica::Ample) => {
             Some(Err(NoDestinationReason::Busy))
         }
         Some((.., id)) => Some(Ok(id)),

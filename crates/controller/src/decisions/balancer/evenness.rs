@@ -17,7 +17,7 @@ use super::{BalancingRound, MonotonicTime, ReplicaMoveReason};
 
 /// The load differences between the most and the least loaded broker at which balancing starts and stops.
 #[derive(Clone, Copy)]
-struct ImbalanceMargin {
+struct LoadImbalanceThresholds {
     /// The difference at which balancing starts.
     noticeable: u64,
     /// The difference below which balancing stops.
@@ -25,11 +25,11 @@ struct ImbalanceMargin {
 }
 
 /// The thresholds at which the balancer starts and stops evening out the brokers' replica counts and leader counts.
-const COUNTS: ImbalanceMargin = ImbalanceMargin {
+const COUNTS: LoadImbalanceThresholds = LoadImbalanceThresholds {
     noticeable: 10,
     worth: 2,
 };
-const BYTES: ImbalanceMargin = ImbalanceMargin {
+const BYTES: LoadImbalanceThresholds = LoadImbalanceThresholds {
     noticeable: 10 << 30,
     worth: 1 << 30,
 };
@@ -49,21 +49,21 @@ type BrokerLoad = (u64, BrokerId);
 
 #[derive(Debug, Default)]
 pub(super) struct LoadBalancingState {
-    replicas: LoadSpreadTracker,
-    leaders: LoadSpreadTracker,
-    bytes: LoadSpreadTracker,
+    replicas: LoadImbalanceTracker,
+    leaders: LoadImbalanceTracker,
+    bytes: LoadImbalanceTracker,
 }
 
 /// Tracks whether one kind of load is being balanced, with hysteresis between start and stop.
 #[derive(Debug, Default)]
-struct LoadSpreadTracker {
+struct LoadImbalanceTracker {
     under_way: bool,
 }
 
-impl LoadSpreadTracker {
+impl LoadImbalanceTracker {
     /// Returns whether the brokers' `loads` differ enough to need balancing. The result is remembered, because
     /// balancing stops at a lower threshold than it starts.
-    fn asks(&mut self, loads: &[BrokerLoad], margin: ImbalanceMargin) -> bool {
+    fn asks(&mut self, loads: &[BrokerLoad], margin: LoadImbalanceThresholds) -> bool {
         let (Some((least, _)), Some((limit, _))) = (loads.iter().min(), loads.iter().max()) else {
             return false;
         };

@@ -32,7 +32,7 @@ use metadata::{
 use protocol::{BrokerId, TopicPartition, features::REASSIGNMENT};
 
 use self::absences::DowntimeTracker;
-use self::operators::ReplicasPinnedToDownBrokers;
+use self::operators::ManualAssignmentsToDownBrokers;
 pub use self::report::{
     BalancerStatus, DownBroker, ReassignmentObstacle, ReplicaMove, ReplicaMoveReason, StuckReassignment,
 };
@@ -50,14 +50,14 @@ const AVOID_MS: u64 = 600_000;
 #[derive(Debug, Default)]
 pub struct Balancer {
     absences: DowntimeTracker,
-    named_while_down: ReplicasPinnedToDownBrokers,
+    named_while_down: ManualAssignmentsToDownBrokers,
     /// Replicas and leaderships that were moved for balance, and the time until which they may not move again.
     resting: BTreeMap<(TopicPartition, BrokerId), MonotonicTime>,
     /// Destinations that ran out of space, and until when they are not tried again.
     avoided: BTreeMap<(TopicPartition, BrokerId), MonotonicTime>,
     /// Partitions with a replica outside the ISR.
     under_replicated: BTreeSet<TopicPartition>,
-    racks: racks::RackSpread,
+    racks: racks::RackAwarenessTracker,
     evenness: evenness::LoadBalancingState,
     stuck: Vec<StuckReassignment>,
     /// When a reassignment was last seen copying a replica. Disk usage that brokers reported before then is stale.

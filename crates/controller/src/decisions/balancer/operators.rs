@@ -51,7 +51,7 @@ pub(super) fn named_while_drained(image: &ClusterImage, tp: TopicPartition) -> &
 /// A new active controller does not know when a broker went down. If a broker is down and has a replica that an
 /// operator assigned to it, the controller assumes that it was already down at that assignment.
 #[derive(Debug, Default)]
-pub(super) struct ReplicasPinnedToDownBrokers(BTreeMap<TopicPartition, DownBrokerGracePeriod>);
+pub(super) struct ManualAssignmentsToDownBrokers(BTreeMap<TopicPartition, DownBrokerGracePeriod>);
 
 #[derive(Debug)]
 struct DownBrokerGracePeriod {
@@ -59,7 +59,7 @@ struct DownBrokerGracePeriod {
     ends: MonotonicTime,
 }
 
-impl ReplicasPinnedToDownBrokers {
+impl ManualAssignmentsToDownBrokers {
     /// Updates the grace period of a partition that changed between the metadata images `before` and `image`. An
     /// operator's reassignment to brokers that are down starts a new grace period.
     pub(super) fn observe(

@@ -10,7 +10,7 @@ use super::destinations::{self, NoDestinationReason, ReplicaToReplace};
 use super::{BalancingRound, ReassignmentObstacle, ReplicaMoveReason, operators};
 
 #[derive(Debug, Default)]
-pub(super) struct RackSpread {
+pub(super) struct RackAwarenessTracker {
     /// The rack of each broker that is not leaving the cluster, as of the last balancing round. The map is empty while
     /// any of these brokers has no rack. Otherwise, during a rolling restart that introduces racks, the first broker
     /// with a rack would get a replica of every partition.
@@ -19,7 +19,7 @@ pub(super) struct RackSpread {
     suspects: BTreeSet<TopicPartition>,
 }
 
-impl RackSpread {
+impl RackAwarenessTracker {
     /// Marks a partition to have its spread across racks checked again, because its replicas have changed.
     pub(super) fn recheck(&mut self, tp: TopicPartition) {
         if !self.racks.is_empty() {

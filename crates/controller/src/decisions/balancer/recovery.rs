@@ -6,12 +6,12 @@ use metadata::{PartitionRegistration, configs::is_drained};
 use protocol::{BrokerId, TopicPartition};
 
 use super::destinations::{self, NoDestinationReason, ReplicaToReplace};
-use super::operators::{self, ReplicasPinnedToDownBrokers};
+use super::operators::{self, ManualAssignmentsToDownBrokers};
 use super::{BalancingRound, ReassignmentObstacle, ReplicaMoveReason};
 
 /// Starts as many reassignments off lost or drained brokers as the destination brokers have capacity for. Partitions
 /// with the smallest ISR go first.
-pub(super) fn recover(round: &mut BalancingRound<'_>, named_while_down: &ReplicasPinnedToDownBrokers) {
+pub(super) fn recover(round: &mut BalancingRound<'_>, named_while_down: &ManualAssignmentsToDownBrokers) {
     let image = round.view.image;
     let on_leaving = round
         .leaving
@@ -50,7 +50,7 @@ fn repair(
     round: &mut BalancingRound<'_>,
     tp: TopicPartition,
     partition: &PartitionRegistration,
-    named_while_down: &ReplicasPinnedToDownBrokers,
+    named_while_down: &ManualAssignmentsToDownBrokers,
 ) {
     let (before, original) = (partition.target(), partition.original());
     let mut unusable = before.clone();
@@ -147,7 +147,7 @@ fn must_be_replaced(
     tp: TopicPartition,
     partition: &PartitionRegistration,
     id: BrokerId,
-    named_while_down: &ReplicasPinnedToDownBrokers,
+    named_while_down: &ManualAssignmentsToDownBrokers,
 ) -> bool {
     let image = round.view.image;
     let is_new = |id: &BrokerId| {

@@ -16,8 +16,8 @@ use metadata::{ClusterImage, configs::NodeDefaults};
 use protocol::grpc::v1::{ControllerAddress, MetadataRecord};
 use protocol::{BrokerId, ClaimId, ClusterId, DirectoryId, IncarnationId, LeaderEpoch, LineageId, Offset};
 
-use super::batch::{BatchedProposal, DecisionRecords};
-use super::operation::{CommitOutcome, ControllerOperation, OperationDecision};
+use super::batch::{BatchedProposal, UnproposedMetadataRecords};
+use super::operation::{CommitOutcome, ControllerOperation, OperationRecordsAndResponse};
 use super::session_messages::{AppliedOffsetsByBroker, OpenSessionRequest, SessionEndReason};
 use super::waiting::{BrokerSessionHandle, CommitWaiter};
 use crate::decisions::{
@@ -80,7 +80,7 @@ pub(super) struct ActiveControllerState {
     links: BTreeMap<BrokerId, BrokerSessionHandle>,
     replica_limits: ReplicaLimits,
     balancer: Balancer,
-    decided: Vec<DecisionRecords<CommitWaiter>>,
+    decided: Vec<UnproposedMetadataRecords<CommitWaiter>>,
     /// The batches of metadata records that are waiting to be proposed to Raft, one per log entry, in order.
     packed: VecDeque<BatchedProposal<CommitWaiter>>,
     /// The sequence number of the last entry proposed since this controller's leadership claim (the log entry that made
@@ -147,7 +147,7 @@ impl ActiveControllerState {
 
     /// Runs a request against the speculative metadata image, and queues the resulting records.
     pub(super) fn operate(&mut self, operation: Box<dyn ControllerOperation>) {
-        let OperationDecision { records, response } = operation.decide(self.view());
+        let OperationRecordsAndResponse { records, response } = operation.decide(self.view());
         self.take(records, CommitWaiter::ResponseCallback(response));
     }
 
@@ -305,7 +305,7 @@ impl ActiveControllerState {
         match self.speculative.speculate(&records) {
             Ok(image) => {
                 self.speculative = image;
-                self.decided.push(DecisionRecords { records, waiting });
+                self.decided.push(UnproposedMetadataRecords { records, waiting });
             }
             Err(error) => {
                 tracing::error!(%error, "discarding a metadata change whose records conflict with the current \

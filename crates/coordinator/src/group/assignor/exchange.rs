@@ -3,7 +3,7 @@
 //! **How units are swapped.** In a cycle of racks, each rack passes one unit to the next, so every rack keeps the same
 //! number of units. Members in one rack have the same locality, so it is enough to search for cycles of racks, which
 //! are few, instead of cycles of members. A cycle is applied if it improves locality, or if it keeps locality and
-//! returns more units to the rack of their previous owner. [`RackSwapSearch`] applies cycles until no such cycle is left. The
+//! returns more units to the rack of their previous owner. [`RackLocalitySwapSearch`] applies cycles until no such cycle is left. The
 //! result has the best locality of all assignments with the same member loads, because any two of them differ only by
 //! cycles.
 //!
@@ -18,32 +18,32 @@ use std::collections::BTreeMap;
 
 use super::{
     MemberIndex,
-    rack_swaps::RackSwapSearch,
+    rack_swaps::RackLocalitySwapSearch,
     racks::{RackIndex, RackTable},
 };
 
 /// The racks that hold replicas of an assignment unit (one partition, or co-partitioned partitions), each with the
 /// number of the unit's partitions that it holds. All units use the same rack order.
-pub(super) type RackLocality = Vec<(RackIndex, u32)>;
+pub(super) type PartitionCountsByRack = Vec<(RackIndex, u32)>;
 
 /// The smallest unit of assignment: one partition, or co-partitioned partitions of several topics.
 #[derive(Clone, Debug)]
-pub(super) struct AssignmentUnit {
+pub(super) struct CopartitionedPartitions {
     /// The group member that these partitions are assigned to. [`exchange`] may change it.
     pub(super) owner: MemberIndex,
     /// The group member that owned these partitions in the previous assignment.
     pub(super) former: Option<MemberIndex>,
     /// The racks that hold replicas of the unit's partitions.
-    pub(super) near: RackLocality,
+    pub(super) near: PartitionCountsByRack,
 }
 
 /// Swaps assignment units (partitions, or sets of co-partitioned partitions) between members so that as many partitions
 /// as possible have a replica in their consumer's rack. Every member keeps the same number of units.
-pub(super) fn exchange(units: &mut [AssignmentUnit], racks: &RackTable<'_>) {
+pub(super) fn exchange(units: &mut [CopartitionedPartitions], racks: &RackTable<'_>) {
     if units.windows(2).all(|pair| pair[0].near == pair[1].near) {
         return;
     }
-    let mut rack_swaps = RackSwapSearch::new(racks.count());
+    let mut rack_swaps = RackLocalitySwapSearch::new(racks.count());
     for unit in units.iter() {
         let is_kept = unit.former == Some(unit.owner);
         rack_swaps.add(racks.of_member(unit.owner), &unit.near, is_kept);
@@ -55,9 +55,9 @@ pub(super) fn exchange(units: &mut [AssignmentUnit], racks: &RackTable<'_>) {
 /// Distributes the assignment units (partitions, or sets of co-partitioned partitions) that moved into each rack among
 /// the rack's members, so that each member receives as many as it gave away. A unit goes to its previous owner if
 /// possible, and otherwise to the first member with room.
-fn distribute(units: &mut [AssignmentUnit], now_in: impl Iterator<Item = RackIndex>, racks: &RackTable<'_>) {
+fn distribute(units: &mut [CopartitionedPartitions], now_in: impl Iterator<Item = RackIndex>, racks: &RackTable<'_>) {
     let came = units.iter_mut().zip(now_in);
-    let mut came: Vec<(&mut AssignmentUnit, RackIndex)> = came
+    let mut came: Vec<(&mut CopartitionedPartitions, RackIndex)> = came
         .filter(|(unit, rack)| racks.of_member(unit.owner) != *rack)
         .collect();
     // For each rack, the number of units that each of its members gave away.
@@ -80,7 +80,7 @@ fn distribute(units: &mut [AssignmentUnit], now_in: impl Iterator<Item = RackInd
 }
 
 /// Gives an assignment unit (a partition, or a set of co-partitioned partitions) to a member that has room for it.
-fn give(unit: &mut AssignmentUnit, to: MemberIndex, room: &mut BTreeMap<MemberIndex, usize>) {
+fn give(unit: &mut CopartitionedPartitions, to: MemberIndex, room: &mut BTreeMap<MemberIndex, usize>) {
     unit.owner = to;
     if let Some(left) = room.get_mut(&to) {
         *left -= 1;

@@ -22,21 +22,21 @@ use super::racks::RackIndex;
 /// An assignment unit (a partition, or a set of co-partitioned partitions) that could move from one rack's consumers to
 /// another's. Candidates are ordered by their gain in rack locality.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct RackSwapCandidate {
+struct RackLocalitySwapCandidate {
     /// The change in rack locality if the candidate's partitions move: their locality score in the receiving rack minus
     /// their score in the current rack.
     gain: i64,
     /// The index of the assignment unit (a partition, or a set of co-partitioned partitions). It breaks ties in favor
     /// of the last unit, which keeps partition ranges contiguous for longer.
-    unit: AssignmentUnitIndex,
+    unit: CopartitionedPartitionsIndex,
 }
 
 /// The index of an assignment unit (a partition, or a set of co-partitioned partitions), in the order in which the
 /// units were added.
-type AssignmentUnitIndex = usize;
+type CopartitionedPartitionsIndex = usize;
 
 #[derive(Debug)]
-struct ScoredAssignmentUnit {
+struct PartitionsWithLocalityGain {
     /// The rack whose consumers currently have the assignment unit (a partition, or a set of co-partitioned
     /// partitions).
     rack: RackIndex,
@@ -45,7 +45,7 @@ struct ScoredAssignmentUnit {
     value: BTreeMap<RackIndex, i64>,
 }
 
-impl ScoredAssignmentUnit {
+impl PartitionsWithLocalityGain {
     fn value_in(&self, rack: RackIndex) -> i64 {
         self.value.get(&rack).copied().unwrap_or(0)
     }
@@ -54,24 +54,24 @@ impl ScoredAssignmentUnit {
 /// The assignment units (partitions, or sets of co-partitioned partitions) that one rack's consumers could pass to
 /// other racks, ordered by highest locality gain. The heaps may still contain units that have left the rack.
 #[derive(Clone, Debug)]
-struct RackSwapCandidates {
+struct RackLocalitySwapCandidates {
     /// Every assignment unit (a partition, or a set of co-partitioned partitions) in the rack, with the locality gain
     /// of moving it to a rack in which its locality score is zero.
-    to_any: BinaryHeap<RackSwapCandidate>,
+    to_any: BinaryHeap<RackLocalitySwapCandidate>,
     /// For each receiving rack, the assignment units (partitions, or sets of co-partitioned partitions) that have a
     /// positive locality score there.
-    to: Vec<BinaryHeap<RackSwapCandidate>>,
+    to: Vec<BinaryHeap<RackLocalitySwapCandidate>>,
 }
 
 /// The state of the Bellman-Ford search for cyclic swaps of partitions between racks that improve locality. For each
 /// rack it holds the assignment units (partitions, or sets of co-partitioned partitions) and a price, which is the
 /// locality gain of the best known path to that rack.
 #[derive(Debug)]
-pub(super) struct RackSwapSearch {
-    units: Vec<ScoredAssignmentUnit>,
+pub(super) struct RackLocalitySwapSearch {
+    units: Vec<PartitionsWithLocalityGain>,
     /// The assignment units (partitions, or sets of co-partitioned partitions) that each rack could pass to another
     /// rack. It is indexed by rack, like the fields below.
-    offers_by_rack: Vec<RackSwapCandidates>,
+    offers_by_rack: Vec<RackLocalitySwapCandidates>,
     prices: Vec<i64>,
     /// Each rack's predecessor in the Bellman-Ford search: the rack whose swap candidate last raised this rack's best
     /// known gain. It is cleared when the predecessor's candidates change.
@@ -83,9 +83,9 @@ pub(super) struct RackSwapSearch {
     examined: u64,
 }
 
-impl RackSwapSearch {
+impl RackLocalitySwapSearch {
     pub(super) fn new(racks: usize) -> Self {
-        let rack_offers = RackSwapCandidates {
+        let rack_offers = RackLocalitySwapCandidates {
             to_any: BinaryHeap::new(),
             to: vec![BinaryHeap::new(); racks],
         };
@@ -113,7 +113,7 @@ impl RackSwapSearch {
         if is_kept {
             *value.entry(rack).or_default() += 1;
         }
-        self.units.push(ScoredAssignmentUnit { rack, value });
+        self.units.push(PartitionsWithLocalityGain { rack, value });
         self.put(self.units.len() - 1, rack);
     }
 
@@ -140,11 +140,11 @@ impl RackSwapSearch {
 
     /// Moves an assignment unit (a partition, or a set of co-partitioned partitions) into a rack, and adds it to that
     /// rack's swap candidates.
-    fn put(&mut self, number: AssignmentUnitIndex, rack: RackIndex) {
+    fn put(&mut self, number: CopartitionedPartitionsIndex, rack: RackIndex) {
         let unit = &mut self.units[number];
         unit.rack = rack;
         let here = unit.value_in(rack);
-        let offer = |there: i64| RackSwapCandidate {
+        let offer = |there: i64| RackLocalitySwapCandidate {
             gain: there - here,
             unit: number,
         };
@@ -157,7 +157,7 @@ impl RackSwapSearch {
 
     /// Returns the assignment unit (a partition, or a set of co-partitioned partitions) that gains the most locality by
     /// moving from one rack to another, or `None` if the giving rack has none.
-    fn best(&mut self, from: RackIndex, to: RackIndex) -> Option<RackSwapCandidate> {
+    fn best(&mut self, from: RackIndex, to: RackIndex) -> Option<RackLocalitySwapCandidate> {
         self.examined += 1;
         let rack_offers = &mut self.offers_by_rack[from];
         let heaps = [&mut rack_offers.to_any, &mut rack_offers.to[to]];
@@ -213,7 +213,7 @@ impl RackSwapSearch {
 
     /// Returns the assignment unit (a partition, or a set of co-partitioned partitions) that each rack in a cycle
     /// should pass to the next, or `None` if the cycle does not improve rack locality.
-    fn units_to_swap(&mut self, cycle: &[RackIndex]) -> Option<Vec<AssignmentUnitIndex>> {
+    fn units_to_swap(&mut self, cycle: &[RackIndex]) -> Option<Vec<CopartitionedPartitionsIndex>> {
         let mut gain = 0;
         let mut units = Vec::with_capacity(cycle.len());
         for (step, &from) in cycle.iter().enumerate() {

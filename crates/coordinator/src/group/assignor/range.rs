@@ -16,7 +16,7 @@ use protocol::{PartitionIndex, TopicId};
 
 use super::{
     Assignment, GroupSpec, MemberIndex, MemberSpec,
-    exchange::{AssignmentUnit, exchange},
+    exchange::{CopartitionedPartitions, exchange},
     racks::{RackIndex, RackTable},
 };
 use crate::group::{ids::MemberId, topics::TopicView};
@@ -110,13 +110,13 @@ fn improve_locality(owners: &mut [MemberIndex], topics: &[&TopicView], racks: &R
                 *near.entry(rack).or_default() += 1;
             }
         }
-        AssignmentUnit {
+        CopartitionedPartitions {
             owner,
             former: None,
             near: near.into_iter().collect(),
         }
     });
-    let mut units: Vec<AssignmentUnit> = units.collect();
+    let mut units: Vec<CopartitionedPartitions> = units.collect();
     exchange(&mut units, racks);
     for (owner, unit) in owners.iter_mut().zip(units) {
         *owner = unit.owner;

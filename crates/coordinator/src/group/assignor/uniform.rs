@@ -19,7 +19,7 @@ use protocol::{PartitionIndex, TopicId};
 
 use super::{
     Assignment, GroupSpec, MemberIndex, MemberSpec, TopicPartition,
-    exchange::{AssignmentUnit, exchange},
+    exchange::{CopartitionedPartitions, exchange},
     homogeneous,
     racks::RackTable,
 };
@@ -75,13 +75,13 @@ pub(super) fn improve_locality(
             .topic_by_id(topic)
             .and_then(|topic| topic.racks.get(usize::try_from(index.get()).ok()?));
         let near = replicas.into_iter().flat_map(|replicas| racks.near(replicas));
-        AssignmentUnit {
+        CopartitionedPartitions {
             owner,
             former: former.get(&partition).copied(),
             near: near.map(|rack| (rack, 1)).collect(),
         }
     });
-    let mut units: Vec<AssignmentUnit> = units.collect();
+    let mut units: Vec<CopartitionedPartitions> = units.collect();
     exchange(&mut units, racks);
     for ((_, owner), unit) in owned.iter_mut().zip(units) {
         *owner = unit.owner;

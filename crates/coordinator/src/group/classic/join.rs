@@ -15,7 +15,7 @@ use crate::group::{
     effects::GroupEventContext,
     ids::{InstanceId, MAX_STRING_BYTES, MemberId, clip},
     replies,
-    request::{GroupClient, GroupReply, ReplyToken},
+    request::{RequestingClientInfo, GroupReply, RequestCorrelationToken},
     timers::TimerKey,
 };
 
@@ -27,8 +27,8 @@ const SKIP_ASSIGNMENT: i16 = 9;
 /// A JoinGroup request that is being handled.
 #[derive(Debug)]
 pub(in super::super) struct JoinContext<'a> {
-    pub(in super::super) caller: &'a GroupClient,
-    pub(in super::super) token: ReplyToken,
+    pub(in super::super) caller: &'a RequestingClientInfo,
+    pub(in super::super) token: RequestCorrelationToken,
     pub(in super::super) body: &'a JoinGroupRequest,
     pub(in super::super) fresh_member_id: Uuid,
 }

@@ -10,7 +10,7 @@ use super::{ClassicGroup, ClassicGroupState, membership::reject_parked};
 use crate::group::{
     effects::GroupEventContext,
     ids::MemberId,
-    request::{GroupReply, ReplyToken},
+    request::{GroupReply, RequestCorrelationToken},
 };
 
 /// The first version in which several members can leave in one request (KIP-345).
@@ -50,7 +50,7 @@ impl ClassicGroup {
     pub(in super::super) fn leave(
         &mut self,
         api_version: i16,
-        token: ReplyToken,
+        token: RequestCorrelationToken,
         body: &LeaveGroupRequest,
         fx: &mut GroupEventContext<'_>,
     ) {

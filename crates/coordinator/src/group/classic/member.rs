@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
 use super::super::{
     ids::{InstanceId, MemberId, wire},
     records::{MemberMetadata, SupportedProtocol},
-    request::ReplyToken,
+    request::RequestCorrelationToken,
 };
 
 /// Copies a request's protocols, so that the member does not keep the request buffer alive. If a name occurs twice, the
@@ -31,7 +31,7 @@ pub(in super::super) fn supported(protocols: &[JoinGroupRequestProtocol]) -> Vec
 /// A JoinGroup or SyncGroup request whose response is delayed until the rebalance progresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ParkedRequest {
-    pub(super) token: ReplyToken,
+    pub(super) token: RequestCorrelationToken,
     pub(super) api_version: i16,
 }
 

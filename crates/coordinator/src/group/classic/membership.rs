@@ -18,7 +18,7 @@ use crate::group::{
     effects::GroupEventContext,
     ids::{InstanceId, MemberId, wire},
     replies,
-    request::{GroupReply, ReplyToken},
+    request::{GroupReply, RequestCorrelationToken},
 };
 
 /// The error for a parked request that a newer request from the same member replaces. It makes the client rejoin, if
@@ -250,7 +250,7 @@ impl ClassicGroup {
     /// Responds to a JoinGroup request with the current generation.
     pub(super) fn respond_joined(
         &self,
-        token: ReplyToken,
+        token: RequestCorrelationToken,
         member_id: &MemberId,
         fx: &mut GroupEventContext<'_>,
     ) {

@@ -11,15 +11,15 @@ use crate::group::{
     effects::GroupEventContext,
     ids::MemberId,
     replies,
-    request::{GroupClient, GroupReply, ReplyToken},
+    request::{RequestingClientInfo, GroupReply, RequestCorrelationToken},
 };
 
 impl ClassicGroup {
     /// Responds to a SyncGroup request, or parks it until the leader's request arrives.
     pub(in super::super) fn sync(
         &mut self,
-        caller: &GroupClient,
-        token: ReplyToken,
+        caller: &RequestingClientInfo,
+        token: RequestCorrelationToken,
         body: &SyncGroupRequest,
         fx: &mut GroupEventContext<'_>,
     ) {

@@ -30,7 +30,7 @@ use crate::group::{
     ids::{InstanceId, MAX_STRING_BYTES, MemberId, clip},
     records::{ClassicProtocols, MemberState, MemberSubscription, SupportedProtocol},
     replies,
-    request::{GroupReply, ReplyToken},
+    request::{GroupReply, RequestCorrelationToken},
     timers::TimerKey,
 };
 
@@ -191,7 +191,7 @@ impl ConsumerGroup {
     /// Handles a SyncGroup request.
     pub(in super::super) fn sync_classic(
         &self,
-        token: ReplyToken,
+        token: RequestCorrelationToken,
         body: &SyncGroupRequest,
         fx: &mut GroupEventContext<'_>,
     ) {

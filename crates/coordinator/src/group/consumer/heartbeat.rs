@@ -16,14 +16,14 @@ use crate::group::{
     effects::GroupEventContext,
     ids::{GroupEpoch, InstanceId, MAX_STRING_BYTES, MemberId, clip},
     records::{ConsumerGroupChange, CurrentAssignment, MemberSubscription},
-    request::GroupClient,
+    request::RequestingClientInfo,
     timers::TimerKey,
 };
 
 /// A ConsumerGroupHeartbeat request that is being handled.
 #[derive(Debug)]
 pub(in super::super) struct HeartbeatContext<'a> {
-    pub(in super::super) caller: &'a GroupClient,
+    pub(in super::super) caller: &'a RequestingClientInfo,
     pub(in super::super) body: &'a ConsumerGroupHeartbeatRequest,
     pub(in super::super) fresh_member_id: Uuid,
 }
@@ -273,7 +273,7 @@ mod tests {
 
     use super::*;
 
-    fn beat<'a>(caller: &'a GroupClient, body: &'a ConsumerGroupHeartbeatRequest) -> HeartbeatContext<'a> {
+    fn beat<'a>(caller: &'a RequestingClientInfo, body: &'a ConsumerGroupHeartbeatRequest) -> HeartbeatContext<'a> {
         HeartbeatContext {
             caller,
             body,
@@ -283,11 +283,11 @@ mod tests {
 
     #[test]
     fn a_heartbeat_that_leaves_everything_out_says_nothing_new() {
-        let caller = |client_id| GroupClient {
+        let caller = |client_id| RequestingClientInfo {
             client_id: StrBytes::from_static_str(client_id),
             client_host: StrBytes::from_static_str("/127.0.0.1"),
             api_version: 1,
-            topics: crate::group::VisibleTopics::All,
+            topics: crate::group::AuthorizedTopicsFilter::All,
         };
         let silent = ConsumerGroupHeartbeatRequest::default()
             .with_instance_id(None)

@@ -25,7 +25,7 @@ use crate::group::{
         ConsumerGroupChange, ConsumerGroupMetadata, CurrentAssignment, GroupStateChange, MemberState,
         MemberSubscription,
     },
-    shard::{Group, GroupEntry},
+    shard::{Group, GroupWithOffsets},
 };
 
 /// A member of a classic group that is being upgraded to a consumer group.
@@ -92,7 +92,7 @@ fn inherited(
         .collect()
 }
 
-impl GroupEntry {
+impl GroupWithOffsets {
     /// Returns the consumer group for a joining KIP-848 member, upgrading a classic group first if that is allowed.
     pub(in super::super) fn upgrade(
         &mut self,

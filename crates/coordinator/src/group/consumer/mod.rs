@@ -41,7 +41,7 @@ mod validate;
 #[cfg(test)]
 use std::fmt::Debug;
 
-pub use self::store::{ConsumerGroupRecords, MemberRecords};
+pub use self::store::{PersistedConsumerGroupState, PersistedMemberState};
 pub(super) use self::{
     classic_members::ClassicLeave,
     error::ConsumerGroupError,
@@ -115,7 +115,7 @@ impl ConsumerGroup {
     }
 
     /// Returns the group's persistent state.
-    pub(super) fn records(&self) -> &ConsumerGroupRecords {
+    pub(super) fn records(&self) -> &PersistedConsumerGroupState {
         self.store.records()
     }
 

@@ -25,7 +25,7 @@ use crate::group::{
 
 /// The error for a member in an unknown state, which must rejoin without any partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct MustRejoin;
+pub(super) struct MemberMustRejoinError;
 
 /// The inputs of one reconciliation step.
 #[derive(Debug)]
@@ -44,7 +44,7 @@ pub(super) struct ReconciliationStep<'a, F> {
 
 impl<F: Fn(TopicId, PartitionIndex) -> bool> ReconciliationStep<'_, F> {
     /// Returns the member's next assignment, or `None` if nothing changes.
-    pub(super) fn take(&self) -> Result<Option<CurrentAssignment>, MustRejoin> {
+    pub(super) fn take(&self) -> Result<Option<CurrentAssignment>, MemberMustRejoinError> {
         let current = self.current;
         let next = match current.state {
             MemberState::Stable if current.epoch == self.target_epoch => return Ok(None),
@@ -55,7 +55,7 @@ impl<F: Fn(TopicId, PartitionIndex) -> bool> ReconciliationStep<'_, F> {
                 self.towards_target(current.epoch.next().min(self.target_epoch))
             }
             MemberState::Unknown if self.owned.is_none_or(|owned| !owned.is_empty()) => {
-                return Err(MustRejoin);
+                return Err(MemberMustRejoinError);
             }
             MemberState::Unknown => self.towards_target(self.target_epoch),
         };
@@ -162,7 +162,7 @@ mod tests {
         target: &[i32],
         owned: Option<&[i32]>,
         others: &[i32],
-    ) -> Result<Option<CurrentAssignment>, MustRejoin> {
+    ) -> Result<Option<CurrentAssignment>, MemberMustRejoinError> {
         let owned = owned.map(partitions);
         ReconciliationStep {
             current,
@@ -280,8 +280,8 @@ mod tests {
     #[test]
     fn a_member_in_an_unknown_state_begins_with_empty_hands() {
         let unknown = at(8, Unknown, &[1], &[]);
-        assert_eq!(step(&unknown, &[1], None, &[]), Err(MustRejoin));
-        assert_eq!(step(&unknown, &[1], Some(&[1]), &[]), Err(MustRejoin));
+        assert_eq!(step(&unknown, &[1], None, &[]), Err(MemberMustRejoinError));
+        assert_eq!(step(&unknown, &[1], Some(&[1]), &[]), Err(MemberMustRejoinError));
         assert_eq!(
             step(&unknown, &[1], Some(&[]), &[]),
             Ok(Some(after(8, 10, Stable, &[1], &[])))

@@ -18,7 +18,7 @@ use crate::group::{
 
 /// A consumer group's persistent state, which replaying its records reproduces.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ConsumerGroupRecords {
+pub struct PersistedConsumerGroupState {
     /// The group epoch and the metadata hash of the subscribed topics.
     pub group: Option<ConsumerGroupMetadata>,
     /// The topic metadata that Kafka wrote up to 4.0.
@@ -26,7 +26,7 @@ pub struct ConsumerGroupRecords {
     /// The epoch of the target assignment.
     pub target_epoch: Option<GroupEpoch>,
     /// The records of each member.
-    pub members: BTreeMap<MemberId, MemberRecords>,
+    pub members: BTreeMap<MemberId, PersistedMemberState>,
     /// The resolved regular expressions.
     pub patterns: BTreeMap<Arc<str>, Arc<ResolvedPattern>>,
 }
@@ -34,7 +34,7 @@ pub struct ConsumerGroupRecords {
 /// The records of one member id. The id is a member only if it has a subscription. Other entries are leftovers from a
 /// log that was truncated or partly compacted, and own no partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct MemberRecords {
+pub struct PersistedMemberState {
     /// The member's metadata and subscription.
     pub subscription: Option<Arc<MemberSubscription>>,
     /// The member's target assignment.
@@ -43,7 +43,7 @@ pub struct MemberRecords {
     pub current: Option<Arc<CurrentAssignment>>,
 }
 
-impl MemberRecords {
+impl PersistedMemberState {
     fn is_blank(&self) -> bool {
         self.subscription.is_none() && self.target.is_none() && self.current.is_none()
     }
@@ -52,7 +52,7 @@ impl MemberRecords {
 /// A consumer group's records, with indexes for frequent lookups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ConsumerGroupRecordStore {
-    records: ConsumerGroupRecords,
+    records: PersistedConsumerGroupState,
     /// How many members there are.
     members: usize,
     /// The number of members that use the classic protocol.
@@ -83,13 +83,13 @@ fn count<K: Ord + Clone>(counts: &mut BTreeMap<K, usize>, key: &K, more: bool) {
 }
 
 impl ConsumerGroupRecordStore {
-    pub(super) fn records(&self) -> &ConsumerGroupRecords {
+    pub(super) fn records(&self) -> &PersistedConsumerGroupState {
         &self.records
     }
 
     /// Whether the group has no records left in `__consumer_offsets`.
     pub(super) fn is_blank(&self) -> bool {
-        self.records == ConsumerGroupRecords::default()
+        self.records == PersistedConsumerGroupState::default()
     }
 
     /// Applies a record. This is the only way to change a group, both when handling requests and when replaying the
@@ -129,7 +129,7 @@ impl ConsumerGroupRecordStore {
         }
     }
 
-    fn change_member(&mut self, id: MemberId, change: impl FnOnce(&mut MemberRecords)) {
+    fn change_member(&mut self, id: MemberId, change: impl FnOnce(&mut PersistedMemberState)) {
         let records = self.records.members.entry(id.clone()).or_default();
         change(records);
         if records.is_blank() {
@@ -234,7 +234,7 @@ impl ConsumerGroupRecordStore {
     }
 
     /// Iterates over the leftover records of ids that are not members.
-    pub(super) fn leftovers(&self) -> impl Iterator<Item = (&MemberId, &MemberRecords)> {
+    pub(super) fn leftovers(&self) -> impl Iterator<Item = (&MemberId, &PersistedMemberState)> {
         self.records
             .members
             .iter()

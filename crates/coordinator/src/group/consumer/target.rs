@@ -11,7 +11,7 @@ use super::{
     ConsumerGroup,
     error::ConsumerGroupError,
     patterns::NewPattern,
-    reconcile::{MustRejoin, ReconciliationStep},
+    reconcile::{MemberMustRejoinError, ReconciliationStep},
     slot::JoiningMemberKind,
 };
 use crate::group::{
@@ -274,7 +274,7 @@ impl ConsumerGroup {
                 self.store.holders(topic, partition) > usize::from(itself)
             },
         };
-        let next = step.take().map_err(|MustRejoin| {
+        let next = step.take().map_err(|MemberMustRejoinError| {
             ConsumerGroupError::new(
                 ErrorCode::FencedMemberEpoch,
                 "The member is in an unknown state. It must abandon all its partitions and rejoin.",

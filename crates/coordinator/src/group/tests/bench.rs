@@ -24,9 +24,9 @@ use protocol::{ErrorCode, TopicId, TopicName};
 use uuid::Uuid;
 
 use crate::group::{
-    CoordinatorRecord, DeferredGroupResponse, EventTime, GroupClient, GroupConfig, GroupCoordinatorResult,
-    GroupReply, GroupRequest, GroupShard, ReplyToken, ResponseSendCondition, TopicView, TopicsView,
-    VisibleTopics, embedded::Subscription, records::new_targets, shard::Group,
+    CoordinatorRecord, DeferredGroupResponse, EventTime, RequestingClientInfo, GroupConfig, GroupCoordinatorResult,
+    GroupReply, GroupRequest, GroupShard, RequestCorrelationToken, ResponseSendCondition, TopicView, TopicsView,
+    AuthorizedTopicsFilter, embedded::Subscription, records::new_targets, shard::Group,
 };
 
 pub(super) const SESSION_MS: i32 = 10_000;
@@ -178,8 +178,8 @@ pub(super) struct Bench {
     pub(super) events: Vec<usize>,
     view: Arc<TopicsView>,
     /// The responses, each with the log length that it waits for.
-    pub(super) answers: BTreeMap<ReplyToken, (DeferredGroupResponse, usize)>,
-    versions: BTreeMap<ReplyToken, i16>,
+    pub(super) answers: BTreeMap<RequestCorrelationToken, (DeferredGroupResponse, usize)>,
+    versions: BTreeMap<RequestCorrelationToken, i16>,
     /// The number of target assignments computed.
     pub(super) targets: u64,
     /// A shard that only replays the log. `followed` is its position.
@@ -259,21 +259,21 @@ impl Bench {
     }
 
     /// Sends a request in a version of its API.
-    pub(super) fn send(&mut self, version: i16, request: GroupRequest) -> ReplyToken {
-        let token = ReplyToken(self.versions.len() as u64);
+    pub(super) fn send(&mut self, version: i16, request: GroupRequest) -> RequestCorrelationToken {
+        let token = RequestCorrelationToken(self.versions.len() as u64);
         self.versions.insert(token, version);
-        let caller = GroupClient {
+        let caller = RequestingClientInfo {
             client_id: text("app"),
             client_host: text("/127.0.0.1"),
             api_version: version,
-            topics: VisibleTopics::All,
+            topics: AuthorizedTopicsFilter::All,
         };
         let outcome = self.shard.handle(self.now, &caller, token, request);
         self.absorb(outcome);
         token
     }
 
-    pub(super) fn send_join(&mut self, version: i16, body: JoinGroupRequest) -> ReplyToken {
+    pub(super) fn send_join(&mut self, version: i16, body: JoinGroupRequest) -> RequestCorrelationToken {
         let fresh_member_id = Uuid::from_u128(self.versions.len() as u128);
         self.send(
             version,
@@ -290,20 +290,20 @@ impl Bench {
         self.response(token).expect("answered at once")
     }
 
-    pub(super) fn response(&self, token: ReplyToken) -> Option<GroupReply> {
+    pub(super) fn response(&self, token: RequestCorrelationToken) -> Option<GroupReply> {
         self.answers
             .get(&token)
             .map(|(response, _)| response.reply.clone())
     }
 
-    pub(super) fn joined(&self, token: ReplyToken) -> JoinGroupResponse {
+    pub(super) fn joined(&self, token: RequestCorrelationToken) -> JoinGroupResponse {
         match self.response(token) {
             Some(GroupReply::Join(reply)) => reply,
             other => panic!("no JoinGroup: {other:?}"),
         }
     }
 
-    pub(super) fn synced(&self, token: ReplyToken) -> SyncGroupResponse {
+    pub(super) fn synced(&self, token: RequestCorrelationToken) -> SyncGroupResponse {
         match self.response(token) {
             Some(GroupReply::Sync(reply)) => reply,
             other => panic!("no SyncGroup: {other:?}"),
@@ -311,7 +311,7 @@ impl Bench {
     }
 
     /// Returns the response's error code, or `None` if there is no response yet.
-    pub(super) fn error(&self, token: ReplyToken) -> Option<ErrorCode> {
+    pub(super) fn error(&self, token: RequestCorrelationToken) -> Option<ErrorCode> {
         self.response(token).as_ref().map(error_of)
     }
 
@@ -392,7 +392,7 @@ impl Bench {
         }
     }
 
-    pub(super) fn send_beat(&mut self, version: i16, body: ConsumerGroupHeartbeatRequest) -> ReplyToken {
+    pub(super) fn send_beat(&mut self, version: i16, body: ConsumerGroupHeartbeatRequest) -> RequestCorrelationToken {
         let fresh_member_id = Uuid::from_u128(self.versions.len() as u128);
         let request = GroupRequest::ConsumerHeartbeat {
             body,
@@ -444,7 +444,7 @@ impl Bench {
 
     /// A group whose members have joined its first generation and not synced yet.
     pub(super) fn completing(&mut self, size: usize) -> Vec<String> {
-        let tokens: Vec<ReplyToken> = (0..size)
+        let tokens: Vec<RequestCorrelationToken> = (0..size)
             .map(|_| self.send_join(3, join("", &["range"])))
             .collect();
         // The initial delay is extended while members join.

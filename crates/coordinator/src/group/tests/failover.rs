@@ -11,7 +11,7 @@ use super::{
     replica::Replica,
 };
 use crate::group::{
-    GroupConfig, GroupId, GroupReply, GroupRequest, ReplyToken, ResponseSendCondition,
+    GroupConfig, GroupId, GroupReply, GroupRequest, RequestCorrelationToken, ResponseSendCondition,
     records::GroupStateChange,
 };
 
@@ -78,7 +78,7 @@ struct Client {
     /// For a leader: whether it may skip the assignment.
     skips: bool,
     owns: String,
-    waits_for: Option<ReplyToken>,
+    waits_for: Option<RequestCorrelationToken>,
 }
 
 /// The context of a request, kept until its response arrives.
@@ -92,10 +92,10 @@ struct PendingRequest {
 struct World {
     bench: Bench,
     clients: Vec<Client>,
-    requested: HashMap<ReplyToken, PendingRequest>,
+    requested: HashMap<RequestCorrelationToken, PendingRequest>,
     /// How much of the log is committed.
     committed: usize,
-    delivered: BTreeSet<ReplyToken>,
+    delivered: BTreeSet<RequestCorrelationToken>,
     /// The committed state. Only groups without members are deleted, and generations never decrease until then.
     replica: Replica,
     /// The owner that clients were told for each group, incarnation, generation and partition. It must never change.
@@ -141,7 +141,7 @@ impl World {
         }
     }
 
-    fn ask(&mut self, client: usize, token: ReplyToken, commits: Option<i64>) {
+    fn ask(&mut self, client: usize, token: RequestCorrelationToken, commits: Option<i64>) {
         let generation = self.clients[client].generation;
         let requested = PendingRequest {
             client,
@@ -270,7 +270,7 @@ impl World {
     fn fail_over(&mut self, found: usize) {
         let kept = self.committed.saturating_add(found).min(self.bench.log.len());
         // Responses that wait for uncommitted records are lost.
-        let lost: Vec<ReplyToken> = self
+        let lost: Vec<RequestCorrelationToken> = self
             .bench
             .answers
             .iter()
@@ -301,7 +301,7 @@ impl World {
     fn deliver(&mut self) {
         // A classic group is a single record, so check after each record.
         self.replica.follow(&self.bench.log, 1..=self.committed);
-        let ready: Vec<(ReplyToken, GroupReply, usize)> = self
+        let ready: Vec<(RequestCorrelationToken, GroupReply, usize)> = self
             .bench
             .answers
             .iter()
@@ -320,7 +320,7 @@ impl World {
     }
 
     /// Handles a response that waited for the log to be committed up to `upto`.
-    fn take(&mut self, token: ReplyToken, requested: PendingRequest, reply: &GroupReply, upto: usize) {
+    fn take(&mut self, token: RequestCorrelationToken, requested: PendingRequest, reply: &GroupReply, upto: usize) {
         let client = requested.client;
         let error = error_of(reply);
         if let Some(offset) = requested.commits {

@@ -4,7 +4,7 @@ use kafka_protocol::messages::JoinGroupRequest;
 use protocol::ErrorCode;
 
 use super::bench::{Bench, REBALANCE_MS, SESSION_MS, commit, error_of, heartbeat, join, leave, sync};
-use crate::group::{GroupConfig, GroupRequest, ReplyToken};
+use crate::group::{GroupConfig, GroupRequest, RequestCorrelationToken};
 
 const SESSION: u64 = SESSION_MS as u64;
 const REBALANCE: u64 = REBALANCE_MS as u64;
@@ -13,7 +13,7 @@ fn heartbeats(bench: &mut Bench, id: &str, generation: i32) -> ErrorCode {
     error_of(&bench.ask(4, GroupRequest::Heartbeat(heartbeat(id, generation))))
 }
 
-fn send_sync(bench: &mut Bench, id: &str, generation: i32) -> ReplyToken {
+fn send_sync(bench: &mut Bench, id: &str, generation: i32) -> RequestCorrelationToken {
     bench.send(5, GroupRequest::Sync(sync(id, generation, &[])))
 }
 

@@ -4,7 +4,7 @@ use kafka_protocol::messages::JoinGroupRequest;
 use protocol::ErrorCode;
 
 use super::bench::{Bench, REBALANCE_MS, SESSION_MS, commit, error_of, heartbeat, join, leave, sync, text};
-use crate::group::{GroupRequest, ReplyToken};
+use crate::group::{GroupRequest, RequestCorrelationToken};
 
 fn static_join(member_id: &str, instance_id: &str, protocols: &[&str]) -> JoinGroupRequest {
     join(member_id, protocols).with_group_instance_id(Some(text(instance_id)))
@@ -134,7 +134,7 @@ fn an_operator_removes_a_member_by_its_instance() {
 fn a_static_member_keeps_its_place_through_a_rebalance_it_missed() {
     let mut bench = Bench::new();
     let body = static_join("", "b", &["range"]).with_session_timeout_ms(200_000);
-    let tokens: [ReplyToken; 2] = [bench.send_join(3, join("", &["range"])), bench.send_join(9, body)];
+    let tokens: [RequestCorrelationToken; 2] = [bench.send_join(3, join("", &["range"])), bench.send_join(9, body)];
     bench.pass(6_000);
     let ids = tokens.map(|token| bench.joined(token).member_id.to_string());
     bench.send(5, GroupRequest::Sync(sync(&ids[1], 1, &[])));

@@ -14,7 +14,7 @@ use super::super::journal;
 use super::*;
 use crate::group::records::{GroupStateChange, OffsetKey, OffsetValue};
 use crate::group::{GroupCoordinatorResult, GroupShard};
-use crate::group_runtime::GroupContext;
+use crate::group_runtime::GroupConfigAndTopicMetadata;
 use crate::runtime::CoordinatorRecord;
 use crate::runtime::clock::tests::UnknownWallClock;
 
@@ -94,7 +94,7 @@ async fn load_now(partition: &Arc<Partition>) -> Result<LoadedShard<GroupShard>,
         partition,
         EPOCH,
         &moved,
-        &GroupContext::default(),
+        &GroupConfigAndTopicMetadata::default(),
         &PausableClock::start(Arc::new(UnknownWallClock)),
     )
     .await
@@ -188,7 +188,7 @@ async fn batches_of_several_records_that_contradict_each_other_do_not_hold_a_loa
 fn a_batch_that_is_found_and_never_read_is_left_behind() {
     // The search always finds the batch with these offsets, which looks intact on its own.
     let batch = 10..1000;
-    let (mut from, mut tries, mut turns) = (Offset(batch.start), ReadAttempts::default(), 0);
+    let (mut from, mut tries, mut turns) = (Offset(batch.start), FailedReadCount::default(), 0);
     while from < Offset(batch.end) {
         let next = tries.requested(from);
         tries.found(from, next);

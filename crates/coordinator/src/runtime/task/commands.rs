@@ -43,7 +43,7 @@ impl CoordinatorShard for CommandTestShard {
     fn handle(
         &mut self,
         _: EventTime,
-        token: ReplyToken,
+        token: RequestCorrelationToken,
         (): (),
     ) -> CoordinatorResult<(), ResponseSendCondition> {
         let record = CoordinatorRecord {
@@ -109,7 +109,7 @@ async fn an_order_leaves_once_its_records_are_committed() {
         queue: receiver,
         serving: Arc::default(),
         deleted_topics: Vec::new(),
-        writes: WritePause::default(),
+        writes: AppendFailureBackoff::default(),
         context,
         wall_clock: Arc::new(UnknownWallClock),
         commands: Arc::new(move |_, after| {

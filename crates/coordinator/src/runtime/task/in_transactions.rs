@@ -10,9 +10,9 @@ use protocol::{Offset, ProducerId};
 use replication::{EndTransaction, PartitionAppendError, PendingAppendHandle};
 use tokio::sync::oneshot;
 
-use super::{ROUND_BYTES, ServingShard, ShardJob, journal, pop_if, reject};
+use super::{ROUND_BYTES, ActiveShardEventLoop, ShardJob, journal, pop_if, reject};
 use crate::runtime::shard::{CoordinatorShard, LogRecord};
-use crate::runtime::{CoordinatorRecord, DeferredResponse, ReplyToken, TransactionalProducerContext};
+use crate::runtime::{CoordinatorRecord, DeferredResponse, RequestCorrelationToken, TransactionalProducerContext};
 
 impl<S: CoordinatorShard> ShardJob<S> {
     /// Whether the job writes in a producer's transaction, or ends a transaction.
@@ -34,7 +34,7 @@ struct PendingAppend<S: CoordinatorShard> {
 enum TransactionalAppendKind<S: CoordinatorShard> {
     Records {
         producer: ProducerId,
-        token: ReplyToken,
+        token: RequestCorrelationToken,
         records: Vec<CoordinatorRecord>,
         answers: Vec<DeferredResponse<S::Reply>>,
     },
@@ -44,7 +44,7 @@ enum TransactionalAppendKind<S: CoordinatorShard> {
     },
 }
 
-impl<S: CoordinatorShard> ServingShard<'_, S> {
+impl<S: CoordinatorShard> ActiveShardEventLoop<'_, S> {
     /// Writes the transactional jobs at the front of the queue, up to the first other job.
     pub(super) async fn write_in_transactions(&mut self, jobs: &mut VecDeque<ShardJob<S>>) {
         // Queue all appends before waiting for the first.
@@ -115,7 +115,7 @@ impl<S: CoordinatorShard> ServingShard<'_, S> {
     fn queue_records(
         &mut self,
         writer: TransactionalProducerContext,
-        token: ReplyToken,
+        token: RequestCorrelationToken,
         request: S::Request,
         bytes: &mut usize,
     ) -> Option<PendingAppend<S>> {

@@ -11,8 +11,8 @@ use kafka_protocol::protocol::StrBytes;
 use super::super::clock::tests::UnknownWallClock;
 use super::super::loader::tests::sole_leader;
 use super::*;
-use crate::group::{GroupClient, GroupReply, GroupRequest, GroupShard, VisibleTopics};
-use crate::group_runtime::{GroupContext, GroupRequestWithCaller};
+use crate::group::{RequestingClientInfo, GroupReply, GroupRequest, GroupShard, AuthorizedTopicsFilter};
+use crate::group_runtime::{GroupConfigAndTopicMetadata, GroupRequestWithCaller};
 
 const DEADLINE: Duration = Duration::from_secs(30);
 
@@ -25,14 +25,14 @@ pub(super) fn with_jobs(
     for job in jobs {
         assert!(queue.try_send(job).is_ok());
     }
-    let (_, context) = watch::channel(GroupContext::default());
+    let (_, context) = watch::channel(GroupConfigAndTopicMetadata::default());
     let task = ShardTask {
         partition: Arc::clone(partition),
         epoch: LeaderEpoch(0),
         queue: receiver,
         serving: Arc::default(),
         deleted_topics: Vec::new(),
-        writes: WritePause::default(),
+        writes: AppendFailureBackoff::default(),
         context,
         wall_clock: Arc::new(UnknownWallClock),
         commands: Arc::new(|_, command| match command {}),
@@ -67,11 +67,11 @@ fn commit() -> (
         .with_generation_id_or_member_epoch(-1)
         .with_topics(vec![topic]);
     let (reply, response) = oneshot::channel();
-    let caller = GroupClient {
+    let caller = RequestingClientInfo {
         client_id: StrBytes::new(),
         client_host: StrBytes::new(),
         api_version: 8,
-        topics: VisibleTopics::All,
+        topics: AuthorizedTopicsFilter::All,
     };
     let request = Box::new(GroupRequestWithCaller {
         caller,

@@ -1,11 +1,11 @@
 //! A test fixture for a transaction shard, with its log, its clock and request builders.
 
-use protocol::batch::{TransactionEnd, TransactionVersion};
+use protocol::batch::{TransactionOutcome, TransactionVersion};
 use protocol::{CoordinatorEpoch, ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicName};
 
-use crate::runtime::{CoordinatorRecord, EventTime, ReplyToken, ResponseSendCondition};
+use crate::runtime::{CoordinatorRecord, EventTime, RequestCorrelationToken, ResponseSendCondition};
 use crate::transaction::{
-    AddPartitions, EndTransaction, InitializeProducer, MarkerCommand, MarkerReport, MarkerResult,
+    AddPartitions, EndTransaction, InitializeProducer, WriteTxnMarkersCommand, WriteTxnMarkersProgressReport, WriteTxnMarkersResult,
     ProducerIdAndEpoch, TransactionConfig, TransactionFeatureLevel, TransactionMetadata,
     TransactionPartitions, TransactionReply, TransactionReplyResult, TransactionRequest, TransactionShard,
     TransactionStatus, TransactionView, TransactionalId, record,
@@ -54,7 +54,7 @@ pub(super) fn add(producer: ProducerIdAndEpoch, indexes: &[i32]) -> TransactionR
 
 pub(super) fn end(
     producer: ProducerIdAndEpoch,
-    end: TransactionEnd,
+    end: TransactionOutcome,
     version: TransactionVersion,
 ) -> TransactionRequest {
     TransactionRequest::End(EndTransaction {
@@ -72,7 +72,7 @@ pub(super) struct Bench {
     pub(super) now: EventTime,
     pub(super) log: Vec<CoordinatorRecord>,
     /// Marker commands that have not been reported yet.
-    pub(super) commands: Vec<MarkerCommand>,
+    pub(super) commands: Vec<WriteTxnMarkersCommand>,
     /// The barrier of the last response.
     pub(super) barrier: ResponseSendCondition,
     epoch: i32,
@@ -150,7 +150,7 @@ impl Bench {
     }
 
     pub(super) fn ask(&mut self, request: TransactionRequest) -> TransactionReplyResult {
-        let token = ReplyToken(self.log.len() as u64);
+        let token = RequestCorrelationToken(self.log.len() as u64);
         let mut outcome = self.shard.handle(self.now, token, request);
         self.log.extend(outcome.records);
         for command in outcome.commands {
@@ -178,12 +178,12 @@ impl Bench {
     /// Reports all requested markers as written.
     pub(super) fn settle(&mut self) {
         for command in std::mem::take(&mut self.commands) {
-            self.report(&command, MarkerResult::Settled(command.partitions.clone()));
+            self.report(&command, WriteTxnMarkersResult::Settled(command.partitions.clone()));
         }
     }
 
-    pub(super) fn report(&mut self, command: &MarkerCommand, markers: MarkerResult) {
-        let report = MarkerReport {
+    pub(super) fn report(&mut self, command: &WriteTxnMarkersCommand, markers: WriteTxnMarkersResult) {
+        let report = WriteTxnMarkersProgressReport {
             transactional_id: command.transactional_id.clone(),
             command_id: command.command_id,
             markers,

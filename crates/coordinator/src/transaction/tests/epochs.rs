@@ -1,7 +1,7 @@
 //! Tests for epoch exhaustion and for retried requests.
 
 use protocol::ErrorCode;
-use protocol::batch::TransactionEnd::{Abort, Commit};
+use protocol::batch::TransactionOutcome::{Abort, Commit};
 use protocol::batch::TransactionVersion::V2;
 
 use super::bench::{Bench, FRESH, add, end, initialize, partitions, producer};

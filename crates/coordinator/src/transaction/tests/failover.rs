@@ -1,12 +1,12 @@
 //! Tests for what a new coordinator resumes, and which marker reports it accepts.
 
 use protocol::CoordinatorEpoch;
-use protocol::batch::TransactionEnd::Commit;
+use protocol::batch::TransactionOutcome::Commit;
 use protocol::batch::TransactionVersion::{V1, V2};
 
 use super::bench::{Bench, add, end, initialize, partitions};
 use crate::transaction::{
-    MarkerResult, TransactionReply, TransactionRequest, TransactionStatus, VerifyPartitions,
+    WriteTxnMarkersResult, TransactionReply, TransactionRequest, TransactionStatus, VerifyPartitions,
 };
 
 #[test]
@@ -17,7 +17,7 @@ fn every_marker_is_ordered_again_by_the_next_coordinator() {
     bench.ask(end(mine, Commit, V2)).expect("ends");
     let first = bench.commands[0].clone();
     assert_eq!(first.partitions, partitions(&[0, 1]));
-    bench.report(&first, MarkerResult::Settled(partitions(&[0])));
+    bench.report(&first, WriteTxnMarkersResult::Settled(partitions(&[0])));
     assert_eq!(
         bench.describe().partitions,
         partitions(&[1]),
@@ -28,9 +28,9 @@ fn every_marker_is_ordered_again_by_the_next_coordinator() {
     assert_eq!(again.partitions, partitions(&[0, 1]));
     assert_eq!(again.marker.coordinator_epoch, CoordinatorEpoch(1));
     // A report for the previous coordinator's command says nothing about the markers now in flight.
-    bench.report(&first, MarkerResult::Settled(partitions(&[0, 1])));
+    bench.report(&first, WriteTxnMarkersResult::Settled(partitions(&[0, 1])));
     assert_eq!(bench.status(), TransactionStatus::PrepareCommit);
-    bench.report(&again, MarkerResult::Settled(partitions(&[0, 1])));
+    bench.report(&again, WriteTxnMarkersResult::Settled(partitions(&[0, 1])));
     assert_eq!(bench.status(), TransactionStatus::CompleteCommit);
 }
 
@@ -48,7 +48,7 @@ fn a_late_report_does_not_complete_the_next_transaction() {
         }
     }
     assert_eq!(commands[0].producer, commands[1].producer);
-    bench.report(&commands[0], MarkerResult::Settled(partitions(&[0])));
+    bench.report(&commands[0], WriteTxnMarkersResult::Settled(partitions(&[0])));
     assert_eq!(bench.status(), TransactionStatus::PrepareCommit);
     bench.settle();
     assert_eq!(bench.status(), TransactionStatus::CompleteCommit);
@@ -61,8 +61,8 @@ fn rejected_markers_are_ordered_again_after_a_while() {
     bench.ask(add(mine, &[0, 1])).expect("joins");
     bench.ask(end(mine, Commit, V2)).expect("ends");
     let command = bench.commands.remove(0);
-    bench.report(&command, MarkerResult::Settled(partitions(&[1])));
-    bench.report(&command, MarkerResult::Refused);
+    bench.report(&command, WriteTxnMarkersResult::Settled(partitions(&[1])));
+    bench.report(&command, WriteTxnMarkersResult::Refused);
     bench.pass(9_999);
     assert_eq!(bench.commands, []);
     bench.pass(1);

@@ -1,7 +1,7 @@
 //! Tests for invalid input and for listing transactions.
 
 use protocol::ErrorCode;
-use protocol::batch::TransactionEnd::Abort;
+use protocol::batch::TransactionOutcome::Abort;
 use protocol::batch::TransactionVersion::{V1, V2};
 
 use super::bench::{Bench, FRESH, add, end, initialize, producer};

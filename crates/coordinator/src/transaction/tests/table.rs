@@ -5,7 +5,7 @@ use ErrorCode::{
 };
 use TransactionStatus::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit};
 use protocol::ErrorCode;
-use protocol::batch::TransactionEnd::{Abort, Commit};
+use protocol::batch::TransactionOutcome::{Abort, Commit};
 use protocol::batch::TransactionVersion::{self, V1, V2};
 
 use super::bench::{Bench, FRESH, add, end, id, initialize, partitions, producer};

@@ -1,7 +1,7 @@
 //! Tests for transaction timeouts and the expiry of transactional ids.
 
 use protocol::ErrorCode;
-use protocol::batch::TransactionEnd::{Abort, Commit};
+use protocol::batch::TransactionOutcome::{Abort, Commit};
 use protocol::batch::TransactionVersion::{V1, V2};
 
 use super::bench::{Bench, FRESH, TIMEOUT_MS, add, end, initialize, producer};

@@ -12,7 +12,7 @@ use protocol::grpc::v1::{NodeProcess, ProbeReply, ProbeRequest};
 use server::http;
 use server::http::Readiness;
 use server::listener;
-use server::listener::{ListenerServices, NodeServices, PeerPolicy};
+use server::listener::{ListenerServices, InterNodeServices, InterNodeAccessPolicy};
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
@@ -29,17 +29,17 @@ const NOT_RUNNING: &str = "this controller is being recovered";
 /// Listens on the controller's port for a moment. Returns the brokers that called, with their internal addresses.
 pub(super) async fn listen_for_brokers(
     address: &HostPort,
-    policy: PeerPolicy,
+    policy: InterNodeAccessPolicy,
 ) -> anyhow::Result<BTreeMap<BrokerId, String>> {
     let socket = listener::bind(address).await?;
-    let callers = Arc::new(BrokerDiscoveryService::default());
+    let callers = Arc::new(BrokerAddressCollector::default());
     let not_ready = || Readiness {
         ready: false,
         detail: NOT_RUNNING.to_owned(),
     };
     let routes = Routes::new(NodeServer::from_arc(Arc::clone(&callers)));
     let web = http::router(http::recorder().handle(), Arc::new(not_ready), routes);
-    let services = ListenerServices::for_nodes(NodeServices { web, policy });
+    let services = ListenerServices::for_nodes(InterNodeServices { web, policy });
     let stop = CancellationToken::new();
     tokio::spawn(listener::serve(socket, services, stop.clone()));
     tokio::time::sleep(LISTEN_FOR).await;
@@ -53,12 +53,12 @@ pub(super) async fn listen_for_brokers(
 
 /// A Node service that records brokers, and otherwise behaves like a controller that is down.
 #[derive(Default)]
-struct BrokerDiscoveryService {
+struct BrokerAddressCollector {
     brokers: Mutex<BTreeMap<BrokerId, String>>,
 }
 
 #[tonic::async_trait]
-impl Node for BrokerDiscoveryService {
+impl Node for BrokerAddressCollector {
     async fn probe(&self, request: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {
         // Controllers send their address too, together with their Raft id.
         if let Some(hello) = request.into_inner().hello.filter(|hello| hello.raft_id.is_none()) {

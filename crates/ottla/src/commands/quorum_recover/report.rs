@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use controller::quorum_recovery::selection::MetadataSourceNode;
-use controller::quorum_recovery::{MetadataSurvey, QuorumRecoveryPlan};
-use metadata::{ClusterImage, MetadataPosition};
+use controller::quorum_recovery::{MetadataFoundOnNodes, QuorumRecoveryPlan};
+use metadata::{ClusterImage, MetadataLogPosition};
 use protocol::BrokerId;
 
 /// One line for each node, with its metadata position or the fact that it did not respond.
-pub(super) fn nodes(survey: &MetadataSurvey, plan: Option<&QuorumRecoveryPlan>) -> String {
+pub(super) fn nodes(survey: &MetadataFoundOnNodes, plan: Option<&QuorumRecoveryPlan>) -> String {
     let describe = |image: Option<&ClusterImage>, source| {
-        let Some((image, at)) = image.and_then(|image| Some((image, MetadataPosition::of(image)?))) else {
+        let Some((image, at)) = image.and_then(|image| Some((image, MetadataLogPosition::of(image)?))) else {
             return "no metadata".to_owned();
         };
         let note = match plan {
@@ -69,7 +69,7 @@ pub(super) fn nodes(survey: &MetadataSurvey, plan: Option<&QuorumRecoveryPlan>) 
 }
 
 /// Describes the effects of the recovery and the possible data loss.
-pub(super) fn consequences(own: BrokerId, survey: &MetadataSurvey, plan: &QuorumRecoveryPlan) -> String {
+pub(super) fn consequences(own: BrokerId, survey: &MetadataFoundOnNodes, plan: &QuorumRecoveryPlan) -> String {
     let mut lines = vec![format!(
         "Controller {own} becomes the only voter. Changes that none of the nodes above has are lost. The other controllers \
          lose their votes. Brokers keep their data."
@@ -85,7 +85,7 @@ pub(super) fn consequences(own: BrokerId, survey: &MetadataSurvey, plan: &Quorum
     lines.join("\n")
 }
 
-fn silent_brokers(survey: &MetadataSurvey) -> Option<String> {
+fn silent_brokers(survey: &MetadataFoundOnNodes) -> Option<String> {
     let silent = survey
         .brokers
         .iter()
@@ -113,25 +113,25 @@ fn brokers<'a>(ids: impl Iterator<Item = &'a BrokerId>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use controller::quorum_recovery::{BrokerMetadata, BrokerSurveyResult};
+    use controller::quorum_recovery::{BrokerAppliedMetadata, BrokerMetadataQueryResult};
 
     use super::*;
 
     #[test]
     fn every_silent_node_is_named() {
-        let report = |metadata| BrokerSurveyResult {
+        let report = |metadata| BrokerMetadataQueryResult {
             address: "host:1".to_owned(),
             metadata,
         };
-        let survey = MetadataSurvey {
+        let survey = MetadataFoundOnNodes {
             brokers: [
-                (BrokerId(1), report(Ok(BrokerMetadata::default()))),
+                (BrokerId(1), report(Ok(BrokerAppliedMetadata::default()))),
                 (BrokerId(2), report(Err("refused".to_owned()))),
                 (BrokerId(3), report(Err("timed out".to_owned()))),
             ]
             .into(),
             controllers: [(BrokerId(101), "host:2".to_owned())].into(),
-            ..MetadataSurvey::default()
+            ..MetadataFoundOnNodes::default()
         };
         let listed = nodes(&survey, None);
         for part in [

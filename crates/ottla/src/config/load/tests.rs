@@ -31,7 +31,7 @@ impl SetUp {
             .filter_map(|word| word.split_once('='));
         let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let file = Some(self.0.path().join("node.properties")).filter(|file| file.exists());
-        let files = ContainerFiles::below(self.0.path(), &[]);
+        let files = ContainerFileSystem::below(self.0.path(), &[]);
         layers_in(file.as_deref(), &[], &variables.collect(), files)?.resolve()
     }
 }

@@ -12,7 +12,7 @@ use protocol::{DirectoryId, ErrorCode};
 use storage::Log;
 use tokio::time::Instant;
 
-use super::{LogDirMoveSignals, ReplicaManager};
+use super::{LogDirMoveCancellationTokens, ReplicaManager};
 use crate::log_dir_move::{FutureLogCopyProgress, LogDirMoveError, settle, take_step};
 use crate::{DirectoryAssignmentError, Partition, disk::DiskQueueFull};
 
@@ -58,7 +58,7 @@ pub(super) struct LogDirMoveTask {
     pub(super) replica: Arc<Partition>,
     pub(super) future: Arc<Log>,
     pub(super) to: DirectoryId,
-    pub(super) signals: LogDirMoveSignals,
+    pub(super) signals: LogDirMoveCancellationTokens,
 }
 
 impl LogDirMoveTask {

@@ -14,12 +14,12 @@ use crate::fs::disk;
 use crate::fs::durable_file::read_if_present;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct TombstoneRemovalFileContents {
+struct TombstoneRemovalCheckpointData {
     removed_below: Offset,
     pending: Option<PendingTombstoneRemoval>,
 }
 
-impl TombstoneRemovalFileContents {
+impl TombstoneRemovalCheckpointData {
     fn parse(text: &str) -> Option<Self> {
         let numbers: Option<Vec<i64>> = text.split_whitespace().map(|word| word.parse().ok()).collect();
         let (removed_below, pending) = match numbers?[..] {
@@ -50,7 +50,7 @@ impl TombstoneRemovalFileContents {
 /// lock; readers never wait for the disk.
 #[derive(Debug)]
 pub(in crate::log) struct TombstoneRemovalCheckpoint {
-    stored: Mutex<TombstoneRemovalFileContents>,
+    stored: Mutex<TombstoneRemovalCheckpointData>,
     /// The time of the last call of [`Self::set_time`], ms since 1970.
     now_ms: Mutex<i64>,
 }
@@ -60,10 +60,10 @@ impl TombstoneRemovalCheckpoint {
     pub(in crate::log) fn open(dir: &Path, log_end: Offset) -> Result<Self, StorageError> {
         let path = dir.join(REMOVAL_CHECKPOINT_FILE);
         let bytes = read_if_present(&path).map_err(StorageError::io("read", &path))?;
-        let stored = bytes.map_or_else(TombstoneRemovalFileContents::default, |bytes| {
+        let stored = bytes.map_or_else(TombstoneRemovalCheckpointData::default, |bytes| {
             // If the file is damaged, any marker may be missing.
-            TombstoneRemovalFileContents::parse(&String::from_utf8_lossy(&bytes)).unwrap_or(
-                TombstoneRemovalFileContents {
+            TombstoneRemovalCheckpointData::parse(&String::from_utf8_lossy(&bytes)).unwrap_or(
+                TombstoneRemovalCheckpointData {
                     removed_below: log_end,
                     pending: None,
                 },
@@ -108,7 +108,7 @@ impl TombstoneRemovalCheckpoint {
     fn update(
         &self,
         dir: &Path,
-        change: impl FnOnce(&mut TombstoneRemovalFileContents),
+        change: impl FnOnce(&mut TombstoneRemovalCheckpointData),
     ) -> Result<(), StorageError> {
         let before = *self.stored.lock();
         let mut after = before;

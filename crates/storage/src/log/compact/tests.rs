@@ -17,7 +17,7 @@ use std::{
 
 use bytes::Bytes;
 use protocol::batch::{BatchBuilder, BatchHeader, BatchIterator, Compression, HEADER_LEN, put_varint};
-use protocol::records::{DecompressionLimits, OffsetDeltaOrder, RecordIterator, open, recompress};
+use protocol::records::{DecompressionLimits, RequiredOffsetDeltaOrder, RecordIterator, open, recompress};
 use protocol::{LeaderEpoch, Offset, ProducerId};
 
 use super::{CompactError, CompactionResources, CompactionStats, Log};
@@ -133,7 +133,7 @@ fn records_from(log: &Log, from: i64) -> Vec<Read> {
     for (header, batch) in batches_from(log, from) {
         let codec = header.compression().expect("known");
         let opened = open(codec, &batch[HEADER_LEN..], DecompressionLimits::STORED).expect("opens");
-        let mut walk = RecordIterator::keeping(opened, &header, OffsetDeltaOrder::Ascending);
+        let mut walk = RecordIterator::keeping(opened, &header, RequiredOffsetDeltaOrder::Ascending);
         while let Some(view) = walk.next_record().expect("sound") {
             let part = |span: Option<protocol::records::RecordByteRange>| {
                 span.map(|span| span.of(walk.record()).to_vec())

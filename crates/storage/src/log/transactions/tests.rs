@@ -9,7 +9,7 @@ use std::{
 use bytes::Bytes;
 use protocol::{
     CoordinatorEpoch,
-    batch::{BatchBuilder, EndMarker, TransactionEnd},
+    batch::{BatchBuilder, EndMarker, TransactionOutcome},
 };
 
 use super::*;
@@ -30,7 +30,7 @@ fn within(producer_id: i64, base_sequence: i32) -> Bytes {
     builder.build_records(&[(Some(b"k"), Some(b"v"))]).into()
 }
 
-fn ends(producer_id: i64, end: TransactionEnd) -> Bytes {
+fn ends(producer_id: i64, end: TransactionOutcome) -> Bytes {
     let marker = EndMarker {
         end,
         coordinator_epoch: CoordinatorEpoch(3),
@@ -60,12 +60,12 @@ fn mixed() -> TestLog {
         within(1, 0),
         within(2, 0),
         batch(1, 1),
-        ends(2, TransactionEnd::Abort),
+        ends(2, TransactionOutcome::Abort),
         within(3, 0),
         within(1, 1),
         batch(1, 1),
-        ends(1, TransactionEnd::Abort),
-        ends(3, TransactionEnd::Commit),
+        ends(1, TransactionOutcome::Abort),
+        ends(3, TransactionOutcome::Commit),
         batch(1, 1),
         within(2, 1),
     ];
@@ -144,14 +144,14 @@ fn a_transaction_whose_marker_is_cut_is_open_again() {
     log.truncate_to(Offset(7)).expect("truncate");
     assert_eq!(log.last_stable_offset(Offset(7)), Offset(0));
     assert_eq!(aborted(&log, 0, 7), [(2, 1)]);
-    lead(&log, ends(1, TransactionEnd::Commit), 0);
+    lead(&log, ends(1, TransactionOutcome::Commit), 0);
     assert_eq!(log.last_stable_offset(Offset(8)), Offset(4));
     assert_eq!(aborted(&log, 0, 4), [(2, 1)], "committed this time");
 
     // Into a segment that was sealed, with its index.
     log.truncate_to(Offset(3)).expect("truncate");
     assert_eq!(aborted(&log, 0, 3), []);
-    lead(&log, ends(2, TransactionEnd::Commit), 0);
+    lead(&log, ends(2, TransactionOutcome::Commit), 0);
     log.roll(0).expect("roll");
     log.flush().expect("flush");
     let (log, _) = log.reopen(synced_below(4));
@@ -173,7 +173,7 @@ fn records_are_deleted_through_open_transactions() {
     log.flush().expect("flush");
     let (log, _) = log.reopen(synced_below(3));
     assert_eq!(log.open_transactions()[0].first_offset, Offset(0));
-    lead(&log, ends(1, TransactionEnd::Abort), 0);
+    lead(&log, ends(1, TransactionOutcome::Abort), 0);
     assert_eq!(log.last_stable_offset(Offset(3)), Offset(2));
     assert_eq!(log.last_stable_offset(Offset(4)), Offset(4));
     assert_eq!(aborted(&log, 2, 4), [(1, 0)]);
@@ -271,7 +271,7 @@ fn indexes_that_are_cut_at_the_end_of_an_entry_are_rebuilt() {
     });
     for sequence in 0..2 {
         lead(&log, within(1, sequence), 0);
-        lead(&log, ends(1, TransactionEnd::Abort), 0);
+        lead(&log, ends(1, TransactionOutcome::Abort), 0);
     }
     for timestamp in [10, 20] {
         let builder = BatchBuilder {
@@ -325,7 +325,7 @@ fn only_segments_that_a_read_depends_on_are_scanned() {
     for batch in [
         batch(1, 1),
         within(1, 0),
-        ends(1, TransactionEnd::Commit),
+        ends(1, TransactionOutcome::Commit),
         batch(1, 1),
     ] {
         lead(&log, batch, 0);
@@ -349,9 +349,9 @@ fn segments_without_summaries_are_read_from_the_page_cache() {
     for batch in [
         batch(1, 1),
         within(1, 0),
-        ends(1, TransactionEnd::Commit),
+        ends(1, TransactionOutcome::Commit),
         within(1, 1),
-        ends(1, TransactionEnd::Abort),
+        ends(1, TransactionOutcome::Abort),
     ] {
         lead(&log, batch, 0);
         log.roll(0).expect("roll");
@@ -387,16 +387,16 @@ fn no_aborted_record_counts_after_a_power_loss() {
     let journal = PowerLossRecorder::of(&log.dir());
     let moments = journal.moments(|| {
         faults::with(journal.hook(), || {
-            lead(&log, ends(1, TransactionEnd::Abort), 0);
+            lead(&log, ends(1, TransactionOutcome::Abort), 0);
             log.flush().expect("flush");
             log.roll(0).expect("roll");
             lead(&log, within(1, 1), 0);
-            lead(&log, ends(1, TransactionEnd::Abort), 0);
+            lead(&log, ends(1, TransactionOutcome::Abort), 0);
             log.roll(0).expect("roll");
             log.flush().expect("flush");
             lead(&log, batch(1, 1), 0);
             log.truncate_to(Offset(3)).expect("truncate");
-            lead(&log, ends(1, TransactionEnd::Abort), 0);
+            lead(&log, ends(1, TransactionOutcome::Abort), 0);
             log.roll(0).expect("roll");
             log.flush().expect("flush");
         });

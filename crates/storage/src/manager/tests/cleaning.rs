@@ -34,7 +34,7 @@ fn append_keyed(log: &Log, key: &str) {
         leader_epoch: LeaderEpoch(0),
         now_ms: 1_000,
         log_append_time: None,
-        origin: AppendOrigin::Client(TransactionBeginPermission::Inside),
+        origin: AppendOrigin::Client(TransactionVerificationStatus::Inside),
     })
     .expect("append");
 }

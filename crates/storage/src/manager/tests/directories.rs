@@ -280,6 +280,6 @@ fn try_append(log: &Log) -> Result<AppendOutcome, crate::log::AppendError> {
         leader_epoch: LeaderEpoch(0),
         now_ms: 1_000,
         log_append_time: None,
-        origin: AppendOrigin::Client(TransactionBeginPermission::Inside),
+        origin: AppendOrigin::Client(TransactionVerificationStatus::Inside),
     })
 }

@@ -1,7 +1,7 @@
 //! Who may append what, rule by rule, and any history of transactions against a model.
 
 use proptest::prelude::*;
-use protocol::batch::TransactionEnd;
+use protocol::batch::TransactionOutcome;
 
 use super::*;
 use crate::format::TransactionIndexEntry;
@@ -29,7 +29,7 @@ fn batch(attributes: i16, epoch: i16, sequence: i32, base_offset: i64) -> BatchH
     }
 }
 
-fn marker(end: TransactionEnd, coordinator: i32) -> EndMarker {
+fn marker(end: TransactionOutcome, coordinator: i32) -> EndMarker {
     EndMarker {
         end,
         coordinator_epoch: CoordinatorEpoch(coordinator),
@@ -68,7 +68,7 @@ impl Partition {
     ) -> Result<(), ProducerError> {
         let (header, marker) = (
             batch(CONTROL, epoch, -1, self.end),
-            marker(TransactionEnd::Abort, coordinator),
+            marker(TransactionOutcome::Abort, coordinator),
         );
         self.state
             .admit(&header, Some(marker), AppendOrigin::Marker(version), LED)?;
@@ -80,9 +80,9 @@ impl Partition {
         Ok(())
     }
 
-    fn guard(&self, version: TransactionVersion, epoch: i16) -> TransactionBeginPermission {
+    fn guard(&self, version: TransactionVersion, epoch: i16) -> TransactionVerificationStatus {
         match self.state.join(PRODUCER, ProducerEpoch(epoch), version, LED) {
-            Ok(TransactionVerification::Ask(guard)) => TransactionBeginPermission::Begin(guard),
+            Ok(TransactionVerification::Ask(guard)) => TransactionVerificationStatus::Begin(guard),
             other => panic!("{other:?}"),
         }
     }
@@ -110,7 +110,7 @@ const NEW: Result<SequenceCheck, ProducerError> = Ok(SequenceCheck::New);
 fn a_transaction_begins_with_a_guard_and_goes_on_without() {
     let (mut partition, inside) = (
         Partition::default(),
-        AppendOrigin::Client(TransactionBeginPermission::Inside),
+        AppendOrigin::Client(TransactionVerificationStatus::Inside),
     );
     assert_eq!(partition.append(inside, TRANSACTIONAL, 0, 0), Err(not_begun()));
     let guard = partition.guard(TransactionVersion::V1, 0);
@@ -283,7 +283,7 @@ fn a_coordinators_batches_are_no_repetitions() {
         partition.append(AppendOrigin::Coordinator(guard), TRANSACTIONAL, 0, 0),
         NEW
     );
-    let inside = AppendOrigin::Coordinator(TransactionBeginPermission::Inside);
+    let inside = AppendOrigin::Coordinator(TransactionVerificationStatus::Inside);
     assert_eq!(partition.append(inside, TRANSACTIONAL, 0, 0), NEW);
     partition.end(TransactionVersion::V2, 1, 7).expect("ends");
     assert_eq!(partition.append(inside, TRANSACTIONAL, 0, 0), Err(fenced(1, 0)));
@@ -295,8 +295,8 @@ fn only_markers_are_control_records() {
     let mut partition = Partition::default();
     let refused = Err(TransactionError::ControlRecords.into());
     for origin in [
-        AppendOrigin::Client(TransactionBeginPermission::Unverified),
-        AppendOrigin::Coordinator(TransactionBeginPermission::Unverified),
+        AppendOrigin::Client(TransactionVerificationStatus::Unverified),
+        AppendOrigin::Coordinator(TransactionVerificationStatus::Unverified),
         AppendOrigin::Marker(TransactionVersion::V1),
     ] {
         assert_eq!(partition.append(origin, CONTROL, 0, -1), refused, "{origin:?}");
@@ -309,13 +309,13 @@ fn only_markers_are_control_records() {
 #[derive(Clone, Copy, Debug)]
 enum Step {
     Write(i64),
-    End(i64, TransactionEnd),
+    End(i64, TransactionOutcome),
     Commit(usize),
     Restart,
 }
 
 fn any_step() -> impl Strategy<Value = Step> {
-    let end = prop_oneof![Just(TransactionEnd::Abort), Just(TransactionEnd::Commit)];
+    let end = prop_oneof![Just(TransactionOutcome::Abort), Just(TransactionOutcome::Commit)];
     prop_oneof![
         4 => (0..4_i64).prop_map(Step::Write),
         3 => (0..4_i64, end).prop_map(|(producer, end)| Step::End(producer, end)),
@@ -358,7 +358,7 @@ proptest! {
                         transactions[own].first
                     });
                     let others = transactions.iter().filter(|t| t.marker.is_none()).map(|t| t.first).min();
-                    let aborted = first.filter(|_| how == TransactionEnd::Abort).map(|first| TransactionIndexEntry {
+                    let aborted = first.filter(|_| how == TransactionOutcome::Abort).map(|first| TransactionIndexEntry {
                         producer_id: ProducerId(producer),
                         first_offset: Offset(first),
                         last_offset: Offset(end),
@@ -406,7 +406,7 @@ fn a_guard_stays_void_after_its_producer_has_expired() {
         let ask = |partition: &Partition| match partition.state.join(PRODUCER, ProducerEpoch(0), version, LED)
         {
             Ok(TransactionVerification::Ask(guard)) => {
-                AppendOrigin::Client(TransactionBeginPermission::Begin(guard))
+                AppendOrigin::Client(TransactionVerificationStatus::Begin(guard))
             }
             other => panic!("{other:?}"),
         };

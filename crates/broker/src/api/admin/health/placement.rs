@@ -1,6 +1,7 @@
-//! Layouts that tolerate fewer failures than they appear to: the set of voters, and replicas in racks.
+//! Health checks for placements that tolerate fewer failures than they appear to: the number of quorum voters, and the
+//! spread of replicas over racks.
 //!
-//! A layout that an operator may have chosen gets the level `Ok`, which makes it a note.
+//! A placement that an operator may have chosen deliberately gets the level `Ok`, which makes it informational.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -57,9 +58,10 @@ pub(super) fn voters(
 
 /// Why replicas share a rack.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum SharedRackReason {
+enum ReplicasInSameRackReason {
     Unintended,
-    /// An operator has explicitly assigned every replica that shares a rack, so the balancer does not move them.
+    /// An operator has explicitly assigned every replica that shares a rack, so automatic partition balancing does not
+    /// move them.
     Pinned,
 }
 
@@ -85,7 +87,7 @@ pub(super) fn shared_racks(image: &ClusterImage) -> Vec<HealthProblem> {
         .collect();
     let mut problems = Vec::new();
     for topic in image.topics.values() {
-        let mut found: BTreeMap<SharedRackReason, (Vec<i32>, BTreeSet<&str>)> = BTreeMap::new();
+        let mut found: BTreeMap<ReplicasInSameRackReason, (Vec<i32>, BTreeSet<&str>)> = BTreeMap::new();
         for (index, partition) in &topic.partitions {
             let target = partition.target();
             let used: Option<BTreeSet<&str>> = target.iter().map(|id| racks.get(id).copied()).collect();
@@ -102,9 +104,9 @@ pub(super) fn shared_racks(image: &ClusterImage) -> Vec<HealthProblem> {
                 .get(&TopicPartition::new(topic.id, *index));
             let is_pinned = |id| origin.is_some_and(|origin| origin.pinned.contains(id));
             let sharing = if target.iter().filter(shares).all(is_pinned) {
-                SharedRackReason::Pinned
+                ReplicasInSameRackReason::Pinned
             } else {
-                SharedRackReason::Unintended
+                ReplicasInSameRackReason::Unintended
             };
             let (partitions, shared) = found.entry(sharing).or_default();
             partitions.push(index.get());
@@ -131,10 +133,10 @@ pub(super) fn shared_racks(image: &ClusterImage) -> Vec<HealthProblem> {
 fn rack_advice(
     image: &ClusterImage,
     topic: &str,
-    sharing: SharedRackReason,
+    sharing: ReplicasInSameRackReason,
     without_rack: &[BrokerId],
 ) -> (HealthLevel, String) {
-    if sharing == SharedRackReason::Pinned {
+    if sharing == ReplicasInSameRackReason::Pinned {
         let advice = format!(
             "An operator placed them there. To let them move, run `ottla partitions unpin {}`.",
             argument(topic)

@@ -5,7 +5,7 @@
 
 use coordinator::transaction::ProducerIdAndEpoch;
 use kafka_protocol::messages::{ApiKey, EndTxnRequest, EndTxnResponse};
-use protocol::batch::{TransactionEnd, TransactionVersion};
+use protocol::batch::{TransactionOutcome, TransactionVersion};
 use protocol::{ProducerEpoch, ProducerId};
 
 use crate::api::kafka::api::KafkaApi;
@@ -21,9 +21,9 @@ async fn handle(request: RequestContext, message: EndTxnRequest) -> EndTxnRespon
         epoch: ProducerEpoch(message.producer_epoch),
     };
     let end = if message.committed {
-        TransactionEnd::Commit
+        TransactionOutcome::Commit
     } else {
-        TransactionEnd::Abort
+        TransactionOutcome::Abort
     };
     let version = if request.version >= 5 {
         TransactionVersion::V2

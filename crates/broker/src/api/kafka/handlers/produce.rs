@@ -31,7 +31,7 @@ use crate::api::kafka::rejected_batches::BatchSequenceRange;
 use crate::api::kafka::topic_ref::TopicRef;
 use crate::api::kafka::{EncodedResponse, RequestContext, cluster_view, known_codes, topic_ref};
 use crate::partitions::append::AppendError;
-use crate::service::{CooperativeYieldBudget, ProduceOptions, ProducedPartitionData, ProducerTransaction};
+use crate::service::{CooperativeYieldBudget, ProduceOptions, PartitionRecordsToProduce, ProducerTransaction};
 
 pub(crate) const API: KafkaApi = KafkaApi {
     key: ApiKey::Produce,
@@ -114,12 +114,13 @@ impl ProducePartitionEntry {
         }
     }
 
-    /// Takes the records, unless the batch already has a result or is queued.
-    fn produced<'a>(&mut self, topic: &'a TopicRef) -> Option<ProducedPartitionData<'a>> {
+    /// Takes the partition's records for validation and append. Returns `None` if the batch has already failed,
+    /// completed or been queued.
+    fn produced<'a>(&mut self, topic: &'a TopicRef) -> Option<PartitionRecordsToProduce<'a>> {
         let PartitionProduceState::Arrived(records) = &mut self.state else {
             return None;
         };
-        Some(ProducedPartitionData {
+        Some(PartitionRecordsToProduce {
             topic,
             partition: PartitionIndex(self.index),
             records: records.take(),
@@ -330,7 +331,8 @@ async fn finish(
     Ok(Some(request.response(&response)?))
 }
 
-/// Adds the current leader if the client asked the wrong broker (KIP-951).
+/// Adds the partition's current leader to its Produce response if the client sent the batch to the wrong broker
+/// (KIP-951).
 fn with_hint(
     request: &RequestContext,
     reference: &TopicRef,

@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
         WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
     },
 };
-use protocol::batch::{EndMarker, TransactionEnd, TransactionVersion};
+use protocol::batch::{EndMarker, TransactionOutcome, TransactionVersion};
 use protocol::{CoordinatorEpoch, ErrorCode, PartitionIndex, ProducerEpoch, ProducerId};
 use replication::EndTransaction;
 use tokio::time::Instant;
@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use crate::api::kafka::RequestContext;
 use crate::api::kafka::api::KafkaApi;
 use crate::api::kafka::dispatch::run;
-use crate::service::{ClientTransactionMarker, TopicRef};
+use crate::service::{WriteTxnMarkersRequestEntry, TopicRef};
 
 pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::WriteTxnMarkers, 1, 1, |request, body| {
     run(request, body, handle)
@@ -38,7 +38,7 @@ async fn handle(request: RequestContext, message: WriteTxnMarkersRequest) -> Wri
             topic
                 .partition_indexes
                 .iter()
-                .map(move |&partition| ClientTransactionMarker {
+                .map(move |&partition| WriteTxnMarkersRequestEntry {
                     topic: TopicRef::Name(topic.name.to_string()),
                     partition: PartitionIndex(partition),
                     end,
@@ -69,9 +69,9 @@ async fn handle(request: RequestContext, message: WriteTxnMarkersRequest) -> Wri
 
 fn end_of(marker: &WritableTxnMarker, timestamp: i64) -> EndTransaction {
     let end = if marker.transaction_result {
-        TransactionEnd::Commit
+        TransactionOutcome::Commit
     } else {
-        TransactionEnd::Abort
+        TransactionOutcome::Abort
     };
     EndTransaction {
         producer_id: ProducerId(marker.producer_id.0),

@@ -33,7 +33,7 @@ fn batch(sequence: i32) -> BatchSequenceRange {
 
 #[test]
 fn a_rejection_is_passed_on_until_the_producer_begins_again() {
-    let (mut refused, now) = (RejectedBatches::default(), Instant::now());
+    let (mut refused, now) = (RejectedProduceBatches::default(), Instant::now());
     refused.reject(batch(i32::MAX - 1), NOT_LEADER, now);
     assert_eq!(refused.arrive(batch(i32::MAX), now), Some(NOT_LEADER));
     assert_eq!(refused.arrive(batch(0), now), Some(NOT_LEADER));
@@ -44,7 +44,7 @@ fn a_rejection_is_passed_on_until_the_producer_begins_again() {
 
 #[test]
 fn a_producer_that_went_on_at_another_broker_is_rejected_once_at_most() {
-    let (mut refused, now) = (RejectedBatches::default(), Instant::now());
+    let (mut refused, now) = (RejectedProduceBatches::default(), Instant::now());
     refused.reject(batch(3), NOT_LEADER, now);
     assert_eq!(refused.arrive(batch(4), now), Some(NOT_LEADER));
     assert_eq!(refused.arrive(batch(4), now), None);
@@ -56,7 +56,7 @@ fn a_producer_that_went_on_at_another_broker_is_rejected_once_at_most() {
 
 #[test]
 fn other_partitions_producers_and_epochs_are_not_held_up() {
-    let (mut refused, now) = (RejectedBatches::default(), Instant::now());
+    let (mut refused, now) = (RejectedProduceBatches::default(), Instant::now());
     refused.reject(batch(3), NOT_LEADER, now);
     let of = |producer_id, producer_epoch| BatchBuilder {
         producer_id,
@@ -72,7 +72,7 @@ fn other_partitions_producers_and_epochs_are_not_held_up() {
 #[test]
 fn a_gap_that_no_retry_closes_is_a_gap() {
     for error in [ErrorCode::MessageTooLarge, ErrorCode::CorruptMessage, GAP] {
-        let (mut refused, now) = (RejectedBatches::default(), Instant::now());
+        let (mut refused, now) = (RejectedProduceBatches::default(), Instant::now());
         assert_eq!(refused.reject(batch(3), error, now), error);
         assert_eq!(refused.arrive(batch(4), now), None);
         assert_eq!(refused.reject(batch(4), GAP, now), GAP);
@@ -81,7 +81,7 @@ fn a_gap_that_no_retry_closes_is_a_gap() {
 
 #[test]
 fn memory_is_bounded() {
-    let (mut refused, now) = (RejectedBatches::default(), Instant::now());
+    let (mut refused, now) = (RejectedProduceBatches::default(), Instant::now());
     for sequence in 0..3 * LIMIT as i32 {
         refused.reject(batch(sequence), NOT_LEADER, now);
         assert!(refused.errors.len() <= LIMIT);
@@ -114,7 +114,7 @@ struct Model {
     /// The batches that were rejected on arrival.
     rejected_early: Vec<i32>,
     answers: VecDeque<(i32, Outcome)>,
-    refused: RejectedBatches,
+    refused: RejectedProduceBatches,
     resigned: bool,
     log_end: i32,
 }

@@ -46,7 +46,7 @@ impl AbortedTransactionFilter {
 
 #[cfg(test)]
 mod tests {
-    use protocol::batch::{BatchBuilder, EndMarker, TransactionEnd};
+    use protocol::batch::{BatchBuilder, EndMarker, TransactionOutcome};
     use protocol::{CoordinatorEpoch, Offset, ProducerEpoch};
 
     use super::*;
@@ -65,7 +65,7 @@ mod tests {
         BatchHeader::parse(&batch).expect("whole")
     }
 
-    fn marker(producer_id: i64, base_offset: i64, end: TransactionEnd) -> BatchHeader {
+    fn marker(producer_id: i64, base_offset: i64, end: TransactionOutcome) -> BatchHeader {
         let marker = EndMarker {
             end,
             coordinator_epoch: CoordinatorEpoch(0),
@@ -89,14 +89,14 @@ mod tests {
             (data(2, 4, TRANSACTIONAL), false),
             (data(1, 6, 0), false),
             (data(1, 8, TRANSACTIONAL), true),
-            (marker(1, 10, TransactionEnd::Abort), false),
+            (marker(1, 10, TransactionOutcome::Abort), false),
             // The producer's next transaction was committed, and the one after that was aborted.
             (data(1, 11, TRANSACTIONAL), false),
         ];
         for (header, hidden) in log {
             assert_eq!(read.hides(&header), hidden, "{header:?}");
         }
-        assert!(!read.hides(&marker(1, 12, TransactionEnd::Commit)));
+        assert!(!read.hides(&marker(1, 12, TransactionOutcome::Commit)));
         assert!(read.hides(&data(1, 13, TRANSACTIONAL)));
     }
 }

@@ -7,7 +7,7 @@ use prost::Message;
 use protocol::batch::{self, BatchHeader, Compression, TimestampType};
 use protocol::grpc::v1::{FetchedRecord, RecordHeader};
 use protocol::records::{
-    DecompressionLimits, OffsetDeltaOrder, RecordByteRange, RecordIterator, RecordIteratorError, RecordView,
+    DecompressionLimits, RequiredOffsetDeltaOrder, RecordByteRange, RecordIterator, RecordIteratorError, RecordView,
     open,
 };
 use protocol::{LeaderEpoch, Offset};
@@ -19,13 +19,14 @@ const RECORD_BYTES: usize = 64 << 20;
 /// The overhead in bytes that each header adds when a record's size is compared with the record size limit.
 const HEADER_BYTES: usize = 64;
 
-/// Records of one batch that go into one message.
+/// The decoded records of one batch that fit in one gRPC response message.
 #[derive(Debug, PartialEq)]
 pub(super) struct RecordChunk {
     pub(super) records: Vec<FetchedRecord>,
-    /// The offset after the last record, or after the batch if the batch is finished.
+    /// The offset at which reading continues: after the chunk's last record, or after the batch if this is its last
+    /// chunk.
     pub(super) next: Offset,
-    /// The epoch in which the batch was written.
+    /// The leader epoch in which the batch was written.
     pub(super) epoch: LeaderEpoch,
     /// An upper bound on the records' encoded size.
     pub(super) bytes: usize,
@@ -73,7 +74,7 @@ pub(in crate::api::records) fn open_walk(
     let stored = batch.slice(batch::HEADER_LEN..header.size);
     let opened = open(header.compression()?, stored, DecompressionLimits::STORED)
         .map_err(RecordIteratorError::from)?;
-    let walk = RecordIterator::keeping(opened, &header, OffsetDeltaOrder::Ascending);
+    let walk = RecordIterator::keeping(opened, &header, RequiredOffsetDeltaOrder::Ascending);
     Ok((header, Some(walk.with_records_of(RECORD_BYTES as u64))))
 }
 
@@ -85,11 +86,12 @@ pub(super) struct PartiallyReadBatch {
     walk: Option<BatchRecordIterator>,
     /// Records before this offset are skipped.
     from: Offset,
-    /// The record that did not fit in the previous part, and its size.
+    /// The decoded record that did not fit in the previous response message, and its size. It is returned first next
+    /// time.
     waiting: Option<(FetchedRecord, usize)>,
-    /// An error to return on the next call.
+    /// A decoding error that is deferred to the next call, so that the records before it are returned first.
     failed: Option<BatchDecodeError>,
-    /// The length at which keys and values are truncated.
+    /// The maximum number of bytes returned for each key and value, if the client asked for truncation.
     cut_to: Option<usize>,
 }
 
@@ -146,7 +148,7 @@ impl PartiallyReadBatch {
         }
     }
 
-    /// The next record at or after `from`, and its size in a message.
+    /// Decodes the next record at or after the start offset, and returns it with its encoded size in a response.
     fn next_record(&mut self) -> Result<Option<(FetchedRecord, usize)>, BatchDecodeError> {
         if let Some(waiting) = self.waiting.take() {
             return Ok(Some(waiting));
@@ -231,9 +233,10 @@ pub(in crate::api::records) fn fetched(
     }
 }
 
-/// Whether the batch is cheap enough to decode inline.
+/// Whether the batch is cheap enough to decode on the async task instead of a blocking thread.
 pub(super) fn is_brief(batch: &Bytes) -> bool {
-    /// The maximum batch size for inline decoding. This many bytes are decoded and copied in well under a millisecond.
+    /// The largest batch that is decoded on the async task instead of a blocking thread. This size takes well under a
+    /// millisecond.
     const BRIEF: usize = 64 << 10;
     batch.len() <= BRIEF
         && BatchHeader::parse(batch)

@@ -35,16 +35,17 @@ use super::{RecordsService, deadline, fetch, isolation, known, leaders, status};
 use crate::api::records::filter::RecordFilter;
 use crate::service::{CallerScopedBrokerService, TopicRef};
 use merge::{PartitionMatches, merge};
-use ranges::{AdaptiveScanSize, OffsetRange, ResultOrder};
+use ranges::{AdaptiveOffsetsPerScan, OffsetRange, ResultOrder};
 use scan::{RangeMatches, ScanCost, SearchCriteria};
 
-/// The default and maximum number of records to return.
+/// The default and maximum number of matching records that a search returns.
 const RECORDS: (u32, u32) = (50, 1000);
-/// The default and maximum length at which keys and values are truncated.
+/// The default and maximum number of bytes that a search returns for each key and value.
 const CUT_TO: (u32, u32) = (4096, 1 << 20);
-/// The maximum bytes read and the maximum duration of one call.
+/// The maximum number of bytes that one search call reads, and its maximum duration.
 const BUDGET: (u64, Duration) = (1 << 30, Duration::from_secs(60));
-/// The number of offsets per partition that a filtered search scans in its first pass.
+/// The number of offsets per partition that a search with a filter scans first. Later scans adapt their size to the
+/// record size.
 const FIRST_LOOK: i64 = 1000;
 /// The maximum number of record searches that may scan logs at the same time on one broker.
 const MAX_CONCURRENT_SCANS: usize = 4;
@@ -52,7 +53,8 @@ const MAX_CONCURRENT_SCANS: usize = 4;
 const SIDE_BY_SIDE: usize = 4;
 /// The size limit of one read. A larger batch is still read.
 const READ_BYTES: usize = 1 << 20;
-/// The maximum bytes of matching records collected in one scan pass. The next pass finds the rest.
+/// The maximum bytes of matching records that a search buffers before it sends them. It then resumes scanning where it
+/// stopped.
 const FOUND_BYTES: usize = 32 << 20;
 /// The maximum bytes of records in one response, unless a single record is larger.
 const RESPONSE_BYTES: usize = 1 << 20;
@@ -83,14 +85,14 @@ struct RecordSearch {
     wanted: Arc<SearchCriteria>,
     isolation: FetchIsolation,
     left: Vec<OffsetRange>,
-    pace: AdaptiveScanSize,
+    pace: AdaptiveOffsetsPerScan,
     limit: usize,
     progress: SearchProgress,
     began: Instant,
 }
 
 impl RecordsService {
-    /// Returns the stream once the offset ranges to search are known.
+    /// Starts a record search, and returns its response stream once the offset ranges to search are resolved.
     pub(super) async fn begin_search(
         &self,
         request: Request<SearchRequest>,
@@ -134,7 +136,7 @@ impl RecordsService {
                 ..SearchProgress::default()
             },
             left,
-            pace: AdaptiveScanSize::new(first),
+            pace: AdaptiveOffsetsPerScan::new(first),
             limit,
             began: Instant::now(),
         };
@@ -181,7 +183,8 @@ impl RecordSearch {
         }
     }
 
-    /// Scans the next range of each partition.
+    /// Runs one scan pass of the search: reads the next offset range of each partition, and returns the matching
+    /// records.
     async fn round(&mut self) -> Result<(Vec<FoundRecord>, SearchEnd), Status> {
         self.service.wait_for_quota(QuotaKey::ConsumerByteRate).await;
         // The semaphore is never closed.
@@ -242,7 +245,7 @@ impl RecordSearch {
             let grant = topic
                 .map_err(|error| status::refused(error, "the topic is no longer readable"))?
                 .grant;
-            let read = leaders::LeaderReadParams {
+            let read = leaders::ReadFromLeaderParams {
                 tp,
                 from: Offset(next),
                 isolation: self.isolation,

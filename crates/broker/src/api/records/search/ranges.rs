@@ -1,4 +1,4 @@
-//! The offset ranges that remain to be searched, their order, and the size of each round.
+//! The offset ranges that remain to be searched, their order, and how many offsets are scanned at a time.
 
 use protocol::PartitionIndex;
 use protocol::grpc::v1::SearchRange;
@@ -74,17 +74,18 @@ impl From<OffsetRange> for SearchRange {
     }
 }
 
-/// The approximate number of bytes that one scan pass of a search should read.
+/// The approximate number of bytes that a search reads, across all partitions, before it sends the matches found so
+/// far.
 const ROUND_BYTES: f64 = (16 << 20) as f64;
-/// The maximum factor by which the scan size grows from one pass to the next, because one read predicts the next
-/// poorly.
+/// The maximum factor by which the number of offsets that a search scans at a time can grow in one step. It is limited
+/// because one read predicts the record size of the next poorly.
 const GROWTH: i64 = 8;
 
 /// The number of offsets per partition that one pass of a search scans, adapted to the cost of earlier passes.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct AdaptiveScanSize(i64);
+pub(super) struct AdaptiveOffsetsPerScan(i64);
 
-impl AdaptiveScanSize {
+impl AdaptiveOffsetsPerScan {
     pub(super) fn new(first: i64) -> Self {
         Self(first.max(1))
     }
@@ -134,7 +135,7 @@ mod tests {
 
     #[test]
     fn rounds_grow_until_they_cost_enough() {
-        let mut pace = AdaptiveScanSize::new(50);
+        let mut pace = AdaptiveOffsetsPerScan::new(50);
         let mut rounds = 0;
         // A hundred bytes a record, four partitions.
         while pace.offsets() < 41_000 {
@@ -145,7 +146,7 @@ mod tests {
         assert!(pace.offsets() < 42_000, "{pace:?}");
         assert_eq!(pace.after(64 << 20, 2, 1).offsets(), 1, "records of 32 MiB");
         assert_eq!(
-            AdaptiveScanSize::new(0).after(0, 0, 1).offsets(),
+            AdaptiveOffsetsPerScan::new(0).after(0, 0, 1).offsets(),
             8,
             "a hole in a compacted log"
         );

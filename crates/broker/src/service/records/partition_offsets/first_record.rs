@@ -42,27 +42,27 @@ pub(super) async fn first_record(leader: &Partition, from: Offset) -> Result<Off
             continue;
         }
         match scan(fetched.records, &fetched.aborted, next) {
-            FirstRecordScan::Record(offset) => return Ok(offset),
-            FirstRecordScan::NoneBefore(offset) => next = offset,
+            FirstRecordScanResult::Record(offset) => return Ok(offset),
+            FirstRecordScanResult::NoneBefore(offset) => next = offset,
         }
     }
     Ok(next.min(end))
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum FirstRecordScan {
+enum FirstRecordScanResult {
     Record(Offset),
     NoneBefore(Offset),
 }
 
 /// Scans batches for the first record that is not a marker, aborted or deleted, using only their headers. `aborted` is
 /// ordered by first offset.
-fn scan(batches: Bytes, aborted: &[AbortedTransaction], mut next: Offset) -> FirstRecordScan {
+fn scan(batches: Bytes, aborted: &[AbortedTransaction], mut next: Offset) -> FirstRecordScanResult {
     let mut aborted = aborted.iter().peekable();
     let mut aborting = BTreeSet::new();
     for batch in BatchIterator::new(batches) {
         let Ok((header, _)) = batch else {
-            return FirstRecordScan::Record(next);
+            return FirstRecordScanResult::Record(next);
         };
         while let Some(begun) = aborted.next_if(|begun| begun.first_offset <= header.last_offset()) {
             aborting.insert(Some(begun.producer_id));
@@ -71,11 +71,11 @@ fn scan(batches: Bytes, aborted: &[AbortedTransaction], mut next: Offset) -> Fir
         if header.is_control() {
             aborting.remove(&header.producer_id);
         } else if header.record_count > 0 && !is_aborted {
-            return FirstRecordScan::Record(next.max(header.base_offset));
+            return FirstRecordScanResult::Record(next.max(header.base_offset));
         }
         next = header.next_offset();
     }
-    FirstRecordScan::NoneBefore(next)
+    FirstRecordScanResult::NoneBefore(next)
 }
 
 #[cfg(test)]
@@ -112,12 +112,12 @@ mod tests {
             emptied(&batch(5, 0)).to_vec(),
         ];
         let first = |log: &[Vec<u8>], aborted| scan(log.concat().into(), aborted, Offset(0));
-        assert_eq!(first(&log, &aborted), FirstRecordScan::NoneBefore(Offset(6)));
-        assert_eq!(first(&log, &[]), FirstRecordScan::Record(Offset(1)));
+        assert_eq!(first(&log, &aborted), FirstRecordScanResult::NoneBefore(Offset(6)));
+        assert_eq!(first(&log, &[]), FirstRecordScanResult::Record(Offset(1)));
         log.push(batch(9, TRANSACTIONAL));
         assert_eq!(
             first(&log, &aborted),
-            FirstRecordScan::Record(Offset(9)),
+            FirstRecordScanResult::Record(Offset(9)),
             "its next transaction"
         );
     }

@@ -93,7 +93,7 @@ async fn without_a_controller_only_doubtful_partitions_fail_and_none_is_reported
     let controller = ControllerClient::new(ControllerLocator::new(Arc::new(me), Vec::new()), images.clone());
     let confirm = async |mut partitions| {
         keep_unsettled(&images, &mut partitions);
-        PartitionsOfUnknownExistence::after_catching_up(&controller, partitions).await
+        PartitionsMissingFromStaleMetadata::after_catching_up(&controller, partitions).await
     };
     assert_eq!(confirm(vec![("live", 0)]).await.check_all(), Ok(()));
 
@@ -107,6 +107,6 @@ async fn without_a_controller_only_doubtful_partitions_fail_and_none_is_reported
         assert_eq!(checked, Err(ErrorCode::CoordinatorLoadInProgress), "{topic}");
         let mut error = Some(kafka_error(ErrorCode::UnknownTopicOrPartition, ""));
         unconfirmed.make_retriable(topic, partition, &mut error);
-        assert_eq!(error, Some(MetadataUnconfirmed.into()), "{topic}");
+        assert_eq!(error, Some(MetadataReadBarrierTimeout.into()), "{topic}");
     }
 }

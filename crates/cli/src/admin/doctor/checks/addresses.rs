@@ -9,7 +9,7 @@ use transport::{ConnectFailure, TlsFailure};
 use super::names::listed;
 use crate::admin::bootstrap::CallError;
 use crate::admin::client_config::ClientSecurity;
-use crate::admin::doctor::observation::{ClusterObservation, DoctorObservation, ProbeOutcome, ProbedAddress};
+use crate::admin::doctor::observation::{CollectedClusterDiagnostics, CollectedDiagnostics, ProbeOutcome, ProbedAddress};
 use crate::admin::doctor::report::{CheckKind, DoctorReport, Finding, FindingSeverity};
 
 /// The origin of an address.
@@ -34,7 +34,7 @@ fn fault(check: CheckKind, reason: impl ToString, next_step: impl ToString) -> A
     }
 }
 
-pub(super) fn validate(seen: &DoctorObservation, report: &mut DoctorReport) {
+pub(super) fn validate(seen: &CollectedDiagnostics, report: &mut DoctorReport) {
     let advertised = || {
         seen.cluster
             .iter()
@@ -56,7 +56,7 @@ pub(super) fn validate(seen: &DoctorObservation, report: &mut DoctorReport) {
 }
 
 fn address(
-    seen: &DoctorObservation,
+    seen: &CollectedDiagnostics,
     contact: &ProbedAddress,
     source: AddressSource,
     report: &mut DoctorReport,
@@ -211,7 +211,7 @@ fn login(security: ClientSecurity) -> AddressProblem {
 }
 
 fn wrong_broker(
-    seen: &DoctorObservation,
+    seen: &CollectedDiagnostics,
     contact: &ProbedAddress,
     source: AddressSource,
 ) -> Option<AddressProblem> {
@@ -252,7 +252,7 @@ fn wrong_security(listener: &DescribeListenerResponse, security: ClientSecurity)
     })
 }
 
-fn missing_listener(cluster: &ClusterObservation, id: BrokerId) -> Option<Finding> {
+fn missing_listener(cluster: &CollectedClusterDiagnostics, id: BrokerId) -> Option<Finding> {
     let name = &cluster.entry.listener()?.listener;
     Some(Finding {
         level: FindingSeverity::Critical,
@@ -267,7 +267,7 @@ fn missing_listener(cluster: &ClusterObservation, id: BrokerId) -> Option<Findin
 
 /// Reports listeners that advertise localhost only because no host was configured. Such an address works on the
 /// broker's own machine, so a connection attempt would not reveal the problem.
-fn localhost_fallbacks(cluster: &ClusterObservation, report: &mut DoctorReport) {
+fn localhost_fallbacks(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {
     for (id, diagnosis) in cluster.diagnosed() {
         for listener in diagnosis
             .listeners

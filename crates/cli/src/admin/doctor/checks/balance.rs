@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use super::peers::QUORUM;
 use crate::admin::balance::by_reason;
-use crate::admin::doctor::observation::ClusterObservation;
+use crate::admin::doctor::observation::CollectedClusterDiagnostics;
 use crate::admin::doctor::report::{CheckKind, DoctorReport, Finding, FindingSeverity};
 
-pub(super) fn check(cluster: &ClusterObservation, report: &mut DoctorReport) {
+pub(super) fn check(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {
     let stuck = match &cluster.stuck {
         Ok(stuck) => stuck,
         Err(error) => {

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use protocol::BrokerId;
 
 use super::names::NodeRole;
-use crate::admin::doctor::observation::{ClockOffset, ClusterObservation, ProbeOutcome};
+use crate::admin::doctor::observation::{ClockOffset, CollectedClusterDiagnostics, ProbeOutcome};
 use crate::admin::doctor::report::{CheckKind, DoctorReport, Finding, FindingSeverity};
 use crate::admin::units;
 
 /// The clock skew at which a broker also logs a warning.
 const TOLERANCE_MS: u64 = 5_000;
 
-pub(super) fn validate(cluster: &ClusterObservation, report: &mut DoctorReport) {
+pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {
     let clocks = against_this_machine(cluster);
     let Some(median) = median(clocks.values().copied().collect()) else {
         return;
@@ -45,7 +45,7 @@ pub(super) fn validate(cluster: &ClusterObservation, report: &mut DoctorReport) 
 
 /// Each node's clock offset from this machine. Brokers that this machine reached were measured directly, and the other
 /// nodes through those brokers.
-fn against_this_machine(cluster: &ClusterObservation) -> BTreeMap<BrokerId, ClockOffset> {
+fn against_this_machine(cluster: &CollectedClusterDiagnostics) -> BTreeMap<BrokerId, ClockOffset> {
     let mut direct = BTreeMap::new();
     for contact in cluster.advertised.values().flatten().chain([&cluster.entry]) {
         if let ProbeOutcome::Answered(listener, clock) = &contact.outcome

@@ -6,10 +6,10 @@ use protocol::grpc::v1::{HealthLevel, HealthProblem, IsrShortfall};
 
 use super::names::{brokers, listed};
 use super::peers::QUORUM;
-use crate::admin::doctor::observation::ClusterObservation;
+use crate::admin::doctor::observation::CollectedClusterDiagnostics;
 use crate::admin::doctor::report::{CheckKind, DoctorReport, Finding, FindingSeverity};
 
-pub(super) fn validate(cluster: &ClusterObservation, report: &mut DoctorReport) {
+pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {
     let health = match &cluster.health {
         Ok(health) => health,
         Err(error) => return report.skip("partitions and disks", error),
@@ -52,7 +52,7 @@ pub(super) fn validate(cluster: &ClusterObservation, report: &mut DoctorReport) 
 
 /// Whether the balancer already reports why this topic's replicas share a rack. Its report is then the more useful
 /// finding.
-fn is_reported_as_stuck(cluster: &ClusterObservation, problem: &HealthProblem) -> bool {
+fn is_reported_as_stuck(cluster: &CollectedClusterDiagnostics, problem: &HealthProblem) -> bool {
     let mut stuck = cluster.stuck.iter().flatten();
     stuck.any(|replica| replica.topic == problem.topic && replica.why.contains("share a rack"))
 }
@@ -103,7 +103,7 @@ fn min_isr(problem: &HealthProblem) -> Finding {
     }
 }
 
-fn full_disk(cluster: &ClusterObservation, problem: &HealthProblem) -> Finding {
+fn full_disk(cluster: &CollectedClusterDiagnostics, problem: &HealthProblem) -> Finding {
     let mut found = finding(CheckKind::Disk, problem);
     let own = cluster
         .diagnosed()
@@ -124,7 +124,7 @@ fn full_disk(cluster: &ClusterObservation, problem: &HealthProblem) -> Finding {
     found
 }
 
-fn fenced(cluster: &ClusterObservation, problem: &HealthProblem) -> Finding {
+fn fenced(cluster: &CollectedClusterDiagnostics, problem: &HealthProblem) -> Finding {
     let general = finding(CheckKind::Broker, problem);
     match problem.broker_id.map(BrokerId) {
         Some(id) if matches!(cluster.diagnoses.get(&id), Some(Ok(_))) => Finding {

@@ -12,10 +12,10 @@ mod security;
 mod tests;
 mod versions;
 
-use super::{observation::DoctorObservation, report::DoctorReport};
+use super::{observation::CollectedDiagnostics, report::DoctorReport};
 use names::NodeRole;
 
-pub(super) fn validate(seen: &DoctorObservation) -> DoctorReport {
+pub(super) fn validate(seen: &CollectedDiagnostics) -> DoctorReport {
     let mut report = DoctorReport::default();
     addresses::validate(seen, &mut report);
     match &seen.cluster {

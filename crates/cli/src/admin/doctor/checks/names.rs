@@ -4,7 +4,7 @@ use std::fmt;
 
 use protocol::BrokerId;
 
-use crate::admin::doctor::observation::ClusterObservation;
+use crate::admin::doctor::observation::CollectedClusterDiagnostics;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum NodeRole {
@@ -14,7 +14,7 @@ pub(super) enum NodeRole {
 
 impl NodeRole {
     /// The role of the process with this `node.id`. A process with both roles is called a broker.
-    pub(super) fn of(cluster: &ClusterObservation, id: BrokerId) -> Self {
+    pub(super) fn of(cluster: &CollectedClusterDiagnostics, id: BrokerId) -> Self {
         if cluster.diagnoses.contains_key(&id) {
             Self::Broker(id)
         } else {

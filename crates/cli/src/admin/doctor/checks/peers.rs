@@ -6,13 +6,13 @@ use protocol::BrokerId;
 use protocol::grpc::v1::{PeerDiagnosis, PeerStep};
 
 use super::names::{NodeRole, brokers, capitalized, listed};
-use crate::admin::doctor::observation::ClusterObservation;
+use crate::admin::doctor::observation::CollectedClusterDiagnostics;
 use crate::admin::doctor::report::{CheckKind, DoctorReport, Finding, FindingSeverity};
 
 /// The subject of a finding about the majority of the controllers.
 pub(super) const QUORUM: &str = "the quorum";
 
-pub(super) fn validate(cluster: &ClusterObservation, report: &mut DoctorReport) {
+pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {
     let absent = quorum(cluster, report);
     let mut failures = BTreeMap::<_, Vec<BrokerId>>::new();
     for (from, diagnosis) in cluster.diagnosed() {
@@ -78,7 +78,7 @@ fn remedy(step: PeerStep, to: NodeRole) -> (CheckKind, String) {
 }
 
 /// Reports the controllers that no broker reaches, and returns them.
-fn quorum(cluster: &ClusterObservation, report: &mut DoctorReport) -> BTreeSet<BrokerId> {
+fn quorum(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) -> BTreeSet<BrokerId> {
     let voters = voters(cluster);
     let mut absent = BTreeMap::new();
     for (&id, voter) in &voters {
@@ -109,7 +109,7 @@ fn quorum(cluster: &ClusterObservation, report: &mut DoctorReport) -> BTreeSet<B
 }
 
 /// Each controller's status, preferably from a broker that reached it.
-pub(super) fn voters(cluster: &ClusterObservation) -> BTreeMap<BrokerId, &PeerDiagnosis> {
+pub(super) fn voters(cluster: &CollectedClusterDiagnostics) -> BTreeMap<BrokerId, &PeerDiagnosis> {
     let mut voters = BTreeMap::new();
     let tried = cluster
         .diagnosed()

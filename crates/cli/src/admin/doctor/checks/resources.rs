@@ -5,7 +5,7 @@ use protocol::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 
 use super::names::{NodeRole, capitalized};
 use super::peers::voters;
-use crate::admin::doctor::observation::ClusterObservation;
+use crate::admin::doctor::observation::CollectedClusterDiagnostics;
 use crate::admin::doctor::report::{CheckKind, DoctorReport, Finding, FindingSeverity};
 use crate::admin::units;
 
@@ -14,7 +14,7 @@ const FULL_WITHIN_SECONDS: f64 = DAY_SECONDS as f64;
 const EXPIRES_WITHIN_SECONDS: i64 = 14 * DAY_SECONDS;
 const OPEN_FILES_SHARE: f64 = 0.8;
 
-pub(super) fn validate(cluster: &ClusterObservation, report: &mut DoctorReport) {
+pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {
     for (id, diagnosis) in cluster.diagnosed() {
         let node = NodeRole::Broker(id);
         open_files(node, diagnosis.process.as_ref(), report);

@@ -1,10 +1,10 @@
 //! Reports unauthenticated ports through which the ACLs can be bypassed.
 
 use super::names::{NodeRole, listed};
-use crate::admin::doctor::observation::ClusterObservation;
+use crate::admin::doctor::observation::CollectedClusterDiagnostics;
 use crate::admin::doctor::report::{CheckKind, DoctorReport, Finding, FindingSeverity};
 
-pub(super) fn check(cluster: &ClusterObservation, report: &mut DoctorReport) {
+pub(super) fn check(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {
     let open = cluster.diagnoses.iter().filter(|(_, diagnosis)| {
         diagnosis
             .as_ref()

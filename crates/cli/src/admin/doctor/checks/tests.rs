@@ -12,7 +12,7 @@ use super::validate;
 use crate::admin::bootstrap::CallError;
 use crate::admin::client_config::ClientSecurity;
 use crate::admin::doctor::observation::{
-    ClockOffset, ClusterObservation, DoctorObservation, ProbeOutcome, ProbedAddress,
+    ClockOffset, CollectedClusterDiagnostics, CollectedDiagnostics, ProbeOutcome, ProbedAddress,
 };
 use crate::admin::doctor::report::{CheckKind, DoctorReport, FindingSeverity, HealthVerdict};
 
@@ -32,7 +32,7 @@ fn contact(id: i32) -> ProbedAddress {
     }
 }
 
-fn healthy() -> ClusterObservation {
+fn healthy() -> CollectedClusterDiagnostics {
     let process = NodeProcess {
         version: "0.2".to_owned(),
         clock_ms: 0,
@@ -64,7 +64,7 @@ fn healthy() -> ClusterObservation {
         version: "0.2+dir-epochs".to_owned(),
         ..Default::default()
     };
-    ClusterObservation {
+    CollectedClusterDiagnostics {
         entry: contact(1),
         advertised: BROKERS.map(|id| (BrokerId(id), Some(contact(id)))).into(),
         brokers: Ok(BROKERS.map(registered).into()),
@@ -74,17 +74,17 @@ fn healthy() -> ClusterObservation {
     }
 }
 
-fn report(change: impl FnOnce(&mut ClusterObservation)) -> DoctorReport {
+fn report(change: impl FnOnce(&mut CollectedClusterDiagnostics)) -> DoctorReport {
     let mut cluster = healthy();
     change(&mut cluster);
-    validate(&DoctorObservation {
+    validate(&CollectedDiagnostics {
         security: ClientSecurity::default(),
         bootstrap: vec![contact(1)],
         cluster: Some(cluster),
     })
 }
 
-fn problems(change: impl FnOnce(&mut ClusterObservation)) -> Vec<String> {
+fn problems(change: impl FnOnce(&mut CollectedClusterDiagnostics)) -> Vec<String> {
     report(change)
         .findings
         .into_iter()
@@ -92,7 +92,7 @@ fn problems(change: impl FnOnce(&mut ClusterObservation)) -> Vec<String> {
         .collect()
 }
 
-fn diagnosis(cluster: &mut ClusterObservation, id: i32) -> &mut DiagnoseBrokerResponse {
+fn diagnosis(cluster: &mut CollectedClusterDiagnostics, id: i32) -> &mut DiagnoseBrokerResponse {
     cluster
         .diagnoses
         .get_mut(&BrokerId(id))
@@ -101,7 +101,7 @@ fn diagnosis(cluster: &mut ClusterObservation, id: i32) -> &mut DiagnoseBrokerRe
         .unwrap()
 }
 
-fn advertised(cluster: &mut ClusterObservation, id: i32) -> &mut ProbedAddress {
+fn advertised(cluster: &mut CollectedClusterDiagnostics, id: i32) -> &mut ProbedAddress {
     cluster
         .advertised
         .get_mut(&BrokerId(id))
@@ -118,7 +118,7 @@ fn an_open_internal_port_beside_an_authorizer_is_reported() {
 }
 
 /// Changes what the brokers `from` have seen of the node `to`.
-fn seen(cluster: &mut ClusterObservation, from: &[i32], to: i32, change: impl Fn(&mut PeerDiagnosis)) {
+fn seen(cluster: &mut CollectedClusterDiagnostics, from: &[i32], to: i32, change: impl Fn(&mut PeerDiagnosis)) {
     for id in from {
         let diagnosis = diagnosis(cluster, *id);
         let peers = diagnosis.brokers.iter_mut().chain(&mut diagnosis.controllers);
@@ -136,7 +136,7 @@ fn fails_at(step: PeerStep) -> impl Fn(&mut PeerDiagnosis) {
     }
 }
 
-fn health_problem<'a>(cluster: &'a mut ClusterObservation, kind: &str) -> &'a mut HealthProblem {
+fn health_problem<'a>(cluster: &'a mut CollectedClusterDiagnostics, kind: &str) -> &'a mut HealthProblem {
     let problems = &mut cluster.health.as_mut().unwrap().problems;
     problems.push(HealthProblem {
         kind: kind.to_owned(),
@@ -181,7 +181,7 @@ fn a_dead_bootstrap_server_is_critical_only_without_another() {
             outcome: ProbeOutcome::Unreachable(ConnectFailure::Refused),
             ..contact(9)
         };
-        let report = validate(&DoctorObservation {
+        let report = validate(&CollectedDiagnostics {
             security: ClientSecurity::default(),
             bootstrap: vec![dead],
             cluster,
@@ -192,7 +192,7 @@ fn a_dead_bootstrap_server_is_critical_only_without_another() {
 
 #[test]
 fn a_closed_connection_names_the_way_back_from_a_runtime_limit() {
-    let report = validate(&DoctorObservation {
+    let report = validate(&CollectedDiagnostics {
         security: ClientSecurity::default(),
         bootstrap: vec![ProbedAddress {
             outcome: ProbeOutcome::Unreachable(ConnectFailure::Closed),
@@ -239,7 +239,7 @@ fn no_active_controller_is_said_unless_a_lost_majority_explains_it() {
 
 #[test]
 fn a_fenced_broker_is_one_problem() {
-    let fence = |cluster: &mut ClusterObservation| {
+    let fence = |cluster: &mut CollectedClusterDiagnostics| {
         cluster.brokers.as_mut().unwrap()[2].fenced = true;
         health_problem(cluster, "fenced-broker").broker_id = Some(3);
     };

@@ -6,10 +6,10 @@ use protocol::BrokerId;
 
 use super::names::{NodeRole, capitalized, listed};
 use super::peers::voters;
-use crate::admin::doctor::observation::ClusterObservation;
+use crate::admin::doctor::observation::CollectedClusterDiagnostics;
 use crate::admin::doctor::report::{CheckKind, DoctorReport, Finding, FindingSeverity};
 
-pub(super) fn validate(cluster: &ClusterObservation, report: &mut DoctorReport) {
+pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {
     let brokers = match &cluster.brokers {
         Ok(brokers) => brokers,
         Err(error) => return report.skip("versions", error),

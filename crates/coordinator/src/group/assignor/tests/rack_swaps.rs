@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
-use crate::group::assignor::{rack_swaps::RackSwapSearch, racks::RackIndex};
+use crate::group::assignor::{rack_swaps::RackLocalitySwapSearch, racks::RackIndex};
 
 /// A unit before any swap.
 #[derive(Clone, Debug)]
@@ -38,7 +38,7 @@ fn best_value(units: &[TestUnit], racks: &mut [RackIndex], fixed: usize) -> (u32
 
 /// Returns each unit's final rack, and the number of offers examined.
 fn settle(count: usize, units: &[TestUnit]) -> (Vec<RackIndex>, u64) {
-    let mut rack_swaps = RackSwapSearch::new(count);
+    let mut rack_swaps = RackLocalitySwapSearch::new(count);
     for unit in units {
         rack_swaps.add(unit.rack, &unit.near, unit.is_kept);
     }

@@ -6,13 +6,13 @@ use kafka_protocol::messages::{
     TxnOffsetCommitRequest,
     txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic},
 };
-use protocol::{ErrorCode, Offset, ProducerEpoch, ProducerId, batch::TransactionEnd};
-use replication::TransactionBeginPermission;
+use protocol::{ErrorCode, Offset, ProducerEpoch, ProducerId, batch::TransactionOutcome};
+use replication::TransactionVerificationStatus;
 
 use crate::{
     group::{
-        CoordinatorRecord, DeferredGroupResponse, EventTime, GroupClient, GroupConfig,
-        GroupCoordinatorResult, GroupReply, GroupRequest, GroupShard, ReplyToken, VisibleTopics,
+        CoordinatorRecord, DeferredGroupResponse, EventTime, RequestingClientInfo, GroupConfig,
+        GroupCoordinatorResult, GroupReply, GroupRequest, GroupShard, RequestCorrelationToken, AuthorizedTopicsFilter,
         tests::bench::text,
     },
     runtime::TransactionalProducerContext,
@@ -27,7 +27,7 @@ pub(super) enum Entry {
     },
     Marker {
         producer: ProducerId,
-        end: TransactionEnd,
+        end: TransactionOutcome,
     },
 }
 
@@ -60,7 +60,7 @@ pub(super) struct TransactionalFixture {
     pub(super) now: EventTime,
     config: GroupConfig,
     requested: u64,
-    answers: HashMap<ReplyToken, GroupReply>,
+    answers: HashMap<RequestCorrelationToken, GroupReply>,
 }
 
 impl TransactionalFixture {
@@ -108,14 +108,14 @@ impl TransactionalFixture {
         self.take(outcome.replies);
     }
 
-    pub(super) fn send(&mut self, api_version: i16, request: GroupRequest) -> ReplyToken {
-        let token = ReplyToken(self.requested);
+    pub(super) fn send(&mut self, api_version: i16, request: GroupRequest) -> RequestCorrelationToken {
+        let token = RequestCorrelationToken(self.requested);
         self.requested += 1;
-        let caller = GroupClient {
+        let caller = RequestingClientInfo {
             client_id: text("app"),
             client_host: text("/127.0.0.1"),
             api_version,
-            topics: VisibleTopics::All,
+            topics: AuthorizedTopicsFilter::All,
         };
         let writer = request.writer();
         let before = writer.map(|_| self.shard.snapshot());
@@ -143,7 +143,7 @@ impl TransactionalFixture {
         token
     }
 
-    pub(super) fn response(&self, token: ReplyToken) -> Option<&GroupReply> {
+    pub(super) fn response(&self, token: RequestCorrelationToken) -> Option<&GroupReply> {
         self.answers.get(&token)
     }
 
@@ -157,13 +157,13 @@ impl TransactionalFixture {
         let writer = TransactionalProducerContext {
             producer_id: producer,
             epoch: ProducerEpoch(0),
-            permit: TransactionBeginPermission::Unverified,
+            permit: TransactionVerificationStatus::Unverified,
         };
         let reply = self.ask(5, GroupRequest::CommitInTransaction { body, writer });
         super::super::bench::error_of(&reply)
     }
 
-    pub(super) fn mark(&mut self, producer: ProducerId, end: TransactionEnd) {
+    pub(super) fn mark(&mut self, producer: ProducerId, end: TransactionOutcome) {
         self.append(Entry::Marker { producer, end });
         self.shard.transaction_ended(producer, end);
     }
@@ -232,7 +232,7 @@ impl TransactionalFixture {
         for (&offset, entry) in &self.log {
             if let Entry::Record { record, .. } = entry
                 && offset < clean
-                && self.counts(offset) == Some(TransactionEnd::Commit)
+                && self.counts(offset) == Some(TransactionOutcome::Commit)
             {
                 last.insert(&record.key, offset);
             }
@@ -269,13 +269,13 @@ impl TransactionalFixture {
     }
 
     /// Returns the result of the record's transaction according to the log, or `None` while it is open.
-    pub(super) fn counts(&self, offset: i64) -> Option<TransactionEnd> {
+    pub(super) fn counts(&self, offset: i64) -> Option<TransactionOutcome> {
         let Some(Entry::Record {
             transaction_of: Some(producer),
             ..
         }) = self.log.get(&offset)
         else {
-            return Some(TransactionEnd::Commit);
+            return Some(TransactionOutcome::Commit);
         };
         self.log.range(offset..).find_map(|(_, entry)| match entry {
             Entry::Marker { producer: ended, end } if ended == producer => Some(*end),

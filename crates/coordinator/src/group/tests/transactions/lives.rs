@@ -4,7 +4,7 @@ use kafka_protocol::messages::{
     OffsetDeleteRequest,
     offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic},
 };
-use protocol::{ErrorCode, ProducerId, batch::TransactionEnd};
+use protocol::{ErrorCode, ProducerId, batch::TransactionOutcome};
 
 use super::{
     DisabledRule, Violation,
@@ -36,7 +36,7 @@ pub(super) fn live(seed: u64, without: Option<DisabledRule>) -> Result<(), Viola
     }
     // End every transaction, so that no offsets are pending.
     for producer in 0..PRODUCERS {
-        end(&mut fixture, producer, TransactionEnd::Abort, without);
+        end(&mut fixture, producer, TransactionOutcome::Abort, without);
     }
     check(&mut fixture)
 }
@@ -60,9 +60,9 @@ fn step(
         }
         13..18 => {
             let how = if random.once_in(3) {
-                TransactionEnd::Abort
+                TransactionOutcome::Abort
             } else {
-                TransactionEnd::Commit
+                TransactionOutcome::Commit
             };
             end(fixture, random.below(PRODUCERS), how, without);
         }
@@ -88,7 +88,7 @@ fn step(
 fn end(
     fixture: &mut TransactionalFixture,
     producer: usize,
-    end: TransactionEnd,
+    end: TransactionOutcome,
     without: Option<DisabledRule>,
 ) {
     let producer = ProducerId(producer as i64);
@@ -183,7 +183,7 @@ fn output(
         };
         match fixture.counts(at) {
             None => output.is_undecided = true,
-            Some(TransactionEnd::Commit) if output.offset < 0 => output.offset = value.offset.0,
+            Some(TransactionOutcome::Commit) if output.offset < 0 => output.offset = value.offset.0,
             Some(_) => {}
         }
     }

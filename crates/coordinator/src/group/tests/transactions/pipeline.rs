@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use kafka_protocol::protocol::StrBytes;
-use protocol::{ErrorCode, ProducerId, batch::TransactionEnd};
+use protocol::{ErrorCode, ProducerId, batch::TransactionOutcome};
 
 use super::{
     DisabledRule, Violation,
@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     group::{
-        GroupConfig, GroupReply, GroupRequest, ReplyToken,
+        GroupConfig, GroupReply, GroupRequest, RequestCorrelationToken,
         tests::bench::{error_of, fetch_of, heartbeat, join, sync, text},
     },
     random::SplitMix64,
@@ -26,8 +26,8 @@ const PARTITION: &str = "0";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Join,
-    Joining(ReplyToken),
-    Syncing(ReplyToken),
+    Joining(RequestCorrelationToken),
+    Syncing(RequestCorrelationToken),
     /// It has its assignment but has not fetched its position.
     Assigned,
     /// It consumes the record at this position.
@@ -55,7 +55,7 @@ struct Pipeline {
     workers: Vec<Worker>,
     producers: i64,
     /// Markers in flight to the group's partition.
-    markers: Vec<(ProducerId, TransactionEnd)>,
+    markers: Vec<(ProducerId, TransactionOutcome)>,
     /// How often each record was produced in a transaction that is committed.
     produced: BTreeMap<i64, usize>,
 }
@@ -132,7 +132,7 @@ impl Pipeline {
     fn abort(&mut self, at: usize) {
         if let Phase::Commit(_) | Phase::End(_) = self.workers[at].phase {
             self.markers
-                .push((self.workers[at].producer, TransactionEnd::Abort));
+                .push((self.workers[at].producer, TransactionOutcome::Abort));
         }
     }
 
@@ -197,7 +197,7 @@ impl Pipeline {
             },
             Phase::End(position) => {
                 *self.produced.entry(position).or_default() += 1;
-                self.markers.push((worker.producer, TransactionEnd::Commit));
+                self.markers.push((worker.producer, TransactionOutcome::Commit));
                 Phase::Ending(position)
             }
             Phase::Ending(_) => worker.phase,

@@ -1,7 +1,7 @@
 //! Tests for validating transactional commits, and for fetching and retaining pending offsets.
 
 use kafka_protocol::messages::TxnOffsetCommitRequest;
-use protocol::{ErrorCode, ProducerId, batch::TransactionEnd};
+use protocol::{ErrorCode, ProducerId, batch::TransactionOutcome};
 
 use super::fixture::{TransactionalFixture, commit_in_transaction};
 use crate::group::{
@@ -139,7 +139,7 @@ fn each_partition_is_validated_by_itself_and_nothing_counts_before_the_end() {
     let unstable = ErrorCode::UnstableOffsetCommit.code();
     assert_eq!(code_and_offset(&mut fixture, true), (unstable, -1));
     assert_eq!(code_and_offset(&mut fixture, false), (0, 3));
-    fixture.mark(PRODUCER, TransactionEnd::Commit);
+    fixture.mark(PRODUCER, TransactionOutcome::Commit);
     // The non-transactional record is the later one.
     assert_eq!(code_and_offset(&mut fixture, true), (0, 3));
 }

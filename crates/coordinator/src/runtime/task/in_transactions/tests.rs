@@ -10,9 +10,9 @@ use kafka_protocol::messages::txn_offset_commit_request::{
 use kafka_protocol::messages::{OffsetCommitRequest, TxnOffsetCommitRequest};
 use kafka_protocol::protocol::StrBytes;
 use metadata::ClusterImage;
-use protocol::batch::{EndMarker, TransactionEnd, TransactionVersion};
+use protocol::batch::{EndMarker, TransactionOutcome, TransactionVersion};
 use protocol::{BrokerId, CoordinatorEpoch, ErrorCode, LeaderEpoch, PartitionIndex, ProducerEpoch};
-use replication::{Partition, TransactionBeginPermission, TransactionVerification};
+use replication::{Partition, TransactionVerificationStatus, TransactionVerification};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -25,14 +25,14 @@ use std::time::Duration;
 
 use super::super::tests::with_jobs;
 use super::*;
-use crate::group::{GroupClient, GroupReply, GroupRequest, GroupShard, GroupShardSnapshot, VisibleTopics};
-use crate::group_runtime::{GroupContext, GroupRequestWithCaller};
+use crate::group::{RequestingClientInfo, GroupReply, GroupRequest, GroupShard, GroupShardSnapshot, AuthorizedTopicsFilter};
+use crate::group_runtime::{GroupConfigAndTopicMetadata, GroupRequestWithCaller};
 use crate::runtime::clock::{PausableClock, tests::UnknownWallClock};
 use crate::runtime::loader::tests::support::Broker;
 use crate::runtime::loader::{self, tests::sole_leader_with};
 use crate::runtime::shards::{ShardHandle, ShardRegistry};
 
-use TransactionEnd::{Abort, Commit};
+use TransactionOutcome::{Abort, Commit};
 use TransactionVersion::{V1, V2};
 
 const PRODUCER: ProducerId = ProducerId(7);
@@ -88,11 +88,11 @@ impl Bench {
     }
 
     async fn ask(&self, api_version: i16, request: GroupRequest) -> Result<GroupReply, ErrorCode> {
-        let caller = GroupClient {
+        let caller = RequestingClientInfo {
             client_id: StrBytes::new(),
             client_host: StrBytes::new(),
             api_version,
-            topics: VisibleTopics::All,
+            topics: AuthorizedTopicsFilter::All,
         };
         let call = GroupRequestWithCaller { caller, request };
         self.shards.ask(&self.image, "g", call).await
@@ -142,7 +142,7 @@ impl Bench {
     async fn commit_in_transaction(
         &self,
         epoch: i16,
-        permit: TransactionBeginPermission,
+        permit: TransactionVerificationStatus,
         offset: i64,
     ) -> Result<(), ErrorCode> {
         let writer = TransactionalProducerContext {
@@ -177,7 +177,7 @@ impl Bench {
     }
 
     /// Obtains the permit that the producer needs before a commit.
-    fn permit(&self, epoch: i16, version: TransactionVersion) -> TransactionBeginPermission {
+    fn permit(&self, epoch: i16, version: TransactionVersion) -> TransactionVerificationStatus {
         self.permit_for(PRODUCER, epoch, version)
     }
 
@@ -186,19 +186,19 @@ impl Bench {
         producer: ProducerId,
         epoch: i16,
         version: TransactionVersion,
-    ) -> TransactionBeginPermission {
+    ) -> TransactionVerificationStatus {
         let joining = self
             .partition
             .join_transaction(producer, ProducerEpoch(epoch), version);
         match joining.expect("no older epoch") {
-            TransactionVerification::Open => TransactionBeginPermission::Inside,
-            TransactionVerification::Ask(guard) => TransactionBeginPermission::Begin(guard),
+            TransactionVerification::Open => TransactionVerificationStatus::Inside,
+            TransactionVerification::Ask(guard) => TransactionVerificationStatus::Begin(guard),
         }
     }
 
     async fn end_transaction(
         &self,
-        end: TransactionEnd,
+        end: TransactionOutcome,
         epoch: i16,
         coordinator_epoch: i32,
         version: TransactionVersion,
@@ -210,7 +210,7 @@ impl Bench {
     async fn end_for(
         &self,
         producer: ProducerId,
-        end: TransactionEnd,
+        end: TransactionOutcome,
         epoch: i16,
         coordinator_epoch: i32,
         version: TransactionVersion,
@@ -235,7 +235,7 @@ impl Bench {
     /// The shard's state, and that of one that reads the log now.
     async fn snapshots(&self) -> [GroupShardSnapshot; 2] {
         let served = self.shards.look_at_all(GroupShard::snapshot).await.remove(0);
-        let (moved, context) = (Notify::new(), GroupContext::default());
+        let (moved, context) = (Notify::new(), GroupConfigAndTopicMetadata::default());
         let clock = PausableClock::start(Arc::new(UnknownWallClock));
         let loaded = loader::load::<GroupShard>(&self.partition, LeaderEpoch(0), &moved, &context, &clock);
         let loaded = loaded.await.expect("loads");
@@ -256,7 +256,7 @@ async fn offsets_count_from_the_marker_on() {
     // Two commits of the same size. The second must not be treated as a duplicate.
     for offset in [7, 9] {
         let permit = bench.permit(0, V2);
-        assert_eq!(permit == TransactionBeginPermission::Inside, offset == 9);
+        assert_eq!(permit == TransactionVerificationStatus::Inside, offset == 9);
         assert_eq!(bench.commit_in_transaction(0, permit, offset).await, Ok(()));
     }
     assert_eq!(bench.fetch(false).await, Ok(3));

@@ -1,7 +1,7 @@
 //! A simulated producer. It sends one request at a time, and retries until it gets a response.
 
 use protocol::ProducerId;
-use protocol::batch::{TransactionEnd, TransactionVersion};
+use protocol::batch::{TransactionOutcome, TransactionVersion};
 
 use super::random::SplitMix64;
 use crate::transaction::tests::bench::{TIMEOUT_MS, partitions};
@@ -18,7 +18,7 @@ pub(super) const PARTITIONS: usize = 3;
 pub(super) enum ClientRequest {
     Initialize(Option<ProducerIdAndEpoch>),
     Add(usize),
-    End(TransactionEnd),
+    End(TransactionOutcome),
 }
 
 #[derive(Debug)]
@@ -73,8 +73,8 @@ impl Client {
             }
             (_, Some(_)) => match random.below(5) {
                 0..2 => ClientRequest::Add(random.below(PARTITIONS)),
-                2..4 => ClientRequest::End(TransactionEnd::Commit),
-                _ => ClientRequest::End(TransactionEnd::Abort),
+                2..4 => ClientRequest::End(TransactionOutcome::Commit),
+                _ => ClientRequest::End(TransactionOutcome::Abort),
             },
         };
         self.asks = Some(asks);

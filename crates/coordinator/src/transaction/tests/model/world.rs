@@ -2,17 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::batch::{TransactionEnd, TransactionVersion};
+use protocol::batch::{TransactionOutcome, TransactionVersion};
 use protocol::{CoordinatorEpoch, ErrorCode, ProducerEpoch, ProducerId};
 
 use super::client::{Client, ClientRequest, PARTITIONS};
 use super::partition::{AppendResult, Partition};
 use super::random::SplitMix64;
 use super::{DisabledRule, Violation};
-use crate::runtime::{CoordinatorRecord, EventTime, ReplyToken, ResponseSendCondition};
+use crate::runtime::{CoordinatorRecord, EventTime, RequestCorrelationToken, ResponseSendCondition};
 use crate::transaction::tests::bench::{TIMEOUT_MS, partitions};
 use crate::transaction::{
-    MarkerCommand, MarkerReport, MarkerResult, ProducerIdAndEpoch, TransactionConfig,
+    WriteTxnMarkersCommand, WriteTxnMarkersProgressReport, WriteTxnMarkersResult, ProducerIdAndEpoch, TransactionConfig,
     TransactionCoordinatorResult, TransactionFeatureLevel, TransactionMetadata, TransactionReply,
     TransactionReplyResult, TransactionRequest, TransactionShard, TransactionStatus, record,
 };
@@ -28,9 +28,9 @@ struct ModelTransaction {
     /// Where it has records.
     touched: BTreeSet<usize>,
     /// How it ended in each partition.
-    ended: BTreeMap<usize, TransactionEnd>,
+    ended: BTreeMap<usize, TransactionOutcome>,
     /// The result that its client received.
-    told: Option<TransactionEnd>,
+    told: Option<TransactionOutcome>,
 }
 
 pub(super) struct World {
@@ -47,13 +47,13 @@ pub(super) struct World {
     /// V2 requests that may be delivered again.
     sent: Vec<TransactionRequest>,
     tokens: u64,
-    requested: BTreeMap<ReplyToken, (usize, u64)>,
+    requested: BTreeMap<RequestCorrelationToken, (usize, u64)>,
     /// Responses and commands, each with the log length that it waits for.
-    answers: Vec<(usize, ReplyToken, TransactionReplyResult)>,
-    commands: Vec<(usize, MarkerCommand)>,
+    answers: Vec<(usize, RequestCorrelationToken, TransactionReplyResult)>,
+    commands: Vec<(usize, WriteTxnMarkersCommand)>,
     /// Marker commands in progress, including those of earlier coordinators.
-    tasks: Vec<MarkerCommand>,
-    reports: Vec<MarkerReport>,
+    tasks: Vec<WriteTxnMarkersCommand>,
+    reports: Vec<WriteTxnMarkersProgressReport>,
     partitions: [Partition; PARTITIONS],
     transactions: Vec<ModelTransaction>,
     /// The last epoch in which each producer id was given to a client.
@@ -181,9 +181,9 @@ impl World {
         self.absorb(outcome)
     }
 
-    fn token(&mut self) -> ReplyToken {
+    fn token(&mut self) -> RequestCorrelationToken {
         self.tokens += 1;
-        ReplyToken(self.tokens)
+        RequestCorrelationToken(self.tokens)
     }
 
     /// Redelivers an earlier request and discards the response.
@@ -253,7 +253,7 @@ impl World {
     }
 
     /// Starts a command, replacing the previous one on the same broker.
-    fn begin_task(&mut self, command: MarkerCommand) {
+    fn begin_task(&mut self, command: WriteTxnMarkersCommand) {
         let is_replaced =
             |id: &_, epoch| *id == command.transactional_id && epoch == command.marker.coordinator_epoch;
         self.tasks
@@ -263,7 +263,7 @@ impl World {
         self.tasks.push(command);
     }
 
-    fn on_message(&mut self, token: ReplyToken, reply: TransactionReplyResult) -> Result<(), Violation> {
+    fn on_message(&mut self, token: RequestCorrelationToken, reply: TransactionReplyResult) -> Result<(), Violation> {
         let Some((index, sent)) = self.requested.remove(&token) else {
             return Ok(());
         };
@@ -345,10 +345,10 @@ impl World {
         let left: Vec<i32> = task.partitions.iter().map(|(_, partition)| partition.0).collect();
         let index = left[self.random.below(left.len())];
         let times = 1 + usize::from(self.random.once_in(6));
-        let mut markers = MarkerResult::Settled(partitions(&[index]));
+        let mut markers = WriteTxnMarkersResult::Settled(partitions(&[index]));
         for _ in 0..times {
             match self.partitions[index as usize].mark(&task, self.without) {
-                AppendResult::Refused => markers = MarkerResult::Refused,
+                AppendResult::Refused => markers = WriteTxnMarkersResult::Refused,
                 AppendResult::Of(None) => {}
                 AppendResult::Of(Some(ended)) => {
                     let told = &mut self.transactions[ended];
@@ -360,10 +360,10 @@ impl World {
             }
         }
         self.tasks[at].partitions = task.partitions.without(&partitions(&[index]));
-        if self.tasks[at].partitions.is_empty() || matches!(markers, MarkerResult::Refused) {
+        if self.tasks[at].partitions.is_empty() || matches!(markers, WriteTxnMarkersResult::Refused) {
             self.tasks.remove(at);
         }
-        self.reports.push(MarkerReport {
+        self.reports.push(WriteTxnMarkersProgressReport {
             transactional_id: task.transactional_id,
             command_id: task.command_id,
             markers,

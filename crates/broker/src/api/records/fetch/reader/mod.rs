@@ -34,22 +34,22 @@ use tonic::Status;
 use super::prefetch::{PrefetchBudget, PrefetchReservation};
 use super::status;
 use crate::partitions::read::FetchLimits;
-use crate::relay::PartitionRead;
+use crate::relay::PartitionReadRequest;
 use crate::service::{AuthorizationGrant, CallerScopedBrokerService};
 
-/// How long a leader waits for the first record.
+/// The maximum time for which a fetch from a partition leader waits for records if none are available.
 const WAIT: Duration = Duration::from_secs(1);
 /// The delay before retrying a partition after an error from its leader.
 const PAUSE: Duration = Duration::from_millis(50);
 /// The delay before polling an empty partition again while other streams wait for read-ahead memory.
 const TURN: Duration = Duration::from_millis(250);
-/// The maximum number of concurrent polls per leader. It is above one so that a newly idle partition need not wait for
-/// a running long poll.
+/// The maximum number of concurrent fetches that one stream sends to a leader. It is above one so that a partition that
+/// is ready for its next fetch need not wait for a running long poll.
 const POLLS_PER_LEADER: usize = 2;
 /// How long a read of corrupt records is retried. Another replica, if there is one, takes over in that time.
 const DAMAGED_FOR: Duration = Duration::from_secs(10);
 
-/// The parameters of a stream.
+/// The parameters of one gRPC fetch stream.
 #[derive(Debug)]
 pub(super) struct FetchStreamOptions {
     pub(super) topic: TopicId,
@@ -60,9 +60,9 @@ pub(super) struct FetchStreamOptions {
     pub(super) new_partitions: bool,
     pub(super) stop_at_end: bool,
     pub(super) isolation: FetchIsolation,
-    /// Bytes that are read ahead of the client at each leader.
+    /// The maximum number of bytes that the stream prefetches from each partition leader.
     pub(super) max_bytes: usize,
-    /// The length at which keys and values are truncated.
+    /// The maximum number of bytes returned for each key and value, if the client asked for truncation.
     pub(super) cut_to: Option<usize>,
     pub(super) ahead: PrefetchBudget,
     /// The client's deadline.
@@ -73,16 +73,16 @@ pub(super) struct FetchStreamOptions {
 #[derive(Debug)]
 struct PartitionCursor {
     next: Offset,
-    /// The epoch of the last record that was sent.
+    /// The leader epoch of the last record that was sent to the client.
     epoch: Option<LeaderEpoch>,
     /// The offset at which to stop, once it is known.
     end: Option<Offset>,
-    /// The earliest time for the next poll.
+    /// The earliest time at which the partition may be fetched from its leader again.
     not_before: Option<Instant>,
     damaged_since: Option<Instant>,
 }
 
-/// The result of one poll.
+/// The result of one fetch from a partition leader.
 struct LeaderFetchResult {
     leader: BrokerId,
     partitions: Vec<PartitionIndex>,
@@ -93,7 +93,8 @@ struct LeaderFetchResult {
     bytes: usize,
 }
 
-/// The task behind one stream.
+/// The task that serves one gRPC fetch stream: it fetches from the partition leaders and sends the records to the
+/// client.
 pub(super) struct FetchStreamReader {
     service: CallerScopedBrokerService,
     reading: FetchStreamOptions,
@@ -101,10 +102,12 @@ pub(super) struct FetchStreamReader {
     cursors: BTreeMap<PartitionIndex, PartitionCursor>,
     /// The partitions that are not being polled. Those that returned no records come first.
     idle: VecDeque<PartitionIndex>,
-    /// Each poll is its own task, so that a slow client cannot leave data unread on a shared peer connection.
+    /// The running fetches from partition leaders. Each is its own task, so that a slow client cannot leave data unread
+    /// on a shared inter-broker connection.
     polls: FuturesUnordered<AbortOnDropHandle<LeaderFetchResult>>,
     polls_at: HashMap<BrokerId, usize>,
-    /// The largest poll result expected so far. A single batch may exceed the requested size.
+    /// The size in bytes of the largest fetch result to expect from a leader, based on those seen so far. It can exceed
+    /// the requested size, because a batch is never split.
     largest_poll: usize,
     /// The topic's partition count when it was last checked.
     seen: usize,
@@ -192,8 +195,8 @@ impl FetchStreamReader {
         }
     }
 
-    /// Cancels all polls and frees their memory, because the client has stopped reading. `partition` is polled last
-    /// when the stream resumes.
+    /// Cancels all running fetches from leaders and frees their memory, because the client has stopped reading.
+    /// `partition` is fetched last when the stream resumes.
     fn let_go(&mut self, partition: PartitionIndex) {
         self.polls.clear();
         self.polls_at.clear();
@@ -215,7 +218,8 @@ impl FetchStreamReader {
         }
     }
 
-    /// Fails if the topic was deleted, and adds any new partitions.
+    /// Updates the stream from a new metadata image: fails if the topic was deleted, and starts reading any added
+    /// partitions.
     fn look_at(&mut self, image: &ClusterImage) -> Result<(), Status> {
         let Some(topic) = image.topics.get(&self.reading.topic) else {
             let name = &self.reading.name;
@@ -235,7 +239,8 @@ impl FetchStreamReader {
         Ok(())
     }
 
-    /// Starts polls for idle partitions. Returns the time at which the next delayed partition is due.
+    /// Starts fetches from the leaders of partitions that have none running. Returns the time at which the next
+    /// partition's retry delay ends.
     fn poll_idle(&mut self, image: &Arc<ClusterImage>) -> Option<Instant> {
         let now = Instant::now();
         let mut later = None;
@@ -270,11 +275,11 @@ impl FetchStreamReader {
         leader: BrokerId,
         partitions: Vec<(PartitionIndex, LeaderEpoch)>,
     ) -> AbortOnDropHandle<LeaderFetchResult> {
-        let reads: Vec<PartitionRead> = partitions
+        let reads: Vec<PartitionReadRequest> = partitions
             .iter()
             .filter_map(|(partition, _)| {
                 let cursor = self.cursors.get(partition)?;
-                Some(PartitionRead {
+                Some(PartitionReadRequest {
                     tp: TopicPartition::new(self.reading.topic, *partition),
                     from: cursor.next,
                     last_epoch: cursor.epoch,
@@ -315,7 +320,8 @@ impl FetchStreamReader {
         AbortOnDropHandle::new(tokio::spawn(poll))
     }
 
-    /// Sends a poll's records. If the client stops reading, returns the partition at which it stopped.
+    /// Sends the records of one leader fetch to the client. If the client stops reading, returns the partition at which
+    /// it stopped.
     async fn take(&mut self, polled: LeaderFetchResult) -> Result<Option<PartitionIndex>, Status> {
         self.largest_poll = self.largest_poll.max(polled.bytes);
         if let Some(polls) = self.polls_at.get_mut(&polled.leader) {

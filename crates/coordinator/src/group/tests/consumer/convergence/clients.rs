@@ -11,7 +11,7 @@ use protocol::ErrorCode;
 use super::super::beats;
 use super::{CLIENTS, Places, World};
 use crate::group::{
-    GroupReply, GroupRequest, ReplyToken,
+    GroupReply, GroupRequest, RequestCorrelationToken,
     embedded::{self, PartitionsByTopicName, Subscription},
     tests::bench::{commit, error_of, heartbeat, join, leave, subscription, sync, text, topic_id},
 };
@@ -99,11 +99,11 @@ pub(super) struct Client {
     pub(super) owns: Places,
     /// For a classic leader: the members to assign to, and the partitions that they still own.
     leads: Option<Vec<(String, Places)>>,
-    pub(super) waits_for: Option<ReplyToken>,
+    pub(super) waits_for: Option<RequestCorrelationToken>,
 }
 
 impl World {
-    fn ask(&mut self, client: usize, token: ReplyToken) {
+    fn ask(&mut self, client: usize, token: RequestCorrelationToken) {
         self.requested.insert(token, client);
         self.clients[client].waits_for = Some(token);
     }
@@ -259,7 +259,7 @@ impl World {
     }
 
     /// Drops a response. The client retries with a full request.
-    pub(super) fn lose_response(&mut self, n: usize, token: ReplyToken) {
+    pub(super) fn lose_response(&mut self, n: usize, token: RequestCorrelationToken) {
         let me = &mut self.clients[n];
         if me.waits_for == Some(token) {
             me.waits_for = None;

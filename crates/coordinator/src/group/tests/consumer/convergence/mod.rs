@@ -9,7 +9,7 @@ use proptest::prelude::*;
 
 use self::clients::{Client, KINDS, Phase, SUBSCRIPTIONS, name_of};
 use crate::group::{
-    CoordinatorRecord, GroupConfig, GroupReply, GroupRequest, ReplyToken, ResponseSendCondition,
+    CoordinatorRecord, GroupConfig, GroupReply, GroupRequest, RequestCorrelationToken, ResponseSendCondition,
     records::{ConsumerGroupChange, GroupStateChange},
     tests::{
         bench::{Bench, text},
@@ -80,10 +80,10 @@ struct World {
     announced: Vec<(usize, BTreeMap<&'static str, usize>)>,
     /// Whether the partitions have left their initial racks.
     relocated: bool,
-    requested: HashMap<ReplyToken, usize>,
+    requested: HashMap<RequestCorrelationToken, usize>,
     /// How much of the log is committed.
     committed: usize,
-    delivered: BTreeSet<ReplyToken>,
+    delivered: BTreeSet<RequestCorrelationToken>,
     /// The committed state. The group epoch never decreases, under either protocol.
     replica: Replica,
     /// The last epoch that each member received, per incarnation of the group.
@@ -190,7 +190,7 @@ impl World {
     fn fail_over(&mut self, found: usize) {
         let later = self.bench.batches.iter().filter(|end| **end > self.committed);
         let kept = later.copied().take(found).last().unwrap_or(self.committed);
-        let lost: Vec<ReplyToken> = self
+        let lost: Vec<RequestCorrelationToken> = self
             .bench
             .answers
             .iter()
@@ -222,7 +222,7 @@ impl World {
         let events = self.bench.events.iter().copied();
         let committed = events.take_while(|end| *end <= self.committed);
         self.replica.follow(&self.bench.log, committed);
-        let ready: Vec<(ReplyToken, GroupReply, usize)> = self
+        let ready: Vec<(RequestCorrelationToken, GroupReply, usize)> = self
             .bench
             .answers
             .iter()

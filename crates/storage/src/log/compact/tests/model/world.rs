@@ -4,7 +4,7 @@ use std::{collections::HashSet, time::Duration};
 
 use protocol::{
     CoordinatorEpoch, ProducerEpoch,
-    batch::{EndMarker, TransactionEnd},
+    batch::{EndMarker, TransactionOutcome},
 };
 
 use super::*;
@@ -251,9 +251,9 @@ impl World {
         }
         let marker = EndMarker {
             end: if commits {
-                TransactionEnd::Commit
+                TransactionOutcome::Commit
             } else {
-                TransactionEnd::Abort
+                TransactionOutcome::Abort
             },
             coordinator_epoch: CoordinatorEpoch(0),
         };
