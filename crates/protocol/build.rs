@@ -7,7 +7,7 @@ use prost::Message;
 use protox::prost_reflect::prost_types::{FileDescriptorSet, field_descriptor_proto::Type};
 use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor};
 
-/// Services that anybody may call, with the bound on what their requests take in memory.
+/// The gRPC services that clients may call, each with the limit on the memory that a decoded request may use.
 const PUBLIC: [(&str, &str); 2] = [
     ("ottla.v1.Admin", "crate::grpc::codec::ADMIN_MEMORY"),
     ("ottla.v1.Records", "crate::grpc::codec::RECORDS_MEMORY"),
@@ -36,7 +36,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Makes a field that is a message `Bytes` in Rust. On the wire the two are the same.
+/// Makes prost generate `Bytes` for a field of message type, so that it stays encoded. The wire format is the same.
 fn keep_encoded(descriptors: &mut FileDescriptorSet, message: &str, field: &str) -> Result<(), String> {
     let messages = descriptors
         .file
@@ -52,7 +52,7 @@ fn keep_encoded(descriptors: &mut FileDescriptorSet, message: &str, field: &str)
     Ok(())
 }
 
-/// `impl DecodedSizeEstimate` for every message.
+/// Generates the `DecodedSizeEstimate` implementation for every protobuf message.
 fn bounds(pool: &DescriptorPool) -> Result<String, Box<dyn Error>> {
     let mut requests = BTreeMap::new();
     for (name, bound) in PUBLIC {
@@ -79,7 +79,8 @@ fn bounds(pool: &DescriptorPool) -> Result<String, Box<dyn Error>> {
     Ok(code.collect())
 }
 
-/// What a field adds to its message's memory, unless it is a single value.
+/// Generates the description of how much memory a repeated or nested field uses when decoded. Returns `None` for a
+/// single scalar value.
 fn part(field: &FieldDescriptor) -> Option<String> {
     let kind = field.kind();
     let (element, packed, parts) = match &kind {
@@ -114,7 +115,7 @@ fn size_of(kind: &Kind) -> String {
     format!("size_of::<{}>()", rust_type(kind))
 }
 
-/// The type that prost has for a value.
+/// The Rust type that prost generates for a protobuf field type.
 fn rust_type(kind: &Kind) -> String {
     match kind {
         Kind::Bool => "bool",

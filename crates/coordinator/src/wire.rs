@@ -5,7 +5,7 @@ use uuid::Uuid;
 /// The maximum string length that every record encoding supports, in bytes.
 pub(crate) const MAX_STRING_BYTES: usize = i16::MAX as usize;
 
-/// Whether a string fits in every record encoding.
+/// Whether a string is short enough for every encoding of the coordinators' records.
 pub(crate) fn fits(text: &str) -> bool {
     text.len() <= MAX_STRING_BYTES
 }
@@ -192,7 +192,7 @@ impl<'a> WireReader<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct WireWriter {
     written: Vec<u8>,
-    /// See [`WireReader::flexible`].
+    /// Whether the flexible encoding (compact lengths and tagged fields) is used. See [`WireReader::flexible`].
     pub(crate) flexible: bool,
 }
 

@@ -13,7 +13,7 @@ use security::{
 
 use crate::records::record;
 
-/// Kafka's codes for the `ANY` and `MATCH` pattern types of an ACL filter.
+/// Kafka's code for the `ANY` pattern type of an ACL filter.
 const ANY_PATTERN: i32 = 1;
 const MATCH_PATTERN: i32 = 2;
 
@@ -173,7 +173,7 @@ pub fn mechanism(number: i32) -> Result<ScramMechanism, String> {
     mechanism.ok_or_else(|| format!("{number} is not a SCRAM mechanism"))
 }
 
-/// Reads a credential.
+/// Decodes a SCRAM credential from its metadata record.
 pub fn credential_from_record(credential: &v1::ScramCredential) -> ScramCredential {
     ScramCredential {
         salt: credential.salt.to_vec(),

@@ -8,7 +8,7 @@ use crate::records;
 /// Why a partition's target replicas last changed, and which of their brokers an operator chose explicitly.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AssignmentOrigin {
-    /// Why the target last changed.
+    /// Why the partition's target replicas last changed.
     pub reason: v1::MoveReason,
     /// Brokers that an operator explicitly assigned to the partition. The list may include brokers that have been
     /// replaced since.

@@ -21,7 +21,7 @@ pub struct ImageDelta {
     pub changed_brokers: BTreeSet<BrokerId>,
     /// Resources whose configuration differs.
     pub changed_configs: BTreeSet<ConfigResource>,
-    /// The id that identifies the metadata log (its lineage), if only the newer image has it.
+    /// The random id that identifies the metadata log, if it was assigned between the two images.
     pub new_lineage: Option<MetadataLogIdentity>,
 }
 

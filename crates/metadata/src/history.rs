@@ -11,13 +11,13 @@ use crate::ClusterImage;
 /// The record of one quorum recovery (`ottla quorum recover`) in the history of the metadata log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QuorumRecoveryHistoryEntry {
-    /// The offset of the last metadata entry that the recovery kept.
+    /// The offset of the last metadata entry that the quorum recovery kept.
     pub base: Offset,
     /// The controller epoch of the entry at `base`.
     pub base_epoch: LeaderEpoch,
     /// The offset at which the recovered log continues. It identifies the recovery.
     pub start: Offset,
-    /// When the command ran, in milliseconds since 1970.
+    /// When `ottla quorum recover` ran, in milliseconds since 1970.
     pub time_ms: i64,
 }
 
@@ -96,7 +96,7 @@ impl MetadataLogPosition {
         }
     }
 
-    /// Whether the log that produced `image` can contain this entry.
+    /// Whether this position can belong to the metadata log that produced `image`, judging by the log's id.
     pub fn is_in_log_of(&self, image: &ClusterImage) -> bool {
         let same_log = match (self.lineage, image.lineage) {
             (None, None) => true,

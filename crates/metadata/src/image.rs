@@ -30,7 +30,7 @@ pub struct Endpoint {
     pub security_protocol: String,
 }
 
-/// The current incarnation of a registered broker.
+/// A broker's registration with the controller, which describes its current process (incarnation).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerRegistration {
     /// The broker's `node.id`.
@@ -41,7 +41,7 @@ pub struct BrokerRegistration {
     pub incarnation: IncarnationId,
     /// The advertised client listeners.
     pub endpoints: Vec<Endpoint>,
-    /// `host:port` of the internal gRPC port.
+    /// The `host:port` of the broker's inter-broker gRPC listener.
     pub internal_address: String,
     /// `broker.rack`.
     pub rack: Option<String>,
@@ -57,7 +57,7 @@ pub struct BrokerRegistration {
 }
 
 impl BrokerRegistration {
-    /// Whether the broker may lead partitions and join in-sync sets (KIP-841).
+    /// Whether the broker may lead partitions and join ISRs (KIP-841).
     pub fn is_eligible(&self) -> bool {
         !self.fenced && !self.in_controlled_shutdown
     }
@@ -91,7 +91,7 @@ pub type ReplicaDirectoryId = DirectoryId;
 /// `replicas`; `leader`, if any, is in `isr`; `directories` is as long as `replicas`; no list contains a broker twice.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionRegistration {
-    /// In order of preference: the first is the preferred leader.
+    /// The assigned replicas in order of preference: the first is the preferred leader.
     pub replicas: Vec<BrokerId>,
     /// Log directory of each replica, in the order of `replicas`; zero where not assigned.
     pub directories: Vec<ReplicaDirectoryId>,
@@ -286,7 +286,7 @@ impl ClusterImage {
         self.deleted_topics.contains(id) && !self.topics.contains_key(&id)
     }
 
-    /// The partition's record.
+    /// The partition's replicas, leader and ISR.
     pub fn partition(&self, tp: TopicPartition) -> Option<&Arc<PartitionRegistration>> {
         self.topics.get(&tp.topic_id)?.partitions.get(&tp.partition)
     }
@@ -309,7 +309,7 @@ impl ClusterImage {
         self.features.get(METADATA_VERSION).copied().unwrap_or(1)
     }
 
-    /// A key set at runtime for exactly this resource, without any default.
+    /// The value of a configuration key that is set dynamically on exactly this resource. Defaults are not applied.
     pub fn config(&self, resource: &ConfigResource, key: &str) -> Option<&str> {
         self.configs.get(resource)?.get(key).map(String::as_str)
     }

@@ -82,10 +82,10 @@ impl From<String> for RecordApplyError {
     }
 }
 
-/// A decoding failure, which stops the node.
+/// Why a metadata record cannot be decoded. Any such error stops the node.
 #[derive(Debug)]
 pub(crate) enum RecordDecodeError {
-    /// Describes the invalid value. The caller adds the record's position.
+    /// The record is malformed. The string describes the invalid value, and the caller adds the record's position.
     Damaged(String),
     /// A newer version of Ottla wrote the record. The error omits the record's position, because the remedy does not
     /// depend on it.
@@ -110,7 +110,7 @@ type RecordApplyResult = Result<(), RecordApplyError>;
 /// The origin of the metadata records that are being applied.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum LogEntryOrSnapshot {
-    /// The log's entry at this offset.
+    /// The records come from the metadata log entry at this offset.
     Entry(Offset),
     /// A snapshot, whose records carry the offsets at which they originally took effect.
     Snapshot,
@@ -134,8 +134,9 @@ impl ClusterImage {
     /// Like [`Self::apply`], but also returns the skipped records.
     ///
     /// Two things only advance the offset:
-    /// - An entry whose claim is not the image's, or that does not directly follow the claim's last entry. It was based
-    ///   on earlier entries that never reached the log.
+    /// - An entry that does not carry the id of the current leadership claim (the log entry that made the controller
+    ///   active), or that does not directly follow the last entry with that id. It was based on earlier entries that
+    ///   never reached the log.
     /// - A record that contradicts the image. Controllers do not produce such records, but a log can contain them,
     ///   because commit b4c8e7f kept building on rejected entries. They are skipped individually, even inside a
     ///   metadata transaction, because a transaction only frames a change that is too large for one entry.

@@ -3,7 +3,7 @@
 
 use crate::PartitionRegistration;
 
-/// Counts over all partitions of an image.
+/// The numbers of partitions in a metadata image: in total, without a leader, and not led by their preferred leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LeaderCounts {
     /// The number of partitions.
@@ -30,7 +30,7 @@ impl LeaderCounts {
         self.not_preferred += one.not_preferred;
     }
 
-    /// Reverses [`Self::add`] for the same record.
+    /// Subtracts a partition from the counts, reversing [`Self::add`].
     pub(crate) fn remove(&mut self, partition: &PartitionRegistration) {
         let one = Self::of(partition);
         self.partitions = self.partitions.saturating_sub(one.partitions);

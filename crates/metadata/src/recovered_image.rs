@@ -33,7 +33,7 @@ pub enum QuorumRecoveryImageError {
     /// The metadata cannot be rebuilt.
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
-    /// An epoch would not fit in Kafka's 32 bits.
+    /// A partition's epoch would overflow Kafka's 32 bits when the quorum recovery raises it.
     #[error(
         "the quorum was recovered too many times with `ottla quorum recover`: another recovery would overflow \
      the epoch numbers"

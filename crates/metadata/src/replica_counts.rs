@@ -6,7 +6,8 @@ use protocol::{BrokerId, DirectoryId};
 
 use crate::PartitionRegistration;
 
-/// Counts over all partitions of an image. How many replicas a broker has is the size of its entry in
+/// The number of replicas in each log directory, and the number of partitions for which each broker is the preferred
+/// leader. A broker's total replica count is the size of its entry in
 /// [`ClusterImage::partitions_by_broker`](crate::ClusterImage::partitions_by_broker).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReplicaCounts {
@@ -34,7 +35,7 @@ impl ReplicaCounts {
         }
     }
 
-    /// Reverses [`Self::add`] for the same record.
+    /// Subtracts a partition's replicas from the counts, reversing [`Self::add`].
     pub(crate) fn remove(&mut self, partition: &PartitionRegistration) {
         if let Some(preferred) = partition.preferred_leader() {
             one_less(&mut self.preferred, preferred);

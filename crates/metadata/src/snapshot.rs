@@ -19,8 +19,8 @@ use crate::{
 /// The version of [`SnapshotHeader`] that this binary writes, and the newest it reads.
 pub const SNAPSHOT_FORMAT_VERSION: u32 = 1;
 
-/// The size at which a snapshot entry is closed. It is far below gRPC's message limit of 4 MiB, and far above the size
-/// of a single record.
+/// The size in bytes at which a snapshot starts a new entry (a batch of metadata records). It is far below gRPC's
+/// message limit of 4 MiB, and far above the size of a single record.
 const ENTRY_BYTES: usize = 128 * 1024;
 
 /// Why a snapshot could not be read.

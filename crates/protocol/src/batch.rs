@@ -307,7 +307,7 @@ pub fn set_log_append_time(batch: &mut [u8], timestamp: i64) {
 pub struct CompactedHeaderFields {
     /// The number of remaining records.
     pub record_count: i32,
-    /// The base of their timestamp deltas, in milliseconds since 1970.
+    /// The base timestamp to which the remaining records' timestamp deltas are relative, in milliseconds since 1970.
     pub base_timestamp: i64,
     /// Whether the base timestamp is the [delete horizon](BatchHeader::delete_horizon).
     pub delete_horizon: bool,

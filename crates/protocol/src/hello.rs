@@ -17,7 +17,7 @@ pub struct LocalNodeIdentity<'a> {
     pub node_id: BrokerId,
     /// The id of the directory whose `meta.properties` holds this node's identity.
     pub directory_id: DirectoryId,
-    /// The id of this run of the process.
+    /// The incarnation id, which is different each time the process starts.
     pub incarnation: IncarnationId,
 }
 

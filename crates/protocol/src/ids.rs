@@ -139,7 +139,8 @@ number! {
     CoordinatorEpoch(i32)
 }
 number! {
-    /// The generation of a partition's replication stream. Data from an older generation is dropped.
+    /// A counter that a follower increments each time it restarts replication of a partition over its stream to the
+    /// leader. Data that is tagged with an older generation is dropped.
     StreamGeneration(u64)
 }
 uuid_id! {

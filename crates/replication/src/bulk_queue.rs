@@ -13,25 +13,27 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-/// The size, in bytes, from which an operation counts as a large copy and must wait in the queue. Smaller operations
-/// never wait.
+/// The size in bytes from which reading or copying records counts as a large copy, which must wait its turn so that it
+/// does not monopolize the async worker threads. Smaller operations never wait.
 const BULK_BYTES: usize = 64 << 10;
-/// The number of waiters that keeps a worker busy for a whole time slice.
+/// The number of queued large copies that is enough to keep one async worker thread busy for a whole time slice.
 const BUSY_WAITERS: usize = 16;
 
-/// A queue that admits large copies one at a time. Clones share the same queue.
+/// A queue that lets large reads and copies of record data run one at a time, so that they do not starve other tasks on
+/// the async worker threads. Clones share the same queue.
 #[derive(Clone, Debug, Default)]
 pub struct ReplicaCopyConcurrencyLimiter(Arc<Mutex<ReplicaCopyLimiterState>>);
 
 #[derive(Debug, Default)]
 struct ReplicaCopyLimiterState {
     waiting: VecDeque<oneshot::Sender<()>>,
-    /// The number of tasks that wake waiters. It is at least one while any waiter is queued.
+    /// The number of tasks that are waking queued copies in turn. It is at least one while any copy is queued.
     dispatchers: usize,
 }
 
 impl ReplicaCopyConcurrencyLimiter {
-    /// Waits until an operation on `bytes` bytes may run. The caller must run it before it awaits anything else.
+    /// Waits until it is the turn of a read or copy of `bytes` bytes. The caller must perform it before it awaits
+    /// anything else.
     pub async fn turn(&self, bytes: usize) {
         if bytes < BULK_BYTES {
             return;

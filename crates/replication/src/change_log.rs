@@ -19,7 +19,7 @@ macro_rules! log_change {
 }
 pub(crate) use log_change;
 
-/// The kind of partition change that is logged.
+/// The kinds of partition change whose log messages are rate limited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PartitionChange {
     Leads,
@@ -32,7 +32,8 @@ pub(crate) enum PartitionChange {
 const LINES: u32 = 50;
 const BURST: Duration = Duration::from_secs(10);
 
-/// The rate limiter that decides which changes are logged at info level.
+/// The rate limiter that decides which partition changes, such as new leaders and ISR changes, are logged at info
+/// level.
 #[derive(Debug, Default)]
 pub(crate) struct PartitionChangeLogLimiter(Mutex<LogRateWindow>);
 

@@ -66,7 +66,8 @@ pub enum FollowerFetchError {
         /// The leader's log start offset.
         log_start: Offset,
     },
-    /// The follower's log starts later than the leader's. The follower retries after the leader has applied retention.
+    /// The follower's log start offset is above the leader's. The leader first checks whether its own retention can
+    /// delete those records too, and the follower retries.
     #[error(
         "the follower's log starts later than the leader's; retry after the leader has applied retention"
     )]
@@ -207,10 +208,11 @@ pub enum ReplicationError {
     /// The replica no longer follows the leader of that epoch, so the data is discarded.
     #[error(transparent)]
     Role(#[from] RoleError),
-    /// The batches do not start at the log end offset. The follower opens a new stream generation at its log end.
+    /// The batches do not start at the follower's log end offset. The follower restarts replication from its log end
+    /// offset.
     #[error("the replicated batches expect the log to end at offset {previous}, but it ends at {log_end}")]
     NotNext {
-        /// The log end offset that the batches expect.
+        /// The log end offset that the leader assumed the follower to have.
         previous: Offset,
         /// The actual log end offset.
         log_end: Offset,

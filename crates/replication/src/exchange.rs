@@ -17,14 +17,15 @@ pub struct LogPosition {
     pub last_epoch: Option<LeaderEpoch>,
     /// The log end offset.
     pub log_end: Offset,
-    /// The offset below which all records are durable. It never exceeds `log_end`.
+    /// The offset below which all records meet the topic's flush guarantee (`flush.messages`). It never exceeds
+    /// `log_end`.
     pub durable: Offset,
     /// The log start offset.
     pub log_start: Offset,
 }
 
-/// A follower's fetch, which also acknowledges its durable offset (KIP-101, KIP-320, KIP-903). The broker epoch belongs
-/// to the stream and is passed separately.
+/// A follower's fetch request, which also acknowledges the offset up to which its log is durable (KIP-101, KIP-320,
+/// KIP-903). The broker epoch belongs to the replication stream and is passed separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerFetch {
     /// The leader epoch that the follower follows.
@@ -78,8 +79,8 @@ pub struct FollowerSnapshot {
 pub struct FollowerStatus {
     /// Whether the follower cannot accept records at the moment, because it is out of disk space or file descriptors.
     pub lacks_room: bool,
-    /// Whether the follower sends a fetch when only its log start offset has changed. Brokers of the first release do
-    /// not, so DeleteRecords does not wait for them.
+    /// Whether the follower sends a fetch when only its log start offset has changed. Brokers of Ottla's first release
+    /// do not, so DeleteRecords does not wait for them.
     pub tells_log_start: bool,
     /// Whether the follower leaves the ELR on [`crate::FollowerFetchError::IncompleteLog`]. Brokers of older releases would
     /// retry forever.
@@ -97,7 +98,8 @@ pub struct LeaderOffsets {
     pub high_watermark: Offset,
     /// The log start offset.
     pub log_start: Offset,
-    /// The bounds up to which followers may remove transaction markers and tombstones during compaction.
+    /// The offsets below which followers may remove transaction markers and tombstones during compaction, because every
+    /// replica has compacted that far.
     pub removal: TombstoneRemovalBounds,
 }
 

@@ -9,8 +9,8 @@ use protocol::TopicPartition;
 
 use crate::ProgressListener;
 
-/// The kind of partition change that a listener subscribes to. A listener is also notified of the kinds that are
-/// declared after the one that it subscribed to.
+/// The kind of partition change that a listener subscribes to. The kinds are ordered from most to least frequent, and a
+/// listener is also notified of every kind that is declared after its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ProgressChangeKind {
     /// The durable (flushed) offset has advanced. Only a follower needs this event, to report the offset to its leader.

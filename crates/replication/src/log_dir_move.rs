@@ -13,7 +13,7 @@ use crate::{
     partition::{LogEpochs, append_following, last_epoch},
 };
 
-/// The number of bytes copied in one step.
+/// The number of bytes that a log directory move copies in one step.
 const CHUNK: usize = 1 << 20;
 /// The maximum number of copy steps for making the future log equal to the paused current log. It is enough for a log
 /// of one terabyte. Needing more means that the logs will never converge.
@@ -37,7 +37,7 @@ pub(crate) enum FutureLogCopyStep {
     Truncate(Offset),
     /// Copy the batches from this offset on.
     Copy(Offset),
-    /// There is nothing left to copy.
+    /// The future log equals the current log, so there is nothing left to copy.
     Same,
 }
 
@@ -77,7 +77,7 @@ fn agreed_end(current: &LogOffsetsAndEpochs<'_>, future: &LogOffsetsAndEpochs<'_
     }
 }
 
-/// The result of one copy step.
+/// The result of one step of copying the current log to the future log in a log directory move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FutureLogCopyProgress {
     /// `bytes` bytes were copied. `whole_chunk` is true if the chunk size limited the read.
@@ -100,7 +100,7 @@ pub(crate) enum LogDirMoveError {
     /// The copy would use the reserved space of the target disk.
     #[error("{0}")]
     Full(FullDisk),
-    /// The logs did not converge although the replica was paused.
+    /// The future log did not catch up with the current log even though writes to the replica were paused.
     #[error("the future log did not catch up with the current log, although the replica was paused")]
     Stuck,
 }

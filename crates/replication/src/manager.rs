@@ -40,7 +40,8 @@ pub struct ReplicaManagerConfig {
     pub disk_threads: usize,
     /// The broker's static configuration, which topic configurations override.
     pub node_defaults: NodeDefaults,
-    /// The store that keeps high watermarks across restarts, if it could be opened.
+    /// The on-disk cache of the partitions' high watermarks, which restores them after a restart; `None` if it could
+    /// not be opened.
     pub hints: Option<PersistentHighWatermarkCache>,
 }
 
@@ -141,8 +142,8 @@ impl ReplicaManager {
         debug_assert!(first, "the fetcher is set only once");
     }
 
-    /// Returns the queue for large reads. Other code that copies many bytes on this broker's workers uses the same
-    /// queue.
+    /// Returns the queue that lets large reads run one at a time, so that they do not starve the async worker threads.
+    /// Other code on this broker that copies many bytes uses the same queue.
     pub fn bulk_queue(&self) -> &crate::ReplicaCopyConcurrencyLimiter {
         &self.shared.bulk
     }

@@ -80,14 +80,14 @@ struct PartitionMutableState {
     /// The log end offset as of the last completed change, and the durable offset.
     end: Offset,
     durable: Offset,
-    /// The log start offset as of the last state machine event. Retention advances the offset without an event, so
-    /// listeners are notified of that at the next tick.
+    /// The log start offset as of the last state machine event. Retention advances the log's actual start offset
+    /// without an event, so listeners are notified of that at the next maintenance tick.
     start: Offset,
     /// Epoch of the last batch; changes together with `end`.
     last_epoch: Option<LeaderEpoch>,
     /// The `acks=all` produce requests that wait for the high watermark.
     committed: ProduceWaiters,
-    /// The `acks=1` produce requests that wait for the leader's durable offset.
+    /// The `acks=1` produce requests that wait for their records to become durable on the leader.
     durable_here: ProduceWaiters,
     /// The DeleteRecords requests that wait for the followers to delete the records too.
     deletions: Vec<PendingDeleteRecords>,
@@ -96,8 +96,7 @@ struct PartitionMutableState {
     /// Whether the disk accepts writes.
     room: DiskStatus,
     copying: ThrottleConfig,
-    /// The high watermark that was last saved to the high watermark hint store. A partition without a saved value
-    /// counts as zero.
+    /// The high watermark that was last saved to disk for use after a restart; zero if none has been saved.
     hinted: Offset,
     /// The leader epoch and the offset of the last unscheduled retention check. Such a check runs when a follower
     /// reports a log start offset above the leader's.
@@ -211,7 +210,7 @@ impl PartitionMutableState {
         self.release_deletions(&facts);
     }
 
-    /// Reads the log's current durable offset, and completes the `acks=1` requests that it covers.
+    /// Reads the offset up to which the log is now durable, and completes the `acks=1` requests that it covers.
     fn durable_moved(&mut self, log: &Log, after: &mut DeferredActions) {
         let durable = log.durable_offset().min(self.end);
         if durable > self.durable {

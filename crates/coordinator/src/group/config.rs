@@ -26,7 +26,7 @@ pub struct GroupConfig {
     pub consumer_assignors: Vec<AssignorKind>,
     /// `group.consumer.migration.policy`.
     pub consumer_migration_policy: MigrationPolicy,
-    /// Per-group overrides of the settings above.
+    /// The per-group overrides of the KIP-848 session timeout and heartbeat interval.
     pub consumer_overrides: Arc<BTreeMap<GroupId, ConsumerGroupOverrides>>,
     /// `offset.metadata.max.bytes`: the maximum length of a committed offset's metadata. Like Kafka, it counts UTF-16
     /// code units.
@@ -95,13 +95,13 @@ pub struct ConsumerGroupOverrides {
 /// The directions in which a live group may change its protocol (`group.consumer.migration.policy`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MigrationPolicy {
-    /// Neither direction.
+    /// A live group may not change its protocol in either direction.
     Disabled,
     /// From the classic protocol to the KIP-848 protocol.
     Upgrade,
     /// From the KIP-848 protocol to the classic protocol.
     Downgrade,
-    /// Both directions.
+    /// A live group may be upgraded to the KIP-848 protocol and downgraded to the classic protocol.
     #[default]
     Bidirectional,
 }

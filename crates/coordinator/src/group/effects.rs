@@ -12,15 +12,16 @@ use super::{
 };
 use crate::runtime::{CoordinatorRecord, EventTime, RequestCorrelationToken, ResponseSendCondition};
 
-/// The shard's current snapshot of the cluster's topics.
+/// The group coordinator's current snapshot of the cluster's topics, with a version number for detecting changes.
 #[derive(Clone, Debug, Default)]
 pub(super) struct VersionedTopicsSnapshot {
     pub(super) view: Arc<TopicsView>,
-    /// The version of the topic snapshot, which counts the snapshots that this shard has received.
+    /// The version of the topic metadata snapshot. It increases each time the coordinator receives a new one.
     pub(super) version: u64,
 }
 
-/// The time, configuration, topics and timers for one event, and the outcome being built.
+/// The context in which the group coordinator handles one request or timer: the time, configuration, topic metadata and
+/// timers, and the records and responses produced so far.
 #[derive(Debug)]
 pub(super) struct GroupEventContext<'a> {
     pub(super) now: EventTime,
@@ -71,7 +72,8 @@ impl<'a> GroupEventContext<'a> {
         self.respond(token, reply, ResponseSendCondition::Now);
     }
 
-    /// Responds once all records so far are committed, because the response may depend on them.
+    /// Responds once all records that the coordinator has produced so far are committed, because the response may
+    /// depend on them.
     pub(super) fn respond_after_commit(&mut self, token: RequestCorrelationToken, reply: GroupReply) {
         self.respond(token, reply, ResponseSendCondition::Committed);
     }

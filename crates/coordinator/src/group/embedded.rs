@@ -19,7 +19,7 @@ use crate::wire::{WireReader, WireWriter};
 /// The protocol type of consumers. The metadata of other protocol types is opaque to the coordinator.
 pub(super) const CONSUMER: &str = "consumer";
 
-/// The latest known version.
+/// The latest known version of the embedded consumer protocol.
 const LATEST: i16 = 3;
 
 /// The maximum size of a subscription or assignment that is parsed, in bytes. It exceeds the maximum record size.

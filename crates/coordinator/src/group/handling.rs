@@ -40,8 +40,8 @@ pub(super) struct GroupRequestHandler<'a> {
 }
 
 impl GroupShard {
-    /// Handles one request. The response is in this outcome, or in a later one if a JoinGroup or SyncGroup request is
-    /// parked.
+    /// Handles one request. Its response is in the returned result or, if a JoinGroup or SyncGroup request must wait
+    /// for the rebalance, in the result of a later call.
     pub fn handle(
         &mut self,
         now: EventTime,
@@ -100,7 +100,8 @@ impl GroupRequestHandler<'_> {
         Some((entry, fx))
     }
 
-    /// Returns a group, creating it if necessary. A group that stays vacant is removed after the request.
+    /// Returns a group, creating it if necessary. A new group that still has no members or offsets after the request is
+    /// removed again.
     pub(super) fn group_or_new(&mut self, id: &str) -> (&mut GroupWithOffsets, GroupEventContext<'_>) {
         let shard = &mut *self.shard;
         let entry = shard

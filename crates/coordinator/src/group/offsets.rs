@@ -96,8 +96,8 @@ impl GroupOffsets {
         partitions.insert(key.partition, value);
     }
 
-    /// Adds a pending transactional offset whose record is at log offset `at`. Returns whether it is the producer's
-    /// first pending offset for the partition.
+    /// Adds an offset that was committed in a still open transaction, and whose record is at offset `at` of
+    /// `__consumer_offsets`. Returns whether it is the producer's first such offset for the partition.
     pub(super) fn wait(
         &mut self,
         key: &OffsetKey,

@@ -19,7 +19,8 @@ struct PendingTransactionalOffsetEntry {
     /// The log offset of the record. If two transactions commit, the later record wins regardless of which transaction
     /// ends first, as it does in compaction.
     at: Offset,
-    /// `None` if a later record supersedes this one. The partition stays unstable until the transaction ends.
+    /// The offset committed in the transaction; `None` if a later record supersedes it. Either way, OffsetFetch treats
+    /// the partition as unstable until the transaction ends.
     value: Option<OffsetValue>,
 }
 

@@ -51,7 +51,8 @@ pub(super) fn validation_error(
     (!fits_record).then_some(ErrorCode::UnknownServerError)
 }
 
-/// Returns the size of the group's record with only this member and no assignment.
+/// Returns the size that the group's metadata record would have with only this joining member and no assignment, in
+/// bytes.
 fn record_size_alone(body: &JoinGroupRequest, caller: &RequestingClientInfo) -> usize {
     let says = body.protocols.iter().map(|it| it.name.len() + it.metadata.len());
     let instance_id = body.group_instance_id.as_deref().unwrap_or_default();

@@ -102,7 +102,8 @@ pub enum GroupRequest {
     CommitInTransaction {
         /// The request.
         body: TxnOffsetCommitRequest,
-        /// The producer, and its permit to append to the partition.
+        /// The transactional producer, with the result of verifying that this `__consumer_offsets` partition is part of
+        /// its transaction.
         writer: TransactionalProducerContext,
     },
     /// One group of an OffsetFetch 1–9. Versions below 8 have only one group.
@@ -119,7 +120,7 @@ pub enum GroupRequest {
     Describe(messages::GroupId),
     /// One group of a ConsumerGroupDescribe 0–1.
     DescribeConsumer(messages::GroupId),
-    /// ListGroups 0–5: the groups of this shard.
+    /// ListGroups 0–5, for the groups stored in this `__consumer_offsets` partition.
     List(ListGroupsRequest),
     /// One group of a DeleteGroups 0–2.
     Delete(messages::GroupId),
@@ -150,7 +151,7 @@ pub enum GroupReply {
     Describe(DescribedGroup),
     /// One group's part of ConsumerGroupDescribe.
     DescribeConsumer(DescribedConsumerGroup),
-    /// This shard's part of ListGroups, or its error.
+    /// The ListGroups results from this `__consumer_offsets` partition, or its error.
     List(Result<Vec<ListedGroup>, ErrorCode>),
     /// One group's part of DeleteGroups.
     Delete(DeletableGroupResult),

@@ -76,7 +76,7 @@ impl GroupWithOffsets {
         }
     }
 
-    /// Whether the entry has no state worth keeping.
+    /// Whether the group has no members, offsets or other state, so that it can be dropped from memory.
     pub(super) fn is_vacant(&self) -> bool {
         self.offsets.is_empty()
             && match &self.group {
@@ -217,7 +217,8 @@ impl GroupShard {
         groups.or_insert_with_key(|id| GroupWithOffsets::new(id.clone()))
     }
 
-    /// Finishes loading by starting the timers, including the session timers of replayed members.
+    /// Starts the timers, including the members' session timers, after the `__consumer_offsets` partition has been
+    /// replayed.
     pub fn loaded(&mut self, now: EventTime) {
         // This produces no records or responses: replayed members have no parked requests, so no rebalance completes.
         let mut nothing = GroupCoordinatorResult::default();
@@ -369,7 +370,7 @@ impl GroupShard {
         outcome
     }
 
-    /// Returns the number of parked requests in all groups.
+    /// Returns the number of JoinGroup and SyncGroup requests that are waiting for a rebalance, across all groups.
     pub fn waiting(&self) -> usize {
         self.groups
             .values()
@@ -381,7 +382,8 @@ impl GroupShard {
             .sum()
     }
 
-    /// Drops all state, and returns a NOT_COORDINATOR response for each parked request.
+    /// Drops all state, and returns a NOT_COORDINATOR response for each JoinGroup or SyncGroup request that is still
+    /// waiting.
     pub fn unload(mut self) -> Vec<DeferredGroupResponse> {
         let mut outcome = GroupCoordinatorResult::default();
         let now = EventTime {

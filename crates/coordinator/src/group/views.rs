@@ -71,7 +71,7 @@ pub struct GroupLag {
     pub uncommitted: Vec<(Arc<str>, PartitionIndex)>,
 }
 
-/// A shard's persistent state, which replaying its records reproduces.
+/// The persistent state of all groups in one `__consumer_offsets` partition, which replaying its records reproduces.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupShardSnapshot(pub BTreeMap<GroupId, GroupSnapshot>);
 
@@ -99,7 +99,8 @@ pub struct PendingTransactionalOffset {
     pub producer: ProducerId,
     /// The log offset of the record.
     pub at: Offset,
-    /// The pending value. `None` if a later record supersedes it, however the transaction ends.
+    /// The offset committed in the transaction. It is `None` if a later record supersedes it, whether the transaction
+    /// commits or aborts.
     pub value: Option<OffsetValue>,
 }
 

@@ -5,7 +5,7 @@ use crate::group::{GroupKind, GroupReply};
 use crate::metric_names;
 use crate::runtime::CoordinatorRecord;
 
-/// Counts appended records and new target assignments.
+/// Updates the metrics for records appended to `__consumer_offsets` and for new target assignments.
 pub(super) fn appended(records: &[CoordinatorRecord]) {
     metrics::counter!(metric_names::GROUP_RECORDS).increment(records.len() as u64);
     let targets = new_targets(records);

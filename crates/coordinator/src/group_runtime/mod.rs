@@ -31,7 +31,7 @@ pub struct GroupRequestWithCaller {
     pub request: GroupRequest,
 }
 
-/// The configuration and cluster metadata that group shards need.
+/// The configuration and topic metadata that the group coordinator needs.
 #[derive(Clone, Debug, Default)]
 pub struct GroupConfigAndTopicMetadata {
     /// The group configuration.

@@ -10,8 +10,8 @@ use metadata::{ClusterImage, ConfigResource};
 
 use crate::group::{ConsumerGroupOverrides, GroupConfig, GroupId};
 
-/// Updates the configuration from a newer image. `delta` is the difference from the previous image. Returns whether the
-/// configuration changed.
+/// Updates the group configuration from a newer metadata image. `delta` is the difference from the previous image.
+/// Returns whether the configuration changed.
 pub(super) fn follow(config: &mut GroupConfig, newer: &ClusterImage, delta: &ImageDelta) -> bool {
     let mut changed = delta.changed_configs.iter();
     if !changed.any(|resource| matches!(resource, ConfigResource::Group(_))) {

@@ -13,7 +13,8 @@ pub trait WallClock: Debug + Send + Sync {
     /// Returns the timestamp for new records, in milliseconds since 1970. The records' expiry is measured from this
     /// timestamp.
     fn stamp_ms(&self) -> i64;
-    /// Returns the time to use for expiry, in milliseconds since 1970, or `None` if it is unknown.
+    /// Returns the time against which offsets and transactional ids are checked for expiry, in milliseconds since 1970,
+    /// or `None` if it is unknown.
     fn deletion_ms(&self) -> Option<i64>;
 }
 

@@ -22,7 +22,7 @@ const MAX_READ_ATTEMPTS: u32 = 16;
 /// The delay before a read is retried.
 const READ_RETRY_DELAY: Duration = Duration::from_millis(10);
 
-/// Why loading a shard failed.
+/// Why a coordinator failed to load its state from a partition of `__consumer_offsets` or `__transaction_state`.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LoadError {
     /// This broker no longer leads the partition in this epoch.
@@ -54,7 +54,8 @@ pub(super) enum LoadError {
     Panicked(#[from] tokio::task::JoinError),
 }
 
-/// A loaded shard, with statistics about the load.
+/// A coordinator's state for one partition of its internal topic, freshly replayed from the log, with statistics about
+/// the load.
 pub(super) struct LoadedShard<S> {
     pub(super) shard: S,
     /// The offset after the last record; everything below is committed.
@@ -145,8 +146,8 @@ pub(super) async fn load<S: CoordinatorShard>(
     Ok(loaded)
 }
 
-/// The number of consecutive failed reads at one offset. Loading skips the offset after a fixed number of attempts,
-/// which guarantees that it terminates.
+/// The number of consecutive failed reads at one offset while a coordinator loads its partition. The offset is skipped
+/// after a fixed number of attempts, which guarantees that loading terminates.
 #[derive(Debug, Default)]
 struct FailedReadCount(u32);
 

@@ -37,12 +37,12 @@ pub struct RequestCorrelationToken(pub u64);
 pub enum ResponseSendCondition {
     /// Send immediately, because the response or command reveals nothing that a failover could undo.
     Now,
-    /// Send once all records that the shard has produced so far, including those of this [`CoordinatorResult`], are
-    /// below the high watermark.
+    /// Send once all records that the coordinator has produced for this partition so far, including those of this
+    /// [`CoordinatorResult`], are below the high watermark.
     Committed,
 }
 
-/// The response to one request.
+/// The response to one request, with the condition under which the coordinator may send it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DeferredResponse<R> {
     /// The request's token.
@@ -53,7 +53,8 @@ pub struct DeferredResponse<R> {
     pub after: ResponseSendCondition,
 }
 
-/// A command for another component, such as writing transaction markers. Its result comes back as a request.
+/// A command from a coordinator's state machine to another component, such as an order to write transaction markers,
+/// with the condition under which it may be sent. Its result comes back as a request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DeferredCommand<O> {
     /// The command.
@@ -69,12 +70,12 @@ pub struct DeferredCommand<O> {
 #[derive(Clone, Debug)]
 #[must_use = "dropping an outcome loses its records and leaves clients waiting forever"]
 pub struct CoordinatorResult<R, O = Infallible> {
-    /// The records to append, in this order, after those of earlier outcomes.
+    /// The records to append, in this order, after those of earlier results.
     pub records: Vec<CoordinatorRecord>,
-    /// The indexes in [`records`](Self::records) at which a new event starts, in ascending order. They keep the records
-    /// of one event in one batch if they fit.
+    /// The indexes in [`records`](Self::records) at which the records of a new request or timer event start, in
+    /// ascending order. They keep the records of one event in one batch if they fit.
     pub events: Vec<usize>,
-    /// The responses to this request and to earlier parked requests.
+    /// The responses to this request and to earlier requests that were waiting, such as JoinGroup.
     pub replies: Vec<DeferredResponse<R>>,
     /// The commands for other components.
     pub commands: Vec<DeferredCommand<O>>,
@@ -97,7 +98,7 @@ impl<R, O> CoordinatorResult<R, O> {
         self.events.push(self.records.len());
     }
 
-    /// Appends the outcome of one or more later events.
+    /// Appends the records, responses and commands of one or more later events.
     pub fn append(&mut self, later: Self) {
         self.begin_event();
         let before = self.records.len();

@@ -37,7 +37,7 @@ impl Backoff {
     }
 }
 
-/// Pauses writes after a failed append.
+/// The backoff during which a coordinator rejects writes after an append to its partition has failed.
 #[derive(Debug, Default)]
 pub(super) struct AppendFailureBackoff {
     backoff: Backoff,
@@ -52,7 +52,8 @@ struct ActiveAppendBackoff {
 }
 
 impl AppendFailureBackoff {
-    /// Starts a pause after an append failed at `now`. Returns its length, which counts from the end of the reload.
+    /// Starts rejecting writes after an append failed at `now`. Returns the length of this backoff, which counts from
+    /// when the coordinator has reloaded its state.
     pub(super) fn begin(&mut self, why: PartitionAppendError, now: Instant) -> Duration {
         let length = self.backoff.wait();
         let until = now + length;
@@ -60,7 +61,7 @@ impl AppendFailureBackoff {
         length
     }
 
-    /// Restarts the current pause after a reload, so that a long load does not use it up.
+    /// Restarts the write backoff once the coordinator has reloaded its state, so that a slow load does not use it up.
     pub(super) fn loaded(&mut self, now: Instant) {
         if let Some(active_pause) = &mut self.active_pause {
             active_pause.until = now + active_pause.length;

@@ -4,7 +4,7 @@ use metadata::ClusterImage;
 use protocol::features::COORDINATOR_PLACEMENT;
 use protocol::{BrokerId, CONSUMER_OFFSETS, PartitionIndex};
 
-/// How a key's hash is made non-negative.
+/// How the hash of a group id or transactional id is made non-negative before it is mapped to a coordinator partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HashToPositiveMethod {
     /// The absolute value, or 0 for `i32::MIN`, as in all Kafka brokers and tools.

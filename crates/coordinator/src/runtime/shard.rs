@@ -16,11 +16,12 @@ use super::{CoordinatorRecord, CoordinatorResult, RequestCorrelationToken};
 pub struct EventTime {
     /// Monotonic time in milliseconds since an arbitrary instant, for timers.
     pub instant_ms: u64,
-    /// The timestamp for new records, in milliseconds since 1970. It is never earlier than the clocks of a majority of
-    /// the cluster, so that other nodes do not consider new records old.
+    /// The timestamp for new records, in milliseconds since 1970. It is never earlier than the time that a majority of
+    /// the cluster's clocks have reached, so that other nodes do not consider new records old.
     pub wall_ms: i64,
-    /// The time to use for expiry, in milliseconds since 1970. It is never later than the cluster's clocks. If it is
-    /// `None`, the time is unknown and nothing expires.
+    /// The time against which offsets and transactional ids are checked for expiry, in milliseconds since 1970. It
+    /// never runs ahead of the time that a majority of the cluster's clocks have reached. If it is `None`, that time is
+    /// unknown and nothing expires.
     pub deletion_ms: Option<i64>,
 }
 
@@ -38,14 +39,16 @@ pub struct LogRecord<'a> {
     pub value: Option<&'a [u8]>,
 }
 
-/// The producer in whose transaction a request writes, with its permit to append to the partition.
+/// The producer whose transaction a request writes in, such as for TxnOffsetCommit, with the result of verifying that
+/// the partition is part of that transaction.
 #[derive(Clone, Copy, Debug)]
 pub struct TransactionalProducerContext {
     /// The producer id.
     pub producer_id: ProducerId,
     /// The producer epoch.
     pub epoch: ProducerEpoch,
-    /// The permit from [`join_transaction`](replication::Partition::join_transaction), obtained in this leader epoch.
+    /// The result of verifying that the partition is part of the transaction, obtained from
+    /// [`join_transaction`](replication::Partition::join_transaction) in this leader epoch.
     pub permit: TransactionVerificationStatus,
 }
 
@@ -84,7 +87,8 @@ pub trait CoordinatorShard: Debug + Send + Sized + 'static {
     fn transaction_ended(&mut self, _producer: ProducerId, _end: TransactionOutcome) {}
     /// Applies a change of the cluster metadata or configuration that the shard uses.
     fn follow(&mut self, context: &Self::Context);
-    /// Sets the partition's leader epoch. Requests that are sent on the shard's behalf may need to carry it.
+    /// Sets the leader epoch of the coordinator's partition, which is also the coordinator epoch that transaction
+    /// markers carry.
     fn lead(&mut self, _epoch: LeaderEpoch) {}
     /// Finishes loading and starts the timers.
     fn loaded(&mut self, now: EventTime);
@@ -95,7 +99,7 @@ pub trait CoordinatorShard: Debug + Send + Sized + 'static {
     fn writer(_request: &Self::Request) -> Option<TransactionalProducerContext> {
         None
     }
-    /// Handles one request. The response is in this outcome or in a later one.
+    /// Handles one request. Its response is in the returned result, or in the result of a later call.
     fn handle(
         &mut self,
         now: EventTime,
@@ -113,15 +117,16 @@ pub trait CoordinatorShard: Debug + Send + Sized + 'static {
         topics: &[String],
     ) -> CoordinatorResult<Self::Reply, Self::Command>;
 
-    /// Records the duration of a load in the metrics.
+    /// Records in the metrics how long loading the partition took.
     fn report_load(seconds: f64);
-    /// Records appended records in the metrics.
+    /// Updates the metrics for records that were appended to the partition.
     fn report_appended(records: &[CoordinatorRecord]);
-    /// Records a response in the metrics.
+    /// Updates the metrics for a response that was sent.
     fn report_response(reply: &Self::Reply);
 }
 
-/// Derives the context for all shards of a topic from the cluster images.
+/// Derives the configuration and metadata that a coordinator's state machines need from each new cluster metadata
+/// image.
 pub trait ShardConfigPublisher: Send + 'static {
     /// The context that the shards receive.
     type Context;

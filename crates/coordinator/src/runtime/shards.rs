@@ -15,7 +15,7 @@ use super::placement;
 use super::shard::CoordinatorShard;
 use super::task::ShardJob;
 
-/// A handle to one running shard.
+/// A handle to the task that runs the coordinator for one partition of an internal topic (a shard).
 #[derive(Debug)]
 pub(super) struct ShardHandle<S: CoordinatorShard> {
     pub(super) queue: mpsc::Sender<ShardJob<S>>,
@@ -32,12 +32,14 @@ impl<S: CoordinatorShard> Clone for ShardHandle<S> {
     }
 }
 
-/// The shards of one internal topic that run on this broker. Clones share the same shards.
+/// The coordinator's running shards on this broker: one state machine for each partition of its internal topic that the
+/// broker leads. Clones share the same shards.
 #[derive(Debug)]
 pub struct ShardRegistry<S: CoordinatorShard> {
     pub(super) me: BrokerId,
     pub(super) running: Arc<RwLock<HashMap<PartitionIndex, ShardHandle<S>>>>,
-    /// The offset of the last metadata image that the supervisor has passed on to the shards.
+    /// The offset of the last metadata image that has been passed on to the coordinator's shards (its per-partition
+    /// state machines).
     pub(super) followed: watch::Receiver<Option<Offset>>,
 }
 
@@ -141,7 +143,7 @@ impl<S: CoordinatorShard> ShardRegistry<S> {
         replies
     }
 
-    /// Runs `look` on every loaded shard, between two batches of requests.
+    /// Runs `look` on the coordinator state of every loaded partition, between two batches of requests.
     pub async fn look_at_all<T: Send + 'static>(
         &self,
         look: impl Fn(&S) -> T + Clone + Send + 'static,

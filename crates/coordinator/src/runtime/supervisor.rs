@@ -70,7 +70,7 @@ where
     shards
 }
 
-/// A shard whose task has been started.
+/// The running coordinator task for one partition of an internal topic.
 struct RunningShard<S: CoordinatorShard> {
     tp: TopicPartition,
     epoch: LeaderEpoch,
@@ -205,7 +205,8 @@ where
         self.shards.running.write().insert(tp.partition, handle);
     }
 
-    /// Notifies the shards of deleted topics.
+    /// Notifies the coordinator's per-partition state machines of deleted topics, so that they delete the related
+    /// state, such as committed offsets.
     fn forget_topics(&self, older: &ClusterImage, delta: &ImageDelta) {
         let gone: Vec<String> = delta
             .removed_topics

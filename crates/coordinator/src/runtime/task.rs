@@ -34,7 +34,7 @@ use super::{
     ResponseSendCondition,
 };
 
-/// The capacity of a shard's queue. Further requests get a retriable error.
+/// The capacity of the request queue for one coordinator partition. Further requests get a retriable error.
 pub(super) const QUEUE: usize = 8192;
 /// The maximum number of requests that the coordinator handles as one batch, whose records are appended together.
 const ROUND: usize = 512;
@@ -81,7 +81,8 @@ pub(super) enum ShardJob<S: CoordinatorShard> {
 /// A function that inspects a shard between two batches of requests. It must be fast.
 pub(super) type ShardReadCallback<S> = Box<dyn FnOnce(&S) + Send>;
 
-/// The task that loads and serves one shard.
+/// The task that loads the coordinator's state from one partition of its internal topic (a shard) and then serves its
+/// requests.
 pub(super) struct ShardTask<S: CoordinatorShard> {
     pub(super) partition: Arc<Partition>,
     pub(super) epoch: LeaderEpoch,
@@ -90,7 +91,7 @@ pub(super) struct ShardTask<S: CoordinatorShard> {
     pub(super) serving: Arc<AtomicBool>,
     /// Deleted topics whose tombstones have not been written yet.
     pub(super) deleted_topics: Vec<String>,
-    /// The write pause after a failed append.
+    /// The backoff during which writes are rejected after a failed append.
     pub(super) writes: AppendFailureBackoff,
     /// The cluster metadata and configuration for the shard.
     pub(super) context: watch::Receiver<S::Context>,
@@ -195,7 +196,8 @@ impl<S: CoordinatorShard> ShardTask<S> {
         }
     }
 
-    /// Rejects a request. Topic deletions are kept for the reloaded shard.
+    /// Rejects a queued request. A topic deletion is not rejected, but kept until the coordinator has reloaded its
+    /// state.
     fn reject_job(&mut self, job: ShardJob<S>, why: ErrorCode) {
         match job {
             ShardJob::Request { reply, .. } => reject::<S>(reply, why),
@@ -227,7 +229,7 @@ struct PendingResponse<R> {
     reply: R,
 }
 
-/// A loaded shard and the state of its request loop.
+/// The loaded coordinator state for one partition, and the state of the loop that serves its requests.
 struct ActiveShardEventLoop<'a, S: CoordinatorShard> {
     task: &'a mut ShardTask<S>,
     clock: PausableClock,
@@ -235,7 +237,7 @@ struct ActiveShardEventLoop<'a, S: CoordinatorShard> {
     /// The offset after the last record that the shard has appended.
     end: Offset,
     next_token: u64,
-    /// The response channels of requests that are parked or waiting for the high watermark.
+    /// The response channels of requests that are waiting, either for a rebalance or for the high watermark.
     requested: HashMap<RequestCorrelationToken, ResponseSender<S>>,
     /// The responses that wait for the high watermark, ordered by offset and deadline.
     waiting: VecDeque<PendingResponse<S::Reply>>,

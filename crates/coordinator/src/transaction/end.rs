@@ -112,7 +112,8 @@ fn end_raising_epoch(
     }
 }
 
-/// Handles an EndTxn request from a producer that is not the current one, which may be a retry.
+/// Handles an EndTxn request whose producer id or epoch is not the current one, which may be the retry of a request
+/// that bumped the epoch.
 fn end_retried(
     known: &TransactionMetadata,
     now: EventTime,

@@ -82,7 +82,7 @@ pub(super) enum InitProducerIdCallerKind {
     NewInstance,
     /// The instance that has the current epoch.
     Current,
-    /// The current instance, retrying because it missed the response with the current epoch.
+    /// The current producer instance, retrying because it missed the response that gave it the current epoch.
     Retrying,
 }
 
@@ -97,7 +97,7 @@ impl InitProducerIdCallerKind {
         }
     }
 
-    /// Returns the previous producer id to store, so that a retry is recognized.
+    /// Returns the previous producer id to store, so that a retry of this InitProducerId request is recognized.
     pub(super) fn previous(self, known: &TransactionMetadata) -> Option<ProducerId> {
         match self {
             Self::NewInstance => None,

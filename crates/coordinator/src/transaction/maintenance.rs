@@ -9,10 +9,12 @@ use crate::runtime::EventTime;
 const MAX_EXPIRED_PER_TICK: usize = 10_000;
 
 impl TransactionShard {
-    /// Finishes loading: starts the timers, and schedules the markers of ending transactions again.
+    /// Starts the timers after `__transaction_state` has been replayed, and schedules the markers of committing or
+    /// aborting transactions again.
     ///
     /// An open transaction's timeout counts from the transaction's start. Clock skew between coordinators never aborts
-    /// it early: if the cluster time is unknown, the transaction gets its full timeout again.
+    /// it early: if the time that a majority of the cluster's clocks have reached is unknown, the transaction gets its
+    /// full timeout again.
     pub fn loaded(&mut self, now: EventTime) {
         for (id, transaction) in &self.transactions {
             if transaction.status == TransactionStatus::Ongoing {

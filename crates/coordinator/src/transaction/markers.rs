@@ -19,7 +19,7 @@ pub(super) struct PendingMarkers {
 }
 
 impl PendingMarkers {
-    /// Creates the entry with no command in progress.
+    /// Tracks the missing markers for `partitions`, with no marker write in progress yet.
     pub(super) fn new(partitions: TransactionPartitions) -> Self {
         let in_progress = None;
         Self {

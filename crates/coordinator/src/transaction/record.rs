@@ -60,7 +60,7 @@ enum RecordValueEncoding {
 
 /// Returns the maximum size in a batch of this transaction's record, in any of its later states.
 pub(super) fn largest_size(id: &TransactionalId, transaction: &TransactionMetadata) -> usize {
-    /// The maximum size of the three tagged fields.
+    /// The maximum combined size of a transaction record's three tagged fields, in bytes.
     const TAGS: usize = 3 * 10;
     let value = encode_value(transaction, RecordValueEncoding::Plain);
     let record = CoordinatorRecord {

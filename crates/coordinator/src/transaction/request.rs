@@ -26,13 +26,13 @@ pub enum TransactionRequest {
     /// Adds partitions to a transaction, for AddPartitionsToTxn, AddOffsetsToTxn, or a partition leader that received
     /// the transaction's first batch. Returns [`TransactionReply::Done`].
     Add(AddPartitions),
-    /// A leader's check that partitions are in the transaction, before it accepts a V1 client's first batch. Returns
-    /// [`TransactionReply::Missing`].
+    /// A partition leader's check that partitions are in the transaction, before it accepts the first batch from a
+    /// producer that uses transaction protocol V1. Returns [`TransactionReply::Missing`].
     Verify(VerifyPartitions),
     /// EndTxn. Returns [`TransactionReply::Producer`] with the producer id and epoch that a client of transaction
     /// protocol V2 uses next.
     End(EndTransaction),
-    /// The result of a marker command. Returns [`TransactionReply::Done`].
+    /// The result of writing transaction markers. Returns [`TransactionReply::Done`].
     Report(WriteTxnMarkersProgressReport),
     /// DescribeTransactions for one id. Returns [`TransactionReply::Described`].
     Describe(TransactionalId),
@@ -101,8 +101,8 @@ pub struct EndTransaction {
 pub struct WriteTxnMarkersCommandId {
     pub(super) coordinator_epoch: CoordinatorEpoch,
     pub(super) decided_ms: i64,
-    /// The time at which the command was issued, on the shard task's clock, which keeps running across reloads of the
-    /// shard.
+    /// When the command was issued, on the coordinator task's monotonic clock, which keeps running when the coordinator
+    /// reloads its state.
     pub(super) ordered_ms: u64,
 }
 
@@ -131,14 +131,14 @@ pub struct WriteTxnMarkersCommand {
     pub partitions: TransactionPartitions,
 }
 
-/// A progress report for a marker command.
+/// A report of the progress in writing a transaction's markers.
 #[derive(Clone, Debug)]
 pub struct WriteTxnMarkersProgressReport {
     /// The command's transactional id.
     pub transactional_id: TransactionalId,
     /// The command's id.
     pub command_id: WriteTxnMarkersCommandId,
-    /// The result.
+    /// The partitions whose markers are written, or the failure.
     pub markers: WriteTxnMarkersResult,
 }
 

@@ -32,7 +32,8 @@ pub(super) enum RespondOrWriteTransactionState {
 pub struct TransactionShard {
     pub(super) config: TransactionConfig,
     pub(super) epoch: CoordinatorEpoch,
-    /// The persistent state. The fields below are derived from it and from marker reports.
+    /// The persistent state of each transactional id. All other per-transaction fields are derived from it and from
+    /// reports of written markers.
     pub(super) transactions: BTreeMap<TransactionalId, TransactionMetadata>,
     /// The deadline of each open transaction, on the clock of [`EventTime::instant_ms`].
     pub(super) open: BTreeMap<TransactionalId, u64>,

@@ -3,8 +3,8 @@
 
 use super::{ignored_keys::ignored_def, listener_keys};
 
-/// Node keys of Kafka 4.x, and 3.x keys removed in 4.0, that have no meaning in Ottla, sorted by name. The keys in
-/// [`IGNORED_CONFIGS`](super::IGNORED_CONFIGS) are not repeated here.
+/// Broker and controller configuration keys of Kafka 4.x, and 3.x keys removed in 4.0, that have no meaning in Ottla,
+/// sorted by name. The keys in [`IGNORED_CONFIGS`](super::IGNORED_CONFIGS) are not repeated here.
 pub static KNOWN_BUT_ABSENT: &[&str] = &[
     "alter.config.policy.class.name",
     "alter.log.dirs.replication.quota.window.num",
@@ -231,10 +231,11 @@ pub static KNOWN_BUT_ABSENT: &[&str] = &[
     "unstable.feature.versions.enable",
 ];
 
-/// Prefixes of keys that belong to a plugin or to ZooKeeper.
+/// The prefixes of Kafka configuration keys that belong to a plugin or to ZooKeeper, and so have no meaning in Ottla.
 pub static PREFIXES: &[&str] = &["password.encoder.", "rlmm.config.", "rsm.config.", "zookeeper."];
 
-/// Whether this node key exists in Kafka but not in Ottla. Such a key causes a warning, not an error.
+/// Whether this broker or controller configuration key exists in Kafka but not in Ottla. Such a key causes a warning,
+/// not an error.
 pub fn is_known_but_absent(key: &str) -> bool {
     KNOWN_BUT_ABSENT.binary_search(&key).is_ok()
         || ignored_def(key).is_some()

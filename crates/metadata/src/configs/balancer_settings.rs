@@ -11,12 +11,13 @@ use crate::{ClusterImage, ConfigResource, records};
 /// and it persists when the broker registers again.
 const DRAINED: &str = "ottla.drained";
 
-/// The balancer's settings.
+/// The settings of the balancer, which is the part of the controller that reassigns partitions automatically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BalancerSettings {
-    /// `ottla.replica.recovery.delay.ms`; `None` disables automatic rebuilding.
+    /// `ottla.replica.recovery.delay.ms`: how long a broker must be down before its replicas are rebuilt elsewhere.
+    /// `None` disables automatic rebuilding.
     pub recovery_delay: Option<Duration>,
-    /// `ottla.balance.enable`.
+    /// `ottla.balance.enable`: whether partitions are reassigned to even out the brokers' load.
     pub even_out: bool,
 }
 
@@ -42,7 +43,8 @@ pub fn drained_record(broker: BrokerId, drained: Option<()>) -> MetadataRecord {
     records::config_record(&ConfigResource::Broker(broker), DRAINED, value)
 }
 
-/// Whether a broker key is an internal marker, which a request that replaces all settings must preserve.
+/// Whether a broker configuration key is written by the controller, like the one that marks a broker as drained. A
+/// request that replaces all settings must preserve it.
 pub fn is_own_mark(key: &str) -> bool {
     key == DRAINED
 }

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::ClusterImage;
 
-/// Each cleaner thread needs more than this share of `log.cleaner.dedupe.buffer.size`.
+/// The amount of `log.cleaner.dedupe.buffer.size`, in bytes, that each cleaner thread's share must exceed.
 const DEDUPE_BYTES_PER_THREAD: u64 = 1 << 20;
 
 /// The `log.cleaner.*` settings: the threads, memory and I/O that compaction may use on one node.
@@ -31,7 +31,7 @@ pub struct CleanerSettings {
 }
 
 impl CleanerSettings {
-    /// Resolves the node's settings at `image`.
+    /// Resolves the node's log cleaner settings from the metadata `image` and its static configuration.
     pub fn resolve(image: &ClusterImage, node: &NodeDefaults) -> Self {
         Self {
             enabled: node_setting(image, node, "log.cleaner.enable"),

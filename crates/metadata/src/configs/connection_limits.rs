@@ -52,7 +52,7 @@ impl ListenerConnectionLimits {
 }
 
 impl BrokerConnectionLimits {
-    /// Resolves the node's limits at `image`.
+    /// Resolves the node's connection limits from the metadata `image` and its static configuration.
     pub fn resolve(image: &ClusterImage, node: &NodeDefaults) -> Self {
         Self {
             total: limit(image, node, "max.connections") as usize,

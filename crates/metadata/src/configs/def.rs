@@ -64,10 +64,11 @@ pub enum UpdateMode {
     ClusterWide,
 }
 
-/// A node key that provides a topic key's default.
+/// A broker configuration key that provides the default for a topic configuration key, as `log.retention.ms` does for
+/// `retention.ms`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BrokerSynonym {
-    /// The node's key.
+    /// The name of the broker configuration key.
     pub key: &'static str,
     /// The factor that converts a value of the broker configuration key to the unit of the topic configuration key,
     /// such as 3,600,000 from `log.retention.hours` to `retention.ms`. Negative values mean "no limit" and are not
@@ -109,11 +110,12 @@ pub struct ConfigDef {
     pub default: Option<&'static str>,
     /// When a change takes effect. Topic keys always use `ClusterWide`.
     pub update: UpdateMode,
-    /// For a topic key, the node keys that provide its default. The first one that is set applies.
+    /// For a topic configuration key, the broker configuration keys that provide its default. The first one that is set
+    /// applies.
     pub synonyms: &'static [BrokerSynonym],
     /// The accepted values.
     pub valid: ValidValues,
-    /// One or two sentences for users.
+    /// The key's description for users, in one or two sentences.
     pub doc: &'static str,
 }
 

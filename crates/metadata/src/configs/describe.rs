@@ -34,7 +34,7 @@ pub struct DescribedConfig {
 /// A key's value from one source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigSynonym {
-    /// The key's name in that source.
+    /// The key's name in that source, such as `log.retention.ms` for the broker default of `retention.ms`.
     pub name: &'static str,
     /// The value, in the unit of measure (such as milliseconds) of the configuration key that is being described.
     pub value: String,

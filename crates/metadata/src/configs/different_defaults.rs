@@ -3,7 +3,7 @@
 /// A configuration key whose default differs between Kafka and Ottla.
 #[derive(Clone, Copy, Debug)]
 pub struct KafkaDefaultDifference {
-    /// The node key.
+    /// The name of the configuration key.
     pub key: &'static str,
     /// Kafka's default.
     pub kafka: &'static str,

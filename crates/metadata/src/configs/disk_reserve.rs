@@ -3,7 +3,8 @@
 use super::resolve::{NodeDefaults, node_setting};
 use crate::ClusterImage;
 
-/// The node's `ottla.disk.reserve.bytes` at `image`. `None` means that the reserve depends on the disk's size.
+/// The node's `ottla.disk.reserve.bytes` in this metadata image: the free space below which a log directory rejects
+/// produce requests. `None` means that it is derived from the disk's size.
 pub fn disk_reserve(image: &ClusterImage, node: &NodeDefaults) -> Option<u64> {
     let bytes: i64 = node_setting(image, node, "ottla.disk.reserve.bytes");
     u64::try_from(bytes).ok()

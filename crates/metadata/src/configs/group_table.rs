@@ -2,7 +2,7 @@
 
 use super::def::{BrokerSynonym, ConfigDef, ConfigType, UpdateMode, ValidValues};
 
-/// Defines a group key whose value is in milliseconds.
+/// Defines a group configuration key whose value is in milliseconds.
 const fn millis(
     name: &'static str,
     default: &'static str,
@@ -20,12 +20,12 @@ const fn millis(
     }
 }
 
-/// The group key for the heartbeat interval.
+/// The name of the group configuration key for a consumer's heartbeat interval.
 pub(crate) const HEARTBEAT: &str = "consumer.heartbeat.interval.ms";
 /// The name of the group configuration key for a consumer's session timeout.
 pub(crate) const SESSION: &str = "consumer.session.timeout.ms";
 
-/// Group keys, in the order of their names.
+/// The definitions of all group configuration keys, sorted by name.
 pub static GROUP_CONFIGS: &[ConfigDef] = &[
     millis(
         HEARTBEAT,

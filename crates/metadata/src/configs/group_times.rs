@@ -7,7 +7,8 @@ use super::{
 };
 use crate::{ClusterImage, ConfigResource};
 
-/// The overrides of one KIP-848 group, in milliseconds. `None` means that the coordinator's default applies.
+/// The session timeout and heartbeat interval that are configured for one KIP-848 group, in milliseconds. `None` means
+/// that the coordinator's default applies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SessionAndHeartbeatOverrides {
     /// `consumer.session.timeout.ms`.

@@ -3,7 +3,7 @@
 use super::resolve::{NodeDefaults, node_setting};
 use crate::ClusterImage;
 
-/// `ottla.internal.topic.deletion.enable`.
+/// Whether `ottla.internal.topic.deletion.enable` allows internal topics to be deleted.
 pub fn may_delete_internal_topics(image: &ClusterImage, node: &NodeDefaults) -> bool {
     node_setting(image, node, "ottla.internal.topic.deletion.enable")
 }

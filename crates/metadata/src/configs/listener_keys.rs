@@ -12,12 +12,12 @@ const PREFIX: &str = "listener.name.";
 /// The SASL mechanism names as they appear in configuration keys.
 const MECHANISMS: [&str; 5] = ["plain", "scram-sha-256", "scram-sha-512", "oauthbearer", "gssapi"];
 
-/// The prefix of a listener's keys.
+/// The prefix of the configuration keys that apply to one listener: `listener.name.<name>.`.
 pub fn listener_prefix(listener: &str) -> String {
     format!("{PREFIX}{}.", listener.to_ascii_lowercase())
 }
 
-/// Whether a node key can be overridden for an individual listener.
+/// Whether a broker configuration key can be overridden for an individual listener.
 fn is_of_listeners(key: &str) -> bool {
     ["ssl.", "sasl."].iter().any(|prefix| key.starts_with(prefix))
         || [
@@ -29,7 +29,7 @@ fn is_of_listeners(key: &str) -> bool {
         .contains(&key)
 }
 
-/// The definition of the node key that a per-listener or per-mechanism key overrides.
+/// The definition of the broker configuration key that a per-listener or per-mechanism key overrides.
 pub(super) fn listener_def(key: &str) -> Option<&'static ConfigDef> {
     let found = |rest: &str| {
         let of_listeners = NODE_CONFIGS.iter().filter(|def| is_of_listeners(def.name));

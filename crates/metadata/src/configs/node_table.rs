@@ -3,7 +3,7 @@
 
 use super::def::{ConfigDef, ConfigType, UpdateMode, ValidValues};
 
-/// A key that is read once, when the node starts.
+/// Defines a configuration key that is read only when the node starts.
 const fn fixed(
     name: &'static str,
     kind: ConfigType,
@@ -22,7 +22,7 @@ const fn fixed(
     }
 }
 
-/// Defines a node key that provides a topic key's default and can be changed at runtime.
+/// Defines a broker configuration key that provides a topic key's default and can be changed at runtime.
 const fn topic_default(
     name: &'static str,
     kind: ConfigType,
@@ -41,7 +41,7 @@ const fn topic_default(
     }
 }
 
-/// A dynamic key that is not a topic default.
+/// Defines a broker configuration key that can be changed at runtime and is not a topic default.
 pub(super) const fn live(
     name: &'static str,
     kind: ConfigType,
@@ -52,7 +52,7 @@ pub(super) const fn live(
     topic_default(name, kind, Some(default), valid, doc)
 }
 
-/// A key that is dynamic in Kafka, but that Ottla reads only at startup.
+/// Defines a configuration key that is dynamic in Kafka, but that Ottla reads only at startup.
 const fn taken(
     name: &'static str,
     kind: ConfigType,
@@ -83,7 +83,7 @@ const fn agreed(
 /// `Long.MAX_VALUE`: Kafka's way of writing "never".
 const NEVER: &str = "9223372036854775807";
 
-/// Node keys, in the order of their names.
+/// The definitions of all broker and controller configuration keys, sorted by name.
 pub static NODE_CONFIGS: &[ConfigDef] = &[
     fixed(
         "add.partitions.to.txn.retry.backoff.max.ms",
@@ -1298,12 +1298,12 @@ pub static NODE_CONFIGS: &[ConfigDef] = &[
     ),
 ];
 
-/// The definition of a node's key.
+/// The definition of a broker or controller configuration key.
 pub(crate) fn node_def(key: &str) -> Option<&'static ConfigDef> {
     NODE_CONFIGS.iter().find(|def| def.name == key)
 }
 
-/// The built-in default of a node's key, where it has one.
+/// The built-in default of a broker or controller configuration key, if it has one.
 pub fn node_default(key: &str) -> Option<&'static str> {
     node_def(key)?.default
 }

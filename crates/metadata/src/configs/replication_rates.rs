@@ -41,7 +41,7 @@ pub struct ReplicationThrottleRates {
 }
 
 impl ReplicationThrottleRates {
-    /// Resolves the node's throttles at `image`.
+    /// Resolves the node's replication throttles from the metadata `image` and its static configuration.
     pub fn resolve(image: &ClusterImage, node: &NodeDefaults) -> Self {
         Self {
             leader: node_setting(image, node, "leader.replication.throttled.rate"),

@@ -47,7 +47,7 @@ impl NodeDefaults {
         self.values.get(key).map(String::as_str)
     }
 
-    /// The static value of a node's key, or else its built-in default.
+    /// The static value of a broker or controller configuration key, or else its built-in default.
     pub fn value_or_default(&self, key: &str) -> Option<&str> {
         self.value(key).or_else(|| node_default(key))
     }
@@ -84,7 +84,7 @@ pub(crate) struct SourcedValue {
     pub(crate) value: String,
 }
 
-/// All valid values of a topic key, in order of precedence.
+/// All valid values that a topic configuration key has across its sources, in order of precedence.
 pub(crate) fn topic_values<'a>(
     image: &'a ClusterImage,
     topic: &TopicName,
@@ -95,8 +95,8 @@ pub(crate) fn topic_values<'a>(
     resource_values(image, &topic, ConfigSource::Topic, def, node)
 }
 
-/// All valid values of a resource's key, including its node key defaults, in order of precedence. `source` labels the
-/// resource's own value.
+/// All valid values that a resource's configuration key has across its sources, including the broker-level defaults, in
+/// order of precedence. `source` labels the resource's own value.
 pub(crate) fn resource_values<'a>(
     image: &'a ClusterImage,
     resource: &ConfigResource,
@@ -127,7 +127,8 @@ pub(crate) fn resource_values<'a>(
         .filter(|found| def.check(&found.value).is_ok())
 }
 
-/// All values of a node key in order of precedence, without its built-in default.
+/// All values that a broker or controller configuration key has across its sources, in order of precedence, without its
+/// built-in default.
 pub(crate) fn node_values<'a>(
     image: &'a ClusterImage,
     synonym: BrokerSynonym,
@@ -155,8 +156,8 @@ pub(crate) fn node_values<'a>(
     })
 }
 
-/// The first valid value of a node key, or its built-in default. The key must be in the table and have a default of
-/// type `T`.
+/// The effective value of a broker or controller configuration key: the valid value with the highest precedence, or its
+/// built-in default. The key must be defined and have a default of type `T`.
 pub(super) fn node_setting<T: FromStr>(image: &ClusterImage, node: &NodeDefaults, key: &'static str) -> T {
     let def = node_def(key).expect("a key that is looked up is in the table");
     let set = node_values(image, BrokerSynonym::of(key), node)

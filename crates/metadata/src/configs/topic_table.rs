@@ -40,7 +40,7 @@ const NO_TIERS: &str = "Ottla has no tiered storage";
 /// `Long.MAX_VALUE`: Kafka's way of writing "never".
 const NEVER: &str = "9223372036854775807";
 
-/// Topic keys, in the order of their names.
+/// The definitions of all topic configuration keys, sorted by name.
 pub static TOPIC_CONFIGS: &[ConfigDef] = &[
     topic(
         "cleanup.policy",

@@ -9,7 +9,7 @@
 use super::{BatchBuilder, BatchHeader, Compression, HEADER_LEN, get_varint};
 use crate::{CoordinatorEpoch, ProducerEpoch, ProducerId};
 
-/// Attribute bits of a marker's batch.
+/// The attribute bits of a transaction marker's batch: transactional and control.
 const ATTRIBUTES: i16 = 0x30;
 const ABORT: i16 = 0;
 const COMMIT: i16 = 1;

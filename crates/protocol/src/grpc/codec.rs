@@ -11,11 +11,12 @@ use tonic_prost::{ProstDecoder, ProstEncoder};
 
 use super::footprint::{DecodedSizeEstimate, footprint};
 
-/// The memory limit for the decoded elements of a `Records` request, in addition to the request's own bytes. It is
-/// twelve times the maximum message size of 4 MiB, and more than a produce request with the maximum number of records
-/// and headers needs.
+/// The memory limit for the decoded elements of a request to the `Records` gRPC service, in addition to the request's
+/// own bytes. It is twelve times the maximum message size of 4 MiB, and more than a produce request with the maximum
+/// number of records and headers needs.
 pub const RECORDS_MEMORY: usize = 48 << 20;
-/// The memory limit for `Admin` requests: enough for the offsets of 100,000 partitions, or as many topic names.
+/// The memory limit for decoding a request to the `Admin` gRPC service: enough for the offsets of 100,000 partitions,
+/// or as many topic names.
 pub const ADMIN_MEMORY: usize = 8 << 20;
 
 /// A gRPC codec that encodes `T`, and decodes `U` within a memory limit.

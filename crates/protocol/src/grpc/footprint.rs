@@ -6,7 +6,8 @@
 
 /// A message whose decoded size can be estimated. The build script implements it for every message.
 pub trait DecodedSizeEstimate {
-    /// The memory limit for the message's elements, in bytes. `None` for messages that come from cluster nodes.
+    /// The limit on the memory that the decoded message's repeated fields may use, in bytes. It is `None` for messages
+    /// between cluster nodes, which are not limited.
     const BOUND: Option<usize>;
     /// The fields that are repeated or contain repeated fields.
     const PARTS: &'static [ProtobufFieldLayout];

@@ -25,7 +25,8 @@ pub(super) fn check(api: &RequestSchema, version: i16, body: &[u8]) -> Result<us
     Ok(walker.at())
 }
 
-/// The properties of the request's API version that determine how its fields are decoded.
+/// Whether a request's API version uses the flexible encoding (compact lengths and tagged fields), together with the
+/// version number, which determines the fields that are present.
 #[derive(Clone, Copy)]
 struct ApiVersionAndFlexibleFlag {
     version: i16,
@@ -262,7 +263,7 @@ impl<'a> RequestCursor<'a> {
         Ok(())
     }
 
-    /// Skips a tagged section that has no known tags, as in a request header.
+    /// Skips the tagged fields of a struct that defines none, such as a request header.
     pub(super) fn unknown_tags(&mut self) -> Result<(), RequestValidationError> {
         for _ in 0..self.unsigned_varint()? {
             self.spend(TAG_COST)?;

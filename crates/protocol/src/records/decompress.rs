@@ -13,9 +13,9 @@ use super::snappy;
 /// Decompressed data is not retained, so the limits bound CPU time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DecompressionLimits {
-    /// The decompressed size that is always allowed.
+    /// The decompressed size in bytes up to which a batch is always allowed, whatever its compression ratio.
     pub floor: u64,
-    /// The maximum compression ratio above the floor.
+    /// The maximum compression ratio of a batch whose decompressed size exceeds `floor`.
     pub ratio: u64,
     /// The absolute maximum decompressed size.
     pub ceiling: u64,

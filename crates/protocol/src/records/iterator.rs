@@ -106,7 +106,7 @@ impl RecordByteRange {
     /// Slices this range from `record`, which must be the record that the range came from.
     ///
     /// # Panics
-    /// When `record` is too short, such as when the walk does not keep records.
+    /// When `record` is too short, such as when the iterator does not retain the records' bytes.
     pub fn of(self, record: &[u8]) -> &[u8] {
         &record[self.start..self.start + self.len]
     }

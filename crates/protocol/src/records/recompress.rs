@@ -104,7 +104,7 @@ pub fn recompress(
 
 /// Compresses with LZ4's high-compression mode, in the same frame format as the fast mode.
 fn compress_high(opened: &mut impl Read, out: &mut LimitedVec, level: i32) -> io::Result<()> {
-    /// Below this level the library uses its fast compressor.
+    /// The lowest LZ4 level that selects the high-compression mode. Below it the library uses its fast compressor.
     const LOWEST: u32 = 3;
     let mut encoder = lz4::EncoderBuilder::new()
         .block_size(lz4::BlockSize::Max64KB)

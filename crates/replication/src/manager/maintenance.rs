@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use super::{HostedReplica, ReplicaManager};
 use crate::{metric_names, partition::ReplicaCounts, sweep::TICK};
 
-/// The number of ticks between two saves of the high watermarks.
+/// The number of maintenance ticks between two saves of the high watermarks to disk.
 const TICKS_PER_SAVE: u32 = 10;
 
 /// One pass of periodic maintenance: a series of ticks that together process each replica once.

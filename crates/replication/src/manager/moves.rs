@@ -25,7 +25,7 @@ use task::LogDirMoveTask;
 /// How long applying a metadata image waits for a replica that a log directory move has paused.
 const HELD_MAX: Duration = Duration::from_millis(500);
 
-/// The log directory moves on one broker.
+/// The moves of replicas between log directories that are in progress on this broker.
 #[derive(Debug)]
 pub(super) struct LogDirMoves {
     /// Serializes AlterReplicaLogDirs requests.
@@ -46,8 +46,8 @@ struct RunningLogDirMove {
 /// The signals between the task of a log directory move and the code that stops it.
 #[derive(Clone, Debug, Default)]
 struct LogDirMoveCancellationTokens {
-    /// Cancels the move. The task stops at the next point at which one directory has all records and the metadata names
-    /// that directory.
+    /// Cancels the log directory move. The task stops as soon as it is safe: when one directory has all records and the
+    /// metadata assigns the replica to that directory.
     cancel: CancellationToken,
     /// Signals that the replica's data is no longer needed, so the task stops without waiting for the controller's
     /// response.
@@ -184,7 +184,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Starts the move task of a replica that has a future log, unless the task is already running.
+    /// Starts the task that continues a replica's move to another log directory, if the replica has a future log and
+    /// the task is not already running.
     pub(super) fn resume_move(&self, replica: &Arc<Partition>) {
         let tp = replica.tp();
         let mut running = self.moves.running.lock();
@@ -217,8 +218,8 @@ impl ReplicaManager {
         running.insert(tp, RunningLogDirMove { signals, task });
     }
 
-    /// Cancels a move's task, if it is still running, and waits for it to end. If this future is dropped early, the
-    /// task stays cancelled and registered.
+    /// Cancels the task of a replica's log directory move, if it is still running, and waits for it to end. If this
+    /// future is dropped early, the task stays cancelled and registered.
     pub(super) async fn end_move(&self, tp: TopicPartition) {
         let signals = {
             let running = self.moves.running.lock();
@@ -254,9 +255,9 @@ impl ReplicaManager {
         self.end_move(tp).await;
     }
 
-    /// Resolves when the caller should stop waiting for a replica that is being moved. The move may pause the replica
-    /// until the controller responds, and other replicas must not wait for that. It never resolves for a replica that
-    /// is not being moved.
+    /// Resolves when the caller should stop waiting for a replica that is being moved to another log directory. The
+    /// move may pause the replica until the controller responds, and other replicas must not wait for that. It never
+    /// resolves for a replica that is not being moved.
     pub(super) async fn is_held_for_long(&self, tp: TopicPartition) {
         loop {
             tokio::time::sleep(HELD_MAX).await;
@@ -266,7 +267,7 @@ impl ReplicaManager {
         }
     }
 
-    /// Stops all move tasks. The moves resume after the next start.
+    /// Stops the tasks of all log directory moves. The moves resume when the broker next starts.
     pub(super) async fn end_all_moves(&self) {
         let all: Vec<TopicPartition> = self.moves.running.lock().keys().copied().collect();
         for tp in all {

@@ -33,13 +33,14 @@ use crate::{
 /// The number of partitions that are reconciled concurrently.
 const CONCURRENCY: usize = 64;
 
-/// The broker epoch and the leadership lease under which the last metadata image was applied.
+/// The broker epoch and the leadership lease (a token that becomes invalid when the broker resigns its leaderships)
+/// under which the last metadata image was applied.
 #[derive(Debug, Default)]
 pub(super) struct LastAppliedImage {
     /// The broker epoch under which the last image was applied.
     epoch: Option<BrokerEpoch>,
-    /// The leadership lease under which the last metadata image was applied. If that lease ended midway, some replicas
-    /// did not take their assigned role.
+    /// The leadership lease under which the last metadata image was applied. The lease becomes invalid when the broker
+    /// resigns its leaderships. If that happened midway, some replicas did not take their assigned role.
     lease: Option<LeadershipLease>,
 }
 
@@ -54,8 +55,8 @@ impl ReplicaManager {
         self.apply_image_under(self.lease(), older, newer, my_epoch).await;
     }
 
-    /// Like [`ReplicaManager::apply_image`], for a metadata image that was received earlier, while the leadership lease
-    /// `lease` was current.
+    /// Like [`ReplicaManager::apply_image`], for a metadata image that was received while `lease` was current. If the
+    /// broker has resigned its leaderships since then, the image makes no replica a leader.
     pub async fn apply_image_under(
         &self,
         lease: LeadershipLease,

@@ -10,8 +10,8 @@ use storage::{LogManager, StorageError, StrayReason};
 use super::{HostedReplica, ReplicaManager};
 use crate::replica_removal::{LocalReplicaCopy, ReplicaRemovalDecision, decide_copy, is_superseded};
 
-/// Keeps a superseded log on disk as a stray replica. A log is superseded if its partition was later recovered with an
-/// empty log. Blocking.
+/// Renames a partition's old log and keeps it on disk as an unassigned (stray) replica, after an operator has forced
+/// the partition to restart with an empty log (`ottla partitions recover`). Blocking.
 pub(super) fn keep_superseded(logs: &LogManager, tp: TopicPartition) -> Result<(), StorageError> {
     tracing::warn!(%tp, "the partition was recovered with an empty log by `ottla partitions recover`; keeping the \
      old log on disk as a stray replica");
@@ -19,15 +19,15 @@ pub(super) fn keep_superseded(logs: &LogManager, tp: TopicPartition) -> Result<(
 }
 
 impl ReplicaManager {
-    /// Sets the replicas that an earlier state of the current metadata log assigned to this broker, each with the log
-    /// directory that recorded it. Call it before the first metadata image is applied. Other logs that are found at
-    /// startup count as strays.
+    /// Sets the replicas, each with its log directory, that were assigned to this broker before it restarted. Call it
+    /// before the first metadata image is applied. If these replicas are no longer assigned, their logs may be deleted;
+    /// other unassigned logs found at startup are kept as strays.
     pub fn set_earlier_assignment(&self, replicas: HashSet<(DirectoryId, TopicPartition)>) {
         *self.earlier_assignment.lock() = replicas;
     }
 
-    /// Whether the broker's open log of the partition is superseded: the partition has since been recovered with an
-    /// empty log.
+    /// Whether the broker's open log of the partition is obsolete, because an operator has since forced the partition
+    /// to restart with an empty log (`ottla partitions recover`).
     pub(super) fn has_superseded_log(&self, tp: TopicPartition, image: &ClusterImage) -> bool {
         let reset = image.log_resets.get(&tp).copied();
         reset.is_some() && is_superseded(reset, self.shared.logs.get(tp).and_then(|log| log.latest_epoch()))
@@ -65,7 +65,8 @@ impl ReplicaManager {
         .await;
     }
 
-    /// Deletes a log that is not in use, or keeps it as a stray.
+    /// Deletes the log of a partition that is no longer assigned to this broker, or renames it and keeps it as a stray
+    /// replica if deleting it is not known to be safe.
     async fn release_log(&self, tp: TopicPartition, image: &ClusterImage, was_assigned: bool) {
         let (logs, hints) = (Arc::clone(&self.shared.logs), self.hints.clone());
         let (log, reset) = (logs.get(tp), image.log_resets.get(&tp).copied());
@@ -112,7 +113,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Removes the stray replicas that are no longer needed according to the metadata `image`.
+    /// Deletes the stray replicas (unassigned logs that the broker has kept on disk) that are no longer needed
+    /// according to the metadata `image`.
     pub(super) async fn remove_obsolete_strays(&self, image: &ClusterImage) {
         let mut deleted_topics = BTreeSet::<TopicId>::new();
         let mut moved = Vec::new();

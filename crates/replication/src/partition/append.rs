@@ -76,7 +76,7 @@ impl PendingAppendHandle {
     }
 }
 
-/// The sending side of an [`PendingAppendHandle`].
+/// The sending side of a [`PendingAppendHandle`], through which the append's results are reported.
 struct PendingAppendSenders {
     appended: AppendResultSender,
     done: AppendResultSender,

@@ -42,7 +42,8 @@ impl Partition {
         Some(bounds)
     }
 
-    /// Handles a follower's compaction report. Call it before the fetch that carries the report.
+    /// Handles a follower's report of how far it has compacted its log. Call it before handling the fetch that carries
+    /// the report.
     pub fn on_follower_compaction(&self, from: BrokerId, epoch: LeaderEpoch, progress: CompactionProgress) {
         let mut after = DeferredActions::default();
         self.core.lock().event(self, &mut after, |state, facts| {
@@ -51,7 +52,8 @@ impl Partition {
         self.run_deferred(after);
     }
 
-    /// Applies the bounds for removing tombstones and transaction markers that the leader of `epoch` has sent.
+    /// Applies the offsets, sent by the leader of `epoch`, below which compaction may remove tombstones and transaction
+    /// markers.
     pub fn on_leader_removal_bounds(&self, epoch: LeaderEpoch, bounds: TombstoneRemovalBounds) {
         let mut core = self.core.lock();
         if core.state.check_follows(epoch).is_ok() {

@@ -24,7 +24,7 @@ impl Partition {
         })
     }
 
-    /// Handles the status that a follower reports in addition to its log position.
+    /// Handles the status that a follower reports with its fetch, such as whether its disk is full.
     pub fn on_follower_condition(&self, from: BrokerId, epoch: LeaderEpoch, condition: FollowerStatus) {
         let mut after = DeferredActions::default();
         self.core.lock().event(self, &mut after, |state, facts| {

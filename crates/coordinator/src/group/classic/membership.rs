@@ -280,7 +280,7 @@ pub(super) fn reject_parked(
     reject_parked_sync(member, error, fx);
 }
 
-/// Rejects a member's parked SyncGroup request. Returns false if there is none.
+/// Rejects a member's SyncGroup request that is waiting for the leader's assignment. Returns false if there is none.
 pub(super) fn reject_parked_sync(
     member: &mut ClassicMember,
     error: ErrorCode,

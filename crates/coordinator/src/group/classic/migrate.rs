@@ -139,7 +139,8 @@ impl ClassicGroup {
         Ok((former, embedded::identified(&subscription.owned, view)))
     }
 
-    /// Stops any rebalance in progress: tells parked members to rejoin, and cancels all timers.
+    /// Stops any rebalance in progress: tells the members that are waiting for a JoinGroup or SyncGroup response to
+    /// rejoin, and cancels all timers.
     pub(in super::super) fn dissolve(&mut self, fx: &mut GroupEventContext<'_>) {
         self.reject_all_parked(ErrorCode::RebalanceInProgress, fx);
         for member_id in self.members.keys().chain(&self.pending) {

@@ -72,9 +72,9 @@ pub(super) enum ClassicGroupState {
 /// The remaining time for which a group's first rebalance may wait for more members (KIP-134).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct InitialRebalanceDelay {
-    /// The length of the current wait.
+    /// The length of the current wait for more members, in milliseconds.
     pub(super) delay_ms: u64,
-    /// The time that remains after the current wait.
+    /// How much longer the first rebalance may be delayed after the current wait ends, in milliseconds.
     pub(super) remaining_ms: u64,
     /// Whether a member joined during the current wait.
     pub(super) joined_since: bool,
@@ -91,7 +91,7 @@ impl ClassicGroupState {
     }
 }
 
-/// A group and its members.
+/// A group that uses the classic rebalance protocol (JoinGroup and SyncGroup), and its members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ClassicGroup {
     id: GroupId,
@@ -109,7 +109,7 @@ pub(super) struct ClassicGroup {
     static_members: BTreeMap<InstanceId, MemberId>,
     /// Member ids that were returned with MEMBER_ID_REQUIRED and have not been used to join yet.
     pending: BTreeSet<MemberId>,
-    /// Members of this generation that have not synced yet.
+    /// The members of this generation that have not sent SyncGroup yet.
     pending_sync: BTreeSet<MemberId>,
     /// The topics that the members subscribe to, or `None` if they cannot be determined.
     subscribed: Option<BTreeSet<Arc<str>>>,
@@ -164,7 +164,8 @@ impl ClassicGroup {
         self.protocol_type.as_deref().unwrap_or_default()
     }
 
-    /// Returns a copy without the in-memory state, if the group has not changed since its last record.
+    /// Returns a copy of the group as replaying the log would rebuild it, without in-memory state. Returns `None` if
+    /// the group has changed since its last record.
     #[cfg(test)]
     pub(super) fn at_rest(&self) -> Option<Self> {
         let is_at_rest = matches!(self.state, ClassicGroupState::Empty | ClassicGroupState::Stable)
@@ -182,7 +183,7 @@ impl ClassicGroup {
         (is_at_rest && self.waiting() == 0).then_some(group)
     }
 
-    /// Returns the number of parked requests.
+    /// Returns the number of JoinGroup and SyncGroup requests that are waiting for the rebalance.
     pub(super) fn waiting(&self) -> usize {
         self.members
             .values()
@@ -291,7 +292,7 @@ impl ClassicGroup {
             .with_group_type(StrBytes::from_static_str(GroupKind::Classic.name()))
     }
 
-    /// Finishes loading by starting the members' session timers.
+    /// Starts the members' session timers after the group has been loaded from `__consumer_offsets`.
     pub(super) fn loaded(&mut self, fx: &mut GroupEventContext<'_>) {
         for member in self.members.values() {
             fx.start_session(&self.id, &member.id, member.session_timeout());

@@ -152,7 +152,7 @@ impl ClassicGroup {
         fx.cancel(&TimerKey::Sync(self.id.clone()));
     }
 
-    /// Clears all assignments and rejects the parked SyncGroup requests.
+    /// Clears all assignments and rejects the SyncGroup requests that are waiting for the leader's assignment.
     pub(super) fn reset_assignments(&mut self, error: ErrorCode, fx: &mut GroupEventContext<'_>) {
         for member in self.members.values_mut() {
             member.assignment = Bytes::new();
@@ -202,7 +202,7 @@ impl ClassicGroup {
         true
     }
 
-    /// Whether the current generation's record fits in a batch that already contains the given number of bytes.
+    /// Whether the current generation's record fits in a record batch that already contains `beside` bytes.
     pub(in super::super) fn can_be_written(&self, beside: usize, fx: &GroupEventContext<'_>) -> bool {
         if self.protocol.is_none() && !self.members.is_empty() {
             return false;

@@ -295,7 +295,7 @@ impl ConsumerGroup {
             })
     }
 
-    /// Starts a member's join timer, unless it is already running.
+    /// Starts the timer by which a classic member of this consumer group must rejoin, unless it is already running.
     fn expect_join(&self, id: &MemberId, member_info: &MemberSubscription, fx: &mut GroupEventContext<'_>) {
         let key = TimerKey::MemberJoin(self.id.clone(), id.clone());
         fx.schedule_unless_set(key, milliseconds(member_info.rebalance_timeout_ms));

@@ -22,7 +22,7 @@ use crate::group::{
     views::GroupKind,
 };
 
-/// The member types in a ConsumerGroupDescribe response (KIP-1099).
+/// The `MemberType` value for a member that uses the classic protocol, in a ConsumerGroupDescribe response (KIP-1099).
 const CLASSIC_MEMBER: i8 = 0;
 const CONSUMER_MEMBER: i8 = 1;
 

@@ -99,7 +99,8 @@ impl HeartbeatContext<'_> {
         member_info
     }
 
-    /// Whether this is a full request, which gets a full response. Members send one when they join and after an error.
+    /// Whether the heartbeat sets all of the member's fields instead of only the changed ones, in which case the
+    /// response includes the full assignment. Members send such a heartbeat when they join and after an error.
     fn is_full(&self) -> bool {
         let body = self.body;
         let subscribes = body.subscribed_topic_names.is_some() || body.subscribed_topic_regex.is_some();
@@ -188,7 +189,7 @@ impl ConsumerGroup {
         self.slot_of(id, beat.body, owned)
     }
 
-    /// Records a member and its metadata. Returns true if the change requires a new group epoch.
+    /// Adds a member to the group or updates its metadata. Returns true if the change requires a new group epoch.
     pub(super) fn admit(
         &mut self,
         id: &MemberId,

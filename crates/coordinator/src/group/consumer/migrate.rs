@@ -201,7 +201,8 @@ fn former_members(
 }
 
 impl ConsumerGroup {
-    /// Whether only classic members remain without these members, and the group may then be downgraded.
+    /// Whether removing the members `ids` would leave only classic protocol members, and the migration policy allows
+    /// the group to be downgraded.
     fn may_be_classic_without(&self, ids: &[MemberId], config: &GroupConfig) -> bool {
         let classic = ids.iter().filter(|id| self.uses_classic_protocol(id)).count();
         let left = self.store.len() - ids.len();
@@ -212,7 +213,8 @@ impl ConsumerGroup {
             && config.consumer_migration_policy.allows_downgrade()
     }
 
-    /// Returns the static member that a joining classic member replaces, if replacing it ends the consumer group.
+    /// Returns the static member that a joining classic member replaces, if that is the group's last KIP-848 member and
+    /// the group is therefore downgraded.
     fn replaced_last_member(&self, join: &JoinContext<'_>, config: &GroupConfig) -> Option<MemberId> {
         let instance = join.body.group_instance_id.as_deref()?;
         let holder = self.store.static_member(instance)?;

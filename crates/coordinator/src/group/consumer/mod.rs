@@ -89,8 +89,8 @@ impl ConsumerGroupState {
 pub(super) struct ConsumerGroup {
     id: GroupId,
     store: ConsumerGroupRecordStore,
-    /// The version of the topic metadata snapshot that the group epoch reflects. It is `None` after the group is loaded
-    /// from the log.
+    /// The version of the topic metadata snapshot that was last checked for changes to the subscribed topics. It is
+    /// `None` after the group is loaded from the log.
     topics_seen: Option<u64>,
     /// A cache of compiled regular expressions, so that each is compiled only once.
     compiled: CompiledPatterns,
@@ -218,7 +218,7 @@ impl ConsumerGroup {
         changes.into_iter().map(|change| self.change(change)).collect()
     }
 
-    /// Finishes loading by starting the members' session and revocation timers.
+    /// Starts the members' session and revocation timers after the group has been loaded from `__consumer_offsets`.
     pub(super) fn loaded(&self, fx: &mut GroupEventContext<'_>) {
         for (id, subscription) in self.store.members() {
             self.start_session(id, fx);
@@ -241,7 +241,7 @@ impl ConsumerGroup {
         fx.start_session(&self.id, id, milliseconds(timeout_ms));
     }
 
-    /// Starts a member's revocation timer.
+    /// Starts the timer by which a member must acknowledge that it has revoked its partitions.
     fn expect_revocation(&self, id: &MemberId, timeout_ms: i32, fx: &mut GroupEventContext<'_>) {
         let key = TimerKey::Revocation(self.id.clone(), id.clone());
         fx.schedule(key, milliseconds(timeout_ms));

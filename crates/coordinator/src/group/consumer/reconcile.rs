@@ -23,11 +23,12 @@ use crate::group::{
     records::{CurrentAssignment, MemberState},
 };
 
-/// The error for a member in an unknown state, which must rejoin without any partitions.
+/// The error for a member whose stored reconciliation state is unknown to this version. The member must rejoin without
+/// any partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct MemberMustRejoinError;
 
-/// The inputs of one reconciliation step.
+/// The inputs for moving one member's current assignment a step towards its target assignment (KIP-848 reconciliation).
 #[derive(Debug)]
 pub(super) struct ReconciliationStep<'a, F> {
     /// The member's current assignment.

@@ -21,7 +21,7 @@ use crate::group::{
 pub struct PersistedConsumerGroupState {
     /// The group epoch and the metadata hash of the subscribed topics.
     pub group: Option<ConsumerGroupMetadata>,
-    /// The topic metadata that Kafka wrote up to 4.0.
+    /// The subscribed topics' metadata, from a record type that only Kafka 4.0 and earlier write.
     pub partition_metadata: Option<Arc<PartitionMetadata>>,
     /// The epoch of the target assignment.
     pub target_epoch: Option<GroupEpoch>,
@@ -196,7 +196,7 @@ impl ConsumerGroupRecordStore {
         self.records.group.unwrap_or_default().epoch
     }
 
-    /// Returns the metadata hash of the subscribed topics at the start of the epoch.
+    /// Returns the hash of the subscribed topics' metadata that was recorded when the current group epoch began.
     pub(super) fn metadata_hash(&self) -> i64 {
         self.records.group.unwrap_or_default().metadata_hash
     }
@@ -282,7 +282,7 @@ impl ConsumerGroupRecordStore {
         self.pattern_users.contains_key(pattern)
     }
 
-    /// Returns the latest resolution of a regular expression.
+    /// Returns the topics that a subscribed regular expression matched when it was last evaluated.
     pub(super) fn resolved(&self, pattern: &str) -> Option<&Arc<ResolvedPattern>> {
         self.records.patterns.get(pattern)
     }

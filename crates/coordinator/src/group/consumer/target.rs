@@ -33,9 +33,9 @@ const FRAMING: usize = 64;
 
 /// The number of members plus partitions up to which the cost of computing an assignment is negligible.
 const SMALL: usize = 2_000;
-/// The number of members plus partitions that adds one millisecond to the pause between two target assignments. Each
-/// member or partition takes at most a microsecond to assign, so the pause is at least a hundred times as long as the
-/// computation.
+/// Determines the minimum delay between two target assignment computations: one millisecond for every this many members
+/// plus partitions. Each member or partition takes at most a microsecond to assign, so the delay is at least a hundred
+/// times as long as the computation.
 const PER_MS_OF_PAUSE: usize = 10;
 
 /// Returns the minimum delay in milliseconds between an assignment of this size and the next one.
@@ -249,7 +249,7 @@ impl ConsumerGroup {
         self.assignor(fx.config).assign(&problem)
     }
 
-    /// Takes a member one step towards its target.
+    /// Moves a member's current assignment one step towards its target assignment.
     pub(super) fn reconcile(
         &mut self,
         id: &MemberId,

@@ -139,7 +139,7 @@ impl<S: CoordinatorShard> ActiveShardEventLoop<'_, S> {
         })
     }
 
-    /// Applies appended records to the shard, as loading the log would.
+    /// Applies a transaction's appended records to the coordinator's state, as replaying the log would.
     fn apply_appended(&mut self, producer: ProducerId, base: Offset, records: &[CoordinatorRecord]) {
         let mut offset = base;
         for record in records {

@@ -26,7 +26,7 @@ const CHUNKS_PER_FLUSH: u32 = 64;
 /// How often a throttled move checks whether the rate limit has changed.
 const THROTTLE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The reason why a move's task ends.
+/// How the task that moves a replica to another log directory ended.
 #[derive(Debug)]
 enum LogDirMoveOutcome {
     /// The replica is in the new directory.
@@ -48,11 +48,11 @@ enum DirectoryAssignmentOutcome {
     Rejected(ErrorCode),
     /// The controller rejected the last request, but an earlier request got no response and may have been recorded.
     RejectedAfterUnknown(ErrorCode),
-    /// The broker stops, or the replica is removed, before there is a response.
+    /// The outcome is unknown, because the broker stopped or the replica was removed before the controller responded.
     Unknown,
 }
 
-/// The state of the task that moves one replica.
+/// The state of the task that moves one replica to another log directory.
 pub(super) struct LogDirMoveTask {
     pub(super) manager: Arc<ReplicaManager>,
     pub(super) replica: Arc<Partition>,
@@ -180,7 +180,8 @@ impl LogDirMoveTask {
         }
     }
 
-    /// Pauses the replica and completes the move. Returns `None` if that must be retried later.
+    /// Pauses writes to the replica, copies the remaining records and replaces the current log with the future log.
+    /// Returns `None` if that must be retried later.
     async fn swap(&self) -> Option<LogDirMoveOutcome> {
         let tp = self.replica.tp();
         // Keep the reconciler from reporting the old directory while this task reports the new one.

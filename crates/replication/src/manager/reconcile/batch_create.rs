@@ -18,7 +18,8 @@ impl ReplicaManager {
         self.shared.logs.directory_of(tp).is_none() && !self.partitions.read().contains_key(&tp)
     }
 
-    /// Calls [`storage::LogManager::create_ahead`] for the partitions whose log directory the metadata names.
+    /// Creates the logs of new partitions in bulk before their replicas are opened, for the partitions that the
+    /// metadata assigns to a log directory. See [`storage::LogManager::create_ahead`].
     pub(super) async fn create_ahead(
         &self,
         partitions: &[TopicPartition],

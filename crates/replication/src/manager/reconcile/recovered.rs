@@ -5,7 +5,7 @@ use protocol::TopicPartition;
 use super::super::{HostedReplica, ReplicaManager};
 
 impl ReplicaManager {
-    /// Reconciles the offline replicas among `recovered`, whose logs are usable again. Watchers of
+    /// Brings the offline replicas among `recovered` back online, because their logs are usable again. Watchers of
     /// [`ReplicaManager::failures`] are notified, because the controller may have no other replica to elect.
     pub async fn replicas_recovered(&self, recovered: impl IntoIterator<Item = TopicPartition> + Send) {
         let applied = self.applying.lock().await;

@@ -20,7 +20,7 @@ pub enum MemberState {
     UnrevokedPartitions,
     /// The member is waiting for partitions that other members have not released yet.
     UnreleasedPartitions,
-    /// A state from a newer Kafka version. The member must rejoin.
+    /// A state that was written by a newer Kafka version and is unknown here. The member must rejoin.
     Unknown,
 }
 

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::wire::{WireReader, WireWriter};
 
-/// The tag of the metadata hash, which Kafka added in 4.1.
+/// The tagged field number of the topic metadata hash, which Kafka added to the group's record in 4.1.
 const METADATA_HASH: u32 = 0;
 
 /// A group's epoch, and the hash of its topics' metadata in that epoch.

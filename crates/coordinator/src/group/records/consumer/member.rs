@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::super::{super::ids::InstanceId, RecordError};
 use crate::wire::{WireReader, WireWriter};
 
-/// The tag of the metadata that only classic members have.
+/// The tagged field number of the metadata that only classic protocol members have.
 const CLASSIC: u32 = 0;
 
 /// A member's metadata and subscription, accumulated from its heartbeats or taken from its last JoinGroup request.
@@ -19,7 +19,7 @@ pub struct MemberSubscription {
     pub rack_id: Option<Arc<str>>,
     /// The client id of its last request.
     pub client_id: Arc<str>,
-    /// The address of its last request.
+    /// The client address from which the member's last request came.
     pub client_host: Arc<str>,
     /// The topics that it subscribes to by name.
     pub topics: BTreeSet<Arc<str>>,

@@ -32,19 +32,19 @@ use crate::wire::{WireReader, WireWriter};
 /// A change to one key of a KIP-848 group. `None` is a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConsumerGroupChange {
-    /// Key 3: the group's epoch.
+    /// Record key version 3: the group's epoch.
     Group(Option<ConsumerGroupMetadata>),
-    /// Key 4: the topic metadata that Kafka wrote up to 4.0. It is read only so that it can be deleted.
+    /// Record key version 4: the topic metadata that Kafka wrote up to 4.0. It is read only so that it can be deleted.
     PartitionMetadata(Option<Arc<PartitionMetadata>>),
-    /// Key 5: a member and what it subscribes to.
+    /// Record key version 5: a member and its subscription.
     Member(MemberId, Option<Arc<MemberSubscription>>),
-    /// Key 6: the epoch for which the target assignment was computed.
+    /// Record key version 6: the group epoch for which the target assignment was computed.
     TargetEpoch(Option<GroupEpoch>),
-    /// Key 7: a member's target assignment.
+    /// Record key version 7: a member's target assignment.
     Target(MemberId, Option<Arc<Assignment>>),
-    /// Key 8: a member's current assignment and reconciliation state.
+    /// Record key version 8: a member's current assignment and reconciliation state.
     Current(MemberId, Option<Arc<CurrentAssignment>>),
-    /// Key 16: the topics that a regular expression matches.
+    /// Record key version 16: the topics that a regular expression matches.
     Pattern(Arc<str>, Option<Arc<ResolvedPattern>>),
 }
 

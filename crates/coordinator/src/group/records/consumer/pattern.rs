@@ -10,8 +10,8 @@ use crate::wire::{WireReader, WireWriter};
 pub struct ResolvedPattern {
     /// The topics whose names it matches.
     pub topics: BTreeSet<Arc<str>>,
-    /// In Kafka, the offset of the metadata that was used. Ottla writes 0, which is older than any metadata, so a
-    /// coordinator that loads the record resolves the expression again.
+    /// In Kafka, the metadata log offset at which the expression was resolved. Ottla writes 0, which is older than any
+    /// metadata, so a coordinator that loads the record resolves the expression again.
     pub version: i64,
     /// When the expression was resolved, in milliseconds since 1970.
     pub timestamp_ms: i64,
