@@ -87,7 +87,7 @@ pub fn checked(iterations: u32) -> anyhow::Result<NonZeroU32> {
     let (least, limit) = (ITERATIONS.start(), ITERATIONS.end());
     ensure!(
         ITERATIONS.contains(&iterations),
-        "{iterations} iterations are outside the allowed range of {least} to {limit}"
+        "{iterations} SCRAM iterations are outside the allowed range of {least} to {limit}"
     );
     NonZeroU32::new(iterations).context("0 iterations")
 }

@@ -65,7 +65,8 @@ fn resolve_with(
         if let Some((name, _)) = key[PREFIX.len()..].split_once(".param.") {
             ensure!(
                 settings.contains_key(&format!("{PREFIX}{name}.class")),
-                "{key} configures no provider: {PREFIX}{name}.class is not set. Check the provider's name"
+                "{key} configures no provider, because the config provider that it refers to is undefined: \
+                 {PREFIX}{name}.class is not set. Check the provider's name"
             );
         }
     }
@@ -133,7 +134,7 @@ impl ConfigProvider {
                 other.starts_with(&own) && **other != key && **other != format!("{own}class")
             };
             match settings.keys().find(is_unknown) {
-                Some(unknown) => bail!("unknown configuration key {unknown:?}; this provider has only {key}"),
+                Some(unknown) => bail!("unknown configuration key {unknown:?}; this config provider has only {key}"),
                 None => Ok(settings
                     .get(&key)
                     .map(|value| value.trim())
@@ -163,7 +164,7 @@ impl ConfigProvider {
     fn get(&self, path: &str, key: &str, environment: EnvironmentLookup<'_>) -> anyhow::Result<String> {
         match self {
             Self::File(_) | Self::Directory(_) if path.is_empty() => {
-                bail!("the placeholder has no path; write ${{provider:path:key}}")
+                bail!("the config provider placeholder has no path; write ${{provider:path:key}}")
             }
             Self::File(allowed) => {
                 // Kafka reads these files as UTF-8, unlike other properties files.

@@ -20,7 +20,7 @@ pub fn watch() -> anyhow::Result<CancellationToken> {
                 _ = interrupt.recv() => {}
             }
             if reported_before {
-                tracing::warn!("received a second signal; exiting immediately");
+                tracing::warn!("received a second termination signal; exiting immediately");
                 std::process::exit(FORCED_EXIT_CODE);
             }
             tracing::info!("received a termination signal; shutting down");

@@ -118,10 +118,10 @@ impl InitialScramCredentials {
         if !unknown.is_empty() {
             tracing::warn!(
                 users = ?unknown,
-                "these users from `ottla format --add-scram` were not created, because the controller that \
+                "the listed users from `ottla format --add-scram` were not created, because the controller that \
                  bootstrapped the cluster was formatted without them. If the cluster is empty, format all \
-                 controllers again with them. Otherwise add them with `ottla users set-password` through a \
-                 listener without authentication"
+                 controllers again with them. Otherwise add them with `ottla users set-password` through a listener \
+                 without authentication"
             );
         }
         let path = dir.join(FILE_NAME);

@@ -39,7 +39,7 @@ pub enum HandshakeError {
     )]
     OwnId(BrokerId),
     /// An id in the peer's handshake message is not 16 bytes long.
-    #[error("node {0} sent an id that is not 16 bytes long")]
+    #[error("node {0} sent a UUID in its handshake that is not 16 bytes long")]
     MalformedId(BrokerId),
     /// The calling controller's directory id differs from the one that the quorum has recorded for that voter.
     #[error(
@@ -56,8 +56,8 @@ pub enum HandshakeError {
     },
     /// The message is addressed to an earlier quorum member that had this controller's id and a different disk.
     #[error(
-        "controller {caller} has another directory id on record for controller {own}, so the disk with directory \
-         id {directory} is not a voter in that controller's quorum"
+        "controller {caller} has another directory id on record for controller {own}, so this disk, with directory \
+         id {directory}, is not a voter in that controller's quorum"
     )]
     OtherMember {
         /// The calling controller.

@@ -92,7 +92,7 @@ pub(crate) async fn introduce(
     };
     timeout(PROBE_TIMEOUT, asking)
         .await
-        .unwrap_or_else(|_| Err(Status::deadline_exceeded("the probe timed out")))
+        .unwrap_or_else(|_| Err(Status::deadline_exceeded("the broker liveness probe timed out")))
 }
 
 fn was_rejected(error: &(dyn Error + 'static)) -> bool {

@@ -108,7 +108,7 @@ impl SessionService {
             .map_err(|_| Status::deadline_exceeded("timed out waiting for the broker's registration"))??;
         let Some(FromBroker::Register(register)) = first.and_then(|first| first.message) else {
             return Err(Status::invalid_argument(
-                "a broker session must begin with a registration",
+                "a broker's session with the controller must begin with a registration request",
             ));
         };
         self.identity.check_other(register.hello.as_ref())?;
@@ -295,7 +295,7 @@ async fn listen(
             }
             Ok(None) => return,
             Err(status) => {
-                tracing::debug!(%broker, %status, "a session's stream broke");
+                tracing::debug!(%broker, %status, "the gRPC stream of a broker's session with the controller failed");
                 return;
             }
         }

@@ -158,7 +158,7 @@ impl ClusterImage {
     ) -> Result<AppliedEntry, ApplyError> {
         let damaged = |what| ApplyError::Damaged { offset, what };
         if let Some(last) = self.offset.filter(|&last| offset <= last) {
-            return Err(damaged(format!("the image already holds offset {last}")));
+            return Err(damaged(format!("the metadata image already holds offset {last}")));
         }
         let mut folded = AppliedEntry {
             image: self,
@@ -174,13 +174,13 @@ impl ClusterImage {
         check_version(offset, entry)?;
         let claim = ClaimId::from_slice(&entry.claim_id).ok_or_else(|| {
             damaged(format!(
-                "the leadership claim id has {} bytes, not 16",
+                "the id in the controller's leadership record has {} bytes, not 16",
                 entry.claim_id.len()
             ))
         })?;
         if entry.makes_claim {
             if claim.is_zero() {
-                return Err(damaged("the leadership claim id is all zeroes".to_owned()));
+                return Err(damaged("the id in the controller's leadership record is all zeroes".to_owned()));
             }
             next.claim = claim;
             next.claim_history.record(offset, (epoch, claim));
@@ -361,7 +361,7 @@ impl ClusterImage {
         let id = records::topic_id(&record.topic_id)?;
         let name = TopicName::new(&record.name).map_err(|error| error.to_string())?;
         if self.topics.contains_key(&id) || self.topic_ids.contains_key(&name) {
-            return contradiction(format!("topic {name} ({id}) exists"));
+            return contradiction(format!("topic {name} ({id}) exists already"));
         }
         self.topic_ids.insert(name.clone(), id);
         let partitions = OrdMap::new();
@@ -528,7 +528,7 @@ impl ClusterImage {
             Ok(())
         } else {
             let so = if record.removed { "not" } else { "already" };
-            contradiction(format!("the ACL is {so} there: {acl}"))
+            contradiction(format!("the ACL is {so} present: {acl}"))
         }
     }
 
@@ -569,7 +569,7 @@ impl ClusterImage {
         match (self.lineage, lineage) {
             (Some(known), Some(new)) if known.id != new.id => {
                 return contradiction(format!(
-                    "the metadata log's lineage {} cannot change to {}",
+                    "the metadata log's unique id (lineage) {} cannot change to {}",
                     known.id, new.id
                 ));
             }

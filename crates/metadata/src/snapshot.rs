@@ -196,7 +196,7 @@ impl SnapshotReader {
         }
         let claim = ClaimId::from_slice(&header.claim_id).ok_or_else(|| {
             SnapshotError::Damaged(format!(
-                "the leadership claim id has {} bytes, not 16",
+                "the id in the controller's leadership record has {} bytes, not 16",
                 header.claim_id.len()
             ))
         })?;
@@ -208,7 +208,7 @@ impl SnapshotReader {
         let deleted_topics = DeletedTopics::decode(&header.deleted_topics)
             .ok_or_else(|| SnapshotError::Damaged("the list of deleted topics is truncated".to_owned()))?;
         let claim_history = ControllerLeadershipHistory::decode(&header.claim_changes).ok_or_else(|| {
-            SnapshotError::Damaged("an earlier leadership claim has an invalid id".to_owned())
+            SnapshotError::Damaged("an earlier controller leadership record has an invalid id".to_owned())
         })?;
         Ok(Self {
             image: ClusterImage {

@@ -114,7 +114,7 @@ fn replicas_leave_a_lost_broker_and_a_decommissioned_one() {
     cluster.kill(&[5]);
     wait_until_replicated_without(&cluster, 5);
     let output = cluster.run("brokers decommission 4");
-    assert!(output.contains("broker 4 is unregistered"), "{output}");
+    assert!(output.contains("broker 4 is now unregistered"), "{output}");
     wait_until_replicated_without(&cluster, 4);
     let refused = cluster.command("brokers drain 3").output().unwrap();
     let refused = String::from_utf8(refused.stderr).unwrap();

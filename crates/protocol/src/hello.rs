@@ -60,8 +60,8 @@ pub enum HandshakeMismatch {
     },
     /// The peer's quorum has a different directory id for this node.
     #[error(
-        "node {peer} knows controller {own} by directory {expected}, and this is directory {found}, which has no vote: \
-         mount the disk whose meta.properties names {expected}, and start controller {own} on it"
+        "node {peer} knows controller {own} by directory {expected}, and this is directory {found}, which has no \
+         vote in the quorum: mount the disk whose meta.properties names {expected}, and start controller {own} on it"
     )]
     WrongDirectory {
         /// The peer.

@@ -16,7 +16,7 @@ use crate::metric_names;
 
 /// The disk queue is full, or the pool has been shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the disk queue is full")]
+#[error("the disk queue is full: too many disk operations are waiting")]
 pub(crate) struct DiskQueueFull;
 
 /// The number of jobs that a serial executor runs before it yields its pool thread to other work.
@@ -263,7 +263,7 @@ fn push_task(mut ready: MutexGuard<'_, ReadyTaskQueue>, task: DiskTask) {
 /// no result.
 fn run<T: Default>(job: impl FnOnce() -> T) -> T {
     catch_unwind(AssertUnwindSafe(job)).unwrap_or_else(|_| {
-        tracing::error!("a disk job panicked");
+        tracing::error!("a job on the disk I/O thread pool panicked");
         T::default()
     })
 }

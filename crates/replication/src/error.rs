@@ -69,12 +69,12 @@ pub enum FollowerFetchError {
     /// The follower's log start offset is above the leader's. The leader first checks whether its own retention can
     /// delete those records too, and the follower retries.
     #[error(
-        "the follower's log starts later than the leader's; retry after the leader has applied retention"
+        "the follower's log start offset is higher than the leader's; retry after the leader has applied retention"
     )]
     RetentionPending,
     /// The follower is in the ELR, and its log starts later than the leader's. It must leave the ELR before its log is
     /// copied again from the leader, because it could otherwise be elected while its log is empty.
-    #[error("the follower is in the ELR but lacks the start of the leader's log")]
+    #[error("the follower is an eligible leader replica (ELR) but lacks the first records of the leader's log")]
     IncompleteLog,
 }
 
@@ -119,7 +119,7 @@ pub enum PartitionReadError {
     #[error("the log is corrupt")]
     Corrupt,
     /// The disk queue is full. A retry may succeed.
-    #[error("the disk queue is full")]
+    #[error("the disk queue is full: too many disk operations are waiting")]
     Busy,
 }
 
@@ -178,7 +178,7 @@ pub enum PartitionAppendError {
     #[error("the log could not be written")]
     Storage,
     /// The disk queue is full. Nothing was appended.
-    #[error("the disk queue is full")]
+    #[error("the disk queue is full: too many disk operations are waiting")]
     Busy,
 }
 
@@ -210,7 +210,8 @@ pub enum ReplicationError {
     Role(#[from] RoleError),
     /// The batches do not start at the follower's log end offset. The follower restarts replication from its log end
     /// offset.
-    #[error("the replicated batches expect the log to end at offset {previous}, but it ends at {log_end}")]
+    #[error("the batches from the leader must be appended at offset {previous}, but the follower's log ends at \
+        {log_end}")]
     NotNext {
         /// The log end offset that the leader assumed the follower to have.
         previous: Offset,
@@ -218,7 +219,7 @@ pub enum ReplicationError {
         log_end: Offset,
     },
     /// The leader's response refers to an earlier state of the log. The follower fetches again.
-    #[error("the leader's response is outdated: the log now ends at {log_end}")]
+    #[error("the leader's fetch response is outdated: the follower's log now ends at {log_end}")]
     Outdated {
         /// The current log end offset.
         log_end: Offset,
@@ -227,7 +228,8 @@ pub enum ReplicationError {
     #[error("the replicated batches are corrupt")]
     Damaged,
     /// A batch has a later epoch than the leader that sent it, so it cannot belong to that leader's log.
-    #[error("a batch of epoch {found} came from the leader of epoch {leader_epoch}")]
+    #[error("a replicated batch has leader epoch {found}, which is newer than the sending leader's epoch \
+        {leader_epoch}")]
     LaterEpoch {
         /// The batch's leader epoch.
         found: LeaderEpoch,
@@ -238,6 +240,6 @@ pub enum ReplicationError {
     #[error("the disk is full, or no file descriptors are left")]
     Exhausted,
     /// The disk queue is full. The operation can be retried.
-    #[error("the disk queue is full")]
+    #[error("the disk queue is full: too many disk operations are waiting")]
     Busy,
 }

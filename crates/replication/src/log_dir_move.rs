@@ -101,7 +101,8 @@ pub(crate) enum LogDirMoveError {
     #[error("{0}")]
     Full(FullDisk),
     /// The future log did not catch up with the current log even though writes to the replica were paused.
-    #[error("the future log did not catch up with the current log, although the replica was paused")]
+    #[error("the future log did not catch up with the current log, although appends to the replica were paused for \
+        the log directory move")]
     Stuck,
 }
 

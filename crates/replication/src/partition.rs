@@ -369,7 +369,7 @@ impl Partition {
         self.shared.runtime.spawn(async move {
             let outcome = response.await;
             if let Err(error) = &outcome {
-                log_change!(partition, InSyncSet, %error, "the ISR change was not confirmed");
+                log_change!(partition, InSyncSet, %error, "the ISR change was not confirmed by the controller");
             }
             let mut after = DeferredActions::default();
             partition

@@ -14,7 +14,7 @@ pub enum CorruptionKind {
     #[error(transparent)]
     Batch(#[from] BatchError),
     /// A batch does not come after the one before it.
-    #[error("batch begins at offset {found}, which is below {expected}")]
+    #[error("batch begins at offset {found}, which is below the expected offset {expected}")]
     OffsetWentBack {
         /// The lowest offset the batch could have.
         expected: Offset,
@@ -30,7 +30,7 @@ pub enum CorruptionKind {
         next: Offset,
     },
     /// A batch has a lower leader epoch than the previous batch.
-    #[error("batch has leader epoch {found} after epoch {latest}")]
+    #[error("batch has leader epoch {found} after a batch with the higher epoch {latest}")]
     EpochWentBack {
         /// The epoch before it.
         latest: LeaderEpoch,

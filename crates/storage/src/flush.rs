@@ -31,7 +31,7 @@ pub enum FlushFailed {
     #[error(transparent)]
     Storage(#[from] Arc<StorageError>),
     /// The flusher was shut down.
-    #[error("the flusher is shut down")]
+    #[error("the log flusher is shut down")]
     ShutDown,
 }
 

@@ -75,7 +75,7 @@ impl DirectoryHealth {
         if first {
             tracing::error!(
                 dir = %self.path.display(), %reason,
-                "log directory is offline; it is used again after a restart"
+                "log directory is offline; the broker does not use it again until a restart"
             );
             self.notifier.ring();
         }
@@ -121,8 +121,8 @@ impl DirectoryHealth {
                 tracing::error!(%full, "the disk is full; all appends are rejected");
             }
             Some(full) => {
-                tracing::warn!(%full, "the disk is nearly full; clients' records are rejected or go to \
-             other brokers");
+                tracing::warn!(%full, "the disk is nearly full; produce requests are rejected, or partition \
+                    leadership moves to other brokers");
             }
             None => tracing::info!(dir = %self.path.display(), "the disk has free space again"),
         }

@@ -373,7 +373,7 @@ impl Log {
     fn fail(&self, error: &StorageError) -> StorageError {
         let path = self.dir();
         let reason = self.failure.get_or_init(|| {
-            tracing::error!(log = %path.display(), %error, "log failed; it stays closed until a restart recovers it");
+            tracing::error!(log = %path.display(), %error, "log failed with a storage error; it stays closed until a broker restart recovers it");
             sync_failure::SyncFailure::note(&path, self.recovery_point());
             error.to_string()
         });

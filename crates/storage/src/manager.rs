@@ -416,8 +416,9 @@ impl LogManager {
         let marker = clean_shutdown::CleanShutdown {
             broker_epoch,
             segments: segments
-                .inspect_err(|error| tracing::warn!(dir = %path.display(), %error, "cannot write the list of segments at shutdown; the next \
-                 start cannot detect removed segment files"))
+                .inspect_err(|error| tracing::warn!(dir = %path.display(), %error, "cannot write the list of \
+                    segments at shutdown; the next start cannot detect segment files that were removed while the \
+                    broker was down"))
                 .ok(),
         };
         if let Err(error) = clean_shutdown::write_marker(path, &marker) {

@@ -45,7 +45,7 @@ pub struct IssuedCertificate {
 #[derive(Debug, thiserror::Error)]
 pub enum AuthorityError {
     /// The CA's own certificate or key cannot be used.
-    #[error("the CA cannot be used: {0}")]
+    #[error("the CA cannot be used to issue certificates: {0}")]
     Authority(#[source] rcgen::Error),
     /// A name is not valid in a certificate.
     #[error("{name:?} is not a valid name for a certificate: {source}")]

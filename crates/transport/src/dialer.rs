@@ -208,7 +208,7 @@ impl OutgoingSaslLogin {
         {
             *last = Some(Instant::now());
             let address = to.authority().map(http::uri::Authority::as_str);
-            tracing::warn!(address, user = self.credentials.user, %error, "cannot log in to another node");
+            tracing::warn!(address, user = self.credentials.user, %error, "cannot log in to another node with SASL");
         }
     }
 }

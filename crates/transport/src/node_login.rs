@@ -49,7 +49,7 @@ impl SaslServerResponse {
                 Self::Rejected(String::from_utf8_lossy(&reason).replace(char::is_control, " "))
             }
             3 => read_message(stream).await.map(|_| Self::NoSasl)?,
-            _ => return Err(failed("the port does not speak Ottla's node login")),
+            _ => return Err(failed("the port does not support Ottla's inter-node SASL login")),
         })
     }
 }
@@ -124,7 +124,7 @@ fn unexpected(reply: SaslServerResponse) -> io::Error {
         SaslServerResponse::NoSasl => failed(
             "the listener does not use SASL: give it the same protocol in listener.security.protocol.map on all nodes",
         ),
-        SaslServerResponse::Challenge(_) | SaslServerResponse::Accepted(_) => failed("the node does not follow the SASL mechanism"),
+        SaslServerResponse::Challenge(_) | SaslServerResponse::Accepted(_) => failed("the other node sent a response that is not valid for the SASL mechanism"),
     }
 }
 

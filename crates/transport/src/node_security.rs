@@ -54,7 +54,7 @@ pub enum NodeAuthentication {
 
 /// The keys or certificates of a listener for nodes cannot be used.
 #[derive(Debug, thiserror::Error)]
-#[error("the certificates of the internal port cannot be used (listener {listener})")]
+#[error("the certificates of the internal port cannot be used (listener {listener}, for traffic between nodes)")]
 pub struct NodeSecurityError {
     listener: String,
     source: TlsError,
@@ -97,7 +97,8 @@ impl NodeSecurity {
                 if settings.brokers.is_local {
                     return Err(error);
                 }
-                tracing::warn!(error = %error.source, "this controller cannot connect to the inter-broker listener");
+                tracing::warn!(error = %error.source, "this controller cannot connect to the inter-broker listener \
+                    of brokers, because it cannot load that listener's TLS settings");
                 Ok(LoadedListenerSecurity::default())
             })?;
             (brokers, controllers)

@@ -60,8 +60,9 @@ pub enum CertificateProblem {
     /// A client listener's renewed certificate does not chain to a CA in the trust store, although the previous
     /// certificate did.
     #[error(
-        "is issued by {issuer:?}, which does not chain to a CA in {trust_store} as the current certificate does: use a \
-         certificate of that CA with its intermediate certificates, or restart the node if clients trust the new CA"
+        "is issued by {issuer:?}, which does not chain to a CA in {trust_store}, unlike the certificate that it \
+         should replace: use a certificate from a CA in that trust store, with its intermediate certificates, or \
+         restart the node if clients trust the new CA"
     )]
     OtherAuthority {
         /// The issuer's distinguished name.
@@ -71,13 +72,13 @@ pub enum CertificateProblem {
     },
     /// The renewed key store lacks the issuer's certificate, which the previous key store included.
     #[error(
-        "is not signed by any certificate in its key store: append the certificate of its issuer {0:?} that the CA delivered \
-         with it, since an earlier one of that name may have another key"
+        "is not signed by any certificate in its key store: append the certificate of its issuer {0:?} that the CA \
+         delivered with it, because an older issuer certificate with the same name may have a different key"
     )]
     MissingIntermediate(String),
     /// The distinguished name has changed.
     #[error(
-        "has another subject than the current certificate, {0:?}: issue it for that subject, or set \
+        "has a different subject from the current certificate, {0:?}: issue it for that subject, or set \
          ssl.allow.dn.changes=true and restart"
     )]
     OtherSubject(String),

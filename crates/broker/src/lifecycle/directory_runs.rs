@@ -14,8 +14,9 @@ use storage::format::clean_shutdown::read_last_epoch;
 use tracing::warn;
 
 const FILE: &str = "registering";
-/// The maximum number of incarnation ids kept for processes that did not store their broker epoch. The process that
-/// registered last is among them, unless this many later processes reached no controller.
+/// The maximum number of incarnation ids that a log directory keeps for broker processes that died before storing their
+/// broker epoch. The last one that registered is lost only if this many later processes started without reaching a
+/// controller.
 const LIMIT: usize = 100;
 
 /// Durably adds this process's incarnation id to each log directory, and returns the ids that were already stored
@@ -48,8 +49,8 @@ pub(super) fn settle(directories: &[PathBuf], epoch: BrokerEpoch) {
             Err(error) => Err(error),
         };
         if let Err(error) = settled {
-            warn!(dir = %directory.display(), %error, "failed to remove the marker file `{FILE}` from a log \
-             directory; retrying at the next start");
+            warn!(dir = %directory.display(), %error, "failed to remove the file `{FILE}`, which lists earlier \
+                broker incarnation ids, from a log directory; retrying at the next start");
         }
     }
 }

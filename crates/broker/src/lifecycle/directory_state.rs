@@ -17,10 +17,12 @@ use super::directory_runs;
 use crate::control_plane::controller_client::VoterCache;
 use crate::control_plane::session::MetadataStore;
 
-/// The interval of [`MetadataStore::checkpoint`].
+/// The interval at which the position of the last applied metadata entry is written to the log directories
+/// ([`MetadataStore::checkpoint`]).
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(1);
 
-/// The stored state of all usable log directories.
+/// The registration state stored in all usable log directories: the last broker epoch, the applied metadata and the
+/// quorum's voters.
 #[derive(Debug)]
 pub(super) struct LogDirBrokerEpochStates {
     logs: Arc<LogManager>,
@@ -35,14 +37,14 @@ pub(super) struct LogDirBrokerEpochStates {
 struct LogDirBrokerEpochState {
     id: DirectoryId,
     epoch: Option<BrokerEpoch>,
-    /// The incarnation ids that earlier processes recorded in the directory. `None` if this process could not record
-    /// its own id.
+    /// The incarnation ids that earlier broker processes wrote to this log directory before they registered with the
+    /// controller. `None` if this process could not write its own id.
     runs: Option<DirectoryRuns>,
 }
 
 impl LogDirBrokerEpochStates {
-    /// Reads the stored state and records this process's incarnation id. `epochs` are in the order of
-    /// [`LogManager::directories`]. Blocking.
+    /// Reads the registration state from the log directories, and writes this process's incarnation id to them.
+    /// `epochs` are their last broker epochs, in the order of [`LogManager::directories`]. Blocking.
     pub(super) fn read(
         log_dirs: &[PathBuf],
         logs: Arc<LogManager>,
@@ -58,8 +60,8 @@ impl LogDirBrokerEpochStates {
         let (paths, ids): (Vec<PathBuf>, Vec<DirectoryId>) = online.into_iter().unzip();
         let voters = Arc::new(VoterCache::read(&paths));
         let runs = directory_runs::leave(&paths, incarnation).inspect_err(|error| {
-            warn!(%error, "cannot record this broker start in the log directories; a log \
-             directory restored from a backup may go undetected");
+            warn!(%error, "cannot record this broker process's incarnation id in the log directories; a log \
+                directory restored from a backup may go undetected");
         });
         let runs = runs.map_or_else(
             |_| vec![None; ids.len()],
@@ -90,7 +92,9 @@ impl LogDirBrokerEpochStates {
         }
     }
 
-    /// The broker epochs under which these directories were last used. Empty if any of them may lack an incarnation id.
+    /// The broker epochs under which these log directories were last used, from which the controller detects outdated
+    /// copies. Empty if this process could not write its incarnation id to all of them, since that check would then be
+    /// unreliable.
     pub(super) fn epochs_of(&self, ids: &[DirectoryId]) -> Vec<Option<BrokerEpoch>> {
         let told = self.of(ids);
         let told = told.map(|found| found.iter().map(|directory| directory.epoch).collect());
@@ -167,7 +171,8 @@ impl LogDirBrokerEpochStates {
         }
     }
 
-    /// Checkpoints the applied metadata periodically, until `stop`.
+    /// Periodically writes the position of the last applied metadata entry to the log directories, until `stop` is
+    /// cancelled.
     pub(super) async fn run_maintenance(self: Arc<Self>, stop: CancellationToken) {
         let follow = async {
             loop {

@@ -19,7 +19,8 @@ use crate::control_plane::clock::ClusterClock;
 pub(super) struct OpenedLogDirs {
     pub(super) logs: Arc<LogManager>,
     pub(super) report: StartupReport,
-    /// The controller-related state stored in them.
+    /// The registration state stored in the log directories: the last broker epoch, the applied metadata and the
+    /// quorum's voters.
     pub(super) memory: Arc<LogDirBrokerEpochStates>,
 }
 
@@ -83,7 +84,8 @@ pub(super) async fn known_cluster(config: &Arc<BrokerConfig>) -> Result<Option<C
     Ok(found.await??)
 }
 
-/// Waits until the registration is committed, then records that the controller knows about any possible data loss.
+/// Waits until the broker's registration is committed, then records in the log directories that the controller has been
+/// told about any possible data loss.
 pub(super) async fn note_registration(
     logs: Arc<LogManager>,
     mut broker_epoch: watch::Receiver<Option<BrokerEpoch>>,
@@ -97,8 +99,8 @@ pub(super) async fn note_registration(
     match tokio::task::spawn_blocking(move || logs.losses_are_known()).await {
         Ok(Ok(())) | Err(_) => {}
         Ok(Err(error)) => {
-            warn!(%error, "cannot record that the controller was notified of lost data; the next start may report \
-             the data loss again");
+            warn!(%error, "cannot record on disk that the controller was told of the records missing from this \
+                broker's logs; the next start may report the data loss again");
         }
     }
 }

@@ -69,7 +69,7 @@ pub struct Broker {
     ports: RunningListeners,
     /// Cancelled when an administrator requests this broker's shutdown.
     shutdown_requested: CancellationToken,
-    /// Stops the tasks that run until after the logs are closed.
+    /// A guard that, when dropped, stops the background tasks which must keep running until the logs are closed.
     stop: DropGuard,
 }
 
@@ -94,7 +94,7 @@ impl Broker {
         &self.ports.clients
     }
 
-    /// The internal port, as bound.
+    /// The address to which the inter-broker listener is bound.
     pub fn internal_address(&self) -> SocketAddr {
         self.ports.internal
     }
@@ -176,6 +176,6 @@ async fn no_directory_left(replicas: &ReplicaManager) {
 
 async fn finished(what: &str, task: JoinHandle<()>) {
     if let Err(error) = task.await {
-        error!(%error, "the {what} did not finish cleanly");
+        error!(%error, "the {what} did not finish cleanly during broker shutdown");
     }
 }

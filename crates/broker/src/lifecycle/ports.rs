@@ -28,9 +28,10 @@ pub(super) struct BoundPort {
 
 /// All ports of a broker.
 pub(super) struct BoundPorts {
-    /// The internal port, unless it is the last of `clients`.
+    /// The socket of the inter-broker listener. `None` if that listener also serves clients, in which case it is the
+    /// last entry of `clients`.
     pub(super) internal: Option<BoundPort>,
-    /// The bound address of the internal port.
+    /// The address to which the inter-broker listener is bound.
     pub(super) internal_address: SocketAddr,
     /// The client ports, with their listener names.
     pub(super) clients: Vec<(String, BoundPort)>,
@@ -62,8 +63,8 @@ impl BoundPorts {
         } else {
             info!(
                 address = %internal_address,
-                "the internal port serves only nodes; ottla.inter.broker.listener.clients=true would open the inter-broker \
-                 listener to clients, as in Kafka"
+                "the inter-broker listener serves only nodes; set ottla.inter.broker.listener.clients=true to open \
+                 it to clients, as in Kafka"
             );
             Some(internal)
         };
@@ -75,7 +76,7 @@ impl BoundPorts {
         })
     }
 
-    /// Serves the ports with the startup health server `early`, until that server is dropped.
+    /// Responds to health checks on all ports while the broker starts, until `early` is dropped.
     pub(super) fn serve_early(
         &self,
         early: &StartupHealthServer,
@@ -115,7 +116,8 @@ impl BoundPorts {
         endpoints.iter().map(listener).collect()
     }
 
-    /// The client listeners that have TLS, by name. A shared listener's certificate counts as the node's.
+    /// The TLS configuration of each client listener that has one, by listener name. A listener that also carries
+    /// inter-broker traffic is left out, because its certificate is reported as the node's.
     pub(super) fn client_tls(&self) -> HashMap<String, Arc<ServerTls>> {
         let with_tls = self.clients.iter().filter_map(|(name, port)| match &port.tls {
             TlsMode::Always(tls) => Some((name.clone(), Arc::clone(tls))),
@@ -124,7 +126,7 @@ impl BoundPorts {
         with_tls.collect()
     }
 
-    /// The advertised address of the internal port.
+    /// The advertised address of the inter-broker listener, with port 0 replaced by the bound port.
     pub(super) fn internal_address(&self, advertised: &HostPort) -> String {
         with_port(advertised, self.internal_address.port()).to_string()
     }
@@ -147,8 +149,8 @@ fn with_port(address: &HostPort, bound: u16) -> HostPort {
     HostPort::new(address.host.as_str(), port)
 }
 
-/// The access policy of the internal port, built from the static configuration without the users and ACLs in the
-/// cluster metadata.
+/// Which peers may use the inter-broker listener. The policy is built from the static configuration, without the users
+/// and ACLs in the cluster metadata.
 pub(super) fn node_policy(config: &BrokerConfig) -> InterNodeAccessPolicy {
     InterNodeAccessPolicy::new(config.node_security.brokers.clone(), config.authorizer.clone())
 }

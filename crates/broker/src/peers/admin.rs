@@ -1,4 +1,4 @@
-//! Both sides of admin requests that only a specific broker can serve, forwarded over its internal port.
+//! Both sides of admin requests that only a specific broker can serve, forwarded over its inter-broker listener.
 //!
 //! The caller identifies itself in every call, as on every internal connection. The receiving broker never forwards the
 //! request again, so calls cannot loop.
@@ -31,7 +31,8 @@ const PASSED_ON: &str = "ottla-passed-on";
 
 /// The timeout for connecting to another broker.
 const CONNECT: Duration = Duration::from_secs(3);
-/// The keepalive interval. It detects a hung broker long before the request timeout, and lets a slow one finish.
+/// The keepalive interval of admin connections to other brokers. It detects a hung broker long before the request
+/// timeout, and lets a slow one finish.
 const LOOK_AT_PEER: Duration = Duration::from_secs(2);
 /// The timeout for a keepalive response.
 const SILENT_PEER: Duration = Duration::from_secs(3);
@@ -78,12 +79,13 @@ pub(crate) fn is_passed_on<T>(request: &Request<T>, image: &ClusterImage) -> boo
     peer_of(request).is_some() || (has_first_release(image) && request.metadata().contains_key(PASSED_ON))
 }
 
-/// Whether the cluster may have brokers that do not serve the admin API on their internal port.
+/// Whether the cluster may still have brokers of Ottla's first release, which serve the admin API only on their client
+/// listeners.
 fn has_first_release(image: &ClusterImage) -> bool {
     image.metadata_version() < NUMBERED_ENTRIES
 }
 
-/// The admin service for the internal port. It accepts only calls that identify a node of this cluster.
+/// The admin service for the inter-broker listener. It accepts only calls that identify a node of this cluster.
 pub(crate) fn server<A: Admin>(
     admin: A,
     identity: Arc<NodeIdentity>,
@@ -91,7 +93,7 @@ pub(crate) fn server<A: Admin>(
     AdminServer::with_interceptor(admin, move |mut request: Request<()>| {
         let hello = request.metadata().get_bin(HELLO_HEADER);
         let hello =
-            hello.ok_or_else(|| Status::invalid_argument("the request has no node handshake (hello)"))?;
+            hello.ok_or_else(|| Status::invalid_argument("the inter-node request has no node handshake (hello) that identifies its sender"))?;
         let hello = hello
             .to_bytes()
             .ok()

@@ -1,4 +1,4 @@
-//! Lazily opened connections to other brokers' internal ports.
+//! Lazily opened connections to other brokers' inter-broker listeners.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -46,13 +46,13 @@ impl PeerConnections {
         self.identity.hello(Some(id))
     }
 
-    /// A relay client for broker `id`, at its current address in the metadata.
+    /// A gRPC client for forwarding requests to broker `id`, at its current address in the metadata.
     pub(crate) fn client(&self, id: BrokerId) -> Result<RelayClient<Channel>, Status> {
         let image = self.images.current();
         let broker = image
             .brokers
             .get(&id)
-            .ok_or_else(|| Status::unavailable("the broker is not registered"))?;
+            .ok_or_else(|| Status::unavailable("the broker is not registered with the controller"))?;
         let address = &broker.internal_address;
         let mut channels = self.channels.lock();
         let channel = match channels.get(&id) {

@@ -9,7 +9,8 @@ use tonic::Status;
 
 use crate::peers::PeerConnections;
 
-/// The timeout for a broker to acknowledge a shutdown request. A node with both roles asks the active controller first.
+/// The timeout for another broker to acknowledge a shutdown request. It allows for a node that is also a controller,
+/// which first asks the active controller whether the quorum can spare it.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Shuts down this broker, or asks another one to shut down.
@@ -30,7 +31,7 @@ impl BrokerShutdownRequester {
     /// Begins the controlled shutdown of broker `id`.
     pub async fn end(&self, id: BrokerId) -> Result<(), Status> {
         if id == self.me {
-            tracing::info!("controlled shutdown was requested");
+            tracing::info!("controlled shutdown was requested through the admin API");
             self.requested.cancel();
             return Ok(());
         }

@@ -1,7 +1,7 @@
 //! Authorization: the only path from a client request to the broker's components.
 //!
-//! Access requires a [`AuthorizationGrant`], which only this module creates: after the authorizer allows the operation, or when no
-//! authorization is needed. An operation that omits the check does not compile.
+//! Access requires an [`AuthorizationGrant`], which only this module creates: after the authorizer allows the
+//! operation, or when no authorization is needed. An operation that omits the check does not compile.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -22,7 +22,8 @@ const AUDIT: &str = "ottla::audit";
 /// The maximum number of resource names in one audit line.
 const MAX_NAMES: usize = 100;
 
-/// The broker's operations on behalf of one caller. Clones act for the same caller.
+/// The broker's operations, each authorized and charged to quotas for one client. Request handlers reach the broker
+/// only through this type. Clones act for the same client.
 #[derive(Clone, Debug)]
 pub(crate) struct CallerScopedBrokerService {
     broker: Arc<BrokerContext>,
@@ -34,7 +35,7 @@ pub(crate) struct CallerScopedBrokerService {
 struct CallerAuthorizer {
     authorizer: Option<Arc<Authorizer>>,
     caller: Caller,
-    /// Receives the denied permission, for the error response.
+    /// Where to record the permission that was denied, so that the error response can name it.
     told: Option<MissingPermission>,
 }
 
@@ -43,8 +44,8 @@ struct CallerAuthorizer {
 pub(crate) struct AuthorizationGrant(());
 
 impl AuthorizationGrant {
-    /// A grant for operations open to every client, such as reading this broker's id, and for continuing work that was
-    /// already authorized.
+    /// An authorization grant that needs no ACL check. It is for operations open to every client, such as reading this
+    /// broker's id, and for continuing work that was already authorized.
     pub(super) const FREE: Self = Self(());
 }
 
@@ -87,7 +88,7 @@ impl CallerScopedBrokerService {
         self
     }
 
-    /// The broker's components.
+    /// Gives access to the broker's components. The grant proves that the caller was authorized.
     pub(super) fn broker(&self, _: AuthorizationGrant) -> &Arc<BrokerContext> {
         &self.broker
     }
@@ -169,7 +170,7 @@ impl CallerScopedBrokerService {
     pub(super) fn note_use<'a>(&self, operation: &'static str, of: impl IntoIterator<Item = &'a str>) {
         if tracing::enabled!(tracing::Level::DEBUG) {
             let of: Vec<&str> = of.into_iter().collect();
-            tracing::debug!(caller = %self.validate.caller, operation, ?of, "administrative change by a client");
+            tracing::debug!(caller = %self.validate.caller, operation, ?of, "a client performed a routine administrative operation");
         }
     }
 }
@@ -368,7 +369,7 @@ impl<'a> ClusterNodesView<'a> {
         self.0.cluster_id.as_ref()
     }
 
-    /// Finalized feature levels, and the offset at which they were read.
+    /// The finalized feature levels, and the metadata log offset at which they were read.
     pub(crate) fn features(
         self,
     ) -> (

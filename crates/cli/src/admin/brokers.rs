@@ -122,7 +122,8 @@ impl BrokersArgs {
             }),
             BrokersCommand::Drain { id } => self.target.run(async |mut client| {
                 decommission::drain(&mut client, id).await?;
-                print_line!("broker {id} is being drained: `ottla balance status` shows the progress");
+                print_line!("broker {id} is being drained (its replicas move to other brokers): `ottla balance \
+                    status` shows the progress");
                 Ok(ExitCode::SUCCESS)
             }),
             BrokersCommand::Resume { id } => self.target.run(async |mut client| {
@@ -157,7 +158,7 @@ impl BrokersArgs {
                         .error
                         .as_ref(),
                 )?;
-                print_line!("broker {id} is unregistered");
+                print_line!("broker {id} is now unregistered");
                 Ok(ExitCode::SUCCESS)
             }),
         }

@@ -49,7 +49,7 @@ impl ClientConfig {
             .get("security.protocol")
             .map_or("PLAINTEXT", |name| name.trim());
         let Some(protocol) = SecurityProtocol::from_name(protocol) else {
-            bail!("security.protocol={protocol} is none of PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL");
+            bail!("security.protocol={protocol} is not one of PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL");
         };
         let mechanism = properties.get("sasl.mechanism").filter(|_| protocol.has_sasl());
         let mechanism = mechanism.and_then(|name| SaslMechanism::from_name(name.trim()));
@@ -116,15 +116,15 @@ fn login(
             let file = properties
                 .get(key)
                 .and_then(|url| url.trim().strip_prefix("file:"));
-            let file = file.with_context(|| format!("{key} must name a file with a token: file:/…"))?;
+            let file = file.with_context(|| format!("{key} must name a file that contains an OAuth token: file:/…"))?;
             // file:/path and file:///path are the same.
             let file = file.strip_prefix("//").unwrap_or(file);
             let token = fs::read_to_string(file).with_context(|| format!("cannot read {file}"))?;
             authorization(&format!("Bearer {}", token.trim())).map(LoginCredentials::Header)
         }
         Some(SaslMechanism::Gssapi) | None => bail!(
-            "sasl.mechanism={name} is none of PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER; ottla cannot log in \
-             with Kerberos (GSSAPI)"
+            "sasl.mechanism={name} is not one of PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER; ottla cannot log \
+             in with Kerberos (GSSAPI)"
         ),
     }
 }

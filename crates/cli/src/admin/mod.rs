@@ -121,7 +121,7 @@ impl ConnectionArgs {
                     "no broker can be reached at {servers} (tried {address} last): is the cluster running?"
                 )
             }),
-            None => bail!("--bootstrap-server names no broker"),
+            None => bail!("--bootstrap-server names no broker: expected host:port"),
         }
     }
 

@@ -62,7 +62,7 @@ async fn query(dialer: &Dialer, address: &str) -> anyhow::Result<Vec<String>> {
     let apis = async { exchange(dialer.open_stream(address).await?).await };
     tokio::time::timeout(REQUEST_TIMEOUT, apis)
         .await
-        .context("the request timed out")?
+        .context("the ApiVersions request timed out")?
 }
 
 /// Returns one line per API, in the order of the API keys.
@@ -73,7 +73,7 @@ async fn exchange(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> anyhow::Re
     ensure!(correlation_id == 1, "the port does not serve the Kafka protocol");
     let error_code = stream.read_i16().await?;
     ensure!(error_code == 0, "ApiVersions failed with error code {error_code}");
-    let count = u16::try_from(stream.read_i32().await?).context("the response is malformed")?;
+    let count = u16::try_from(stream.read_i32().await?).context("the ApiVersions response is malformed")?;
     let mut apis = Vec::new();
     for _ in 0..count {
         apis.push((

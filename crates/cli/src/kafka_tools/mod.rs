@@ -55,7 +55,7 @@ pub fn dispatch(arguments: Vec<OsString>) -> ToolDispatchOutcome {
         "kafka-console-consumer" => run(name, arguments, console_consumer::ConsoleConsumer::run),
         #[cfg(not(feature = "librdkafka"))]
         "kafka-console-producer" | "kafka-console-consumer" => {
-            Err(anyhow::anyhow!("this build lacks the Cargo feature librdkafka"))
+            Err(anyhow::anyhow!("this command is not available, because this build lacks the Cargo feature librdkafka"))
         }
         "kafka-storage" => match storage_arguments(&arguments) {
             Ok(arguments) => return ToolDispatchOutcome::Ottla(arguments),

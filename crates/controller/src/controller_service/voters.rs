@@ -203,7 +203,7 @@ fn validate(
         && !wanted.is_zero()
     {
         return Err(format!(
-            "controller {node_id} at {address} has directory id {directory_id}, not {wanted}"
+            "controller {node_id} at {address} has directory id {directory_id}, not the requested {wanted}"
         ));
     }
     let features = hello.map(|hello| &hello.features[..]).unwrap_or_default();
@@ -217,8 +217,8 @@ fn validate(
     let lineage = image.lineage.map(|lineage| lineage.id.to_vec());
     if !status.lineage_id.is_empty() && Some(&status.lineage_id[..]) != lineage.as_deref() {
         return Err(format!(
-            "controller {node_id} at {address} has the metadata log of another quorum (lineage {}). If its data \
-             is not needed, format its directory again",
+            "controller {node_id} at {address} has the metadata log of another quorum (metadata log id {}). If its \
+             data is not needed, format its directory again",
             protocol::LineageId::from_slice(&status.lineage_id).unwrap_or_default()
         ));
     }

@@ -59,7 +59,7 @@ pub enum ElectionError {
     #[error("no such topic or partition")]
     UnknownPartition,
     /// The partition already has the leader that the election would choose.
-    #[error("the requested replica is already the leader")]
+    #[error("the requested replica is already the leader of the partition")]
     NotNeeded,
     /// The preferred leader is not in sync, or not alive.
     #[error("the preferred leader is not an in-sync, live broker")]
@@ -87,7 +87,8 @@ pub enum ElectionError {
     /// The partition has changed since `ottla partitions recover` showed the operator its replicas' log end offsets, so
     /// the operator's choice of leader may be out of date.
     #[error(
-        "the partition has changed since its replicas were compared (epoch {shown}, now {current}); run the command again"
+        "the partition has changed since `ottla partitions recover` listed its replicas' end offsets (partition \
+         epoch {shown}, now {current}); run the command again"
     )]
     ChangedSince {
         /// The partition epoch that `ottla partitions recover` showed to the operator.
@@ -101,13 +102,13 @@ pub enum ElectionError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AlterPartitionError {
     /// No such topic.
-    #[error("no topic has this id")]
+    #[error("no topic has the requested topic id")]
     UnknownTopic,
     /// No such partition.
     #[error("the topic has no such partition")]
     UnknownPartition,
     /// The leader's epochs are newer than this controller's, so this controller is not the active one.
-    #[error("the leader's epoch is newer than any that this controller has assigned")]
+    #[error("the leader epoch in the request is newer than any that this controller has assigned")]
     ControllerBehind,
     /// The request's leader epoch is stale.
     #[error("leader epoch {presented} is stale; the current epoch is {current}")]
@@ -174,7 +175,7 @@ pub enum ReassignmentError {
         wanted: usize,
     },
     /// The replication factor is not positive, or there are too few live brokers for it.
-    #[error("replication factor {0} is invalid: it needs that many live brokers")]
+    #[error("replication factor {0} is invalid: the cluster has fewer live brokers than that")]
     Unplaceable(i32),
     /// A broker would exceed its replica limit.
     #[error(transparent)]
@@ -325,7 +326,8 @@ pub enum TopicError {
     NullValue(String),
     /// The controller's records for the request cannot be applied to the metadata image from which they were computed.
     /// This is a bug.
-    #[error("internal error: the controller's records conflict with the metadata: {0}")]
+    #[error("internal error: the metadata records that the controller generated for this request conflict with the \
+        metadata: {0}")]
     Unfit(#[from] ApplyError),
 }
 
@@ -360,7 +362,8 @@ pub enum AlterConfigsError {
     Config(#[from] ConfigError),
     /// The controller's records for the request cannot be applied to the metadata image from which they were computed.
     /// This is a bug.
-    #[error("internal error: the controller's records conflict with the metadata: {0}")]
+    #[error("internal error: the metadata records that the controller generated for this request conflict with the \
+        metadata: {0}")]
     Unfit(#[from] ApplyError),
 }
 

@@ -110,7 +110,7 @@ fn check(credential: &ScramCredential, mechanism: ScramMechanism) -> Result<(), 
     let unacceptable = |why: String| Err(AccessControlChangeError::Unacceptable(why));
     if !ITERATIONS.contains(&credential.iterations) {
         return unacceptable(format!(
-            "{} iterations are outside {} to {}",
+            "{} iterations are outside {} to {}, the range allowed for SCRAM",
             credential.iterations,
             ITERATIONS.start(),
             ITERATIONS.end()

@@ -121,11 +121,11 @@ impl EventLoop {
         let claim = ClaimId::random();
         let proposal = self.node.propose(epoch, &records::claim_entry(claim)).await;
         if kept.is_none() {
-            tracing::info!(%epoch, %claim, "elected as leader; committing a leadership record before becoming \
-             active");
+            tracing::info!(%epoch, %claim, "elected as leader; committing a leadership record to the metadata log \
+                before becoming the active controller");
             metric::election();
         } else {
-            tracing::info!(%epoch, %claim, "committing a new leadership record");
+            tracing::info!(%epoch, %claim, "this Raft leader is committing a new leadership record to become the active controller again");
         }
         self.leadership = LeadershipState::Claiming {
             epoch,
@@ -210,8 +210,8 @@ impl EventLoop {
             }
             // The next role check claims the log again, or waits for another leader.
             Ok(_) | Err(_) => {
-                tracing::warn!(%epoch, ?result, "the leadership record was not committed; this controller is not \
-                 active");
+                tracing::warn!(%epoch, ?result, "the record that announces this controller's leadership was not \
+                    committed to the metadata log; this controller is not active");
                 self.claim_at = Instant::now() + CLAIM_PAUSE;
                 self.leadership = kept.map_or(LeadershipState::Standby, LeadershipState::Void);
             }

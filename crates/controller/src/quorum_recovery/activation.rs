@@ -51,8 +51,8 @@ pub enum ProbedNodeState {
 pub enum RecoveryActivationBlocked {
     /// These brokers have not responded.
     #[error(
-        "the recovery waits for brokers to accept it; no response from {}. Start them. If they are lost for good, stop this \
-         controller and run `ottla quorum recover` again while the remaining brokers run",
+        "the quorum recovery waits for brokers to accept it; no response from {}. Start them. If they are lost for \
+         good, stop this controller and run `ottla quorum recover` again while the remaining brokers run",
         list("broker", .0)
     )]
     WaitingForBrokers(Vec<BrokerId>),
@@ -64,7 +64,8 @@ pub enum RecoveryActivationBlocked {
     AcceptFailed(BrokerId, String),
     /// This node is running but does not respond, and the brokers that do respond are not a majority.
     #[error(
-        "the recovery waits for node {0}, which accepts connections but does not respond. Resume or stop that node"
+        "the quorum recovery waits for node {0}, which accepts connections but does not respond. Resume or stop that \
+         node"
     )]
     Unresponsive(BrokerId),
     /// This broker has applied metadata entries that the recovery lacks and would lose.
@@ -76,9 +77,9 @@ pub enum RecoveryActivationBlocked {
     NewerMetadata(BrokerId),
     /// This node belongs to a different recovery, because `ottla quorum recover` was also run on another controller.
     #[error(
-        "node {0} belongs to another recovery, so this controller stays inactive. If the cluster works, format this controller \
-         with --no-initial-controllers and add it with `ottla quorum add`. Otherwise stop all controllers and run \
-         `ottla quorum recover` again, on one of them"
+        "node {0} belongs to another recovery (a different run of `ottla quorum recover`), so this controller stays \
+         inactive. If the cluster works, format this controller with --no-initial-controllers and add it with `ottla \
+         quorum add`. Otherwise stop all controllers and run `ottla quorum recover` again, on one of them"
     )]
     OtherRecovery(BrokerId),
 }

@@ -145,6 +145,6 @@ impl RecoveryPeerClient {
 }
 
 async fn bounded<T>(limit: Duration, call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
-    let timed_out = |_| Err(Status::deadline_exceeded("the request timed out"));
+    let timed_out = |_| Err(Status::deadline_exceeded("the request to the node timed out"));
     timeout(limit, call).await.unwrap_or_else(timed_out)
 }

@@ -103,21 +103,21 @@ pub(crate) enum BootstrapWaitReason {
     )]
     NoVotersYet(BrokerId),
     #[error(
-        "waiting to see whether an existing quorum contacts this controller, before it bootstraps a new \
-     quorum alone"
+        "waiting to see whether an existing quorum contacts this controller, before this controller bootstraps a new \
+         single-voter quorum"
     )]
     AwaitingCalls,
     #[error(
-        "the quorum of controller {0} has an earlier disk of this controller as a member, so this controller, \
-         whose metadata log is empty, has no vote and does not bootstrap a quorum. Mount the earlier disk. If it \
-         is permanently lost, run `ottla quorum replace`"
+        "the quorum of controller {0} has an earlier disk of this controller as a member (same node id, different \
+         directory id), so this controller, whose metadata log is empty, has no vote and does not bootstrap a \
+         quorum. Mount the earlier disk. If it is permanently lost, run `ottla quorum replace`"
     )]
     HasPredecessor(BrokerId),
     #[error(
         "this controller bootstrapped a second quorum: the quorum of controller {0} has an earlier disk of this \
-         controller as a member. This node has no vote there, and serves nothing. Stop it and mount that disk. If the \
-         disk is permanently lost, start on an empty one with OTTLA_NO_INITIAL_CONTROLLERS=true, list the other \
-         controllers, and run `ottla quorum replace`"
+         controller as a member (same node id, different directory id). This node has no vote there, and serves \
+         nothing. Stop it and mount that disk. If the disk is permanently lost, start on an empty one with \
+         OTTLA_NO_INITIAL_CONTROLLERS=true, list the other controllers, and run `ottla quorum replace`"
     )]
     SecondQuorum(BrokerId),
     #[error("waiting for controller {0} to bootstrap the quorum")]

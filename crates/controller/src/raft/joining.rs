@@ -57,8 +57,8 @@ pub(crate) enum QuorumChangeError {
     Busy,
     /// The new controller is a learner and has not caught up yet.
     #[error(
-        "controller {node_id} has replicated {has} of {of} entries of the metadata log; it becomes a voter once \
-         it has caught up, unless it is removed"
+        "controller {node_id} has replicated {has} of {of} entries of the metadata log; it becomes a voter once it \
+         has caught up, unless it is removed from the quorum first"
     )]
     Behind {
         /// The new controller.

@@ -146,7 +146,7 @@ impl raft_server::Raft for RaftService {
         let first = stream
             .message()
             .await?
-            .ok_or_else(|| Status::invalid_argument("the snapshot stream has no header message"))?;
+            .ok_or_else(|| Status::invalid_argument("the Raft snapshot stream has no header message"))?;
         self.check(first.hello.as_ref())?;
         let (vote, meta): (Vote, SnapshotMeta) = wire::from_payload(&first.meta)?;
         wire::check_term(&vote)?;

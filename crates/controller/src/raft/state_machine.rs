@@ -166,7 +166,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let (file, image) = tokio::task::spawn_blocking(move || {
             let (found, image) = snapshot.load()?;
             if found != expected {
-                let what = format!("expected a snapshot at {expected}, but received one at {found}");
+                let what = format!("expected a metadata snapshot at {expected}, but received one at {found}");
                 return Err(io::Error::new(io::ErrorKind::InvalidData, what));
             }
             Ok((snapshots.install(&snapshot, &expected)?, image))

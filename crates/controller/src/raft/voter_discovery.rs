@@ -292,7 +292,7 @@ impl VoterDiscovery {
                 settled = self.round(&mut next_log_at, std::mem::take(&mut is_first)) => settled,
             };
             let settled = settled.unwrap_or_else(|error| {
-                tracing::error!(%error, "failed to store the quorum membership that the voters reported");
+                tracing::error!(%error, "failed to write the quorum's voters and their directory ids to disk");
                 false
             });
             tokio::select! {
@@ -315,11 +315,13 @@ impl VoterDiscovery {
             self.awaits_brokers.send_replace(awaits_brokers);
             let reason = match attempt {
                 Ok(Ok(())) => {
-                    tracing::info!("the brokers have accepted the recovery");
+                    tracing::info!("the brokers have accepted the recovery of the controller quorum (`ottla quorum \
+                        recover`)");
                     return;
                 }
                 Ok(Err(blocked)) => blocked.to_string(),
-                Err(error) => format!("the accepted recovery cannot be stored: {error}; retrying"),
+                Err(error) => format!("cannot record on disk that the brokers have accepted the quorum recovery: \
+                    {error}; retrying"),
             };
             if self.waits.send_replace(Some(reason.clone())).as_ref() != Some(&reason) {
                 tracing::warn!("{reason}");
@@ -574,8 +576,8 @@ impl VoterDiscovery {
         let log_dir = Arc::clone(&self.log_dir);
         let written = tokio::task::spawn_blocking(move || removal::remember(&log_dir, why.as_deref()));
         if let Err(error) = written.await.unwrap_or_else(|error| Err(error.into())) {
-            tracing::error!(%error, "failed to store this controller's membership status; it will be lost at \
-             shutdown");
+            tracing::error!(%error, "failed to record on disk whether this controller has been removed from the \
+                quorum; a restart will forget it");
         }
     }
 

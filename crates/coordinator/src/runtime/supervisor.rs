@@ -222,7 +222,8 @@ where
             if matches!(told, Err(mpsc::error::TrySendError::Full(_))) {
                 tracing::warn!(
                     partition = %shard.tp.partition,
-                    "the coordinator's queue is full; offsets of deleted topics are kept until they expire"
+                    "the group coordinator's queue is full, so it was not told of a topic deletion; committed \
+                     offsets of deleted topics are kept until they expire"
                 );
             }
         }

@@ -137,7 +137,7 @@ impl<S: CoordinatorShard> ShardTask<S> {
         self.serving.store(false, Ordering::Release);
         tracing::info!(
         topic = S::TOPIC, partition = %self.index(), epoch = %self.epoch,
-        "this broker is no longer the coordinator for this partition of the internal topic"
+        "this broker is no longer the coordinator for this partition of __consumer_offsets or __transaction_state"
         );
         // Dropping the queue fails the remaining requests with NOT_COORDINATOR.
     }
@@ -158,7 +158,8 @@ impl<S: CoordinatorShard> ShardTask<S> {
                     tracing::info!(
                         topic = S::TOPIC, partition = %self.index(), epoch = %self.epoch,
                         records = loaded.records, skipped = loaded.skipped,
-                        took_ms = took.as_millis() as u64, "loaded the coordinator; now coordinating this partition"
+                        took_ms = took.as_millis() as u64, "loaded the coordinator state from this partition; this \
+                            broker is now its coordinator"
                     );
                     load_again.reset();
                     self.writes.loaded(Instant::now());
@@ -172,7 +173,8 @@ impl<S: CoordinatorShard> ShardTask<S> {
                             tracing::warn!(
                                 topic = S::TOPIC, partition = %self.index(), %error,
                                 pause_ms = pause.as_millis() as u64,
-                                "append failed; reloading the coordinator and pausing writes"
+                                "an append to the coordinator's log failed; reloading the coordinator and pausing \
+                                 writes"
                             );
                             self.reject_queued(journal::code_of(error));
                             continue;

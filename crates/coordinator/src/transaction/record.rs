@@ -32,19 +32,19 @@ pub enum RecordError {
     #[error(transparent)]
     Wire(#[from] WireError),
     /// The key version is unknown to this broker.
-    #[error("unsupported record key version {0}")]
+    #[error("unsupported __transaction_state record key version {0}")]
     Key(i16),
     /// The value version is invalid or newer than this broker.
-    #[error("unsupported record value version {0}")]
+    #[error("unsupported __transaction_state record value version {0}")]
     Value(i16),
     /// The transaction status is invalid.
-    #[error("invalid transaction status {0} in the record")]
+    #[error("invalid transaction status {0} in the __transaction_state record")]
     Status(i8),
     /// The producer epoch is negative.
-    #[error("invalid producer epoch {0} in the record")]
+    #[error("invalid producer epoch {0} in the __transaction_state record")]
     Epoch(i16),
     /// The partition index is negative.
-    #[error("invalid partition {0} in the record")]
+    #[error("invalid partition {0} in the __transaction_state record")]
     Partition(i32),
     /// The topic name is invalid.
     #[error(transparent)]

@@ -86,7 +86,7 @@ pub(super) fn run(node: &mut NodeConfig, settings: &AutoFormatSettings) -> anyho
     })?;
     format::prepare_controller(dir, &quorum, credentials.as_ref())?;
     meta_properties::format(dir, Some(&cluster_id), node.node_id, DirectoryId::random())?;
-    tracing::info!(dir = %dir.display(), cluster = %cluster_id, "formatted an empty directory");
+    tracing::info!(dir = %dir.display(), cluster = %cluster_id, "automatically formatted an empty directory for this node");
     Ok(())
 }
 

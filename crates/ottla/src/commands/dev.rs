@@ -32,7 +32,7 @@ impl DevArgs {
         let above = |distance: u16| {
             self.port.checked_add(distance).with_context(|| {
                 format!(
-                    "port {} is too high: the internal port, which is {distance} higher, would exceed 65535",
+                    "port {} is too high: the inter-node port, which is {distance} higher, would exceed 65535",
                     self.port
                 )
             })

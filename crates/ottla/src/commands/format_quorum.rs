@@ -172,8 +172,8 @@ impl FormatQuorumArgs {
             FormatPlan::Leave => {
                 for (seat, _) in blank {
                     eprint_line!(
-                        "ottla: {seat} is empty, but this cluster has run before, so its data was lost. It stays \
-                         unformatted, and its controller will refuse to start"
+                        "ottla: {seat} is empty, but this cluster has run before, so its data was lost. The \
+                         directory stays unformatted, and its controller will refuse to start"
                     );
                 }
                 print_line!("the controllers are already formatted; nothing was formatted");

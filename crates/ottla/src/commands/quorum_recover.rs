@@ -60,7 +60,7 @@ impl RecoverQuorumArgs {
         let own = node.node_id;
         let settings = node
             .controller
-            .with_context(|| format!("node {own} is not a controller"))?;
+            .with_context(|| format!("node {own} is not a controller; run this command with a controller's configuration"))?;
         let security = NodeSecurity::load(&node.node_security)?;
         let voters = node.voters.iter();
         let survivor = SurvivingController::open(SurvivingControllerConfig {
@@ -99,10 +99,10 @@ impl RecoverQuorumArgs {
                 .brokers
                 .extend(found.into_iter().map(|(id, address)| (Some(id), address))),
             // The lock on the log proves that the controller is stopped, and the log names brokers.
-            Err(error) if survivor.has_log() => eprint_line!("warning: cannot listen for brokers: {error:#}"),
+            Err(error) if survivor.has_log() => eprint_line!("warning: cannot listen on the controller's address to discover brokers: {error:#}"),
             Err(error) => {
                 return Err(error.context(format!(
-                    "cannot listen for brokers. Stop controller {own} if it runs"
+                    "cannot listen on the controller's address to discover brokers. Stop controller {own} if it runs"
                 )));
             }
         }

@@ -321,7 +321,7 @@ impl BitnamiVariables {
         let mut passwords = in_use.iter().map(|(_, password)| password).chain(scram.values());
         if passwords.any(|password| *password == DEFAULT_PASSWORD) {
             draft.notices.push(
-                "a user has Bitnami's well-known default password; set KAFKA_CLIENT_PASSWORDS, \
+                "a SASL user has Bitnami's well-known default password; set KAFKA_CLIENT_PASSWORDS, \
                  KAFKA_INTER_BROKER_PASSWORD and KAFKA_CONTROLLER_PASSWORD"
                     .to_owned(),
             );

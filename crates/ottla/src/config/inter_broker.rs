@@ -202,8 +202,9 @@ fn loopback_port(reader: &ConfigReader<'_>, first: &HostPort) -> anyhow::Result<
     };
     client.checked_add(INTERNAL_PORT_DISTANCE).filter(is_free).with_context(|| {
         format!(
-            "no internal port is available {INTERNAL_PORT_DISTANCE} above port {client} on 127.0.0.1: set \
-             {NAME_KEY} to the listener for traffic between nodes"
+            "no internal port is available for the default inter-broker listener, which uses 127.0.0.1 and the \
+             client port {client} plus {INTERNAL_PORT_DISTANCE}: set {NAME_KEY} to the listener for traffic between \
+             nodes"
         )
     })
 }

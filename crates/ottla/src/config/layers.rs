@@ -163,8 +163,9 @@ impl ConfigLayers {
         }
         if hidden > 0 {
             errors.push(anyhow::anyhow!(
-                "lines of the file that do not begin with a key: {hidden}. They are not shown, because they may be part of a \
-                 secret. If a value such as a PEM key has several lines, end each but the last with a backslash"
+                "lines of the configuration file that do not begin with a key: {hidden}. They are not shown, because \
+                 they may be part of a secret. If a value such as a PEM key has several lines, end each but the last \
+                 with a backslash"
             ));
         }
         // An operator who sets this expects ACLs to be enforced.

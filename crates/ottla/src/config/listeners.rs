@@ -47,7 +47,7 @@ impl ProtocolMap {
             let protocol = protocol.trim();
             let known = SecurityProtocol::from_name(protocol).with_context(|| {
                 let all = SecurityProtocol::ALL.map(SecurityProtocol::name).join(", ");
-                format!("{KEY}: {protocol:?} is none of {all}")
+                format!("{KEY}: {protocol:?} is not one of {all}")
             })?;
             Ok((name.trim().to_ascii_uppercase(), known))
         });

@@ -402,7 +402,7 @@ fn consumer_groups(reader: &ConfigReader<'_>) -> anyhow::Result<ConsumerGroupSet
         heartbeat_interval: reader.millis("group.consumer.heartbeat.interval.ms")?,
         max_size: reader.number("group.consumer.max.size")?,
         migration: MigrationPolicy::by_name(migration.trim())
-            .with_context(|| format!("unknown migration policy {migration}"))?,
+            .with_context(|| format!("unknown consumer group migration policy {migration}"))?,
     };
     for (kind, time) in [
         ("session.timeout.ms", settings.session_timeout),

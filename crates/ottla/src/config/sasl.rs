@@ -130,8 +130,8 @@ fn oauth(reader: &ConfigReader<'_>) -> anyhow::Result<OAuthBearerSettings> {
     for (is_set, what) in [(issuer.is_some(), "issuer"), (!audience.is_empty(), "audience")] {
         ensure!(
             is_set || reader.flag(&format!("sasl.oauthbearer.allow.unverified.{what}"))?,
-            "OAUTHBEARER needs sasl.oauthbearer.expected.{what}, or \
-             sasl.oauthbearer.allow.unverified.{what}=true where any will do"
+            "OAUTHBEARER needs sasl.oauthbearer.expected.{what}, or sasl.oauthbearer.allow.unverified.{what}=true to \
+             accept any value"
         );
     }
     Ok(OAuthBearerSettings {

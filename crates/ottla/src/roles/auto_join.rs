@@ -57,7 +57,7 @@ pub(super) fn join(
                     message,
                 }),
                 Err(error) => {
-                    tracing::debug!(%error, "no quorum has accepted this controller yet");
+                    tracing::debug!(%error, "this controller's request to join the quorum as a voter failed; retrying");
                     sleep(RETRY_INTERVAL).await;
                     continue;
                 }
@@ -68,7 +68,7 @@ pub(super) fn join(
             };
             tracing::warn!(
                 reason = refused.message,
-                "the quorum has not accepted this controller yet"
+                "the quorum has not accepted this controller yet as a voter"
             );
             if refused.code == i32::from(ErrorCode::DuplicateVoter.code()) {
                 remove_predecessor(&controllers, own.node_id.get(), &directory_id).await;
@@ -94,7 +94,7 @@ async fn remove_predecessor(controllers: &ControllerClient, node_id: i32, own: &
         directory_id: other.directory_id,
     };
     if let Err(error) = controllers.remove_voter(request, deadline).await {
-        tracing::warn!(%error, "failed to remove the old voter that has this node id but another directory id; it \
-         remains in the quorum");
+        tracing::warn!(%error, "failed to remove the old voter that has this controller's node id but another \
+            directory id; it remains in the quorum");
     }
 }

@@ -153,7 +153,7 @@ impl RunningController {
         self.handle.stopped().await;
         self.stop_port.cancel();
         if let Err(error) = self.port.await {
-            tracing::error!(%error, "the internal listener did not shut down cleanly");
+            tracing::error!(%error, "the controller listener did not shut down cleanly");
         }
     }
 }

@@ -70,7 +70,8 @@ impl<U: Message + Default + DecodedSizeEstimate> Decoder for BoundedDecoder<U> {
             let taken = footprint(bytes, U::PARTS);
             if taken > bound {
                 return Err(Status::resource_exhausted(format!(
-                    "the request has too many elements: its {} bytes would need {} MiB of memory, and the limit is {}",
+                    "the gRPC request has too many elements: its {} bytes would need {} MiB of memory, and the limit \
+                     is {}",
                     bytes.len(),
                     taken >> 20,
                     bound >> 20,

@@ -61,7 +61,7 @@ pub enum RequestValidationError {
         at: usize,
     },
     /// A tagged field is present that only later versions of the API define.
-    #[error("byte {at}: tag {tag} is not valid in this version")]
+    #[error("byte {at}: tagged field {tag} is not valid in this version")]
     Tag {
         /// The position of the tag.
         at: usize,
@@ -69,7 +69,7 @@ pub enum RequestValidationError {
         tag: u32,
     },
     /// A known tagged field whose contents do not match its declared size.
-    #[error("byte {at}: tag {tag} declares {size} bytes, but its field has {taken}")]
+    #[error("byte {at}: tagged field {tag} declares {size} bytes, but its value has {taken}")]
     TagSize {
         /// The position of the field's contents.
         at: usize,

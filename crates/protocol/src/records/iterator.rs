@@ -24,10 +24,10 @@ pub enum RequiredOffsetDeltaOrder {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MalformedRecordReason {
     /// The batch ends before its records do.
-    #[error("the batch ends before its declared records")]
+    #[error("the batch ends before its declared records have all been read")]
     Missing,
     /// Bytes or records after the declared ones.
-    #[error("bytes are left after the declared records")]
+    #[error("bytes are left in the batch after its declared number of records")]
     Surplus,
     /// A varint that does not end or does not fit its type.
     #[error("varint overflow")]

@@ -280,10 +280,11 @@ impl ReplicaManager {
             // Poll `apply` first, so that it is queued on the strand. It stays queued if the other branch wins.
             biased;
             taken = partition.apply(role_assignment) => if let Err(busy) = taken {
-                tracing::error!(topic = %topic.name, partition = %tp.partition, %busy, "cannot apply the replica's role");
+                tracing::error!(topic = %topic.name, partition = %tp.partition, %busy, "cannot make the replica a leader or follower as the metadata requires");
             },
             () = self.is_held_for_long(tp) => {
-                tracing::info!(%tp, "the replica is paused by a log directory move; its role is applied when the move ends");
+                tracing::info!(%tp, "the replica is paused by a log directory move; it becomes leader or follower \
+                    when the move ends");
             }
         }
     }

@@ -218,7 +218,7 @@ impl FetcherManagerInner {
         let place = places.partitions.get(&moved.partition).copied();
         if let Some(place) = place.filter(|place| place.serial == moved.serial) {
             let lane = from.other();
-            tracing::debug!(partition = %moved.partition, lane = lane.name(), "moving the replica to the other replication lane");
+            tracing::debug!(partition = %moved.partition, lane = lane.name(), "moving the replica between the replication streams for in-sync and for catching-up replicas");
             Self::assign(
                 &shared,
                 &mut places,

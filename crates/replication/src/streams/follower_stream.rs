@@ -394,8 +394,7 @@ impl FollowerStreamTask {
             };
             outbound.try_send(first).map_err(|_| {
                 Status::internal(
-                    "cannot queue the handshake message, although the outbound channel \
-                 is empty",
+                    "cannot queue the replication stream's handshake message, although the outbound channel is empty",
                 )
             })?;
             let began = Instant::now();

@@ -71,7 +71,7 @@ impl LeaderService {
     /// Validates the hello (handshake) in a stream's first message, and returns the follower that it identifies.
     fn accept_hello(&self, first: &FollowerMessage) -> Result<FollowerIdentity, Status> {
         let hello = first.hello.as_ref().ok_or_else(|| {
-            Status::invalid_argument("the first message of a replication stream must be a hello")
+            Status::invalid_argument("the first message of a replication stream must be a handshake (hello)")
         })?;
         let node = hello
             .hello

@@ -161,7 +161,7 @@ impl FollowerPartitions for ReplicaManager {
                 FollowerTruncation::LeaveElr => replica.leave_elr(work.leader_epoch).await,
             };
             if let Err(error) = &outcome {
-                tracing::debug!(partition = %work.partition, %error, "cannot repair the log to match the leader");
+                tracing::debug!(partition = %work.partition, %error, "cannot truncate the follower's log to match the leader");
             }
             outcome.is_ok()
         })

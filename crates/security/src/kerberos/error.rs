@@ -31,7 +31,7 @@ pub enum KerberosError {
         encryption_type: i64,
         version: Option<u32>,
     },
-    #[error("the {0} fails its integrity check: it was changed, or made with another key")]
+    #[error("the Kerberos {0} fails its integrity check: it was changed, or made with another key")]
     Integrity(&'static str),
     #[error("the ticket of {0:?} is not valid yet; check the clocks of the broker and the KDC")]
     NotYetValid(String),

@@ -137,7 +137,7 @@ impl SaslExchange {
             )),
             Self::MutualResponseSent(context) if message.is_empty() => Ok(Self::continue_kerberos(context)),
             Self::MutualResponseSent(_) => Err(LoginFailureReason::Malformed(
-                "after mutual authentication, the client must send an empty message",
+                "after Kerberos mutual authentication, the client must send an empty message",
             )),
             Self::LayersOffered(context) => Ok(ExchangeStep::Proved(AuthenticatedUser {
                 user: context.finish(message)?,
@@ -160,7 +160,7 @@ impl SaslExchange {
             }
             Self::Declined(error) if message == bearer::FAILURE_ACK => Err(LoginFailureReason::Token(error)),
             Self::Declined(_) => Err(LoginFailureReason::Malformed(
-                "after a rejected token, the client must send a single byte",
+                "after a rejected OAUTHBEARER token, the client must send a single byte",
             )),
             Self::Asked(_) | Self::Named(_) | Self::Presented { .. } | Self::VerifyingTicket => {
                 Err(LoginFailureReason::OutOfTurn(

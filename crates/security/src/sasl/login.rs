@@ -181,7 +181,7 @@ impl LoginStateMachine {
             }
             (_, LoginRequest::Handshake { .. }) => Err(LoginFailureReason::OutOfTurn("a second handshake")),
             (_, LoginRequest::Token(_)) => Err(LoginFailureReason::OutOfTurn(
-                "SaslAuthenticate without a handshake",
+                "the client sent SaslAuthenticate without a handshake (SaslHandshake)",
             )),
             (_, LoginRequest::Other) => Err(LoginFailureReason::OutOfTurn(
                 "the client sent a request before authenticating; set security.protocol=SASL_… on the client",

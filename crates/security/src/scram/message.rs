@@ -12,13 +12,13 @@ pub enum ScramError {
     #[error("malformed SCRAM message: {0}")]
     Malformed(&'static str),
     /// The peer requires an unsupported feature.
-    #[error("{0} is not supported")]
+    #[error("{0} is not supported in SCRAM")]
     Unsupported(&'static str),
     /// The authorization id differs from the user name.
     #[error("the authorization id differs from the user name")]
     OtherUser,
     /// The nonce is not that of this exchange.
-    #[error("the client's nonce belongs to another exchange")]
+    #[error("the client's nonce belongs to another SCRAM exchange")]
     Nonce,
     /// The client's proof is invalid: the password is wrong, or the user does not exist.
     #[error("wrong password, or no such user")]
@@ -27,7 +27,7 @@ pub enum ScramError {
     #[error("the server did not prove that it knows the password")]
     Server,
     /// A message arrived that the exchange does not expect, such as one after its end.
-    #[error("unexpected message after the end of the exchange")]
+    #[error("unexpected message after the end of the SCRAM exchange")]
     Over,
 }
 

@@ -45,8 +45,8 @@ pub(super) async fn guard_page(request: Request, next: Next) -> Response {
     let mut response = if !is_from_other_site(&request) {
         next.run(request).await
     } else if request.uri().path() == "/metrics" {
-        let why = "a browser may read this page only directly: use an IP address, localhost, or a name in advertised.listeners or \
-                   ottla.console.hosts\n";
+        let why = "a browser may read this page only under a host name that this node knows: use an IP address, \
+            localhost, or a name in advertised.listeners or ottla.console.hosts\n";
         (StatusCode::FORBIDDEN, why).into_response()
     } else {
         next.run(request).await.status().into_response()

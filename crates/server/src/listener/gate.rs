@@ -47,8 +47,8 @@ pub trait MetadataImageSource: std::fmt::Debug + Send + Sync + 'static {
 
 /// Advice that is appended to rejection messages. It explains how to correct a dynamic connection limit that locks out
 /// the administrator.
-const RUNTIME_LIMIT_ADVICE: &str = "if this limit was set at runtime and keeps administrators out, restart one broker with \
-     `--set ottla.dynamic.connection.limits.enable=false` and correct it through that broker";
+const RUNTIME_LIMIT_ADVICE: &str = "if this limit was set at runtime and blocks the administrators' connections, \
+    restart one broker with `--set ottla.dynamic.connection.limits.enable=false` and correct it through that broker";
 
 impl MetadataImageSource for watch::Receiver<Arc<ClusterImage>> {
     fn current(&self) -> Arc<ClusterImage> {

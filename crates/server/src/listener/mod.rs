@@ -168,7 +168,7 @@ pub async fn serve(listener: TcpListener, services: ListenerServices, stop: Canc
     if timeout(DRAIN, connections.wait()).await.is_err() {
         debug!(
             open = connections.len(),
-            "connections were still open after the drain timeout"
+            "connections were still open after the timeout for closing them at shutdown"
         );
         port.cut.cancel();
         connections.wait().await;
@@ -226,22 +226,22 @@ impl ListenerState {
                 match timeout(tls::HANDSHAKE, login).await {
                     Ok(Ok(login)) => login,
                     Ok(Err(LoginError::Io(_))) | Err(_) => {
-                        return debug!(peer = %address, "a node's login was cut off");
+                        return debug!(peer = %address, "another node's SASL login timed out, or its connection closed during the login");
                     }
                     Ok(Err(error)) => {
-                        return self.should_log(address, &format!("a node's login failed: {error}"));
+                        return self.should_log(address, &format!("another node's SASL login failed: {error}"));
                     }
                 }
             }
             (DetectedProtocol::NodeLogin, None) => {
                 return self.should_log(
                     address,
-                    "a node connected to a client listener; check inter.broker.listener.name",
+                    "another broker or controller connected to a client listener; check inter.broker.listener.name",
                 );
             }
             (DetectedProtocol::Kafka, _) => return self.serve_kafka(stream, peer, &admission).await,
             (DetectedProtocol::Tls, _) => {
-                return self.should_log(address, "closed a connection that has TLS within TLS");
+                return self.should_log(address, "closed a connection that began a second TLS handshake inside its TLS session");
             }
         };
         let router = ConnectionRouter::new(Arc::clone(self), peer, login, admission);

@@ -260,7 +260,8 @@ pub fn warn_of_exposure(listener: &InterNodeListenerSecurity, address: SocketAdd
     if !listener.is_authenticated() && !address.ip().is_loopback() {
         tracing::warn!(
             %address,
-            "the internal port is unauthenticated and reachable from other machines: keep it behind a firewall, or give the nodes certificates or SASL logins (docs/security.md)"
+            "the internal port is unauthenticated and reachable from other machines: keep this inter-broker or \
+             controller listener behind a firewall, or give the nodes certificates or SASL logins (docs/security.md)"
         );
     }
 }

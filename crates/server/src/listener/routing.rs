@@ -131,7 +131,7 @@ impl ConnectionRouter {
         if let Err(denial) = allowed {
             if let Some(turn) = self.port.denials.may_log() {
                 let path = request.uri().path();
-                warn!(peer = %peer.address, path, reason = %denial, "a request to the internal port was denied{turn}");
+                warn!(peer = %peer.address, path, reason = %denial, "a request to the internal port (inter-broker or controller listener) was denied{turn}");
             }
             return denial.into_response(is_grpc(&request));
         }

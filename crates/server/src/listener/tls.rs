@@ -102,7 +102,8 @@ pub async fn keep_certificate(listener: Arc<str>, tls: Arc<ServerTls>, stop: Can
         match &problem {
             Some(why) if is_due || problem != reported => {
                 told = now;
-                error!(%listener, %why, "peers will reject the TLS certificate that this listener is using");
+                error!(%listener, %why, "the TLS certificate that this listener is using fails validation, so peers \
+                    will reject it");
             }
             None if is_due && left < EXPIRES_SOON => {
                 told = now;

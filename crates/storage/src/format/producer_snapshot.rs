@@ -284,7 +284,7 @@ pub fn load_latest_snapshot(
         match ProducerState::from_snapshot(&fs::read(&path)?) {
             Ok(state) => return Ok(Some((offset, state))),
             Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "damaged producer snapshot removed");
+                tracing::warn!(path = %path.display(), %error, "removing a damaged producer state snapshot");
                 fs::remove_file(&path)?;
             }
         }

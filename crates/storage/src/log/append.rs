@@ -109,7 +109,7 @@ pub enum AppendError {
     #[error(transparent)]
     Batch(#[from] BatchError),
     /// A follower's batch does not come after the log's end.
-    #[error("batch begins at offset {found}, the log ends at {log_end}")]
+    #[error("batch begins at offset {found}, but the log ends at {log_end}")]
     OffsetWentBack {
         /// The lowest offset the batch could have.
         log_end: Offset,
@@ -117,7 +117,7 @@ pub enum AppendError {
         found: Offset,
     },
     /// The batch's leader epoch is below the log's latest epoch.
-    #[error("batch has leader epoch {found}, the log is at epoch {latest}")]
+    #[error("batch has leader epoch {found}, but the log is already at epoch {latest}")]
     EpochWentBack {
         /// The log's newest epoch.
         latest: LeaderEpoch,
@@ -125,7 +125,7 @@ pub enum AppendError {
         found: LeaderEpoch,
     },
     /// There are no offsets left for the batch.
-    #[error("the log's offsets are exhausted")]
+    #[error("the log's offsets are exhausted: the next offset would overflow")]
     OffsetsExhausted,
     /// A disk operation failed, or the log has already failed.
     #[error(transparent)]

@@ -86,7 +86,7 @@ pub enum CompactError {
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// A batch's records cannot be read.
-    #[error("batch at offset {offset} in {} cannot be cleaned: {source}", path.display())]
+    #[error("batch at offset {offset} in {} cannot be compacted: {source}", path.display())]
     Records {
         /// The segment file.
         path: PathBuf,

@@ -128,7 +128,7 @@ impl FileRange {
             Ok(())
         } else {
             Err(io::Error::other(
-                "the log was truncated or closed while its records were sent",
+                "the log was truncated or closed while its records were being sent",
             ))
         }
     }

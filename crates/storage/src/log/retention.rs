@@ -52,7 +52,7 @@ impl PendingFileDeletion {
             _ => disk::remove(&path),
         };
         if let Err(error) = &removed {
-            tracing::warn!(path = %path.display(), %error, "deleted segment could not be removed");
+            tracing::warn!(path = %path.display(), %error, "the files of a deleted segment could not be removed from disk");
         }
         removed.is_ok()
     }

@@ -47,7 +47,7 @@ pub(super) fn take(dir: &Path, checksum: Option<u32>) -> SegmentListAtShutdown {
     let path = dir.join(FILE);
     let bytes = read_if_present(&path).unwrap_or_else(|error| {
         tracing::warn!(path = %path.display(), %error, "cannot read the segment list from the last shutdown, so \
-         removed segment files cannot be detected");
+            segment files that were removed while the broker was down cannot be detected");
         None
     });
     let _ = remove_durably(&path);

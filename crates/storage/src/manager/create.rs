@@ -212,8 +212,8 @@ impl LogManager {
         };
         note_reason(&dir, name, reason, PartitionOffsets::default(), None);
         let stray = suffixed_dir(home.path(), name, DirectorySuffix::Stray);
-        tracing::warn!(dir = %dir.display(), to = %stray.display(), "the partition directory is not a replica assigned to this \
-         broker; marking it as stray");
+        tracing::warn!(dir = %dir.display(), to = %stray.display(), "the partition directory is not a replica \
+            assigned to this broker; renaming it as a stray directory");
         fs::rename(&dir, &stray).map_err(StorageError::io("rename", &dir))?;
         self.record_stray(&stray, directory);
         Ok(())
@@ -320,8 +320,8 @@ impl LogManager {
         // A contested replica appears once per copy.
         holders.dedup();
         for holder in holders {
-            tracing::warn!(%holder, topic = %name.0, partition = %name.1, "marking the replica as stray, because another topic with the \
-             same name needs its directory name");
+            tracing::warn!(%holder, topic = %name.0, partition = %name.1, "renaming the replica's directory as \
+                stray, because another topic with the same name needs its directory name");
             self.rename_to_stray(holder, ReplicaDisposal::Aside(StrayReason::NameTaken))?;
         }
         Ok(())

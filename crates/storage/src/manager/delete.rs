@@ -127,7 +127,7 @@ impl LogManager {
             if let ReplicaCopy::Open(hosted) = claim
                 && let Err(error) = hosted.log.close(false)
             {
-                tracing::debug!(%partition, %error, "a log in an offline directory did not close");
+                tracing::debug!(%partition, %error, "a log in an offline directory could not be closed");
             }
             return Ok(());
         }

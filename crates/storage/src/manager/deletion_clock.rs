@@ -62,7 +62,7 @@ impl WallClock {
         if jumped && !*reported {
             tracing::warn!(
                 ahead_ms = wall_ms.saturating_sub(even_ms),
-                "the wall clock has jumped; retention uses the elapsed time instead"
+                "the wall clock has jumped; retention uses the monotonic clock's elapsed time instead"
             );
         }
         *reported = jumped;

@@ -356,7 +356,7 @@ impl DataDirectory {
             .map_err(StorageError::io("stat", &self.path))?;
         let found = fs::metadata(&self.path).map_err(StorageError::io("stat", &self.path))?;
         if inode(opened) != inode(found) {
-            let error = io::Error::other("the path now refers to a different directory");
+            let error = io::Error::other("the log directory's path now refers to a different directory");
             return Err(StorageError::io("use", &self.path)(error));
         }
         access(&self.path, Access::WRITE_OK | Access::EXEC_OK)

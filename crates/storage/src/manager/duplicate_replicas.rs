@@ -151,7 +151,8 @@ impl LogManager {
             tracing::warn!(
                 %partition,
                 dirs = %listed(claims),
-                "a replica is in several log directories; it is not used until the metadata selects one"
+                "a replica is in several log directories; it is not used until the cluster metadata says which \
+                 directory is the right one"
             );
         }
     }
@@ -230,7 +231,7 @@ impl LogManager {
                 %partition,
                 dir = %claim.dir().display(),
                 used = %log.dir().display(),
-                "the metadata assigns the replica to another directory; marking this copy as stray"
+                "the metadata assigns the replica to another log directory; marking this copy as stray"
             );
             if let Err(error) = self.mark_copy_stray(
                 partition,
@@ -272,7 +273,7 @@ impl LogManager {
         };
         self.directories[*directory].keep_offline(name, offsets_of(partition, log));
         if let Err(error) = log.close(true) {
-            tracing::debug!(%partition, %error, "cannot close an unused log");
+            tracing::debug!(%partition, %error, "cannot close a log that was opened but will not be used");
         }
     }
 }

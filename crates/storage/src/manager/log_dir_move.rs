@@ -294,7 +294,8 @@ impl LogManager {
         old_home.detach_renamed(&name);
         for directory in [future.directory, current.directory] {
             if let Err(error) = self.checkpoint_directory(directory) {
-                tracing::warn!(%error, "postponed writing the checkpoint files after a log directory move");
+                tracing::warn!(%error, "failed to write the checkpoint files after a log directory move; the next \
+                    periodic checkpoint will write them");
             }
         }
         self.discard_moved_away(&current, &aside, durable);

@@ -78,7 +78,7 @@ impl LogManager {
             && logs.len() >= MIN_BATCH_SIZE
             && let Err(error) = self.create_together(directory, logs)
         {
-            tracing::warn!(%error, "failed to create several logs together; creating them one by one");
+            tracing::warn!(%error, "failed to create several partition logs in one batch; creating them one by one");
         }
     }
 

@@ -143,7 +143,7 @@ impl LogManager {
                 Ok(()) => tracing::info!(dir = %removal.path.display(), "removed"),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => {
-                    tracing::warn!(dir = %removal.path.display(), %error, "failed to remove the directory; will retry");
+                    tracing::warn!(dir = %removal.path.display(), %error, "failed to remove a deleted partition's directory; will retry");
                     let due = now + self.config.file_delete_delay;
                     self.remover.directories.lock().push(ScheduledRemoval {
                         due,

@@ -174,8 +174,8 @@ impl LogManager {
             for directory in &manager.directories {
                 match directory.forget_boot() {
                     Err(error) if error.is_exhaustion() || error.is_failing_disk() => {
-                        tracing::warn!(%error, "cannot record the detected data loss on disk; after another \
-                         restart it would not be reported to the controller");
+                        tracing::warn!(%error, "cannot write the marker which records that this broker's logs have \
+                            lost records; after another restart the loss would not be reported to the controller");
                     }
                     other => other?,
                 }
@@ -389,7 +389,7 @@ impl LogManager {
             Ok((log, report)) if restored && report.lost => {
                 // It lost records as well as its topic id, so it counts as missing.
                 if let Err(error) = log.close(false) {
-                    tracing::debug!(dir = %dir.display(), %error, "cannot close an unused log");
+                    tracing::debug!(dir = %dir.display(), %error, "cannot close a log that was opened but will not be used");
                 }
                 rename_to_stray(
                     home,

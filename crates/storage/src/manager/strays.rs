@@ -303,7 +303,7 @@ pub(super) fn note_reason(
 pub(super) fn forget_reason(dir: &Path) {
     if let Err(error) = remove_durably(&dir.join(NOTE)) {
         // The file is ignored outside a stray directory.
-        tracing::debug!(dir = %dir.display(), %error, "cannot remove the restored replica's aside.properties");
+        tracing::debug!(dir = %dir.display(), %error, "cannot remove aside.properties, the file that records why the restored replica was stray");
     }
 }
 

@@ -73,8 +73,8 @@ pub enum TransactionError {
     /// The producer has no open transaction in the partition, and the batch may not begin one. Maps to
     /// `INVALID_TXN_STATE`.
     #[error(
-        "producer {producer_id} has no open transaction in this partition, and its batch is not verified to \
-     begin one"
+        "producer {producer_id} has no open transaction in this partition, and the transaction coordinator has not \
+         verified that its batch may begin one"
     )]
     NotBegun {
         /// The producer id.
@@ -124,7 +124,7 @@ pub enum TransactionError {
         leader_epoch: LeaderEpoch,
     },
     /// The batch has control records that are not a coordinator's transaction marker. Maps to `INVALID_RECORD`.
-    #[error("only coordinators may write control records, and only transaction markers")]
+    #[error("only coordinators may write control records, and these must be transaction markers")]
     ControlRecords,
 }
 

@@ -108,7 +108,7 @@ impl Segment {
         let path = self.summary_path();
         let written = std::fs::write(&path, summary.to_bytes());
         if let Err(error) = &written {
-            tracing::debug!(path = %path.display(), %error, "cannot write the segment's summary");
+            tracing::debug!(path = %path.display(), %error, "cannot write the segment's summary file, which speeds up the next start");
         }
         written.is_ok()
     }

@@ -182,7 +182,7 @@ impl HealthReportInputs<'_> {
                             HealthLevel::Warning,
                             "silent-broker",
                             format!("Broker {id} did not report the state of its disks: {why}."),
-                            "Check its log, and whether the other brokers can reach its internal port.",
+                            "Check its log, and whether the other brokers can reach its inter-broker listener.",
                         )
                     });
                 }

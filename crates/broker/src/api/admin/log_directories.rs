@@ -81,7 +81,8 @@ fn sizes(directories: &[LogDirectory], named: &[AssignedTopic]) -> Vec<ReplicaSi
         .collect()
 }
 
-/// Removes the named stray log, unless it may still be needed.
+/// Deletes a stray log (a partition directory that the metadata no longer assigns here) by name, unless its data may
+/// still be needed.
 pub(super) async fn remove_stray(
     service: &CallerScopedBrokerService,
     request: RemoveAsideReplicaRequest,
@@ -112,7 +113,7 @@ pub(super) async fn remove_stray(
     }
 }
 
-/// Whether the request is for this broker. Fails if a forwarded request reached the wrong broker.
+/// Whether the request names this broker as its target. Fails if a forwarded request reached the wrong broker.
 pub(super) fn is_asked_here(
     service: &CallerScopedBrokerService,
     id: BrokerId,
@@ -121,8 +122,7 @@ pub(super) fn is_asked_here(
     let me = service.broker_id();
     if id != me && reach == ForwardingPolicy::Here {
         let why = format!(
-            "the request for broker {id} reached broker {me}; check the brokers' advertised \
-         addresses"
+            "the request was meant for broker {id} but reached broker {me}; check the brokers' advertised addresses"
         );
         return Err(Status::failed_precondition(why));
     }

@@ -11,7 +11,7 @@ use tonic::Status;
 use super::{refused, status, timeout};
 use crate::service::{CallerScopedBrokerService, QuotaFilter, QuotaFilterComponent, QuotaFilterStrictness};
 
-/// Lists the quotas of every entity that has the requested components.
+/// Lists the client quotas of every entity that matches the user, client id or IP address in the request.
 pub(super) fn list(
     service: &CallerScopedBrokerService,
     request: ListQuotasRequest,
@@ -37,7 +37,7 @@ pub(super) fn list(
     })
 }
 
-/// Sets and removes quotas of one entity.
+/// Sets and removes the client quotas of one entity (a user, client id or IP address).
 pub(super) async fn alter(
     service: &CallerScopedBrokerService,
     request: AlterQuotasRequest,
@@ -64,7 +64,7 @@ pub(super) async fn alter(
     let unanswered = || {
         refused(
             ErrorCode::UnknownServerError,
-            "the controller returned no result for this quota",
+            "the controller's response has no result for this quota change",
         )
     };
     Ok(AlterQuotasResponse {

@@ -70,7 +70,7 @@ impl KerberosAcceptor {
             .map(|error| error.to_string());
         if let Some(error) = problem.as_ref().filter(|_| problem != loaded.problem) {
             let path = self.settings.keytab.display();
-            tracing::warn!(%path, %error, "cannot reload the keytab; the previous keys stay in use");
+            tracing::warn!(%path, %error, "cannot reload the keytab; the previous Kerberos keys stay in use");
         }
         loaded.problem = problem;
         Arc::clone(&loaded.keytab)

@@ -13,12 +13,12 @@ use tracing::{info, warn};
 
 use super::https::{self, HttpsFetchError, HttpsUrl};
 
-/// The minimum interval between reloads triggered by tokens with an unknown key. It is needed because anybody can
-/// create such tokens.
+/// The minimum interval between JWKS reloads that are triggered by tokens with an unknown signing key. It is needed
+/// because anybody can create such tokens.
 const AGAIN_AFTER: Duration = Duration::from_secs(10);
-/// The shortest time between two refreshes.
+/// The minimum interval between two periodic JWKS refreshes.
 const MIN_REFRESH: Duration = Duration::from_secs(1);
-/// The longest time until a failed refresh is retried.
+/// The maximum delay before a failed JWKS refresh is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 /// The maximum size of a key set. Providers publish only a few keys.
 const MAX_BYTES: usize = 1 << 20;
@@ -37,7 +37,7 @@ pub(crate) struct JwksUnavailable {
 enum JwksLoadError {
     #[error("expected file:/path, or https://host/path")]
     Url,
-    #[error("the file cannot be read: {0}")]
+    #[error("the JWKS file cannot be read: {0}")]
     File(#[from] std::io::Error),
     #[error(transparent)]
     Fetch(#[from] HttpsFetchError),
@@ -126,7 +126,7 @@ impl JwksCache {
         }
     }
 
-    /// The keys that were read last.
+    /// The identity provider's signing keys as they were last loaded.
     pub(super) fn current(&self) -> Arc<KeySet> {
         Arc::clone(&self.read.borrow().keys)
     }
@@ -172,12 +172,13 @@ async fn refresh<F: Future<Output = Result<KeySet, JwksLoadError>>>(
             }
             // A well-formed set without a usable key withdraws all earlier keys.
             Err(JwksLoadError::Invalid(error @ InvalidJwksError::NoKey)) => {
-                warn!(url, %error, "all tokens are rejected until the identity provider publishes a key");
+                warn!(url, %error, "all OAuth tokens are rejected until the identity provider publishes a signing key");
                 pause = period.min(RETRY_AFTER);
                 Arc::default()
             }
             Err(error) => {
-                warn!(url, %error, "the keys of the identity provider cannot be read; the previous keys stay in use");
+                warn!(url, %error, "the signing keys (JWKS) of the identity provider cannot be read; the previous \
+                    keys stay in use");
                 pause = period.clamp(AGAIN_AFTER, RETRY_AFTER);
                 Arc::clone(&read.borrow().keys)
             }

@@ -247,7 +247,7 @@ impl HttpAuthenticator {
         let data = proof.map_err(|error| format!("{error} (user {user:?})"))?;
         if users.get(&(user.clone(), mechanism)) != Some(&pending.credential) {
             return Err(format!(
-                "the password of user {user:?} changed during the exchange"
+                "the password of user {user:?} changed during the SCRAM exchange"
             ));
         }
         Ok(AuthorizationHeaderOutcome::Login {

@@ -13,12 +13,14 @@ use protocol::grpc::FILE_DESCRIPTOR_SET;
 use serde_json::{Deserializer, Serializer};
 use tokio::sync::Semaphore;
 
-/// The maximum number of keys, values and items in a request. Each takes at least a hundred bytes of memory, however
-/// short it is.
+/// The maximum number of object keys, values and array items in a JSON request. Each takes at least a hundred bytes of
+/// memory, however short it is.
 const MAX_PARTS: usize = 100_000;
-/// Messages up to this size are converted inline, which takes well under a millisecond.
+/// The largest message that is converted between JSON and protobuf on the async task instead of a blocking thread. This
+/// size takes well under a millisecond.
 const BRIEF: usize = 32 << 10;
-/// The maximum number of larger messages converted concurrently. Each takes many times its size in memory.
+/// The maximum number of large messages that are converted between JSON and protobuf concurrently. Each takes many
+/// times its size in memory.
 const AT_A_TIME: usize = 2;
 
 /// The options for serializing responses as JSON. Fields that are not `optional` are always written, as the console's
@@ -59,7 +61,7 @@ impl GrpcMethod {
     pub(super) fn read_requests(&self, json: &[u8]) -> Result<Vec<Bytes>, String> {
         if parts(json) > MAX_PARTS {
             return Err(format!(
-                "the request has more than {MAX_PARTS} keys, values and items"
+                "the JSON request has more than {MAX_PARTS} keys, values and items"
             ));
         }
         let input = self.0.input();
@@ -68,12 +70,12 @@ impl GrpcMethod {
         while rest.end().is_err() {
             if messages.len() == 1 && !self.0.is_client_streaming() {
                 return Err(format!(
-                    "{} takes one request, but the body has more",
+                    "the method {} takes one request message, but the HTTP body has more than one",
                     self.0.name()
                 ));
             }
             let message = DynamicMessage::deserialize_with_options(input.clone(), &mut rest, &REQUESTS);
-            let message = message.map_err(|error| format!("not a {}: {error}", input.name()))?;
+            let message = message.map_err(|error| format!("the JSON body is not a valid {} message: {error}", input.name()))?;
             messages.push(message.encode_to_vec().into());
         }
         if messages.is_empty() && !self.0.is_client_streaming() {

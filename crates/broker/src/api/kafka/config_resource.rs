@@ -40,7 +40,8 @@ pub(crate) fn parse(resource_type: i8, name: &str) -> Result<ConfigResource, (Er
     }
 }
 
-/// The requested changes to one resource. One invalid entry rejects the whole resource.
+/// The requested configuration changes to one topic, broker or group. One invalid entry rejects all changes to that
+/// resource.
 #[derive(Debug)]
 pub(crate) struct ConfigAlteration {
     pub(crate) resource_type: i8,
@@ -48,7 +49,7 @@ pub(crate) struct ConfigAlteration {
     pub(crate) configs: Result<Vec<AlterConfig>, (ErrorCode, String)>,
 }
 
-/// The result for one resource.
+/// The result of altering the configuration of one topic, broker or group.
 #[derive(Debug)]
 pub(crate) struct AlterConfigsResult {
     pub(crate) resource_type: i8,
@@ -103,7 +104,7 @@ pub(crate) async fn alter(
                     // A placeholder that the controller's result replaces.
                     admin::rejection(
                         ErrorCode::RequestTimedOut,
-                        "the controller returned no result for this resource",
+                        "the controller's response has no result for this configuration resource",
                     )
                 }
                 Err((code, message)) => admin::rejection(code, message),

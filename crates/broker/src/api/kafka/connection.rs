@@ -68,7 +68,7 @@ enum DisconnectReason {
     Write(std::io::Error),
     #[error("the client is not reading its responses")]
     Unread,
-    #[error("the connection was idle, or a response was unfinished, for connections.max.idle.ms")]
+    #[error("the connection was idle, or a response was unfinished, for longer than connections.max.idle.ms")]
     Idle,
     #[error("the request handler closed the connection")]
     Handler,

@@ -60,7 +60,8 @@ const REQUEST_HEADERS: usize = 200_000;
 const MESSAGE_OVERHEAD: usize = 256;
 /// The memory overhead of a record or header, in bytes.
 const ITEM_OVERHEAD: usize = 128;
-/// The maximum bytes of unacknowledged records, across all calls.
+/// The maximum bytes of records that gRPC clients have produced and the partition leaders have not acknowledged yet,
+/// across all calls on this broker.
 const UNACKNOWLEDGED_BYTES: usize = 128 << 20;
 
 /// The gRPC `Records` service.
@@ -71,14 +72,14 @@ pub(crate) struct RecordsService {
     listener: Arc<str>,
     producers: IdempotentProducerPool,
     partitioner: Arc<Partitioner>,
-    /// One permit per unacknowledged byte.
+    /// The memory budget for produced records that are not acknowledged yet, as one permit per byte.
     unacknowledged: Arc<Semaphore>,
     /// The read-ahead budget of fetch streams.
     ahead: PrefetchBudget,
     searches: RecordSearchLimits,
-    /// False until the broker first becomes ready. Before that, its metadata is incomplete.
+    /// Whether the broker has become ready since it started. Before that, its metadata is incomplete.
     open: watch::Receiver<bool>,
-    /// Cancelled when the client ports close.
+    /// The token that is cancelled when the broker closes its client listeners.
     stop: CancellationToken,
 }
 
@@ -109,7 +110,7 @@ impl RecordsService {
         }
     }
 
-    /// The [`CallerScopedBrokerService`] for the request's sender.
+    /// Returns the [`CallerScopedBrokerService`] that runs operations with the permissions of the request's sender.
     fn service<T>(&self, request: &Request<T>) -> CallerScopedBrokerService {
         let caller = Caller::over_grpc(request, &self.listener);
         CallerScopedBrokerService::new(Arc::clone(&self.broker), caller).notifying(request)
@@ -128,7 +129,7 @@ impl RecordsService {
             Ok(Ok(room)) => Ok(room),
             // The semaphore is never closed.
             Ok(Err(_)) | Err(_) => Err(Status::resource_exhausted(
-                "this broker's buffer for unacknowledged records is full; retry later",
+                "this broker's buffer for produced records that await acknowledgement is full; retry later",
             )),
         }
     }

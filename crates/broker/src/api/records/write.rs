@@ -244,7 +244,7 @@ async fn write_batch(
                         outcome = attempt => outcome,
                         // The append may hang on a former leader.
                         () = replaced(service.images(), tp, epoch) => {
-                            Err(AppendError::new(ErrorCode::NotLeaderOrFollower, "the leader has changed"))
+                            Err(AppendError::new(ErrorCode::NotLeaderOrFollower, "the partition's leader has changed"))
                         }
                     }
                 } else {

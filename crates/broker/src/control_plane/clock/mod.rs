@@ -19,12 +19,14 @@ use agreement::ClusterTimeEstimate;
 
 /// The clock skew above which a warning is logged. Clocks synchronized by NTP differ by far less.
 const NOTABLE_MS: i64 = 5_000;
-/// How long the cluster time may stay unknown before a warning is logged.
+/// How long the broker may go without learning the cluster's majority time from the controller before it logs a
+/// warning.
 const UNKNOWN_TIME_TIMEOUT: Duration = Duration::from_secs(60);
-/// The minimum interval between warnings.
+/// The minimum interval between warnings about the clock.
 const WARN_INTERVAL: Duration = Duration::from_secs(600);
 
-/// The local clock together with the cluster time. Clones share the state.
+/// The local wall clock, checked against the cluster time, which is the time that a majority of the nodes' clocks have
+/// reached. Clones share the state.
 #[derive(Clone, Debug)]
 pub struct ClusterClock(Arc<ClusterClockInner>);
 
@@ -48,7 +50,7 @@ impl Default for ClusterClock {
 }
 
 impl ClusterClock {
-    /// Creates a clock that does not know the cluster time yet.
+    /// Creates a clock that has not learned the cluster's majority time from the controller yet.
     pub fn new() -> Self {
         Self(Arc::new(ClusterClockInner {
             started: Instant::now(),
@@ -59,8 +61,8 @@ impl ClusterClock {
         }))
     }
 
-    /// Records the cluster time from the controller's response, which is 0 if the controller does not know it. Warns if
-    /// the local clock differs.
+    /// Records the cluster's majority time from the controller's heartbeat response, which is 0 if the controller does
+    /// not know it. Warns if the local clock differs.
     pub fn on_message(&self, cluster_ms: i64) {
         let (wall_ms, moment) = (wall_ms(), self.moment());
         let (cluster_ms, trusted_ms) = {
@@ -74,9 +76,10 @@ impl ClusterClock {
         let Some((cluster_ms, trusted_ms)) = known else {
             if self.0.started.elapsed() >= UNKNOWN_TIME_TIMEOUT && self.may_log() {
                 warn!(
-                    "the controller cannot determine the cluster time, because fewer than half of the registered \
-                     brokers report their clocks or it runs an older release. Time-based retention is paused on \
-                     this broker. Start the brokers that are down, or unregister those that are permanently lost"
+                    "the controller cannot determine the cluster time (the time agreed by most nodes' clocks), \
+                     because fewer than half of the registered brokers report their clocks or it runs an older \
+                     release. Time-based retention is paused on this broker. Start the brokers that are down, or \
+                     unregister those that are permanently lost"
                 );
             }
             return;
@@ -101,17 +104,18 @@ impl ClusterClock {
                 );
             }
         } else if self.0.state.lock().last_warning.take().is_some() {
-            info!("this machine's clock matches the cluster time again");
+            info!("this machine's clock matches the cluster time (that of most brokers) again");
         }
     }
 
-    /// The timestamp for data that expires by age: the later of the local time and the cluster time.
+    /// The timestamp to store with data that expires by age: the later of the local clock and the cluster's majority
+    /// time.
     pub fn stamp_ms(&self) -> i64 {
         let moment = self.moment();
         self.0.state.lock().agreement.stamp_ms(wall_ms(), moment)
     }
 
-    /// Rate-limits warnings.
+    /// Whether enough time has passed since the last clock warning to log another.
     fn may_log(&self) -> bool {
         let mut state = self.0.state.lock();
         let may = state
@@ -158,7 +162,7 @@ fn consequence(wall_ms: i64, ahead_ms: i64) -> &'static str {
     } else if wall_ms < agreement::EARLIEST_MS {
         "the local clock is not set, so retention of records and group offsets uses the cluster time"
     } else {
-        "retention of records and group offsets on this broker is delayed by that amount"
+        "retention of records and group offsets on this broker is delayed by the clock difference"
     }
 }
 

@@ -15,7 +15,8 @@ pub enum ControllerError {
     #[error("no response from the controller ({0}): the request may or may not have been applied")]
     OutcomeUnknown(String),
     /// The controller applied the request, but the result did not reach this broker's metadata in time.
-    #[error("the request was applied, but this broker has not seen the result yet")]
+    #[error("the request was applied by the controller, but this broker has not seen the result yet in its own \
+        metadata")]
     NotSeenYet,
     /// The controller rejected the whole request.
     #[error("{message}")]

@@ -39,7 +39,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 pub struct ActiveController {
     /// Its `node.id`.
     pub id: BrokerId,
-    /// `host:port` of its internal port.
+    /// The `host:port` of the controller's listener.
     pub address: String,
     /// The controller epoch in which it is active.
     pub epoch: LeaderEpoch,
@@ -111,12 +111,13 @@ struct LocatorState {
     channels: HashMap<String, Channel>,
     active: Option<ActiveController>,
     highest_epoch: LeaderEpoch,
-    /// The address at which each voter responded directly.
+    /// The address at which each voter has responded to this broker, as opposed to an address that other nodes report
+    /// for it.
     reached: HashMap<BrokerId, String>,
-    /// The address at which each controller last failed.
+    /// The address at which this broker last failed to reach each controller.
     given_up: HashMap<BrokerId, String>,
     next_log_at: Option<Instant>,
-    /// This broker's internal address, which is sent with each probe.
+    /// This broker's inter-broker address, which it sends to the controllers whenever it asks them which one is active.
     own_address: String,
 }
 
@@ -160,12 +161,14 @@ impl ControllerLocator {
         }
     }
 
-    /// Sends this broker's internal address with every probe, so that `ottla quorum recover` can find the broker.
+    /// Makes every probe for the active controller carry this broker's inter-broker address, so that `ottla quorum
+    /// recover` can find the broker.
     pub fn announce(&self, internal_address: &str) {
         internal_address.clone_into(&mut self.inner.known.lock().own_address);
     }
 
-    /// Forgets the active controller and its epoch. Called when they belong to a quorum that this broker has rejected.
+    /// Forgets the active controller and its epoch. Called when the broker has refused to follow that controller's
+    /// quorum.
     pub fn reset(&self) {
         let mut known = self.inner.known.lock();
         known.active = None;
@@ -193,8 +196,8 @@ impl ControllerLocator {
         voters
     }
 
-    /// Each voter once, at the address where it last responded. The configuration may still list removed controllers,
-    /// so it is used only until the quorum has reported its voters.
+    /// The quorum's voters, each listed once with the address at which it last responded. The configuration may still
+    /// list removed controllers, so it is used only until the quorum has reported its voters.
     pub(crate) fn quorum(&self) -> Vec<VoterAddress> {
         let mut voters = self.inner.notes.latest();
         if voters.is_empty() {
@@ -324,7 +327,7 @@ impl ControllerLocator {
         known.given_up.remove(&voter.id);
     }
 
-    /// Logs a rate-limited warning about a voter's rejection.
+    /// Logs a rate-limited warning that a controller has rejected this broker.
     fn should_log(&self, rejection: &RejectionByController) {
         let mut known = self.inner.known.lock();
         if known.next_log_at.is_none_or(|at| at <= Instant::now()) {
@@ -332,7 +335,7 @@ impl ControllerLocator {
             warn!(
                 voter = rejection.voter,
                 reason = rejection.reason,
-                "a controller rejected this node"
+                "a controller rejected this node while it was looking for the active controller"
             );
         }
     }

@@ -132,7 +132,8 @@ calls! {
     allocate_producer_ids(AllocateProducerIdsRequest) -> AllocateProducerIdsReply, Harmless, Response;
     /// Starts or stops draining a broker, which moves all its replicas to other brokers. Idempotent.
     drain_broker(DrainBrokerRequest) -> DrainBrokerReply, Harmless, OwnImage;
-    /// Describes the balancer's automatic reassignments. Read-only.
+    /// Describes the reassignments that the controller makes automatically to replace lost replicas, drain brokers and
+    /// balance load. Read-only.
     describe_balance(DescribeBalanceRequest) -> DescribeBalanceReply, Harmless, Response;
     /// Removes the registration of a broker that will not return.
     unregister_broker(UnregisterBrokerRequest) -> UnregisterBrokerReply, Never, OwnImage;
@@ -239,7 +240,7 @@ impl ControllerClient {
                 }
                 Ok(Err(status)) => {
                     self.locator.forget(&active);
-                    debug!(controller = %active.id, %status, "call to the controller failed");
+                    debug!(controller = %active.id, %status, "a request to the controller failed");
                     if repeat == RetrySafety::Never && !nothing_was_sent(&status) {
                         return Err(ControllerError::OutcomeUnknown(status.message().to_owned()));
                     }
@@ -273,7 +274,7 @@ impl ControllerClient {
     ) -> Result<RetryDecision, ControllerError> {
         let header = reply
             .header()
-            .ok_or_else(|| ControllerError::Malformed(String::from("the response has no header")))?;
+            .ok_or_else(|| ControllerError::Malformed(String::from("the controller's response has no header")))?;
         let error = header.error.clone().unwrap_or_default();
         let code = i16::try_from(error.code)
             .ok()

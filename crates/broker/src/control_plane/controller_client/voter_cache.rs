@@ -23,7 +23,7 @@ const VERSION: &str = "version=1";
 pub struct VoterAddress {
     /// Its `node.id`.
     pub id: BrokerId,
-    /// `host:port` of its internal port.
+    /// The `host:port` of the controller's listener.
     pub address: String,
 }
 
@@ -39,7 +39,7 @@ impl VoterAddress {
     }
 }
 
-/// The `quorum-voters` files of all log directories.
+/// The last known voters of the controller quorum, cached in a `quorum-voters` file in each log directory.
 #[derive(Debug, Default)]
 pub struct VoterCache {
     files: Vec<PathBuf>,
@@ -57,7 +57,7 @@ impl VoterCache {
             .find_map(|file| match storage::read_if_present(file) {
                 Ok(text) => parse(&text?),
                 Err(error) => {
-                    warn!(file = %file.display(), %error, "failed to read the cached quorum voters");
+                    warn!(file = %file.display(), %error, "failed to read the file that caches the addresses of the quorum's voters");
                     None
                 }
             });
@@ -89,7 +89,7 @@ impl VoterCache {
         let text = format!("{VERSION}\n{}", voters.collect::<String>());
         for file in &self.files {
             if let Err(error) = storage::write_atomically(file, text.as_bytes()) {
-                warn!(file = %file.display(), %error, "failed to cache the quorum voters");
+                warn!(file = %file.display(), %error, "failed to write the file that caches the addresses of the quorum's voters");
             }
         }
     }

@@ -113,7 +113,8 @@ impl AcceptedQuorumRecovery {
         let _writing = self.writing.lock();
         for file in self.files.iter().filter(|file| !file.exists()) {
             if let Err(error) = overwrite(file, "") {
-                tracing::debug!(file = %file.display(), %error, "failed to create the quorum recovery marker file; retrying");
+                tracing::debug!(file = %file.display(), %error, "failed to preallocate the file in which this broker \
+                    would record its acceptance of `ottla quorum recover`; retrying");
             }
         }
     }

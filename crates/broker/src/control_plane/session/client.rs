@@ -211,7 +211,8 @@ impl ControllerSessionClient {
                     log_rejection_at = Instant::now() + LOG_REJECTION_EVERY;
                     error!(
                         reason,
-                        "this broker rejects the controller quorum's metadata; it keeps running but is not ready"
+                        "this broker rejects the controller quorum's metadata, which conflicts with the metadata \
+                         that it applied earlier; it keeps running but is not ready"
                     );
                 }
                 self.forget_quorum();
@@ -272,7 +273,7 @@ impl ControllerSessionClient {
             };
             if Instant::now() >= next_log_at {
                 next_log_at = Instant::now() + LOG_INTERVAL;
-                warn!(reason = %why, "no session with the controllers; retrying");
+                warn!(reason = %why, "this broker has no session with the controllers; retrying");
             }
             tokio::select! {
                 () = self.stop.cancelled() => return Ok(()),
@@ -367,7 +368,7 @@ impl ControllerSessionClient {
             Err(LocateControllerError::NoneActive { .. }) => {}
         }
         SessionEndReason::Broken(format!(
-            "only controller {} rejected this broker: {refused}",
+            "only controller {} rejected this broker, not a majority of the quorum: {refused}",
             active.id
         ))
     }

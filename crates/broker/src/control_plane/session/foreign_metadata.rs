@@ -38,9 +38,9 @@ impl MetadataLogMismatchError {
 /// recover` rebuilt to replace it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "this broker has accepted a recovery that replaces this quorum. Start the recovered controller, or stop all controllers \
-     and run `ottla quorum recover` again. If the recovered controller was never active and is gone, stop this broker and \
-     remove {}",
+    "this broker has accepted a recovery that replaces this quorum (`ottla quorum recover` was run). Start the \
+     recovered controller, or stop all controllers and run `ottla quorum recover` again. If the recovered controller \
+     was never active and is gone, stop this broker and remove {}",
     list(.files)
 )]
 pub struct QuorumSupersededByRecoveryError {

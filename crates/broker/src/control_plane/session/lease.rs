@@ -28,7 +28,8 @@ pub(super) async fn watch_lease(status: Arc<SessionState>, timeout: Duration, st
             () = expired => {
                 warn!(
                     timeout_ms = timeout.as_millis(),
-                    "no contact with a controller within the session timeout: resigning every leadership"
+                    "no contact with a controller within the session timeout: resigning every leadership of a \
+                     partition on this broker"
                 );
                 status.resign();
             }

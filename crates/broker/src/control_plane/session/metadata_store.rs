@@ -27,7 +27,8 @@ use super::foreign_metadata::{MetadataLogMismatchError, QuorumSupersededByRecove
 use super::last_metadata::LastAppliedMetadataOffsetFile;
 use super::metadata_journal::{MetadataJournal, read_stored_metadata};
 
-/// The maximum memory for metadata entries that wait to be stored. Beyond it, a snapshot is written instead.
+/// The maximum memory for metadata log entries that wait to be written to disk. Beyond it, they are dropped and a full
+/// snapshot is written instead.
 const MAX_PENDING_BYTES: usize = 16 << 20;
 /// How long to wait for the other log directories once one has stored the metadata image. A disk that hangs must not
 /// stall the partitions on other disks.
@@ -48,8 +49,8 @@ pub struct MetadataStore {
 struct MetadataStoreState {
     /// The newest applied metadata image.
     image: Option<Arc<ClusterImage>>,
-    /// The metadata log positions that a quorum must contain for this broker to accept it. They are read from the log
-    /// directories at startup, and later come from the image that this process has applied.
+    /// The metadata log positions that this broker has applied, which a controller quorum's log must contain for the
+    /// broker to follow it. They are read from the log directories at startup, and later come from the applied image.
     positions: Vec<MetadataLogPosition>,
     /// The metadata images that the previous process stored, by log directory. They are kept until this process stores
     /// its first image.
@@ -70,8 +71,8 @@ struct MetadataStoreDirectory {
 struct StoredMetadataFiles {
     journal: MetadataJournal,
     position: LastAppliedMetadataOffsetFile,
-    /// A stored metadata image that the operator told the broker to abandon. Its file is kept under another name if the
-    /// new quorum lacks that metadata.
+    /// A stored metadata image that is no longer used, because the operator removed `last-metadata` to make the broker
+    /// follow another quorum. Its file is kept under another name if the new quorum lacks that metadata.
     abandoned: Option<ClusterImage>,
     /// Whether the last write failed and a warning was logged.
     is_failing: bool,
@@ -85,7 +86,7 @@ impl MetadataStore {
         for (path, id) in directories {
             let position = LastAppliedMetadataOffsetFile::open(path);
             let mut stored = read_stored_metadata(path)
-                .inspect_err(|error| warn!(%error, "the stored metadata cannot be read; it will be replaced"))
+                .inspect_err(|error| warn!(%error, "this broker's on-disk copy of the stored metadata cannot be read; it will be replaced"))
                 .unwrap_or_default();
             if let Some(noted) = position.get() {
                 state.positions.push(noted);
@@ -133,7 +134,8 @@ impl MetadataStore {
         state.positions.iter().copied().max_by_key(|at| at.offset)
     }
 
-    /// The metadata status that this broker reports to a probe.
+    /// A summary of the metadata that this broker has stored, which it reports when another node or `ottla quorum
+    /// recover` probes it.
     pub fn status(&self) -> MetadataStatus {
         let image = self.image();
         let recovery = image.as_ref().and_then(|image| image.recoveries.last());
@@ -144,8 +146,8 @@ impl MetadataStore {
         }
     }
 
-    /// Durably accepts the quorum recovery `recovery`. If another recovery was already accepted, the new one is
-    /// accepted only if it replaces that one. Blocking.
+    /// Durably agrees to follow the rebuilt controller quorum whose metadata log starts at offset `recovery`. If the
+    /// broker has already agreed to another one, that one must be listed in `replaces`. Blocking.
     pub fn accept_recovery(&self, recovery: Offset, replaces: Vec<Offset>) -> io::Result<bool> {
         self.accepted.accept(recovery, replaces)
     }
@@ -166,7 +168,8 @@ impl MetadataStore {
         })
     }
 
-    /// Rejects a metadata image from an old quorum, if this broker has accepted a recovery that replaces that quorum.
+    /// Rejects a metadata image from an old controller quorum, if this broker has agreed to follow a quorum that `ottla
+    /// quorum recover` rebuilt to replace it.
     pub(super) fn check_not_replaced(&self, image: &ClusterImage) -> Result<(), QuorumSupersededByRecoveryError> {
         if !self.accepted.replaces(image) {
             return Ok(());
@@ -201,8 +204,8 @@ impl MetadataStore {
     }
 
     /// The replicas that were assigned to `broker` before its restart, according to the metadata image stored in each
-    /// log directory. A directory is skipped unless `first` extends the history of its image. Returns `None` once this
-    /// process has stored an image.
+    /// log directory. A directory is skipped unless `first`, the first image received since the restart, descends from
+    /// the stored one. Returns `None` once this process has stored an image.
     pub fn earlier_assignment(
         &self,
         broker: BrokerId,
@@ -260,8 +263,8 @@ impl MetadataStore {
         (entries, is_first)
     }
 
-    /// Updates the `last-metadata` files, and retries the log directories that failed to store the latest metadata
-    /// image. Blocking.
+    /// Writes the position of the last applied metadata entry to each log directory's `last-metadata` file, and retries
+    /// the directories that failed to store the latest metadata image. Blocking.
     pub fn checkpoint(&self) {
         self.accepted.reserve_space();
         for directory in &self.directories {
@@ -284,8 +287,8 @@ fn size_in_memory(entry: &CommittedEntry) -> usize {
 }
 
 impl MetadataStoreDirectory {
-    /// Stores the metadata image, and also its position if `with_position` is set. Returns whether the image is
-    /// durable. Blocking.
+    /// Writes the metadata image to this log directory. If `with_position` is set, also writes the image's log position
+    /// to the separate `last-metadata` file. Returns whether the image is durable. Blocking.
     fn write(&self, image: &ClusterImage, entries: &[CommittedEntry], with_position: bool) -> bool {
         let mut files = self.files.lock();
         if files.abandoned.take().is_some_and(|old| !image.continues(&old))

@@ -31,13 +31,14 @@ pub enum RegistrationRejected {
     /// The quorum lacks metadata that this broker has applied.
     #[error(transparent)]
     ForeignMetadata(#[from] MetadataLogMismatchError),
-    /// A recovery has replaced the quorum.
+    /// This controller quorum is an old one: the broker has agreed to follow the quorum that `ottla quorum recover`
+    /// rebuilt to replace it.
     #[error(transparent)]
     Replaced(#[from] QuorumSupersededByRecoveryError),
-    /// This version cannot apply an entry of the metadata log.
+    /// This version of Ottla cannot apply an entry of the metadata log.
     #[error("failed to apply the metadata log: {0}")]
     Entry(#[from] ApplyError),
-    /// This version cannot read a snapshot.
+    /// This version of Ottla cannot read the controller's metadata snapshot.
     #[error("the metadata snapshot cannot be read: {0}")]
     Snapshot(#[from] SnapshotError),
 }
@@ -71,7 +72,7 @@ pub(super) enum SessionEndReason {
 pub(super) enum SessionAction {
     /// No action; the message only showed that the controller is alive.
     Nothing,
-    /// The broker is registered.
+    /// The controller has accepted the broker's registration.
     Registered {
         epoch: BrokerEpoch,
         cluster_id: Option<ClusterId>,
@@ -81,9 +82,9 @@ pub(super) enum SessionAction {
     VouchedFor,
     /// The metadata image has advanced and contains the broker registration that this session made.
     Image,
-    /// The broker's state according to the controller.
+    /// A heartbeat response arrived with the broker's state according to the controller, such as whether it is fenced.
     State(BrokerState),
-    /// The quorum's voters.
+    /// The controller reported the quorum's current voters.
     Voters(Vec<QuorumVoter>),
 }
 
@@ -92,14 +93,14 @@ pub(super) enum SessionAction {
 #[derive(Debug, Default)]
 pub(super) struct LocalMetadataState {
     broker: BrokerId,
-    /// The result of applying every committed entry received.
+    /// The metadata image that results from all committed metadata log entries received so far.
     pub(super) image: ClusterImage,
     /// The highest controller epoch that the broker has accepted.
     pub(super) highest_epoch: LeaderEpoch,
     /// The persisted metadata that this broker has applied, before or since its last restart.
     pub(super) store: Arc<MetadataStore>,
-    /// Whether the received image is known to extend the history of the stored metadata. Nothing is published or
-    /// applied until then.
+    /// Whether the metadata received from the controller is known to continue the metadata that this broker stored on
+    /// disk. No image is published or applied until then.
     is_trusted: bool,
     /// Whether the controller has confirmed that its log has the last metadata entry that this broker stored, or can no
     /// longer check that entry.
@@ -115,9 +116,10 @@ impl LocalMetadataState {
         }
     }
 
-    /// The last metadata entry that this broker has, which the controller looks up in its log. If the process has no
-    /// metadata image yet, this is the last entry applied before the restart. The controller then only confirms that
-    /// entry ([`SessionAction::VouchedFor`]), and the next session requests the image.
+    /// The position of the last metadata log entry that this broker has. It is sent at registration, so that the
+    /// controller can check that its own log contains it. If the process has no metadata image yet, this is the last
+    /// entry applied before the restart. The controller then only confirms that entry ([`SessionAction::VouchedFor`]),
+    /// and the next session requests the image.
     pub(super) fn last_entry(&self) -> Option<MetadataLogPosition> {
         MetadataLogPosition::of(&self.image).or_else(|| self.to_vouch_for())
     }
@@ -138,7 +140,7 @@ impl LocalMetadataState {
         }
     }
 
-    /// Whether the quorum is known to be the one that this broker has followed so far.
+    /// Whether the controller quorum's metadata log is known to contain the metadata that this broker applied earlier.
     pub(super) fn is_trusted(&self) -> bool {
         self.is_trusted || self.store.position().is_none()
     }
@@ -168,7 +170,7 @@ impl<'a> ControllerSessionStateMachine<'a> {
         self.registered.map(|(epoch, _)| epoch)
     }
 
-    /// Whether the quorum is known to be the one that this broker has followed so far.
+    /// Whether the controller quorum's metadata log is known to contain the metadata that this broker applied earlier.
     pub(super) fn is_trusted(&self) -> bool {
         self.memory.is_trusted()
     }
@@ -227,7 +229,7 @@ impl<'a> ControllerSessionStateMachine<'a> {
             Some(known) => {
                 tracing::debug!(
                     reason,
-                    "the controller does not know this broker's last metadata entry"
+                    "the controller's metadata log does not contain the last entry that this broker has applied"
                 );
                 self.memory.store.foreign(OTHER_ENTRY.to_owned(), known).into()
             }
@@ -245,7 +247,7 @@ impl<'a> ControllerSessionStateMachine<'a> {
         let cluster_id = match registered.controller {
             Some(hello) if !hello.cluster_id.is_empty() => {
                 Some(ClusterId::new(hello.cluster_id).map_err(|error| {
-                    SessionEndReason::Broken(format!("the controller's greeting: {error}"))
+                    SessionEndReason::Broken(format!("invalid cluster id in the controller's handshake: {error}"))
                 })?)
             }
             _ => None,
@@ -333,8 +335,8 @@ impl<'a> ControllerSessionStateMachine<'a> {
         Ok(SessionAction::State(state))
     }
 
-    /// Validates the metadata image once it contains this session's registration. The first image to be applied is also
-    /// compared with the metadata stored in the log directories.
+    /// Decides what to do after the received metadata image has advanced. Once the image contains this session's
+    /// registration, it is checked against the metadata stored in the log directories and can then be applied.
     fn image_step(&mut self) -> Result<SessionAction, SessionEndReason> {
         let Some((epoch, image)) = self.ready_image() else {
             return Ok(SessionAction::Nothing);

@@ -1,4 +1,4 @@
-//! Checks the connection to another node's internal port, and reads that node's clock.
+//! Checks the connection to another node's inter-broker or controller listener, and reads that node's clock.
 
 use std::time::Duration;
 
@@ -13,7 +13,8 @@ use super::seconds_left;
 use crate::control_plane::clock::wall_ms;
 use crate::control_plane::identity::NodeIdentity;
 
-/// The timeout for checking a peer. It is shorter than the timeout of a broker that forwarded the request.
+/// The timeout for checking the connection to another node. It is shorter than the timeout of a broker that forwarded
+/// the diagnosis request, so that the result still reaches it.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Checks a peer over a new connection. An existing connection would hide an expired certificate, a deleted DNS name or
@@ -77,7 +78,7 @@ async fn ask(
         .await
         .map_err(|_| ConnectFailure::TimedOut)?;
     response.map_err(|status: tonic::Status| match status.code() {
-        Code::Unimplemented => ConnectFailure::Other("the address is not a node's internal port".to_owned()),
+        Code::Unimplemented => ConnectFailure::Other("the address is not a node's internal port (an inter-broker or controller listener)".to_owned()),
         _ => ConnectFailure::Other(status.message().to_owned()),
     })
 }

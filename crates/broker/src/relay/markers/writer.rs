@@ -21,9 +21,10 @@ use crate::coordinators::transactions::WriteTxnMarkersCommandQueue;
 
 /// How long a leader may wait for replication before the marker is retried. A leader that resigns responds immediately.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// The delay before a failed metadata check is retried.
+/// The delay before retrying a failed attempt to catch up with the controller's metadata.
 const CHECK_BACKOFF: Duration = Duration::from_millis(200);
-/// The maximum number of commands, and of events, received per iteration.
+/// The maximum number of marker commands, and of request outcomes, that the transaction marker writer takes from its
+/// queues in one loop iteration.
 const AT_ONCE: usize = 4096;
 
 /// The maximum number of markers per request. Requests are limited in size, and a new coordinator may have to write the
@@ -37,7 +38,7 @@ enum MarkerWriterEvent {
     MetadataChecked(MetadataRefreshId),
 }
 
-/// The channel on which request outcomes return to the writer.
+/// The channel on which the outcomes of asynchronous requests return to the transaction marker writer.
 type MarkerEventSender = mpsc::UnboundedSender<MarkerWriterEvent>;
 
 /// Writes markers until `stop`. The next coordinator reissues the commands for any that remain unwritten.
@@ -105,7 +106,8 @@ async fn check_metadata(
     told: MarkerEventSender,
 ) {
     while let Err(error) = broker.controller.current_image().await {
-        tracing::debug!(%error, "transaction markers for unknown partitions are delayed");
+        tracing::debug!(%error, "transaction markers for partitions that this broker does not know are delayed, \
+            because it cannot refresh its metadata from the controller");
         sleep(CHECK_BACKOFF).await;
     }
     drop(told.send(MarkerWriterEvent::MetadataChecked(check)));

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::service::CallerScopedBrokerService;
 
-/// Why a stray log was not removed.
+/// Why a stray log (a partition directory that the metadata no longer assigns here) was not deleted.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RemoveStrayLogError {
     #[error("not authorized")]
@@ -92,8 +92,8 @@ fn is_needed(
     let is_replicated = reason == StrayReason::Reassigned || partition.isr.len() == partition.replicas.len();
     (partition.leader.is_none() || !is_replicated).then(|| {
         format!(
-            "topic {} exists, and only {} of the {} replicas of its partition {} are in sync. Remove the copy once \
-             all are, or delete the topic",
+            "topic {} exists, and only {} of the {} replicas of its partition {} are in sync. Remove the stray copy \
+             once all replicas are in sync, or delete the topic",
             topic.name,
             partition.isr.len(),
             partition.replicas.len(),

@@ -27,7 +27,7 @@ use super::group_error;
 use crate::relay::kafka_error;
 use crate::service::{AuthorizationGrant, CallerScopedBrokerService, ForwardingPolicy};
 
-/// Resets a group's committed offsets, or previews the reset.
+/// The admin call that resets a group's committed offsets at its coordinator, or previews the reset.
 pub(super) struct ResetOffsetsCall(pub(super) ResetGroupOffsetsRequest);
 
 impl GroupAdminCall for ResetOffsetsCall {
@@ -127,8 +127,8 @@ impl CallerScopedBrokerService {
         ResetGroupOffsetsResponse { error: None, offsets }
     }
 
-    /// Checks that the group is empty, because members would overwrite the reset with their next commit. The group need
-    /// not exist if the request names topics.
+    /// Checks that the group has no members, because they would overwrite the reset offsets with their next commit.
+    /// Unless `must_exist` is set, the group need not exist.
     async fn check_resettable(&self, group: &str, must_exist: bool) -> Result<(), i16> {
         let unknown = ErrorCode::GroupIdNotFound.code();
         match self.describe_by_protocol(group).await {
@@ -139,7 +139,7 @@ impl CallerScopedBrokerService {
         }
     }
 
-    /// The partitions that the request selects.
+    /// The partitions whose offsets the reset request selects.
     fn selected(
         &self,
         request: &ResetGroupOffsetsRequest,
@@ -302,7 +302,7 @@ fn target(to: To, before: Option<i64>, bounds: &PartitionOffsetBounds) -> Result
             .ok_or_else(|| {
                 kafka_error(
                     ErrorCode::InvalidRequest,
-                    "the partition has no committed offset to shift",
+                    "the partition has no committed offset to shift from",
                 )
             })?
             .saturating_add(by),

@@ -20,7 +20,7 @@ use crate::service::access::AuthorizationGrant;
 use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
 use first_record::first_record;
 
-/// The overall timeout, including retries.
+/// The overall timeout for an offset lookup at the partition leaders, including retries.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for one request to a leader. It is shorter than the overall timeout, because a hung leader may be
 /// replaced in the meantime.
@@ -169,7 +169,7 @@ impl LeaderOffsetLookup<'_> {
                 offset,
                 error: None,
             },
-            Err(code) => failed(query, code, "the offset is not available from the leader yet"),
+            Err(code) => failed(query, code, "the requested offset is not available from the partition's leader yet"),
         }
     }
 
@@ -195,7 +195,7 @@ impl LeaderOffsetLookup<'_> {
     }
 }
 
-/// The queried partition and its leader.
+/// Resolves an offset query to its partition and that partition's current leader.
 fn leader(
     image: &ClusterImage,
     query: &OffsetQuery,

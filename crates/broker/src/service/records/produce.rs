@@ -44,7 +44,8 @@ pub(crate) struct PartitionRecordsToProduce<'a> {
 #[derive(Clone, Debug)]
 pub(crate) struct ProducerTransaction {
     pub(crate) transactional_id: TransactionalId,
-    /// In V1 the client adds partitions beforehand. In V2 its batches add them implicitly.
+    /// The transaction protocol version (KIP-890). In V1 the client adds partitions to the transaction beforehand. In
+    /// V2 its batches add them implicitly.
     pub(crate) version: TransactionVersion,
 }
 
@@ -70,7 +71,7 @@ struct PendingTransactionalBatch {
     permit: TransactionVerificationStatus,
     /// The producer, if the batch is transactional.
     producer: Option<ProducerIdAndEpoch>,
-    /// The partition, if the coordinator must verify it first.
+    /// The batch's partition, if the transaction coordinator must first confirm that it belongs to the transaction.
     requested: Option<(TopicName, PartitionIndex)>,
 }
 
@@ -136,7 +137,8 @@ impl CallerScopedBrokerService {
         appended.collect()
     }
 
-    /// Validates one partition's records and determines whether the coordinator must verify the partition.
+    /// Validates one partition's records, and determines whether the transaction coordinator must first confirm that
+    /// the partition belongs to the transaction.
     async fn enter(
         &self,
         produced: PartitionRecordsToProduce<'_>,
@@ -231,7 +233,7 @@ impl CallerScopedBrokerService {
     }
 }
 
-/// The batches of a request that transaction verification rejects.
+/// Which batches of a produce request fail because their partitions could not be confirmed as part of the transaction.
 #[derive(Debug)]
 enum TransactionVerificationFailure {
     /// All transactional batches, because the request has batches of several producers.
@@ -247,7 +249,7 @@ impl TransactionVerificationFailure {
     fn why(&self, pending_batch: &PendingTransactionalBatch) -> Option<AppendError> {
         match self {
             Self::Transactional => pending_batch.producer.is_some().then(|| {
-                let why = "the request has transactional batches of several producers";
+                let why = "the produce request has transactional batches of several producers";
                 AppendError::new(ErrorCode::InvalidProducerIdMapping, why)
             }),
             Self::Asked(error) => pending_batch.requested.is_some().then(|| {

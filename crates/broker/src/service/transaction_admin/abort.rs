@@ -20,7 +20,7 @@ use crate::relay::kafka_error;
 use crate::relay::write_markers_locally;
 use crate::service::ForwardingPolicy;
 
-/// How long to wait for an aborted transaction's markers.
+/// How long a manual abort waits for the transaction's abort markers to be written.
 const MARKED_WITHIN: Duration = Duration::from_secs(30);
 
 type AbortResult = Result<(), KafkaError>;
@@ -41,7 +41,7 @@ impl TransactionAdmin<'_> {
             Some(Transaction::Hanging(place)) => self.abort_hanging(place).await,
             None => Err(kafka_error(
                 ErrorCode::InvalidRequest,
-                "the request does not identify a transaction",
+                "the abort request does not identify a transaction",
             )),
         };
         AbortTransactionResponse { error: aborted.err() }
@@ -136,7 +136,7 @@ impl TransactionAdmin<'_> {
         }
     }
 
-    /// Aborts a transaction only if no coordinator knows it.
+    /// Aborts a hanging transaction in one partition, after checking that no coordinator knows it.
     async fn abort_hanging(self, place: TransactionInPartition) -> AbortResult {
         let open = self
             .open_everywhere(&FindHangingTransactionsRequest {

@@ -15,8 +15,9 @@ use crate::control_plane::session::MetadataImageStore;
 use crate::coordinators::transactions_served;
 use crate::service::ForwardingPolicy;
 
-/// The header with which a broker tells another that recent controller heartbeats suffice as proof of current metadata
-/// ([`MetadataFreshnessCheckMethod::Heartbeats`]). Older brokers ignore it.
+/// The gRPC header with which a broker that forwards ListTransactions tells the receiver not to ask the controller
+/// whether its metadata is current, as long as its heartbeats are recent ([`CoordinatorFreshnessCheck::Heartbeats`]).
+/// Older brokers ignore it.
 const HEARTBEATS_SUFFICE: &str = "ottla-heartbeats-suffice";
 
 /// How a broker checks that its metadata names the current transaction coordinators, before it reports a transaction
@@ -97,7 +98,7 @@ impl TransactionAdmin<'_> {
                     .push(format!("broker {}: {error}", self.0.config.node_id));
             }
             if coordinators(&self.0.images.current()) != asked_of {
-                let moved = "the coordinators changed during the request";
+                let moved = "the transaction coordinators changed during the request";
                 all.unavailable.push(moved.to_owned());
             }
             if all.unavailable.is_empty() || Instant::now() >= deadline {

@@ -61,7 +61,7 @@ async fn check_room(client: &mut AuthenticatedAdminClient, id: i32) -> anyhow::R
 
 pub(super) async fn decommission(mut client: AuthenticatedAdminClient, id: i32) -> anyhow::Result<ExitCode> {
     let broker = find(&mut client, id).await?;
-    let broker = broker.with_context(|| format!("no broker {id} is registered"))?;
+    let broker = broker.with_context(|| format!("no broker {id} is registered in this cluster"))?;
     let quorum = response_of(client.admin_describe_quorum(AdminDescribeQuorumRequest {}).await)?;
     let is_voter = quorum.voters.iter().any(|voter| voter.node_id == id);
     ensure!(
@@ -96,7 +96,7 @@ pub(super) async fn decommission(mut client: AuthenticatedAdminClient, id: i32) 
                 .shutdown_broker(ShutdownBrokerRequest { broker_id: id })
                 .await,
         )?;
-        print_line!("broker {id} is empty, and is shutting down");
+        print_line!("broker {id} holds no more replicas, and is shutting down");
     }
     while find(&mut client, id).await?.is_some_and(|broker| !broker.fenced) {
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -107,7 +107,7 @@ pub(super) async fn decommission(mut client: AuthenticatedAdminClient, id: i32) 
             .error
             .as_ref(),
     )?;
-    print_line!("broker {id} is unregistered");
+    print_line!("broker {id} is now unregistered");
     if is_voter {
         print_line!(
             "node {id} is still a voter of the controller quorum: `ottla quorum remove {id}` removes it"

@@ -133,7 +133,8 @@ impl DoctorReport {
                 let problem = finding.problem.trim_end_matches('.');
                 self.skip(
                     &finding.subject,
-                    format!("this was seen only once, so run the doctor again: {problem}"),
+                    format!("this problem was seen only once and may be transient, so run `ottla doctor` again: \
+                        {problem}"),
                 );
             }
         }

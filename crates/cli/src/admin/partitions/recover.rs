@@ -312,9 +312,9 @@ impl LeaderlessPartition {
                     .join(", ")
             ),
             Some((leader, _)) if self.substitute.is_some() => format!(
-                "Broker {leader} will lead with an empty log. All records of the partition will be lost. If broker {} \
-                 can be started, do that instead. If it comes back later, it keeps the old records in a stray directory, which \
-                 `ottla brokers describe` lists and clients cannot read.",
+                "Broker {leader} will lead with an empty log. All records of the partition will be lost. If broker \
+                 {} can be started, do that instead. If it comes back later, it keeps the old records on disk as a \
+                 stray replica, which `ottla brokers describe` lists and clients cannot read.",
                 silent.join(" or ")
             ),
             Some((leader, _)) if silent.is_empty() => {

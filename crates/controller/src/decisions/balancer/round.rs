@@ -120,7 +120,7 @@ impl<'a> BalancingRound<'a> {
             }
             Ok(None) => false,
             Err(error) => {
-                tracing::debug!(%tp, %error, "the balancer cannot move a replica");
+                tracing::debug!(%tp, %error, "the automatic partition balancer cannot move a replica");
                 false
             }
         }

@@ -258,7 +258,7 @@ impl ActiveControllerState {
         now: MonotonicTime,
     ) {
         if let Some(action) = self.tracker.probe_result(broker, session, result, now) {
-            tracing::info!(%broker, ?result, "a broker's process has exited");
+            tracing::info!(%broker, ?result, "a liveness probe found that a broker's process has exited");
             self.act([action]);
         }
     }

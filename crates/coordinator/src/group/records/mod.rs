@@ -33,10 +33,10 @@ pub enum RecordError {
     #[error(transparent)]
     Wire(#[from] WireError),
     /// The record type is unknown to this broker. Kafka also skips such records.
-    #[error("unsupported record key version {0}")]
+    #[error("unsupported __consumer_offsets record key version {0}")]
     UnsupportedKey(i16),
     /// The value version is invalid or newer than this broker.
-    #[error("unsupported record value version {version} for key version {key}")]
+    #[error("unsupported __consumer_offsets record value version {version} for key version {key}")]
     UnsupportedValue {
         /// The version of the key.
         key: i16,
@@ -44,13 +44,13 @@ pub enum RecordError {
         version: i16,
     },
     /// The group has a duplicate member id or instance id, or has members but no protocol.
-    #[error("the group record has a duplicate member, or has members but no protocol")]
+    #[error("the group metadata record has a duplicate member, or has members but no protocol")]
     Inconsistent,
     /// The group epoch or member epoch is invalid.
-    #[error("invalid epoch {0} in the record")]
+    #[error("invalid epoch {0} in the __consumer_offsets record")]
     Epoch(i32),
     /// The partition index is negative.
-    #[error("invalid partition {0} in the record")]
+    #[error("invalid partition {0} in the __consumer_offsets record")]
     Partition(i32),
 }
 

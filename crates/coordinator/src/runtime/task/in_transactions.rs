@@ -150,7 +150,8 @@ impl<S: CoordinatorShard> ActiveShardEventLoop<'_, S> {
                 value: record.value.as_deref(),
             });
             if let Err(error) = replayed {
-                tracing::error!(partition = %self.task.index(), %offset, %error, "the coordinator failed to replay its own record");
+                tracing::error!(partition = %self.task.index(), %offset, %error, "the coordinator failed to apply to \
+                    its in-memory state a record that it has just written to its log");
             }
             offset = offset.next();
         }

@@ -24,7 +24,7 @@ const LISTEN_FOR: Duration = Duration::from_secs(2);
 /// discover the others.
 const MAX_BROKERS: usize = 1_000;
 const MAX_ADDRESS_BYTES: usize = 300;
-const NOT_RUNNING: &str = "this controller is being recovered";
+const NOT_RUNNING: &str = "this controller is being recovered with `ottla quorum recover`, and serves no requests";
 
 /// Listens on the controller's port for a moment. Returns the brokers that called, with their internal addresses.
 pub(super) async fn listen_for_brokers(

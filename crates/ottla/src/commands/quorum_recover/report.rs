@@ -39,7 +39,7 @@ pub(super) fn nodes(survey: &MetadataFoundOnNodes, plan: Option<&QuorumRecoveryP
     {
         lines.push(match survey.running.get(&id) {
             Some(_) => format!("controller {id}: is running but does not serve its metadata"),
-            None => format!("controller {id}: does not answer, or has no metadata log"),
+            None => format!("controller {id}: does not respond, or has no metadata log"),
         });
     }
     for (&id, report) in &survey.brokers {
@@ -56,14 +56,14 @@ pub(super) fn nodes(survey: &MetadataFoundOnNodes, plan: Option<&QuorumRecoveryP
                 )
             }
             Err(why) => format!(
-                "broker {id}: does not answer at {} ({})",
+                "broker {id}: does not respond at {} ({})",
                 report.address,
                 why.escape_debug()
             ),
         });
     }
     for (address, why) in &survey.silent_addresses {
-        lines.push(format!("{address}: does not answer ({})", why.escape_debug()));
+        lines.push(format!("{address}: does not respond ({})", why.escape_debug()));
     }
     lines.iter().flat_map(|line| ["  ", line, "\n"]).collect()
 }
@@ -71,8 +71,8 @@ pub(super) fn nodes(survey: &MetadataFoundOnNodes, plan: Option<&QuorumRecoveryP
 /// Describes the effects of the recovery and the possible data loss.
 pub(super) fn consequences(own: BrokerId, survey: &MetadataFoundOnNodes, plan: &QuorumRecoveryPlan) -> String {
     let mut lines = vec![format!(
-        "Controller {own} becomes the only voter. Changes that none of the nodes above has are lost. The other controllers \
-         lose their votes. Brokers keep their data."
+        "Controller {own} becomes the only voter. Metadata changes that are on none of the nodes above will be lost. \
+         The other controllers lose their votes. Brokers keep their data."
     )];
     lines.extend(silent_brokers(survey));
     if !plan.excluded.is_empty() {
@@ -95,8 +95,8 @@ fn silent_brokers(survey: &MetadataFoundOnNodes) -> Option<String> {
         return None;
     }
     let mut text = format!(
-        "No response from {}. A broker that does not answer may have newer metadata, and acknowledged records that depend on \
-         it. If it can be started, start it and run the command again.",
+        "No response from {}. A broker that does not respond may have newer metadata, and acknowledged records that \
+         depend on it. If it can be started, start it and run the command again.",
         brokers(silent.iter().copied())
     );
     if silent.len() * 2 >= survey.brokers.len() {
@@ -135,8 +135,8 @@ mod tests {
         };
         let listed = nodes(&survey, None);
         for part in [
-            "controller 101: does not answer",
-            "broker 2: does not answer at host:1 (refused)",
+            "controller 101: does not respond",
+            "broker 2: does not respond at host:1 (refused)",
         ] {
             assert!(listed.contains(part), "{part}: {listed}");
         }

@@ -76,8 +76,8 @@ pub(super) fn return_identified(home: &DataDirectory, listing: &mut DirectoryLis
         {
             return true;
         }
-        tracing::warn!(dir = %dir.display(), "a partition directory that was marked as stray for lack of a topic \
-         id has one again; restored the directory");
+        tracing::warn!(dir = %dir.display(), "restored a partition directory that had been renamed as stray because \
+            its topic id was missing; the topic id is available again");
         forget_reason(&dir);
         listing.partitions.push(name);
         listing.partitions.sort_unstable();
@@ -108,7 +108,7 @@ pub(super) fn rename_to_stray(
     reason: &str,
 ) -> PartitionLoadResult {
     let to = suffixed_dir(home.path(), name, DirectorySuffix::Stray);
-    tracing::error!(dir = %dir.display(), reason, to = %to.display(), "marking a partition without a topic id as stray");
+    tracing::error!(dir = %dir.display(), reason, to = %to.display(), "renaming a partition directory without a topic id as stray");
     note_reason(dir, name, kind, PartitionOffsets::default(), None);
     match fs::rename(dir, &to).and_then(|()| sync_dir(home.path())) {
         Ok(()) => PartitionLoadResult::Unidentified(to),

@@ -45,7 +45,8 @@ impl PartitionProblemKind {
         let mut precondition = String::new();
         if affected.causes.iter().all(is_gone) {
             precondition.push_str(
-                " If no replica's broker is running, first run `ottla brokers unregister ID` for each one that is still registered",
+                " If none of the replicas' brokers is running, first run `ottla brokers unregister ID` for each one \
+                 that is still registered",
             );
             if image.metadata_version() < LOG_RESET {
                 precondition.push_str(", and `ottla features upgrade`");
@@ -91,7 +92,7 @@ impl PartitionProblemKind {
 struct AffectedPartitions {
     partitions: Vec<i32>,
     causes: BTreeSet<OutOfSyncCause>,
-    /// The ISR shortfall of the first partition, if it is below `min.insync.replicas`.
+    /// How far the ISR of the first affected partition is below `min.insync.replicas`, if it is.
     shortfall: Option<IsrShortfall>,
 }
 
@@ -109,7 +110,7 @@ impl AffectedPartitions {
     }
 }
 
-/// The problems of all partitions.
+/// The health problems found in all partitions of the cluster.
 #[derive(Default)]
 pub(super) struct PartitionProblems {
     pub(super) problems: Vec<HealthProblem>,
@@ -166,7 +167,8 @@ fn shortfall(image: &ClusterImage, topic: &Topic, partition: &PartitionRegistrat
     }
 }
 
-/// Notes for otherwise healthy partitions whose reassignment is limited by a low throttle.
+/// Builds informational health entries for otherwise healthy partitions whose reassignment is slowed by a low
+/// replication throttle.
 pub(super) fn throttled_moves(image: &ClusterImage, causes: &OutOfSyncAnalyzer<'_>) -> Vec<HealthProblem> {
     let mut topics: BTreeMap<&str, AffectedPartitions> = BTreeMap::new();
     for tp in &image.reassigned {

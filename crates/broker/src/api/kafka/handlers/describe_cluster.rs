@@ -36,7 +36,7 @@ async fn handle(request: RequestContext, message: DescribeClusterRequest) -> Des
         } else {
             admin::rejection(
                 ErrorCode::UnsupportedEndpointType,
-                format!("endpoint type {endpoint_type} is unknown"),
+                format!("DescribeCluster endpoint type {endpoint_type} is unknown"),
             )
         };
         return DescribeClusterResponse::default()

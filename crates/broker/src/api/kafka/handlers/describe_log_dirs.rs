@@ -62,7 +62,7 @@ fn describe(directory: LogDirectory, wanted: &RequestedPartitions, version: i16)
     let space = match directory.space {
         Ok(space) => space,
         Err(reason) => {
-            tracing::debug!(dir = %directory.path.display(), reason, "reporting the log directory as offline");
+            tracing::debug!(dir = %directory.path.display(), reason, "DescribeLogDirs cannot inspect the log directory, and reports it as offline");
             return result.with_error_code(ErrorCode::KafkaStorageError.code());
         }
     };

@@ -243,7 +243,7 @@ impl RecordSearch {
             let view = self.service.known_view()?;
             let topic = view.topic(&TopicRef::Id(self.topic), Operation::Read);
             let grant = topic
-                .map_err(|error| status::refused(error, "the topic is no longer readable"))?
+                .map_err(|error| status::refused(error, "the topic is no longer readable: it was deleted, or the caller lost READ permission"))?
                 .grant;
             let read = leaders::ReadFromLeaderParams {
                 tp,
@@ -297,7 +297,7 @@ impl RecordSearch {
         tp: TopicPartition,
     ) -> Result<i64, Status> {
         let topic = view.topic(&TopicRef::Id(tp.topic_id), Operation::Read);
-        let topic = topic.map_err(|error| status::refused(error, "the topic is no longer readable"))?;
+        let topic = topic.map_err(|error| status::refused(error, "the topic is no longer readable: it was deleted, or the caller lost READ permission"))?;
         let query = OffsetQuery {
             topic: topic.name.to_string(),
             partition: tp.partition.get(),

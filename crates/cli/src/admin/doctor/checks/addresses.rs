@@ -12,7 +12,7 @@ use crate::admin::client_config::ClientSecurity;
 use crate::admin::doctor::observation::{CollectedClusterDiagnostics, CollectedDiagnostics, ProbeOutcome, ProbedAddress};
 use crate::admin::doctor::report::{CheckKind, DoctorReport, Finding, FindingSeverity};
 
-/// The origin of an address.
+/// Where a checked address came from: the bootstrap list or a broker's advertised listener.
 #[derive(Clone, Copy)]
 enum AddressSource {
     Bootstrap,
@@ -121,7 +121,7 @@ impl AddressSource {
         }
     }
 
-    /// The setting that defines the address.
+    /// The name of the option or configuration key that defines the address.
     fn setting(self) -> String {
         match self {
             Self::Bootstrap => "--bootstrap-server".to_owned(),
@@ -158,8 +158,9 @@ fn unreachable(
             source.check(),
             failure,
             "Look in the broker's log for a limit on connections or open files. If a limit that was set at runtime \
-             keeps you out, restart one broker with `--set ottla.dynamic.connection.limits.enable=false` and correct the \
-             limit through that broker. If the log shows no limit, a proxy or another server has this port.",
+             blocks your connection, restart one broker with `--set ottla.dynamic.connection.limits.enable=false` \
+             and correct the limit through that broker. If the log shows no limit, a proxy or another server has \
+             this port.",
         ),
         ConnectFailure::OtherService => fault(source.check(), failure, format!("Correct {setting}.")),
         ConnectFailure::Refused | ConnectFailure::TimedOut | ConnectFailure::Other(_) => fault(

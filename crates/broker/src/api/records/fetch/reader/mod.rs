@@ -185,7 +185,7 @@ impl FetchStreamReader {
                         let room = self.out.reserve().await;
                         room.map_err(|_| Status::cancelled("the client disconnected"))?;
                     },
-                    Err(error) => return Err(Status::internal(format!("a read failed: {error}"))),
+                    Err(error) => return Err(Status::internal(format!("a partition read failed: {error}"))),
                 },
                 () = reached(again) => {}
                 changed = images.changed() => if changed.is_err() {
