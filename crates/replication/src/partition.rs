@@ -77,7 +77,7 @@ pub struct Partition {
 
 struct PartitionMutableState {
     state: PartitionState,
-    /// The log end offset as of the last completed change, and the durable offset.
+    /// The log end offset as of the last completed append or truncation.
     end: Offset,
     durable: Offset,
     /// The log start offset as of the last state machine event. Retention advances the log's actual start offset

@@ -11,8 +11,8 @@ use protocol::{BrokerId, LeaderEpoch, TopicPartition};
 pub struct LocalReplicaCopy {
     /// The partition.
     pub partition: TopicPartition,
-    /// Whether an earlier state of the current metadata log assigned this copy to the broker. If it did not, the other replicas
-    /// may never have seen the copy's records, however well they are in sync with each other.
+    /// Whether this broker was assigned this copy earlier in the history of the current metadata log. If it was not,
+    /// the other replicas may never have seen the copy's records, however well they are in sync with each other.
     pub was_assigned: bool,
     /// The leader epoch of the copy's last record.
     pub last_epoch: Option<LeaderEpoch>,
@@ -23,7 +23,7 @@ pub struct LocalReplicaCopy {
 pub enum ReplicaRemovalDecision {
     /// The metadata assigns the partition to this broker.
     Assigned,
-    /// The copy is not used, and stays on disk.
+    /// The copy is not used, but is renamed and kept on disk in case it holds the only copy of some records.
     KeepAsStray,
     /// The topic was deleted: remove the copy.
     TopicDeleted,
@@ -38,9 +38,9 @@ impl ReplicaRemovalDecision {
     }
 }
 
-/// Whether a copy whose last record has `last_epoch` was written before the partition's `reset` to an empty log (see
-/// [`ClusterImage::log_resets`]). No current replica has the copy's records, so it must not be deleted. It must not be
-/// used as a replica either, because that would truncate it.
+/// Whether a copy of a partition, whose last record has `last_epoch`, predates a forced restart of the partition with
+/// an empty log in leader epoch `reset` (see [`ClusterImage::log_resets`]). No current replica has the copy's records,
+/// so it must not be deleted. It must not be used as a replica either, because that would truncate it.
 pub(crate) fn is_superseded(reset: Option<LeaderEpoch>, last_epoch: Option<LeaderEpoch>) -> bool {
     last_epoch.is_some() && last_epoch < reset
 }

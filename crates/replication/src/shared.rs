@@ -33,12 +33,13 @@ pub(crate) struct SharedReplicaContext {
     pub(crate) writes: DiskThreadPool,
     /// The pool for reads. It is separate, so that slow cold reads never delay a write.
     pub(crate) reads: DiskThreadPool,
-    /// The queue for large reads that are served from the page cache on a tokio worker.
+    /// The queue that lets large reads from the page cache run one at a time, so that they do not starve the tokio
+    /// workers.
     pub(crate) bulk: ReplicaCopyConcurrencyLimiter,
     pub(crate) isr_channel: Arc<dyn IsrChannel>,
     /// The runtime handle with which disk threads spawn async tasks.
     pub(crate) runtime: tokio::runtime::Handle,
-    /// The memory budget of the leaders' tail caches.
+    /// The broker-wide memory budget for the leaders' caches of their newest batches.
     pub(crate) tails: Arc<TailCacheMemoryBudget>,
     /// The replication throttles for out-of-sync replicas.
     pub(crate) throttles: ReplicationThrottles,
@@ -55,8 +56,8 @@ pub(crate) struct SharedReplicaContext {
     /// Replicas that have failed. Some may have been replaced since. A replica is added after it fails and before
     /// watchers are notified.
     pub(crate) failed: Mutex<HashSet<TopicPartition>>,
-    /// Replicas that may have an ISR proposal to retry. The next tick checks them in addition to its regular share of
-    /// the partitions.
+    /// The replicas that may have an ISR change to send to the controller again. The next maintenance tick checks them
+    /// in addition to its regular share of the partitions.
     pub(crate) retrying: Mutex<HashSet<TopicPartition>>,
     /// The rate limiter for logging role and ISR changes.
     pub(crate) changes: PartitionChangeLogLimiter,
@@ -128,8 +129,9 @@ impl SharedReplicaContext {
         LeadershipLease(self.leases_ended.load(Ordering::Acquire))
     }
 
-    /// Ends the current leadership lease. Call it before resigning the replicas' leaderships: a replica that takes a
-    /// role concurrently then either sees the new lease or is resigned with the others.
+    /// Invalidates the token that lets role assignments make replicas leaders (the leadership lease). Call it before
+    /// resigning the replicas' leaderships: a replica that takes a role concurrently then either sees the new token or
+    /// is resigned with the others.
     pub(crate) fn end_lease(&self) {
         self.leases_ended.fetch_add(1, Ordering::AcqRel);
     }
@@ -143,12 +145,12 @@ impl SharedReplicaContext {
         self.directories.get().cloned()
     }
 
-    /// Sets the channel. Returns false if one was already set.
+    /// Sets the channel for reporting log directories to the controller. Returns false if one was already set.
     pub(crate) fn set_directory_channel(&self, channel: Arc<dyn LogDirAssignmentChannel>) -> bool {
         self.directories.set(channel).is_ok()
     }
 
-    /// Sets the fetcher. Returns false if one was already set.
+    /// Sets the component that fetches for this broker's follower replicas. Returns false if one was already set.
     pub(crate) fn set_fetcher(&self, followers: &Arc<dyn ReplicaFetcher>) -> bool {
         self.followers.set(Arc::downgrade(followers)).is_ok()
     }

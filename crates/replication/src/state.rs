@@ -61,7 +61,8 @@ pub enum RoleTransition {
     },
     /// The role and the leader epoch are unchanged. The ISR, the replicas or the configuration may have changed.
     Updated,
-    /// The registration was ignored, because it is older than the known state or than the broker's resignation.
+    /// The partition registration was ignored, because it is older than the replica's state, or was received before the
+    /// broker resigned its leaderships.
     Stale,
     /// The replica's storage has failed. It takes no role until it is recreated.
     Failed,
@@ -77,8 +78,8 @@ pub struct PartitionEffects {
     /// Whether the committed ISR has just become too small for `acks=all`. Requests that wait for the high watermark
     /// would be stuck until it grows again.
     pub fell_under_min_isr: bool,
-    /// Whether the leader's [`PartitionState::removal_bounds`] have changed, so that they must be sent to its
-    /// followers.
+    /// Whether the offsets below which compaction may remove tombstones and transaction markers
+    /// ([`PartitionState::removal_bounds`]) have changed, so that the leader must send them to its followers.
     pub removal_bounds_changed: bool,
 }
 
@@ -120,7 +121,8 @@ pub enum Role {
     Failed,
 }
 
-/// The pure state machine of one replica: its role, its high watermark and its compaction bounds.
+/// The state machine of one replica, which does no I/O: its role, its high watermark, and the offsets below which
+/// compaction may remove tombstones.
 #[derive(Clone, Debug)]
 pub struct PartitionState {
     me: BrokerId,

@@ -5,16 +5,18 @@
 
 use std::time::Duration;
 
-/// The interval between ticks, which is also the interval between a follower's heartbeats.
+/// The interval between the replica manager's maintenance ticks, which is also the interval between a follower's
+/// heartbeats.
 pub(crate) const TICK: Duration = Duration::from_millis(500);
-/// The minimum number of partitions that one tick checks, which takes about a millisecond. A broker with no more than
-/// this checks all of them in every tick.
+/// The minimum number of partitions that one maintenance tick checks for follower lag, which takes about a millisecond.
+/// A broker with no more than this checks all of them in every tick.
 const SHARE_MIN: usize = 1024;
-/// The maximum number of ticks in which all partitions are checked once. Such a pass also takes at most an eighth of
-/// the allowed follower lag, so lag is detected to within an eighth of the limit (in Kafka, to within a half).
+/// The maximum number of maintenance ticks over which checking all partitions for follower lag is spread. Such a pass
+/// also takes at most an eighth of the allowed follower lag, so lag is detected to within an eighth of the limit (in
+/// Kafka, to within a half).
 const PARTS: u32 = 8;
 
-/// Returns how many of `partitions` one tick checks if followers may lag for `lag_max`.
+/// Returns how many of `partitions` one maintenance tick checks for follower lag, if followers may lag for `lag_max`.
 pub(crate) fn share(partitions: usize, lag_max: Duration) -> usize {
     let ticks = (lag_max / PARTS).as_millis() / TICK.as_millis();
     let ticks = ticks.clamp(1, PARTS.into()) as usize;

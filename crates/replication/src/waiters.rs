@@ -51,7 +51,7 @@ pub(crate) struct ProduceWaiters {
     prune_at: usize,
 }
 
-/// Abandoned requests are not pruned while fewer than this many requests wait.
+/// The number of waiting produce requests below which those whose caller has stopped waiting are not pruned.
 const PRUNE_MIN: usize = 256;
 
 impl ProduceWaiters {

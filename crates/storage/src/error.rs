@@ -120,7 +120,8 @@ pub enum StorageError {
         /// The directory.
         directory: DirectoryId,
     },
-    /// The log that should replace another is not, or is no longer, an exact copy of it.
+    /// During a log directory move, the future log is not, or is no longer, an exact copy of the log that it should
+    /// replace.
     #[error("the future log {} is not an exact copy of the current log that it should replace", path.display())]
     NotTheSame {
         /// The directory of the copy.

@@ -19,8 +19,8 @@ use crate::{error::StorageError, log::Log, metric_names};
 
 /// A listener that is notified when a flush that began after its request has finished.
 pub trait FlushListener: Send + Sync {
-    /// Receives the log's durable offset, which after a truncation may be lower than what was appended. It runs on the
-    /// flushing thread with no lock held, and must be quick because other logs are waiting.
+    /// Receives the offset below which the log is now durable. After a truncation, it may be lower than what was
+    /// appended. This runs on the flushing thread with no lock held, and must be quick because other logs are waiting.
     fn flushed(&self, result: Result<Offset, FlushFailed>);
 }
 

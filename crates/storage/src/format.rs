@@ -31,19 +31,20 @@ pub const EPOCH_CHECKPOINT_FILE: &str = "leader-epoch-checkpoint";
 pub const DELETED_SUFFIX: &str = ".deleted";
 /// Appended to the name of a file that is being written; a crash may leave it behind.
 pub const TEMP_SUFFIX: &str = ".tmp";
-/// A file in a partition directory that invalidates the log directory's cleaner checkpoint. Its one line is the offset
-/// up to which the checkpoint must not be trusted. Specific to Ottla.
+/// The name of a file in a partition directory that invalidates the partition's entry in `cleaner-offset-checkpoint`
+/// after a truncation. Its one line is the offset up to which that entry must not be trusted. Specific to Ottla.
 pub const CLEANER_CHECKPOINT_VOID_FILE: &str = "cleaner-checkpoint-void";
 /// A file in a compacted log's directory. It records which markers and tombstones may have been removed, and which
 /// await removal.
 pub const REMOVAL_CHECKPOINT_FILE: &str = "removal-checkpoint";
-/// A file in a partition directory that overrides possibly stale directory checkpoints. Specific to Ottla.
+/// The name of a file in a partition directory that stores the log's recovery point and log start offset. It overrides
+/// the log directory's shared checkpoint files, which may be stale, for example after a truncation. Specific to Ottla.
 pub const OWN_CHECKPOINT_FILE: &str = "log-checkpoint";
 /// A file that stays in a partition directory from a failed sync until everything is synced again. Its one line is the
 /// first offset that is not known to be durable. Specific to Ottla.
 pub const SYNC_FAILURE_FILE: &str = "sync-failed";
-/// A file that marks a partition directory as having lost records, until the controller knows of the loss. Specific to
-/// Ottla.
+/// The name of a marker file in a partition directory which records that recovery found durable records missing. It
+/// stays until the controller has been told of the loss. Specific to Ottla.
 pub const LOSS_FILE: &str = "records-lost";
 /// Appended to the names of a segment that compaction is writing; a crash may leave them behind.
 pub const CLEANED_SUFFIX: &str = ".cleaned";

@@ -19,8 +19,8 @@ use std::{
 use crate::error::StorageError;
 use crate::fs::disk;
 
-/// The number of bytes that each truncation step frees. It is a multiple of the kernel's largest folio size if the page
-/// size is [`PAGE_BYTES`].
+/// The number of bytes that each step frees when a large file is deleted gradually by truncating it. It is a multiple
+/// of the kernel's largest folio size if the page size is [`PAGE_BYTES`].
 const STEP_BYTES: u64 = 4 << 20;
 const PAGE_BYTES: usize = 4096;
 
@@ -32,7 +32,8 @@ pub(crate) struct GraduallyRemovedFile {
 }
 
 impl GraduallyRemovedFile {
-    /// Returns `None` if the file should be removed in one step.
+    /// Opens a file that is about to be deleted, so that its space can be freed in steps. Returns `None` if it should
+    /// be deleted in one step instead.
     pub(crate) fn open(path: &Path) -> Option<Self> {
         let is_large = path.metadata().is_ok_and(|found| found.len() > STEP_BYTES);
         if !is_large || rustix::param::page_size() != PAGE_BYTES {

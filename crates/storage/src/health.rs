@@ -81,12 +81,12 @@ impl DirectoryHealth {
         }
     }
 
-    /// The disk space level of the directory.
+    /// How full the log directory's disk is, which determines the writes that it accepts.
     pub(crate) fn room(&self) -> SpaceLevel {
         self.space.room()
     }
 
-    /// Returns the details if the disk is too full for clients' records.
+    /// Returns the disk's free and reserved space if it is too full to accept produce requests.
     pub(crate) fn full(&self) -> Option<FullDisk> {
         self.space.full(&self.path)
     }
@@ -101,7 +101,8 @@ impl DirectoryHealth {
         self.space.spare_bytes()
     }
 
-    /// Sets the disk reserve. `None` derives it from the size of the disk.
+    /// Sets the disk reserve: the free bytes below which produce requests are rejected. `None` derives it from the size
+    /// of the disk.
     pub(crate) fn set_reserve(&self, reserve: Option<u64>) {
         if self.space.set_reserve(reserve) {
             self.report_space();

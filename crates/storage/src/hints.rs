@@ -10,7 +10,7 @@ use protocol::{Offset, TopicPartition};
 
 /// The size of sled's cache in bytes. Its default would be a gibibyte.
 const CACHE_BYTES: u64 = 4 << 20;
-/// The format of keys and values. A store with another format is recreated.
+/// The format version of the high watermark cache's keys and values. A cache with another format is recreated.
 const FORMAT: &[u8] = b"hints-1";
 const FORMAT_KEY: &[u8] = b"format";
 
@@ -28,7 +28,7 @@ pub enum HighWatermarkCacheError {
     Remove(#[source] io::Error),
 }
 
-/// Last known high watermarks, by partition.
+/// An on-disk cache of each partition's last known high watermark, which restores it after a restart.
 #[derive(Debug)]
 pub struct PersistentHighWatermarkCache {
     db: sled::Db,
@@ -97,7 +97,7 @@ impl PersistentHighWatermarkCache {
         Ok(())
     }
 
-    /// Flushes the hints to disk, and blocks until sled has finished.
+    /// Flushes the cached high watermarks to disk, and blocks until sled has finished.
     pub fn flush(&self) -> Result<(), HighWatermarkCacheError> {
         self.db.flush()?;
         Ok(())

@@ -133,7 +133,8 @@ impl SegmentIndexes {
         self.bytes_since_entry = 0;
     }
 
-    /// The position from which batches must be added again after [`Self::load`] or [`Self::cut`].
+    /// The byte position in the segment from which batches must be added to the indexes again after [`Self::load`] or
+    /// [`Self::cut`].
     pub(crate) fn resume_position(&self) -> u64 {
         self.offsets.last().map_or(0, |e| u64::from(e.position))
     }

@@ -80,7 +80,8 @@ pub struct Log {
     durable: AtomicI64,
     recovery_point: AtomicI64,
     own_checkpoint: LogOffsetsCheckpoint,
-    /// Whether this is a standalone log, whose recovery point is not stored in a log directory's checkpoint files.
+    /// Whether this is a standalone log, such as the metadata log, whose recovery point is not stored in a log
+    /// directory's checkpoint files.
     is_alone: bool,
     /// The offset at which compaction resumes.
     first_dirty: compact::FirstDirtyOffset,
@@ -96,9 +97,9 @@ pub struct Log {
     /// Held for the duration of a flush, so that only one runs at a time.
     flushing: Mutex<()>,
     failure: OnceLock<String>,
-    /// Whether the log's directory has a data-loss marker.
+    /// Whether the log's directory has the marker file that records that recovery found durable records missing.
     lost: AtomicBool,
-    /// Set under the writer lock and never cleared.
+    /// Whether the log is closed. It is set under the writer lock and never cleared.
     closed: AtomicBool,
     /// The health of the log directory that holds this log. Unset for a log without a manager.
     home: OnceLock<Arc<DirectoryHealth>>,
@@ -132,7 +133,7 @@ struct LogWriterState {
     syncs_lacked_space: bool,
     /// Records appended since the last flush began.
     unflushed_records: u64,
-    /// When the oldest unflushed record was appended, by the time that callers passed in.
+    /// When the oldest unflushed record was appended, in ms since 1970 by the timestamps that callers pass to appends.
     unflushed_since_ms: Option<i64>,
     /// Timestamp of the active segment's first batch, where it has one.
     first_timestamp: Option<i64>,
@@ -171,13 +172,15 @@ impl Log {
         Offset(self.recovery_point.load(Ordering::Acquire))
     }
 
-    /// Records that a directory checkpoint contains `recovery_point`, which was read in `generation`.
+    /// Records that `recovery_point` has been written to the log directory's checkpoint file. `generation` is the log's
+    /// truncation count when that offset was read, and shows whether it is still valid.
     pub(crate) fn note_checkpoint(&self, recovery_point: Offset, generation: u64) {
         self.own_checkpoint
             .note_checkpoint(recovery_point, || self.generation() == generation);
     }
 
-    /// Makes the log start offset durable without relying on a directory checkpoint.
+    /// Durably writes the log start offset to a file in the partition's own directory, without waiting for the log
+    /// directory's next `log-start-offset-checkpoint`.
     pub(crate) fn checkpoint_log_start(&self) -> Result<(), StorageError> {
         let _structure = self.structure.lock();
         let bounds = self.bounds();
@@ -262,8 +265,8 @@ impl Log {
         self.epoch_at(Offset(self.log_end_offset().get() - 1))
     }
 
-    /// The largest epoch that is at most `epoch`, and the offset where it ends (KIP-279). An epoch
-    /// older than all that are known ends where the first known one begins. `None`: none is known.
+    /// The largest leader epoch that is at most `epoch`, and the offset at which it ends (KIP-279). An epoch older than
+    /// all known ones ends where the first known one begins. Returns `None` if no epoch is known.
     pub fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         self.epochs.read().end_offset(epoch, self.log_end_offset())
     }
@@ -297,13 +300,14 @@ impl Log {
         debug_assert!(first, "a log's parent directory never changes");
     }
 
-    /// Returns the details if the disk is too full for clients' records. Internal writes that keep the cluster running
-    /// are still accepted until the disk is even fuller.
+    /// Returns the disk's free and reserved space if it is too full to accept produce requests. Internal writes that
+    /// keep the cluster running are still accepted until the disk is even fuller.
     pub fn full_disk(&self) -> Option<FullDisk> {
         self.home.get()?.full()
     }
 
-    /// Rejects an append if the remaining space is reserved for operations that free space.
+    /// Rejects an append if the disk is so full that the remaining space is needed by operations that free space, such
+    /// as retention.
     fn check_room(&self) -> Result<(), StorageError> {
         match self.home.get() {
             Some(home) if home.room() == SpaceLevel::Exhausted => Err(StorageError::NoSpace {

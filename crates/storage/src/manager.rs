@@ -146,8 +146,8 @@ struct OfflineReplica {
 struct ReplicaRegistry {
     hosted: hosted_logs::HostedLogs,
     offline: HashMap<TopicPartition, OfflineReplica>,
-    /// Replicas found in several log directories, until the metadata selects one copy. They count as neither open nor
-    /// offline.
+    /// The replicas that were found in several log directories, until the metadata says which copy to use. They count
+    /// as neither open nor offline.
     contested: HashMap<TopicPartition, Vec<ReplicaCopy>>,
     /// Future logs: the partial copies of replicas that are moving to another log directory.
     futures: HashMap<TopicPartition, HostedLog>,
@@ -441,7 +441,8 @@ impl LogManager {
     }
 }
 
-/// Serializes operations on each partition name. Operations on different names run concurrently.
+/// Locks that serialize operations on the same topic name and partition index, and so on the same directory name.
+/// Operations on different names run concurrently.
 #[derive(Debug, Default)]
 struct PartitionNameLocks {
     held: Mutex<HashSet<PartitionName>>,

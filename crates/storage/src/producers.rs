@@ -198,8 +198,9 @@ struct TrackedProducer {
     /// When an expiration check first found the producer's transaction open. `None` until a check has seen the current
     /// transaction.
     open_since_ms: Option<i64>,
-    /// The offset at or below which transaction verification guards of this producer epoch are invalid, because a
-    /// marker has ended the transaction that they verified.
+    /// The offset of the marker that last ended a transaction in this producer epoch. A transaction verification with
+    /// the coordinator that began at or below this offset is invalid, because it may have confirmed the transaction
+    /// that has now ended.
     guards_void_at: Option<Offset>,
     /// The offset of the producer's last marker, if one was applied since the state was loaded.
     last_marker: Option<Offset>,
@@ -242,8 +243,9 @@ pub struct ProducerState {
     end: Offset,
     /// The time of the last check for expired producers.
     swept_ms: i64,
-    /// The offset of the latest transaction marker of any expired producer. For an unknown producer, transaction
-    /// verification guards taken at or below this offset are invalid.
+    /// The offset of the latest transaction marker of any expired producer. For an unknown producer, a transaction
+    /// verification with the coordinator that began at or below this offset is invalid, because that marker may have
+    /// ended the verified transaction.
     expired_marker: Option<Offset>,
 }
 

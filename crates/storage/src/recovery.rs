@@ -33,7 +33,7 @@ pub struct RecoveryReport {
     pub bytes_cut: u64,
     /// The number of bytes that were scanned and verified.
     pub scanned_bytes: u64,
-    /// Bytes rewritten because they were not known to be on disk.
+    /// The bytes that recovery wrote again and synced, because they might have been only in the page cache.
     pub rewritten_bytes: u64,
     /// Whether durable data may have been lost. The replica then leaves the ISR if another member is alive.
     pub lost: bool,
@@ -50,15 +50,16 @@ pub(crate) struct LogRecovery {
     pub(crate) epochs: EpochCache,
     /// The offsets at which producer snapshots were written. They are not synced yet.
     pub(crate) snapshots: Vec<Offset>,
-    /// Whether the log directory's checkpoint file listed this log. If not, the recovery point in the per-log
-    /// checkpoint file may be far out of date. Outside the last segment, recovery then truncates only damage that a
-    /// crash can explain.
+    /// Whether the log directory's recovery point checkpoint listed this log. If not, the recovery point in the
+    /// `log-checkpoint` file next to its segments may be far out of date. Outside the last segment, recovery then
+    /// truncates only damage that a crash can explain.
     pub(crate) is_checkpointed: bool,
     /// Whether recovery removed segments. If so, the directory must be synced before anything is appended. Otherwise
     /// the removed segments, even empty ones, could reappear after a power loss and overlap the new data.
     pub(crate) removed: bool,
     pub(crate) index_interval: u32,
-    /// Whether to write the data-loss marker. A standalone log has no controller to report to.
+    /// Whether to write a marker file if durable records are found missing, so that the loss is reported to the
+    /// controller. A standalone log, such as the metadata log, has no controller to report to.
     pub(crate) notes_losses: bool,
     /// The segments with data that may not be on disk, each with the position at which that data starts.
     pub(crate) unproven: Vec<(Arc<Segment>, u64)>,
@@ -169,7 +170,7 @@ impl LogRecovery {
         Ok(())
     }
 
-    /// Rewrites and syncs the remaining data above the recovery point.
+    /// Writes the data above the recovery point again and syncs it, because it may have been only in the page cache.
     pub(crate) fn prove(&mut self) -> Result<(), StorageError> {
         for (segment, synced) in &self.unproven {
             let (file, path) = (segment.hold_for_write()?, segment.path(FileKind::Log));

@@ -9,8 +9,8 @@ use protocol::batch::{BatchError, BatchHeader, EndMarker, HEADER_LEN, verify_crc
 const CHUNK: u64 = 256 * 1024;
 /// The maximum number of bytes read from a control batch. A transaction marker has 78.
 const MARKER_MAX: usize = 256;
-/// The minimum size of a batch that is skipped instead of read. From this size on, reading it costs more than an extra
-/// system call.
+/// The minimum size of a batch whose records a header-only scan skips instead of reading. From this size on, reading
+/// them costs more than an extra system call.
 const WORTH_SKIPPING: usize = 8 << 10;
 
 /// Why a scan stopped before the end of the file.

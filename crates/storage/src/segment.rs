@@ -133,7 +133,8 @@ pub(crate) struct Segment {
     rebuilding: Mutex<()>,
     /// Whether the segment's files are removed or about to be. Their names may then belong to another segment.
     gone: AtomicBool,
-    /// The number of times that its batches were rewritten. Indexes built from an earlier version are stale.
+    /// The number of times that the segment's batches were rewritten. Indexes that were built before the last rewrite
+    /// are stale.
     rewritten: AtomicU64,
     /// Its largest timestamp, cached on first use.
     newest: Mutex<Option<CachedMaxTimestamp>>,
@@ -142,7 +143,8 @@ pub(crate) struct Segment {
     sent: ZeroCopySendTruncationLock,
 }
 
-/// The resources that a replaced segment keeps for its remaining readers.
+/// The open file and the indexes that a segment keeps after compaction has replaced it, so that reads in progress can
+/// finish.
 #[derive(Debug)]
 struct PinnedSegmentResources {
     file: Arc<File>,
@@ -249,7 +251,8 @@ impl Segment {
         Ok(())
     }
 
-    /// Undoes the pin, because the segment was not replaced.
+    /// Releases the file and indexes that were kept for readers in case the segment was replaced, because it was not
+    /// replaced after all.
     pub(crate) fn unpin(&self) {
         self.gone.store(false, Ordering::Release);
         self.pinned.store(None);

@@ -18,20 +18,21 @@ use parking_lot::Mutex;
 
 use crate::manager::DirectorySpace;
 
-/// The default reserve. A small disk reserves a fraction of its size instead.
+/// The default disk reserve: the free bytes below which produce requests are rejected. A small disk reserves a fraction
+/// of its size instead.
 const DEFAULT_BYTES: u64 = 2 << 30;
 const DEFAULT_SHARE: u64 = 20;
-/// The divisor for the last part of the disk reserve. All appends are rejected once free space falls below the reserve
-/// divided by this number.
+/// Determines when even internal writes stop: all appends are rejected once free space falls below the disk reserve
+/// (the threshold for rejecting produce requests) divided by this number.
 const LAST_PART: u64 = 8;
 
-/// The disk space level, which determines the writes that are accepted.
+/// How full a log directory's disk is, which determines the writes that it accepts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum SpaceLevel {
     /// All writes are accepted.
     #[default]
     Ample,
-    /// Clients' records are rejected.
+    /// Free space is below the disk reserve, so produce requests are rejected. Internal writes are still accepted.
     Reserved,
     /// All appends are rejected.
     Exhausted,
@@ -66,7 +67,7 @@ pub struct FullDisk {
     pub directory: PathBuf,
     /// Bytes that could still be written there.
     pub usable_bytes: u64,
-    /// The disk reserve in bytes.
+    /// The free bytes below which produce requests are rejected.
     pub reserve_bytes: u64,
 }
 
@@ -92,7 +93,7 @@ pub(crate) struct FreeSpaceMonitor {
 
 #[derive(Debug, Default)]
 struct FreeSpaceState {
-    /// The disk reserve. `None` derives it from the size of the disk.
+    /// The free bytes below which produce requests are rejected. `None` derives the value from the size of the disk.
     reserve: Option<u64>,
     found: Option<DirectorySpace>,
     room: SpaceLevel,
@@ -104,7 +105,8 @@ impl FreeSpaceState {
             .unwrap_or_else(|| DEFAULT_BYTES.min(total / DEFAULT_SHARE))
     }
 
-    /// Recomputes the level and returns whether it changed.
+    /// Recomputes how full the disk is from the latest measurement, and returns whether that changes which writes are
+    /// accepted.
     fn validate(&mut self) -> bool {
         let Some(found) = self.found else {
             return false;
@@ -117,7 +119,8 @@ impl FreeSpaceState {
 }
 
 impl FreeSpaceMonitor {
-    /// Sets the disk reserve and returns whether the level changed.
+    /// Sets the disk reserve (the free bytes below which produce requests are rejected), and returns whether that
+    /// changes which writes are accepted.
     pub(crate) fn set_reserve(&self, reserve: Option<u64>) -> bool {
         let mut state = self.state.lock();
         if state.reserve == reserve {
@@ -132,7 +135,7 @@ impl FreeSpaceMonitor {
         state.room != before
     }
 
-    /// Records a measurement of free space and returns whether the level changed.
+    /// Records a measurement of free space, and returns whether that changes which writes are accepted.
     pub(crate) fn found(&self, found: DirectorySpace) -> bool {
         let mut state = self.state.lock();
         state.found = Some(found);
@@ -150,7 +153,7 @@ impl FreeSpaceMonitor {
         }
     }
 
-    /// Returns the details if clients' records must be rejected.
+    /// Returns the disk's free and reserved space if it is too full to accept produce requests.
     pub(crate) fn full(&self, directory: &Path) -> Option<FullDisk> {
         if !self.is_short.load(Ordering::Acquire) {
             return None;

@@ -143,7 +143,7 @@ impl Partition {
     }
 
     /// Validates a client's read request. Returns the response with only its offsets filled in and, if records are
-    /// available, the validated read with which to fetch them.
+    /// available, the parameters with which to read them from the log.
     fn allow(
         &self,
         request: ClientReadRequest,

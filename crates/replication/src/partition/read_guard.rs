@@ -20,7 +20,8 @@ pub(super) struct TruncationGuard {
 }
 
 impl TruncationGuard {
-    /// Starts a page cache read, unless the log has been truncated. The returned read detects later truncations itself.
+    /// Prepares a read that is served from the page cache, unless the log has been truncated since this guard was
+    /// taken. The returned read detects later truncations itself.
     pub(super) fn cached_read(&self, request: ReadRequest) -> Option<PreparedLogRead> {
         let read = self.log.cached_read(request)?;
         (self.log.generation() == self.generation).then_some(read)

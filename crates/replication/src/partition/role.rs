@@ -19,8 +19,8 @@ use crate::{
 pub(crate) struct RoleAssignment {
     pub(crate) registration: Arc<PartitionRegistration>,
     pub(crate) my_epoch: BrokerEpoch,
-    /// The leadership lease under which the broker received this assignment. The replica may lead only while that lease
-    /// is current.
+    /// The token for the period in which the broker may lead partitions, as of when it received this assignment. The
+    /// replica may lead only if the broker has not resigned its leaderships since.
     pub(crate) lease: LeadershipLease,
     pub(crate) min_isr: usize,
     pub(crate) log_config: LogConfig,

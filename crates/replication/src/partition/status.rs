@@ -16,7 +16,7 @@ pub struct PartitionOffsets {
     pub last_stable: Offset,
     /// The log end offset.
     pub log_end: Offset,
-    /// The offset below which all records are durable on this replica.
+    /// The offset below which all records on this replica meet the topic's flush guarantee (`flush.messages`).
     pub durable: Offset,
 }
 
@@ -60,7 +60,7 @@ pub struct PartitionStatus {
     pub size_bytes: u64,
 }
 
-/// The number of replicas in each state that the broker has a gauge for.
+/// The numbers of this broker's replicas that are leaders, under-replicated, offline and so on, for the metrics gauges.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ReplicaCounts {
     pub(crate) leading: usize,
@@ -91,7 +91,7 @@ impl Partition {
         self.core.lock().count_in(counts);
     }
 
-    /// Returns the high watermark to persist, if it has changed since the last call.
+    /// Returns the high watermark to save to disk for use after a restart, if it has changed since the last call.
     pub(crate) fn take_hint(&self) -> Option<Offset> {
         let mut core = self.core.lock();
         let high_watermark = core.state.high_watermark();

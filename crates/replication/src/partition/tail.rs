@@ -17,7 +17,7 @@ use protocol::{LeaderEpoch, Offset};
 const BROKER_BYTES_MAX: usize = 16 << 20;
 /// The maximum size of one partition's tail cache. Followers that keep up lag by less than this.
 const PARTITION_BYTES_MAX: usize = 4 << 20;
-/// The memory that an entry uses in addition to its batches.
+/// The memory that one cached append uses in addition to its batches, in bytes.
 const PIECE_OVERHEAD: usize = 128;
 
 /// Tracks the total size of a broker's tail caches, which hold each led partition's newest batches.
@@ -40,7 +40,7 @@ impl TailCacheMemoryBudget {
     }
 }
 
-/// The batches of one append.
+/// The batches of one append, held in the leader's in-memory cache of recent batches.
 #[derive(Clone, Debug)]
 pub(super) struct TailCacheEntry {
     base: Offset,
@@ -76,7 +76,7 @@ impl TailCacheEntry {
     }
 }
 
-/// The batches that a lookup in the tail cache found.
+/// The batches that were found in the leader's in-memory cache of recent batches.
 #[derive(Debug)]
 pub(super) struct TailCacheHit {
     /// The offset after the last batch.
@@ -102,7 +102,7 @@ impl TailCacheHit {
 #[derive(Debug)]
 pub(super) struct TailCache {
     pieces: VecDeque<TailCacheEntry>,
-    /// The bytes that the entries have reserved from the budget.
+    /// The bytes that this cache's entries have reserved from the broker-wide memory budget.
     taken: usize,
     budget: Arc<TailCacheMemoryBudget>,
 }

@@ -22,11 +22,11 @@ use protocol::{BrokerId, ErrorCode};
 
 use crate::{AlterIsr, IsrError, MonotonicTime};
 
-/// How long a proposal with an unknown outcome may still take effect. It is far longer than a request can stay in a
+/// How long an ISR change that got no response may still take effect. It is far longer than a request can stay in a
 /// controller's queue. Within this time, the rejection of a retry does not prove that the first attempt failed.
 const UNKNOWN_OUTCOME_HORIZON: Duration = Duration::from_secs(30);
 
-/// The delay before a failed proposal is retried.
+/// The delay before a failed ISR change is sent to the controller again.
 const RETRY_AFTER: Duration = Duration::from_millis(400);
 
 /// An ISR change that was sent to the controller and has not appeared in the metadata yet.
@@ -73,7 +73,7 @@ pub enum IsrState {
 }
 
 impl PendingIsrChange {
-    /// Creates a proposal whose first attempt is in flight.
+    /// Creates a pending ISR change whose first request to the controller is in flight.
     pub(super) fn new(change: AlterIsr, now: MonotonicTime) -> Self {
         Self {
             change,

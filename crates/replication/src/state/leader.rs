@@ -19,7 +19,7 @@ use crate::{
     error::{FollowerFetchError, RoleError},
 };
 
-/// The state of one leadership, from the registration that grants it until one with a higher leader epoch.
+/// A leader replica's state for one leader epoch: the ISR and its followers' progress.
 #[derive(Clone, Debug)]
 pub struct LeaderState {
     me: BrokerId,
@@ -407,7 +407,7 @@ impl LeaderState {
         }
     }
 
-    /// See [`super::PartitionState::low_watermark`].
+    /// Returns the lowest log start offset of all live replicas. See [`super::PartitionState::low_watermark`].
     pub(super) fn low_watermark(&self, facts: &EventContext<'_>) -> Offset {
         let live = self
             .followers

@@ -7,7 +7,8 @@ use storage::CompactionProgress;
 
 use crate::{FollowerStatus, LogPosition, MonotonicTime};
 
-/// The leader's log end offset at a point in time. Once the follower has reached `end`, it counts as caught up at `at`.
+/// The leader's log end offset at a point in time, for measuring follower lag. Once the follower has reached `end`, it
+/// counts as having been caught up at `at`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct LeaderEndOffsetAtTime {
     at: MonotonicTime,
@@ -103,7 +104,8 @@ impl FollowerProgress {
         self.condition.is_some_and(|condition| condition.lacks_room)
     }
 
-    /// See [`FollowerStatus::can_leave_elr`].
+    /// Whether the follower's release can take itself out of the ELR when its log lacks the leader's first records. See
+    /// [`FollowerStatus::can_leave_elr`].
     pub(super) fn can_leave_elr(&self) -> bool {
         self.condition.is_none_or(|condition| condition.can_leave_elr)
     }

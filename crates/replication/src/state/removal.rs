@@ -37,8 +37,8 @@ impl PartitionState {
         self.on_log_progress(facts)
     }
 
-    /// Handles the bounds for removing tombstones and transaction markers that a follower has received from its current
-    /// leader.
+    /// Stores the offsets, received from this follower's current leader, below which compaction may remove tombstones
+    /// and transaction markers.
     pub fn on_leader_removal_bounds(&mut self, bounds: TombstoneRemovalBounds) {
         if matches!(self.role, Role::Follower(_)) {
             self.set_removal_bounds(bounds.removable_below, bounds.wanted);
@@ -46,7 +46,8 @@ impl PartitionState {
         }
     }
 
-    /// Restores the [`TombstoneRemovalBounds::removed_below`] offset that was stored with the log before a restart.
+    /// Restores the offset below which compaction may already have removed tombstones and transaction markers
+    /// ([`TombstoneRemovalBounds::removed_below`]), as stored with the log before a restart.
     pub fn restore_removed_below(&mut self, offset: Offset) {
         self.removal.removed_below = self.removal.removed_below.max(offset);
     }
@@ -62,7 +63,8 @@ impl PartitionState {
         self.removal
     }
 
-    /// Recomputes a leader's bounds for removing tombstones and transaction markers. Returns whether they have changed.
+    /// Recomputes, on a leader, the offsets below which every replica may remove tombstones and transaction markers.
+    /// Returns whether they have changed.
     pub(super) fn update_removal_bounds(&mut self) -> bool {
         let Role::Leader(leader) = &self.role else {
             return false;
@@ -78,14 +80,14 @@ impl PartitionState {
         self.removal != before
     }
 
-    /// Blocks the removal of tombstones and transaction markers until the removal bounds are computed or received
-    /// again.
+    /// Stops compaction from removing tombstones and transaction markers until the offsets that permit it are computed
+    /// or received again.
     pub(super) fn clear_removal_bounds(&mut self) {
         self.set_removal_bounds(Offset::ZERO, Offset::ZERO);
     }
 
     /// Lowers the compaction progress to the end of the truncated log, because records that are written above it again
-    /// are not compacted. Also clears the tombstone removal bounds.
+    /// are not compacted. Also blocks the removal of tombstones until the offsets that permit it are known again.
     pub(super) fn truncate_compaction(&mut self, log: LogView) {
         self.compaction = capped(self.compaction, log.end);
         self.clear_removal_bounds();

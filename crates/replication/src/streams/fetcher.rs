@@ -48,8 +48,9 @@ struct PartitionStreamAssignments {
     serial: u64,
 }
 
-/// The command queues of the two lanes (the in-sync and the catch-up replication stream) to one leader. They are
-/// unbounded, because only role changes in the metadata fill them, and the tasks that drain them never wait for a disk.
+/// The command queues of a follower's two replication streams to one leader: one for in-sync replicas and one for
+/// replicas that are catching up. They are unbounded, because only role changes in the metadata fill them, and the
+/// tasks that drain them never wait for a disk.
 struct PerLeaderCommandQueues {
     in_sync: mpsc::UnboundedSender<FollowerStreamCommand>,
     catching_up: mpsc::UnboundedSender<FollowerStreamCommand>,

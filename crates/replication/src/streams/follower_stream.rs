@@ -25,15 +25,16 @@ use super::wire::{PartitionUpdate, partition_to_wire};
 use super::{HEARTBEAT, IDLE_TIMEOUT};
 use crate::MonotonicTime;
 
-/// The maximum bytes of batches that a follower buffers for the in-sync stream and, below, for the catch-up stream. One
-/// batch may exceed it. Each limit fits in a stream's HTTP/2 window, and both together fit in the connection's window.
+/// The maximum bytes of batches that a follower buffers for the replication stream of its in-sync replicas. One batch
+/// may exceed it. This limit and that of the catch-up stream each fit in a stream's HTTP/2 window, and together fit in
+/// the connection's window.
 const IN_SYNC_WINDOW_BYTES: u64 = 8 << 20;
 const CATCHING_UP_WINDOW_BYTES: u64 = 4 << 20;
 /// The capacity of the message channel between the task and the connection.
 const CHANNEL_MESSAGES: usize = 4;
 const RECONNECT_MIN: Duration = Duration::from_millis(20);
 const RECONNECT_MAX: Duration = Duration::from_secs(1);
-/// The number of consecutive connection failures per logged warning.
+/// The number of consecutive failures to connect to a leader for which one warning is logged.
 const QUIET_FAILURES: u32 = 5;
 
 /// A sequence number that distinguishes successive assignments of one partition to a replication stream (the in-sync or
@@ -119,7 +120,8 @@ enum FollowerStreamEvent {
     RoomToSend,
 }
 
-/// The task that runs a lane: a follower's in-sync or catch-up replication stream to one leader.
+/// The task that runs one of a follower's two replication streams to a leader: the one for in-sync replicas or the one
+/// for replicas that are catching up.
 pub(super) struct FollowerStreamTask {
     context: FollowerStreamContext,
     state: FollowerStream,
@@ -129,7 +131,7 @@ pub(super) struct FollowerStreamTask {
     assigned: HashMap<TopicPartition, (PartitionToStreamAssignmentId, Option<SubscriptionGuard>)>,
     in_flight: InFlightFutures<CompletedLogOperation>,
     failures: u32,
-    /// Whether the outbound channel is full.
+    /// Whether the channel for messages to the leader is full.
     full: bool,
 }
 

@@ -27,12 +27,13 @@ use crate::exchange::{
     BatchesForFollower, FollowerFetch, FollowerFetchDecision, FollowerStatus, LeaderOffsets,
 };
 
-/// The task starts no more reads while this many bytes wait to be sent.
+/// The size in bytes of the unsent batches at which a leader stops starting new reads for a follower's stream.
 const OUTBOX_BYTES: usize = 2 << 20;
-/// The task stops reading the follower's messages while this many updates wait to be sent, and stops producing its own
-/// updates at half of that. A follower that sends but does not read therefore cannot exhaust the leader's memory.
+/// The number of unsent partition updates at which a leader stops reading a follower's messages. It stops producing
+/// updates of its own at half of that. A follower that sends but does not read therefore cannot exhaust the leader's
+/// memory.
 const OUTBOX_UPDATES: usize = 1 << 17;
-/// The maximum number of concurrent reads, each for a different partition.
+/// The maximum number of concurrent log reads for one follower's stream, each for a different partition.
 const READS_MAX: usize = 8;
 /// The capacity of the message channel between the task and the connection.
 const CHANNEL_MESSAGES: usize = 2;
@@ -242,8 +243,9 @@ struct LeaderStreamTask {
     sent: Instant,
     /// The time at which throttled partitions are checked again, if there are any.
     resume_at: Option<Instant>,
-    /// The limit on concurrent reads. It is one from the time a throttle is hit until the stream is idle. Reads that
-    /// start together would all pass the throttle, and their burst would delay producers' flushes on the follower.
+    /// The limit on concurrent log reads. It drops to 1 when a replication throttle is hit, and stays there until the
+    /// stream is idle. Reads that start together would all pass the throttle, and their burst would delay producers'
+    /// flushes on the follower.
     reads_max: usize,
 }
 
@@ -364,7 +366,8 @@ impl LeaderStreamTask {
         self.enqueue(update);
     }
 
-    /// Carries out the state machine's actions while the read limit and the outbox have capacity.
+    /// Starts the log reads and queues the updates that the stream's state machine requests, as long as the limits on
+    /// concurrent reads and on unsent data allow.
     fn serve(&mut self) {
         while self.reads.len() < self.reads_max
             && self.outbox.bytes() < OUTBOX_BYTES

@@ -17,7 +17,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// A channel to one address of the leader.
 ///
 /// It has no HTTP/2 keep-alive, because on a slow link the response to a ping waits behind megabytes of batches. The
-/// replication streams watch `last_read` instead, and [discard](Link::discard) a channel that receives nothing.
+/// replication streams watch `last_read` instead, and [discard](LeaderConnector::discard) a channel that receives
+/// nothing.
 #[derive(Debug)]
 pub(super) struct LeaderChannel {
     address: String,

@@ -23,8 +23,8 @@ pub(super) struct FollowerOutbox {
     messages: VecDeque<(LeaderMessage, usize)>,
     bytes: usize,
     update_count: usize,
-    /// The time until which sending is delayed. Set only while the queue is not empty and all its updates carry only
-    /// offsets.
+    /// The time until which sending is delayed so that updates can share a message. It is set only while the queue is
+    /// not empty and its updates carry no batches.
     lingers_until: Option<Instant>,
 }
 

@@ -83,8 +83,8 @@ pub trait LeaderPartitions: Send + Sync {
         Duration::ZERO
     }
 
-    /// Returns how many of a stream's `partitions` have their last fetch repeated on each heartbeat. The partitions
-    /// take turns.
+    /// Returns for how many of a stream's `partitions` one heartbeat from the follower counts as a repeat of its last
+    /// fetch, which keeps an idle follower in the ISR. Successive heartbeats rotate through the partitions.
     fn share_of_heartbeat(&self, partitions: usize) -> usize {
         partitions
     }

@@ -8,13 +8,14 @@ use storage::{CompactionProgress, TombstoneRemovalBounds};
 
 use crate::exchange::{FollowerFetch, LogPosition};
 
-/// A follower's fetch for one partition. It opens the partition's replication session on the stream, or acknowledges
-/// records in it.
+/// A follower's fetch for one partition on a replication stream. The first one makes the leader start streaming the
+/// partition, and later ones acknowledge records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionFetchInSession {
     /// The partition.
     pub partition: TopicPartition,
-    /// The number that identifies the partition's replication session. A higher number opens a new session.
+    /// The follower's count of how often it has restarted replication of the partition. A higher number than before
+    /// makes the leader restart from this fetch's position.
     pub generation: StreamGeneration,
     /// The follower's epoch and log position, which the fetch acknowledges.
     pub fetch: FollowerFetch,
@@ -26,12 +27,13 @@ pub struct PartitionFetchInSession {
     pub compaction: CompactionProgress,
 }
 
-/// A leader's message to a follower about one partition, within that partition's replication session.
+/// A leader's message to a follower about one partition: its offsets, and optionally batches, a divergence or an error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionUpdate {
     /// The partition.
     pub partition: TopicPartition,
-    /// The number that identifies the partition's replication session. A follower drops updates with any other number.
+    /// The generation number from the fetch that this update responds to. The follower increments it whenever it
+    /// restarts replication of the partition, and drops updates with any other number.
     pub generation: StreamGeneration,
     /// The leader epoch in which the update was sent.
     pub leader_epoch: LeaderEpoch,
@@ -39,7 +41,7 @@ pub struct PartitionUpdate {
     pub high_watermark: Offset,
     /// The leader's log start offset.
     pub log_start: Offset,
-    /// Which markers and tombstones the follower may remove.
+    /// The offsets below which the follower's compaction may remove transaction markers and tombstones.
     pub removal: TombstoneRemovalBounds,
     /// The update's body.
     pub content: PartitionUpdateBody,
@@ -63,10 +65,10 @@ pub enum PartitionUpdateBody {
     Diverged {
         /// The largest epoch of the leader's log that is not above the follower's.
         epoch: Option<LeaderEpoch>,
-        /// That epoch's end offset on the leader, or zero if there is no epoch.
+        /// The offset at which `epoch` ends in the leader's log, or zero if there is no such epoch.
         end_offset: Offset,
     },
-    /// The leader has closed the partition's replication session with this error.
+    /// The leader has stopped streaming the partition because of this error.
     Closed(ErrorCode),
 }
 
@@ -256,7 +258,7 @@ impl PartitionUpdate {
         message
     }
 
-    /// Returns the size of the batches, which counts against the follower's credit.
+    /// Returns the size of the batches in bytes, which counts against the follower's flow-control credit.
     pub fn batch_bytes(&self) -> usize {
         match &self.content {
             PartitionUpdateBody::Batches { batches, .. } => batches.len(),

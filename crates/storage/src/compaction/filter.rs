@@ -41,19 +41,21 @@ pub(crate) struct CompactionFilter<'a> {
     pub(crate) survivors: &'a RetainedOffsetSet,
     /// The time, ms since 1970.
     pub(crate) now_ms: i64,
-    /// The delete horizon for tombstones that are seen for the first time.
+    /// The delete horizon (the time after which they may be removed) to set for tombstones that compaction sees for the
+    /// first time, in ms since 1970.
     pub(crate) horizon_ms: i64,
     pub(crate) removal: TombstoneRemovalBounds,
 }
 
-/// The facts about a batch that are known before its records are read.
+/// What compaction knows about a batch from its header and from transaction state, before it reads the records.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct BatchContext {
     /// Whether all records are discarded, because they were aborted or belong to an expired transaction marker.
     pub(crate) discard_records: bool,
     /// Whether the batch header is retained even if no record remains.
     pub(crate) keep_empty: bool,
-    /// Whether the batch is the marker of a transaction with no remaining data, so that its delete horizon is set.
+    /// Whether the batch is the marker of a transaction with no remaining data, so that it gets a delete horizon and is
+    /// removed later.
     pub(crate) lone_marker: bool,
 }
 
@@ -81,7 +83,8 @@ pub(crate) struct FilteredBatch {
     pub(crate) horizon_ms: Option<i64>,
 }
 
-/// The result of a first pass over a batch's records.
+/// The result of compaction's first pass over a batch's records, which determines whether the batch is dropped, kept or
+/// rewritten.
 #[derive(Clone, Copy, Debug)]
 struct BatchRetainedRecordCounts {
     read: u64,

@@ -22,7 +22,8 @@ const GROUP: usize = 32;
 /// writes.
 type OffsetMapSlot = [u64; 3];
 
-/// An open-addressed table with linear probing.
+/// The compaction map from each key's hash to its newest offset. It is an open-addressed hash table with linear
+/// probing.
 #[derive(Debug)]
 pub(crate) struct OffsetMap {
     slots: Vec<OffsetMapSlot>,
@@ -32,7 +33,7 @@ pub(crate) struct OffsetMap {
     end: Offset,
 }
 
-/// A map that is being filled.
+/// The builder that fills compaction's map from keys to their newest offsets.
 #[derive(Debug)]
 pub(crate) struct OffsetMapBuilder {
     map: OffsetMap,

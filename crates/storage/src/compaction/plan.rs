@@ -28,11 +28,12 @@ pub(crate) struct SegmentInfo {
 /// The offsets that limit which part of a log may be compacted.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CleanableBounds {
-    /// The log's generation (truncation counter), read before the other fields.
+    /// The number of times that the log had been truncated, read before the other fields so that a concurrent
+    /// truncation is detected.
     pub(crate) generation: u64,
     pub(crate) log_start: Offset,
     pub(crate) log_end: Offset,
-    /// Base of the active segment.
+    /// The base offset of the active segment.
     pub(crate) active: Offset,
     /// The offset below which the log may be compacted. Records from here on are not committed, belong to an undecided
     /// transaction, or are not synced to disk.
@@ -56,10 +57,11 @@ impl CleanableBounds {
     }
 }
 
-/// How dirty a log is.
+/// How much of a log has not been compacted yet (is dirty), and how far the next compaction may go.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct DirtyStats {
-    /// The log's generation when this was computed. A later generation invalidates it.
+    /// The number of times that the log had been truncated when these statistics were computed. A later truncation
+    /// invalidates them.
     pub(crate) generation: u64,
     /// The first dirty offset. Below it, each key has at most one record.
     pub first_dirty: Offset,
@@ -74,7 +76,7 @@ pub struct DirtyStats {
     pub cleanable_bytes: u64,
     /// Whether a dirty record is older than `max.compaction.lag.ms`.
     pub overdue: bool,
-    /// The bounds that determine which transaction markers and tombstones this compaction may remove.
+    /// The offsets below which this compaction may remove expired transaction markers and tombstones.
     pub(crate) removal: TombstoneRemovalBounds,
     /// Whether this compaction is needed so that this or another replica can remove transaction markers or tombstones.
     pub(crate) is_needed_for_removal: bool,

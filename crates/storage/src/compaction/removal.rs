@@ -6,10 +6,12 @@
 
 use protocol::Offset;
 
-/// How far one replica has compacted. The default means "unknown" and blocks all removal.
+/// How far one replica has compacted its log. The default means "unknown", which stops every replica from removing
+/// tombstones and transaction markers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CompactionProgress {
-    /// The replica has applied every marker and tombstone below this offset to the records before it.
+    /// The offset up to which the replica has compacted: every record that a tombstone or an abort marker below it
+    /// makes obsolete has been removed.
     pub compacted_to: Offset,
     /// The offset below which the replica holds expired markers or tombstones that it wants to remove.
     pub wanted: Offset,
@@ -18,11 +20,13 @@ pub struct CompactionProgress {
 /// The offsets below which all replicas allow markers and tombstones to be removed. The default allows no removal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TombstoneRemovalBounds {
-    /// The lowest [`CompactionProgress::compacted_to`] of all assigned replicas.
+    /// The offset below which expired tombstones and transaction markers may be removed: the lowest
+    /// [`CompactionProgress::compacted_to`] of all assigned replicas.
     pub removable_below: Offset,
     /// The highest `removable_below` so far: markers and tombstones below it may be missing.
     pub removed_below: Offset,
-    /// The highest [`CompactionProgress::wanted`]. Replicas compact up to here whatever their dirty ratio.
+    /// The offset below which some replica has expired tombstones or transaction markers to remove: the highest
+    /// [`CompactionProgress::wanted`]. Replicas compact up to here whatever their dirty ratio.
     pub wanted: Offset,
 }
 

@@ -72,8 +72,8 @@ impl CleanedTransactionTracker {
         false
     }
 
-    /// Processes the next control batch; `marker` is `None` if the batch is empty. Returns whether no batch of its
-    /// transaction remains.
+    /// Processes the next control batch; `marker` is `None` if compaction has emptied it. Returns whether no data batch
+    /// of its transaction remains in the log.
     pub(crate) fn on_marker(&mut self, header: &BatchHeader, marker: Option<MarkerType>) -> bool {
         self.advance(header.last_offset());
         let Some(producer_id) = header.producer_id else {

@@ -24,7 +24,7 @@ const LAST_EPOCH: &str = "last-broker-epoch";
 pub struct CleanShutdown {
     /// The epoch under which the broker was registered, if it was.
     pub broker_epoch: Option<BrokerEpoch>,
-    /// The checksum of the `closed-segments` file. Earlier versions write none.
+    /// The checksum of the `closed-segments` file, which lists every segment at shutdown. Earlier versions write none.
     pub segments: Option<u32>,
 }
 
@@ -67,12 +67,13 @@ pub fn take_marker(dir: &Path) -> io::Result<Option<CleanShutdown>> {
     Ok(marker)
 }
 
-/// Removes the boot id from `dir`.
+/// Removes the file that records the kernel's boot id from `dir`, so that the next startup assumes a reboot.
 pub fn forget_last_boot(dir: &Path) -> io::Result<()> {
     remove_durably(&dir.join(LAST_BOOT))
 }
 
-/// Records `boot_id` in `dir`.
+/// Records the kernel's `boot_id` in `dir`, so that the next startup can tell whether the machine has rebooted and lost
+/// its page cache.
 pub fn write_last_boot(dir: &Path, boot_id: &str) -> io::Result<()> {
     store_checked(&dir.join(LAST_BOOT), &[("boot.id", boot_id.to_owned())])
 }

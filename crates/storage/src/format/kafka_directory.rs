@@ -22,14 +22,14 @@ const KAFKA_FILES: [&str; 4] = [
     "kafka_cleanshutdown",
 ];
 
-/// Files that show that an Ottla broker has used a directory. Every release leaves at least one of them.
+/// The files that show that an Ottla broker has used a log directory. Every release leaves at least one of them.
 const BROKER_FILES: [&str; 3] = [
     clean_shutdown::LAST_BOOT,
     clean_shutdown::MARKER,
     checkpoint::TOPIC_IDS,
 ];
 
-/// A directory that belongs to Apache Kafka.
+/// The error for a log directory that belongs to Apache Kafka, which Ottla must not use.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "{} was written by Apache Kafka ({evidence}), and Ottla has left it untouched. Ottla cannot use Kafka's data in \

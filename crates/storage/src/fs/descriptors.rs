@@ -5,9 +5,10 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// The descriptors to budget per partition. An idle one holds only its active `.log`, but rolling and reading older
 /// segments temporarily need more.
 const PER_PARTITION: u64 = 3;
-/// Descriptors for everything else: connections, the metadata log, the hint store, readers of old segments.
+/// The file descriptors to budget for everything other than partitions: connections, the metadata log, the on-disk high
+/// watermark cache and readers of old segments.
 const RESERVE: u64 = 1_024;
-/// The minimum number of partitions to budget for, however few exist at startup.
+/// The minimum number of partitions to budget file descriptors for, however few exist at startup.
 const EXPECTED_PARTITIONS: u64 = 1_000;
 /// Descriptors used by neither clients nor logs: connections to other nodes, locks and pollers.
 const OTHERS: u64 = 128;
@@ -46,8 +47,8 @@ pub fn low_limit_warning(limit: Option<u64>, partitions: usize) -> Option<String
     })
 }
 
-/// The number of client connections that fit beside the logs of `replicas` replicas. It is never zero, so that an
-/// operator can still connect.
+/// The number of client connections that fit within the open file `limit`, beside the logs of `replicas` replicas. It
+/// is never zero, so that an operator can still connect.
 pub fn room_for_clients(limit: u64, replicas: usize) -> u64 {
     let taken = OTHERS + OF_A_LOG * replicas as u64;
     limit.saturating_sub(taken).max(kept_for_clients(limit))

@@ -17,7 +17,7 @@ use crate::fs::durable_file;
 
 /// Slices that one `pwritev` takes (Linux' IOV_MAX).
 const SLICES_MAX: usize = 1024;
-/// The chunk size in bytes for rewriting a file.
+/// The chunk size in bytes for rewriting a file in place after a failed sync.
 const REWRITTEN_AT_ONCE: u64 = 1 << 20;
 
 /// Lists a directory sorted by name, so that processing order and crash states are reproducible on every file system.

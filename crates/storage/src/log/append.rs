@@ -174,7 +174,7 @@ struct PendingBatch {
     marker: Option<EndMarker>,
     /// The batch's position in the buffer.
     range: Range<usize>,
-    /// The replacement for the batch's prefix, if any.
+    /// The new first 16 bytes of the batch, with the base offset and leader epoch that the leader assigned, if it did.
     prefix: Option<[u8; PREFIX_LEN]>,
 }
 
@@ -433,7 +433,7 @@ fn admit(
     Ok(None)
 }
 
-/// The batches' bytes, each with its new prefix.
+/// The batches as slices for a vectored write, with the base offsets and leader epochs that the leader assigned.
 fn slices<'a>(bytes: &'a Bytes, batches: &'a [PendingBatch]) -> Vec<IoSlice<'a>> {
     let mut slices = Vec::with_capacity(batches.len() * 2);
     for batch in batches {

@@ -30,7 +30,7 @@ const FILE_BYTES_MIN: usize = 64 << 10;
 /// The average batch size below which a read is copied instead of sent with zero-copy. Copying this many bytes costs as
 /// much as reading one batch header.
 const BYTES_PER_HEADER: u64 = 4 << 10;
-/// The number of headers read before the average batch size is checked.
+/// The number of batch headers that are read before the average batch size decides between copying and zero-copy.
 const HEADERS_MIN: u64 = 8;
 const HEADERS_MAX: u64 = 1024;
 
@@ -128,7 +128,8 @@ impl PreparedLogRead {
         }
     }
 
-    /// Locates verified batches by reading only their headers, which also shows that their pages are cached.
+    /// Finds the byte range of the requested batches for a zero-copy send, if their checksums were verified recently.
+    /// It reads only their headers, which also shows that their pages are cached.
     fn locate(&self, file: &File) -> Option<(Records, Offset)> {
         if self.size() < FILE_BYTES_MIN {
             return None;

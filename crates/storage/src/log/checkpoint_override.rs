@@ -32,11 +32,11 @@ use crate::format::OWN_CHECKPOINT_FILE;
 use crate::fs::disk;
 use crate::fs::durable_file::read_if_present;
 
-/// The only version of the file.
+/// The only format version of the `log-checkpoint` file.
 const VERSION: &str = "0";
 
-/// An offset in the per-log checkpoint file, which is stored next to the log's segments. It overrides the value in the
-/// log directory's shared checkpoint file if that value is at or below `supersedes`.
+/// A recovery point or log start offset in the `log-checkpoint` file next to a log's segments. It overrides the value
+/// in the log directory's shared checkpoint file if that value is at or below `supersedes`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct CheckpointedOffsetOverride {
     offset: Offset,
@@ -50,8 +50,8 @@ impl CheckpointedOffsetOverride {
             .unwrap_or(self.offset)
     }
 
-    /// The override for an offset that changes from `until_now` to `offset`. It supersedes every value that an existing
-    /// checkpoint may contain.
+    /// Creates the override for a recovery point or log start offset that changes from `until_now` to `offset`. It
+    /// takes precedence over every value that the log directory's checkpoint file may already contain.
     fn next(earlier: Option<Self>, offset: Offset, until_now: Offset) -> Self {
         let supersedes = until_now.max(offset);
         Self {
@@ -120,12 +120,14 @@ impl RecoveryPointAndLogStart {
 #[derive(Debug)]
 pub(super) struct LogOffsetsCheckpoint {
     content: Mutex<Option<RecoveryPointAndLogStart>>,
-    /// The recovery point in the last directory checkpoint, as far as it is still valid.
+    /// The log's recovery point as last written to the log directory's shared checkpoint file, lowered by any
+    /// truncation since.
     checkpointed: Mutex<Option<Offset>>,
 }
 
 impl LogOffsetsCheckpoint {
-    /// Loads the file from `dir` and applies its overrides to `options`.
+    /// Loads the `log-checkpoint` file from `dir`, and applies its recovery point and log start offset to `options` if
+    /// they override the log directory's.
     pub(super) fn open(dir: &Path, mut options: OpenOptions) -> Result<(Self, OpenOptions), StorageError> {
         let path = dir.join(OWN_CHECKPOINT_FILE);
         let text = read_if_present(&path).map_err(StorageError::io("read", &path))?;
@@ -154,8 +156,9 @@ impl LogOffsetsCheckpoint {
         Ok((opened, options))
     }
 
-    /// Updates the per-log checkpoint file of a newly opened, fully synced log. Writes `bounds` to it if its old
-    /// contents would otherwise override those values in the log directory's shared checkpoint files.
+    /// Updates the `log-checkpoint` file of a newly opened, fully synced log. Writes the recovery point and log start
+    /// offset in `bounds` to it, if its old contents would otherwise override those values in the log directory's
+    /// shared checkpoint files.
     pub(super) fn log_opened(
         &self,
         dir: &Path,
@@ -195,7 +198,7 @@ impl LogOffsetsCheckpoint {
         }
     }
 
-    /// Records a truncation to `end`.
+    /// Lowers the cached copy of the checkpointed recovery point after the log was truncated to `end`.
     pub(super) fn lower(&self, end: Offset) {
         let mut checkpointed = self.checkpointed.lock();
         *checkpointed = checkpointed.map(|offset| offset.min(end));
@@ -208,7 +211,8 @@ impl LogOffsetsCheckpoint {
         })
     }
 
-    /// Whether neither a directory checkpoint nor this file has a recovery point.
+    /// Whether the log has no recorded recovery point, either in the log directory's shared checkpoint file or in its
+    /// own `log-checkpoint` file.
     pub(super) fn is_unknown(&self) -> bool {
         self.checkpointed.lock().is_none() && self.content.lock().is_none()
     }

@@ -233,7 +233,8 @@ impl Log {
         Ok(done)
     }
 
-    /// Whether the log was closed, or truncated since `generation`.
+    /// Whether a compaction must stop because the log was closed, or was truncated since its truncation count was
+    /// `generation`.
     fn was_left(&self, generation: u64) -> bool {
         self.is_closed() || self.generation() != generation
     }

@@ -19,14 +19,16 @@ use crate::{
     segment::Segment,
 };
 
-/// The read size. It is small because most searches end early.
+/// The read size in bytes when searching for the next valid batch after corruption. It is small because most searches
+/// end early.
 const CHUNK: u64 = 16 * 1024;
 /// The position of the magic byte in a batch.
 const MAGIC_AT: usize = 16;
-/// The number of bytes that may be verified per byte searched, in addition to one pass over the segment.
+/// When searching for the next valid batch after corruption, the number of bytes that may be checksummed per byte
+/// searched, in addition to one pass over the segment.
 const VERIFIED_PER_BYTE: u64 = 16;
 
-/// The offset limits for a batch at which reading may resume.
+/// The offset range within which a batch must lie for reading to resume at it after corrupt data.
 #[derive(Clone, Copy, Debug)]
 struct OffsetBoundsForBatchAfterCorruption {
     /// The batch must not end before this offset.

@@ -13,7 +13,8 @@ use bytes::Bytes;
 use super::{Log, page_cache::read_if_cached, verified::SegmentIdAndGeneration};
 use crate::{scan::BatchScanner, segment::Segment};
 
-/// How much is verified at once after a page cache miss, rounded up to whole batches.
+/// The number of bytes whose checksums are verified at once when a zero-copy send misses the page cache, rounded up to
+/// whole batches.
 const VERIFY_BYTES: u64 = 1 << 20;
 
 /// A sequence of complete batches, in memory or in a file.
@@ -40,8 +41,8 @@ impl Records {
     }
 }
 
-/// A verified byte range of a segment that has not been sent yet. It holds no file descriptor, so stalled clients
-/// cannot exhaust them.
+/// A byte range of a segment file, with checksums verified, that is waiting to be sent to a client with zero-copy. It
+/// holds no file descriptor, so stalled clients cannot exhaust them.
 ///
 /// An error from any of its operations must close the connection, because the response's length has already been sent.
 #[derive(Clone, Debug)]

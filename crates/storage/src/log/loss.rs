@@ -10,20 +10,20 @@ use crate::error::StorageError;
 use crate::format::LOSS_FILE;
 use crate::fs::disk;
 
-/// Writes the data-loss marker file for the log in `dir`.
+/// Writes the marker file which records that recovery found durable records missing from the log in `dir`.
 pub(crate) fn note(dir: &Path) -> Result<(), StorageError> {
     disk::replace_durably(&dir.join(LOSS_FILE), b"records are gone that were on the disk\n")
 }
 
-/// Whether the log in `dir` has a data-loss marker file.
+/// Whether the log in `dir` has the marker file which records that recovery found durable records missing.
 pub(super) fn is_noted(dir: &Path) -> Result<bool, StorageError> {
     let path = dir.join(LOSS_FILE);
     path.try_exists().map_err(StorageError::io("look for", &path))
 }
 
 impl Log {
-    /// Removes the marker once the loss in [`RecoveryReport::lost`](crate::RecoveryReport::lost) has been reported, so
-    /// that the next open does not report it again.
+    /// Removes the data-loss marker file once the loss in [`RecoveryReport::lost`](crate::RecoveryReport::lost) has
+    /// been reported to the controller, so that the next open does not report it again.
     pub fn forget_loss(&self) -> Result<(), StorageError> {
         if !self.lost.load(Ordering::Acquire) {
             return Ok(());

@@ -34,10 +34,11 @@ pub struct OpenOptions {
     pub recovery_point: Option<Offset>,
     /// The log start offset of the last checkpoint.
     pub log_start_offset: Offset,
-    /// Whether this is a standalone log, which no log directory's checkpoint file lists. Each segment roll then makes
-    /// all earlier data durable, and records the new recovery point in the per-log checkpoint file.
+    /// Whether this is a standalone log, such as the metadata log, which no log directory's checkpoint file lists. Each
+    /// segment roll then makes all earlier data durable, and records the new recovery point in a `log-checkpoint` file
+    /// next to the segments.
     pub is_alone: bool,
-    /// The log was closed properly: nothing is scanned.
+    /// Whether the log was closed cleanly, so that recovery need not scan it.
     pub clean_shutdown: bool,
     /// The time, ms since 1970.
     pub now_ms: i64,

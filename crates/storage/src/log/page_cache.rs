@@ -11,7 +11,8 @@ use rustix::io::{ReadWriteFlags, preadv2};
 
 use super::Log;
 
-/// The eviction step: the kernel's largest folio. A folio that is partly outside a range would never be evicted.
+/// The granularity of page cache eviction in bytes, which is the size of the kernel's largest folio. A folio that is
+/// partly outside an evicted range would never be evicted.
 const STEP_BYTES: u64 = 2 << 20;
 
 /// Fills `buffer` from `position` on if the data is in the page cache. It does not read if that would wait for the

@@ -7,17 +7,18 @@ use std::sync::atomic::Ordering;
 
 use super::Log;
 
-/// The deferred work that a log has.
+/// The background work that is pending for a log: a flush, or the removal of deleted segments' files.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PendingLogMaintenance {
-    /// See [`Log::flush_due`].
+    /// Whether the log must be flushed now. See [`Log::flush_due`].
     pub(crate) is_flush_due: bool,
     /// Whether the log has deleted segments whose files [`Log::remove_deleted`] must remove, now or later.
     pub(crate) has_deleted_segments: bool,
 }
 
 impl Log {
-    /// Whether the log may have deferred work, so that [`Log::pending_work`] is worth calling. Not blocking.
+    /// Whether the log may have a flush due or deleted segments to remove, so that [`Log::pending_work`] is worth
+    /// calling. Not blocking.
     pub(crate) fn has_pending_work(&self) -> bool {
         self.pending_work.load(Ordering::Acquire)
     }
@@ -26,8 +27,8 @@ impl Log {
         self.pending_work.store(true, Ordering::Release);
     }
 
-    /// Returns the log's deferred work. The pending-work flag stays set while any work remains, or while a time-based
-    /// flush is still to come.
+    /// Returns whether the log has a flush due or deleted segments to remove. [`Log::has_pending_work`] stays true
+    /// while any such work remains, or while a time-based flush is still to come.
     pub(crate) fn pending_work(&self, now_ms: i64) -> PendingLogMaintenance {
         self.pending_work.swap(false, Ordering::AcqRel);
         let work = PendingLogMaintenance {

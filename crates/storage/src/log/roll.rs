@@ -117,8 +117,8 @@ impl Log {
         Ok(())
     }
 
-    /// Ensures that a recovery point is recorded before a second segment exists, so that recovery can attribute a gap
-    /// above it to a power loss.
+    /// Ensures that the log has a checkpointed recovery point before it gets a second segment. Recovery can then tell
+    /// that a gap between segments above that point was caused by a power loss, not by corruption.
     fn checkpoint_before_roll(&self, active: &Segment, base: Offset) -> Result<(), StorageError> {
         let (dir, now) = (self.files.dir(), self.bounds());
         if self.is_alone {

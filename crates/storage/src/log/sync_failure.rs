@@ -14,7 +14,8 @@ use crate::format::SYNC_FAILURE_FILE;
 use crate::fs::disk;
 use crate::fs::durable_file::read_if_present;
 
-/// The marker that a failed sync leaves. It holds the offset from which data may not be on disk.
+/// The marker file that a failed fsync leaves in a log's directory. It holds the offset from which data may not be on
+/// disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SyncFailure(Offset);
 

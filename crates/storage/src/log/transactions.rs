@@ -98,8 +98,8 @@ impl Log {
         })
     }
 
-    /// Takes over the producer state of `current`, a log with the same batches that this one replaces. State rebuilt
-    /// from the copied batches would lack the offsets that invalidate transaction verification guards, and the
+    /// Copies the producer state from `current`, the log that this one replaces in a log directory move. State rebuilt
+    /// from the copied batches would lack the marker offsets that invalidate pending transaction verifications, and the
     /// producers whose batches retention has deleted.
     pub fn adopt_producers(&self, current: &Self) {
         let producers = current.producers.lock().clone();
@@ -107,7 +107,7 @@ impl Log {
     }
 }
 
-/// Whether every transaction with a batch in `read` is known to have ended before `segment`.
+/// Whether every transaction with a batch in `read` is known to have been committed or aborted before `segment` began.
 fn is_decided_before(segment: &Segment, read: &ReadOutcome) -> bool {
     has_no_transactions(&read.bytes)
         || (segment.base() >= read.next_offset && segment.stable_at_base() >= Some(read.next_offset))

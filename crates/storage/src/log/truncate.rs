@@ -125,7 +125,8 @@ impl Log {
         }
     }
 
-    /// Overrides the directory checkpoints written before the truncation to `end`.
+    /// Durably records the recovery point and log start offset after a truncation to `end`, in a file that overrides
+    /// the log directory's older checkpoints.
     fn override_checkpoints(&self, end: Offset) -> Result<(), StorageError> {
         let until_now = self.bounds();
         let now = CheckpointOffsets {

@@ -11,15 +11,16 @@ use std::{
 use super::Log;
 use crate::segment::{Segment, SegmentId};
 
-/// The maximum time for which a byte range counts as checksum-verified.
+/// How long a byte range of a segment is trusted after its batches' checksums were verified. Until then, reads may send
+/// it with zero-copy without checking it again.
 const LIFETIME: Duration = Duration::from_secs(60);
-/// How long a range of checksum-verified log bytes may be extended with adjacent bytes. This is limited because the
-/// whole range expires with its oldest byte.
+/// How long a range of segment bytes with verified checksums may be extended with adjacent, newly verified bytes. This
+/// is limited because the whole range must be verified again once its oldest byte's verification expires.
 const GROWS_FOR: Duration = Duration::from_secs(20);
 const RUNS_MAX: usize = 16;
 
-/// Identifies a segment and a log generation (truncation counter). Within one version, the bytes at a position never
-/// change.
+/// Identifies the contents of a segment: its id, and the number of times that the log has been truncated. While both
+/// stay the same, the bytes at a position never change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SegmentIdAndGeneration {
     pub(super) segment: SegmentId,
@@ -59,7 +60,7 @@ impl ChecksumVerifiedRangeCache {
         });
     }
 
-    /// The first position from `position` on that is not verified.
+    /// The first byte position at or after `position` whose batch has not had its checksum verified recently.
     pub(super) fn end(&self, of: SegmentIdAndGeneration, mut position: u64, now: Instant) -> u64 {
         let live = || {
             self.0

@@ -28,16 +28,16 @@ pub(super) struct BatchSelectionLimits<'a> {
     pub(super) trusted: bool,
 }
 
-/// The result of selecting batches from a buffer.
+/// The result of choosing which batches of a read buffer to return to the reader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum BatchSelection {
-    /// Return these bytes.
+    /// Return this range of the buffer, which holds whole, valid batches.
     Batches {
         range: Range<usize>,
         first: Offset,
         next: Offset,
     },
-    /// Return nothing.
+    /// The read has no batch to return.
     Nothing,
     /// Read again, `skip` bytes further on and at least `needed` bytes.
     Further { skip: usize, needed: usize },
@@ -47,7 +47,7 @@ pub(super) enum BatchSelection {
     Damaged { at: usize, damage: CorruptionKind },
 }
 
-/// The batches chosen so far.
+/// The batches of a read buffer that have been chosen so far to be returned to the reader.
 #[derive(Clone, Copy)]
 struct SelectedBatches {
     begin: usize,
@@ -184,7 +184,7 @@ impl BatchSelectionLimits<'_> {
     }
 }
 
-/// Whether a batch that was skipped is corrupt.
+/// Checks whether the last batch that the read skipped, because it ends before the requested offset, is corrupt.
 fn passed_damage(buffer: &[u8], passed: Option<(Range<usize>, Offset)>) -> Option<BatchSelection> {
     let (range, _) = passed?;
     let error = verify_crc(&buffer[range.clone()]).err()?;

@@ -23,9 +23,10 @@ use crate::{
 const SETTLING_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the sizes of all logs are added up, for a gauge that is usually read every 15 s.
 const SIZES_INTERVAL: Duration = Duration::from_secs(10);
-/// The longest wait for retention while a disk is full.
+/// The maximum interval between retention checks while a disk is full.
 const FULL_DISK_RETENTION_INTERVAL: Duration = Duration::from_secs(10);
-/// The interval between directory probes, which bounds how long a failed directory stays online.
+/// The interval between checks that each log directory is still present and writable. It bounds how long a failed
+/// directory stays online.
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A background thread and its stop signal.
@@ -125,15 +126,15 @@ struct MaintenanceSchedule {
 /// How far retention and compaction may go in one log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CleanupBounds {
-    /// Nothing at or above it is compacted.
+    /// The high watermark. Records at or above it are not compacted.
     pub high_watermark: Offset,
-    /// Retention deletes nothing at or above it.
+    /// The offset at or above which retention deletes nothing.
     pub delete_below: Offset,
     /// Whether a follower's disk is full and gains space only when this log's start offset advances. That follower may
     /// stall the high watermark in the middle of a segment, so retention then also advances the log start offset within
     /// a segment.
     pub follower_lacks_room: bool,
-    /// Which markers and tombstones compaction may remove.
+    /// The offsets below which compaction may remove transaction markers and tombstones.
     pub removal: TombstoneRemovalBounds,
 }
 

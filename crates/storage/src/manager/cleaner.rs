@@ -117,7 +117,8 @@ struct CleanerState {
     last_run: Instant,
 }
 
-/// Identifies a log instance and generation. A failure does not carry over to a replacement log or past a truncation.
+/// Identifies one open log and its truncation count, so that a recorded compaction failure does not carry over to a
+/// replacement log or past a truncation.
 #[derive(Clone, Debug)]
 struct LogRefAndTruncationCount {
     log: Weak<Log>,
@@ -235,7 +236,7 @@ impl LogManager {
         self.spawn_cleaners()
     }
 
-    /// Starts any missing threads, once the lookup for cleanup bounds is set.
+    /// Starts any missing cleaner threads, once the callback that supplies each log's compaction limits has been set.
     fn spawn_cleaners(self: &Arc<Self>) -> io::Result<()> {
         let mut threads = self.cleaners.threads.lock();
         let config = self.cleaners.config.load();
@@ -406,7 +407,8 @@ impl LogManager {
     }
 }
 
-/// The log's dirtiness, or `None` if its cleanup bounds are unknown.
+/// How much of the log has not been compacted yet, or `None` if the offsets up to which it may be compacted are
+/// unknown.
 fn dirtiness_of(
     log: &Log,
     now_ms: i64,

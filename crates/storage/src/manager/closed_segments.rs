@@ -24,8 +24,8 @@ pub(super) type SegmentSizes = Vec<(Offset, u64)>;
 /// The base offset and size of every segment at the last clean shutdown, by partition.
 pub(super) type SegmentListAtShutdown = BTreeMap<PartitionName, SegmentSizes>;
 
-/// Writes the list of segments for a log directory whose logs are all closed. Returns the file's checksum, which is
-/// stored in the clean-shutdown marker.
+/// Writes the `closed-segments` file, which lists the segments of a log directory whose logs are all closed, so that
+/// the next startup can detect missing ones. Returns the file's checksum, which is stored in the clean-shutdown marker.
 pub(super) fn store<'a>(
     dir: &Path,
     logs: impl Iterator<Item = (&'a PartitionName, &'a Arc<Log>)>,

@@ -16,10 +16,10 @@ use crate::format::partition_metadata;
 use crate::log::{Log, OpenOptions};
 use crate::log_config::LogConfig;
 
-/// The result of looking for an existing replica.
+/// The result of searching the log directories for a partition's existing log before a new one is created.
 pub(super) enum ReplicaLookupResult {
     Open(Arc<Log>),
-    /// The replica does not exist here and may be created.
+    /// No log directory has the replica, so it may be created.
     Absent,
 }
 
@@ -198,8 +198,8 @@ impl LogManager {
         })
     }
 
-    /// Frees the partition's directory name by marking an unknown directory of that name as stray. The caller holds the
-    /// lock on the name.
+    /// Frees the partition's directory name by renaming an unknown directory of that name, which is kept as a stray
+    /// replica. The caller holds the lock on the name.
     pub(super) fn free_place(&self, directory: usize, name: &PartitionName) -> Result<(), StorageError> {
         let home = &self.directories[directory];
         let dir = home.partition_dir(name);
@@ -314,7 +314,8 @@ impl LogManager {
         Ok(log)
     }
 
-    /// Frees a directory name by marking as stray the open or offline replica of another topic that still uses it.
+    /// Frees a directory name that is still used by a replica of another topic with the same name. That replica is
+    /// renamed and kept as a stray.
     fn mark_holder_stray(&self, name: &PartitionName) -> Result<(), StorageError> {
         let mut holders: Vec<_> = self.replicas.read().holders_of(name).collect();
         // A contested replica appears once per copy.

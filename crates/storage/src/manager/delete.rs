@@ -16,7 +16,7 @@ use crate::format::checkpoint::PartitionName;
 pub(super) enum ReplicaDisposal {
     /// The replica is deleted after a delay.
     Deleted,
-    /// The replica is kept as a stray.
+    /// The replica's directory is renamed and kept on disk as a stray (unassigned) replica, for this reason.
     Aside(StrayReason),
 }
 
@@ -55,8 +55,9 @@ impl LogManager {
         self.lock_and_mark_stray(partition, ReplicaDisposal::Aside(StrayReason::Damaged))
     }
 
-    /// Marks a log as stray because its partition was recovered with an empty log. [`LogManager::create`] never
-    /// restores it, because it would be truncated to match the new leader.
+    /// Renames a log and keeps it as a stray replica, because an operator has forced its partition to restart with an
+    /// empty log (`ottla partitions recover`). [`LogManager::create`] never restores it, because it would be truncated
+    /// to match the new leader.
     pub fn mark_superseded(&self, partition: TopicPartition) -> Result<(), StorageError> {
         self.lock_and_mark_stray(partition, ReplicaDisposal::Aside(StrayReason::Superseded))
     }
@@ -113,7 +114,8 @@ impl LogManager {
         }
     }
 
-    /// Renames and closes one directory's copy of a partition. The copy is no longer in the replica maps.
+    /// Renames and closes one log directory's copy of a partition, to delete it or keep it as a stray. The caller has
+    /// already removed the copy from the manager's maps of replicas.
     pub(super) fn mark_copy_stray(
         &self,
         partition: TopicPartition,

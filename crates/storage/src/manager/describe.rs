@@ -14,7 +14,7 @@ pub struct DirectoryStatus {
     pub path: PathBuf,
     /// The directory's file system space, or the reason why it is offline.
     pub space: Result<DirectorySpace, String>,
-    /// The details if the disk is too full for clients' records.
+    /// The disk's free and reserved space, if it is too full to accept produce requests.
     pub full: Option<FullDisk>,
     /// The logs in the directory. Empty if it is offline.
     pub replicas: Vec<ReplicaSize>,

@@ -57,17 +57,18 @@ pub(super) struct DataDirectory {
     _lock: File,
     /// An open handle of the directory, used to detect by inode that it was replaced.
     itself: File,
-    /// See [`syncfs::is_dependable`].
+    /// Whether `syncfs` reliably makes writes durable on this directory's file system. See [`syncfs::is_dependable`].
     has_syncfs: bool,
     /// The device id of its file system.
     pub(super) device: Option<u64>,
     health: Arc<DirectoryHealth>,
     checkpoints: Mutex<LogDirCheckpointState>,
-    /// The broker epoch recorded in the directory.
+    /// The broker epoch in which the directory was last used, as recorded in it.
     epoch: Mutex<Option<BrokerEpoch>>,
 }
 
-/// The contents of the checkpoint files, and the entries that are stale.
+/// The cached contents of a log directory's checkpoint files (recovery points, log start offsets and so on), and the
+/// entries that must be kept or dropped at the next write.
 #[derive(Debug, Default)]
 struct LogDirCheckpointState {
     /// The entries that were last written to the checkpoint files, or `None` until this process has written them.
@@ -77,7 +78,8 @@ struct LogDirCheckpointState {
     /// Names of partitions that were removed from this directory since the checkpoint files were written. They cannot
     /// be reused until the next write, because a new partition would inherit the old offsets.
     given_up: BTreeSet<PartitionName>,
-    /// Partitions that are in the checkpoint files but have disappeared without being deleted.
+    /// The partitions that are listed in the checkpoint files but whose directories have disappeared without this
+    /// broker deleting them.
     vanished: BTreeSet<PartitionName>,
 }
 
@@ -171,7 +173,7 @@ pub(super) struct DirectoryStartupState {
     pub(super) epoch: Option<BrokerEpoch>,
 }
 
-/// The entries of a log directory that matter at start.
+/// The partition directories and other relevant entries that were found in a log directory at startup.
 #[derive(Debug, Default)]
 pub(super) struct DirectoryListing {
     pub(super) partitions: Vec<PartitionName>,
@@ -443,24 +445,28 @@ impl DataDirectory {
         checkpoints.given_up.insert(name.clone());
     }
 
-    /// Records that the partition is missing. It stays in the checkpoint files, so that the next startup knows too.
+    /// Records that the partition's directory has disappeared without being deleted. It stays in the checkpoint files,
+    /// so that the next startup also detects the loss.
     pub(super) fn miss(&self, name: &PartitionName, offsets: PartitionOffsets) {
         let mut checkpoints = self.checkpoints.lock();
         checkpoints.offline.insert(name, offsets);
         checkpoints.vanished.insert(name.clone());
     }
 
-    /// Whether a partition with this name is missing and belonged to this topic or an unknown one.
+    /// Whether the directory of a partition with this name has disappeared, and belonged to this topic id or an unknown
+    /// one.
     pub(super) fn misses(&self, name: &PartitionName, topic_id: TopicId) -> bool {
         self.vanished_of(name, topic_id) == Some(true)
     }
 
-    /// Whether the missing partition with this name is known to have belonged to another topic.
+    /// Whether the directory of a partition with this name has disappeared, and is known to have belonged to another
+    /// topic id.
     pub(super) fn misses_another(&self, name: &PartitionName, topic_id: TopicId) -> bool {
         self.vanished_of(name, topic_id) == Some(false)
     }
 
-    /// Whether the missing partition with this name may have belonged to this topic. `None` if none is missing.
+    /// Whether the partition with this name, whose directory has disappeared, may have belonged to this topic id.
+    /// Returns `None` if no such directory has disappeared.
     fn vanished_of(&self, name: &PartitionName, topic_id: TopicId) -> Option<bool> {
         let checkpoints = self.checkpoints.lock();
         let known = checkpoints.offline.topic_ids.get(name);
@@ -473,12 +479,14 @@ impl DataDirectory {
         self.checkpoints.lock().vanished.iter().cloned().collect()
     }
 
-    /// Whether the checkpoint files still list partitions that have been removed from this directory.
+    /// Whether the checkpoint files still list partitions whose directories this broker has since renamed, to delete
+    /// them, move them or keep them as strays.
     pub(super) fn has_given_up(&self) -> bool {
         !self.checkpoints.lock().given_up.is_empty()
     }
 
-    /// Whether the checkpoint files may still contain an earlier partition with this name.
+    /// Whether the checkpoint files may still contain the offsets of an earlier partition with this name, which a new
+    /// partition must not inherit.
     pub(super) fn is_given_up(&self, name: &PartitionName) -> bool {
         self.checkpoints.lock().given_up.contains(name)
     }

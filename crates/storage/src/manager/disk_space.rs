@@ -5,7 +5,8 @@ use protocol::{DirectoryId, TopicPartition};
 use super::{DirectorySpace, LogManager, describe::space_of, directory::DataDirectory};
 
 impl LogManager {
-    /// Sets the disk reserve of every log directory. `None` derives it from the size of the disk.
+    /// Sets the disk reserve of every log directory: the free bytes below which produce requests are rejected. `None`
+    /// derives it from the size of the disk.
     pub fn set_disk_reserve(&self, reserve: Option<u64>) {
         for home in &self.directories {
             home.health().set_reserve(reserve);

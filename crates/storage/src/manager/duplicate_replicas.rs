@@ -60,8 +60,8 @@ impl ReplicaCopy {
 }
 
 impl ReplicaRegistry {
-    /// Records a log directory's copy of a partition. With a second copy the partition is contested: no copy is used
-    /// until the metadata selects one.
+    /// Records a log directory's copy of a partition. If another directory has one too, no copy is used until the
+    /// metadata says which is valid.
     pub(super) fn claim(&mut self, partition: TopicPartition, claim: ReplicaCopy) {
         if let Some(claims) = self.contested.get_mut(&partition) {
             claims.push(claim);
@@ -82,8 +82,8 @@ impl ReplicaRegistry {
         }
     }
 
-    /// Puts back a copy that [`Self::take`] removed from a contested partition (one found in several log directories).
-    /// The partition stays contested, because the metadata may select a copy that is gone.
+    /// Puts back a copy that [`Self::take`] removed, for a partition that was found in several log directories. No copy
+    /// is used yet, because the metadata may select one that is gone.
     pub(super) fn keep_contested(&mut self, partition: TopicPartition, claim: ReplicaCopy) {
         self.contested.entry(partition).or_default().push(claim);
     }

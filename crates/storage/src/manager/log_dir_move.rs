@@ -332,8 +332,8 @@ impl LogManager {
         }
     }
 
-    /// Whether this broker has a future log of the partition but no current log. After a crash while the two were being
-    /// swapped, the future log is the only copy.
+    /// Whether this broker has a future log of the partition (the copy made by a log directory move) but no current
+    /// log. After a crash while the two were being swapped, the future log is the only copy.
     pub(super) fn is_unpaired_future(&self, partition: TopicPartition) -> bool {
         let replicas = self.replicas.read();
         replicas.futures.contains_key(&partition) && !replicas.has_current(partition)

@@ -13,7 +13,8 @@ use crate::error::StorageError;
 use crate::format::checkpoint::PartitionName;
 
 impl DataDirectory {
-    /// Records the partitions that are in the checkpoint files but not in `listing`.
+    /// Records the partitions that are listed in the checkpoint files but whose directories are not in `listing`, and
+    /// so have disappeared.
     pub(super) fn miss_what_vanished(&self, listing: &DirectoryListing, checkpoints: &CheckpointedOffsets) {
         for name in checkpoints.names() {
             if listing.partitions.binary_search(name).is_ok() {
@@ -41,9 +42,10 @@ impl DataDirectory {
 }
 
 impl LogManager {
-    /// Matches missing replicas with copies in other log directories. A copy that has all records that were durable in
-    /// the original directory is accepted: it was moved manually or rebuilt there. Otherwise, or if the original is
-    /// unreadable, the metadata must select the valid location, because the copy may be on an outdated disk.
+    /// Looks in the other log directories for copies of the replicas whose directories have disappeared. A copy that
+    /// has all records that were durable in the original directory is accepted: it was moved manually or rebuilt there.
+    /// Otherwise, or if the original is unreadable, the metadata must select the valid location, because the copy may
+    /// be on an outdated disk.
     pub(super) fn compare_missing_with_others(&self) {
         let missing = self.directories.iter().flat_map(DataDirectory::missing);
         let missing: BTreeSet<PartitionName> = missing.collect();
@@ -122,7 +124,7 @@ impl LogManager {
         Err(StorageError::Failed { path, reason })
     }
 
-    /// Represents a missing replica as an offline one.
+    /// Builds the offline replica entry for a partition whose directory has disappeared from this log directory.
     fn missed(&self, directory: usize, name: &PartitionName) -> OfflineReplica {
         let home = &self.directories[directory];
         let dir = home.partition_dir(name);
@@ -140,8 +142,8 @@ impl LogManager {
         }
     }
 
-    /// Clears a replica's missing state, because it is present or no longer needed. A missing replica of another topic
-    /// with the same name is not cleared.
+    /// Stops treating a replica's directory as having disappeared, because it is present again or no longer needed. An
+    /// entry for another topic with the same name is kept.
     pub(super) fn miss_no_longer(&self, partition: TopicPartition, name: &PartitionName) {
         let misses = |home: &&DataDirectory| home.misses(name, partition.topic_id);
         for home in self.directories.iter().filter(misses) {

@@ -26,7 +26,8 @@ const METADATA_PARTITION: &str = "__cluster_metadata-0";
 pub(super) enum DirectorySuffix {
     /// The replica is deleted and waits for its removal.
     Delete,
-    /// A stray replica, kept until its topic is deleted or the metadata assigns it again.
+    /// A replica that the metadata does not assign to this broker (a stray). It is kept until its topic is deleted or
+    /// the metadata assigns it again.
     Stray,
     /// The directory is still being created.
     New,
@@ -96,7 +97,7 @@ pub(super) fn parse_suffixed(name: &str, suffix: DirectorySuffix) -> Option<Part
         .flatten()
 }
 
-/// The name under which a stray directory waits for its removal.
+/// The name to which a stray replica's directory is renamed while it waits for its removal.
 pub(super) fn as_deleted(stray: &str) -> String {
     let stem = stray.strip_suffix(DirectorySuffix::Stray.text()).unwrap_or(stray);
     let (partition, id) = stem.rsplit_once('.').unwrap_or((stem, ""));

@@ -24,10 +24,11 @@ use crate::fs::disk;
 use crate::log::Log;
 use crate::log_config::LogConfig;
 
-/// The minimum number of logs that justifies a `syncfs`, which also waits for all other writes to the file system.
+/// The minimum number of new logs for which they are created as a batch and made durable with one `syncfs`. That call
+/// also waits for all other writes to the file system.
 pub(super) const MIN_BATCH_SIZE: usize = 128;
 
-/// A replica that the metadata has given to this broker.
+/// A request to create the log of a replica that the metadata has assigned to this broker.
 #[derive(Clone, Debug)]
 pub struct LogCreationRequest {
     /// The partition that the log belongs to.

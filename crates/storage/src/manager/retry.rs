@@ -19,7 +19,7 @@ use crate::format::checkpoint::PartitionName;
 use crate::log::Log;
 use crate::log_config::LogConfig;
 
-/// The initial and the maximum backoff. It doubles after each failure.
+/// The initial and the maximum backoff before opening a replica is retried. The backoff doubles after each failure.
 const PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(10)];
 
 /// A requested replica that could not be opened or created.
@@ -56,7 +56,8 @@ impl LogManager {
         let _ = self.retries.listener.set(Box::new(listener));
     }
 
-    /// Records the result of [`LogManager::create`]. The caller holds the name lock.
+    /// Schedules or cancels the replica's retries, according to the result of [`LogManager::create`]. The caller holds
+    /// the lock on the replica's name.
     pub(super) fn note_outcome(
         &self,
         partition: TopicPartition,

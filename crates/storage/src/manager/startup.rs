@@ -47,7 +47,7 @@ pub struct StartupReport {
     /// Replicas that failed to open. They stay offline until they are deleted or marked stray and then recreated. If
     /// only disk space or file descriptors ran out, creating them again is enough.
     pub failed: Vec<(TopicPartition, StorageError)>,
-    /// Partition directories that lost their topic id and were marked stray.
+    /// The partition directories that have no topic id file. They were renamed and are kept as stray replicas.
     pub unidentified: Vec<PathBuf>,
     /// Directories on failing disks: their replicas are offline, the broker runs on the others.
     pub offline_directories: Vec<(PathBuf, OpenError)>,
@@ -59,12 +59,12 @@ pub struct StartupReport {
     /// An epoch older than the broker's registration means that the directory is an outdated copy, such as a restored
     /// backup.
     pub log_dir_epochs: Vec<Option<BrokerEpoch>>,
-    /// Whether the page cache has survived: the machine has not rebooted since [`LogManager::losses_are_known`], or the
-    /// directories are new.
+    /// Whether the page cache has survived since the broker last ran: the machine has not rebooted since
+    /// [`LogManager::losses_are_known`] recorded its boot id, or the directories are new.
     pub same_boot: bool,
     /// Bytes that recovery read.
     pub scanned_bytes: u64,
-    /// Bytes that recovery rewrote because they were not known to be on disk.
+    /// The bytes that recovery wrote again and synced, because they might have been only in the page cache.
     pub rewritten_bytes: u64,
     /// The number of bytes of incomplete writes that crash recovery truncated from the ends of logs.
     pub bytes_cut: u64,

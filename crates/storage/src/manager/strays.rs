@@ -30,10 +30,11 @@ use crate::fs::durable_file::{read_if_present, remove_durably};
 use crate::log::Log;
 use crate::log_config::LogConfig;
 
-/// The file in a stray directory that records why and when it became stray, and which partition it held.
+/// The name of the file in a stray (unassigned) replica's directory that records why and when it became stray, and
+/// which partition it held.
 const NOTE: &str = "aside.properties";
 
-/// The reason why a replica became stray.
+/// Why a replica became stray, which means that its directory was renamed and is kept on disk but not served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StrayReason {
     /// The metadata did not assign the replica to this broker. It is restored if it is assigned again.
@@ -52,8 +53,8 @@ pub enum StrayReason {
     Damaged,
     /// The replica was moved to another log directory. This old copy is kept until the new one is known to be intact.
     MovedAway,
-    /// The partition was recovered with an empty log, so no current replica has these records. The stray is never
-    /// restored.
+    /// An operator forced the partition to restart with an empty log (`ottla partitions recover`), so no current
+    /// replica has these records. The replica is never restored.
     Superseded,
 }
 
@@ -101,7 +102,7 @@ impl fmt::Display for StrayReason {
     }
 }
 
-/// A stray replica's directory.
+/// A stray replica: a partition directory that the broker has renamed and keeps on disk but does not serve.
 #[derive(Clone, Debug)]
 pub struct StrayLog {
     /// The directory name, which [`LogManager::remove_stray`] takes.
@@ -127,7 +128,8 @@ pub struct StrayLog {
     pub last_epoch: Option<LeaderEpoch>,
     /// The log end offset, if it was recorded.
     log_end: Option<Offset>,
-    /// The stray's last checkpointed offsets.
+    /// The recovery point, log start offset and first dirty offset that were last checkpointed for the replica before
+    /// it became stray.
     offsets: PartitionOffsets,
 }
 
@@ -203,7 +205,8 @@ fn last_epoch(dir: &Path) -> Option<LeaderEpoch> {
     epochs.latest()
 }
 
-/// The contents of a stray's properties file.
+/// The contents of the `aside.properties` file, which records why and when a replica became stray (renamed and no
+/// longer served).
 #[derive(Clone, Debug)]
 struct StrayReplicaProperties {
     partition: Option<PartitionName>,
@@ -276,7 +279,8 @@ impl StrayReplicaProperties {
     }
 }
 
-/// Records in the directory why it is about to become stray. If the write fails, only the directory name describes it.
+/// Writes the `aside.properties` file, which records why a replica is about to become stray. If the write fails, only
+/// the directory name describes the replica.
 pub(super) fn note_reason(
     dir: &Path,
     name: &PartitionName,
@@ -299,7 +303,7 @@ pub(super) fn note_reason(
     }
 }
 
-/// Removes the properties file from a restored directory.
+/// Removes the `aside.properties` file from the directory of a stray replica that has been restored.
 pub(super) fn forget_reason(dir: &Path) {
     if let Err(error) = remove_durably(&dir.join(NOTE)) {
         // The file is ignored outside a stray directory.

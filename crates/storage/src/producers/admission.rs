@@ -30,8 +30,8 @@ pub enum TransactionVerificationStatus {
     /// The batch may not begin a transaction. It is non-transactional or belongs to a transaction that is already open
     /// here.
     Inside,
-    /// The batch may begin a transaction, because the coordinator confirmed that the partition belongs to the
-    /// transaction after this transaction verification guard was taken.
+    /// The batch may begin a transaction, because the coordinator has confirmed that the partition belongs to it. The
+    /// guard records when that check began, so that the append can detect that the transaction has ended since.
     Begin(VerificationGuard),
     /// Verification was skipped because `transaction.partition.verification.enable` is off.
     Unverified,
@@ -45,12 +45,12 @@ pub struct VerificationGuard {
     epoch: ProducerEpoch,
     version: TransactionVersion,
     leader_epoch: LeaderEpoch,
-    /// The log end offset when the transaction verification guard was taken.
+    /// The log end offset when verification of the transaction with its coordinator began.
     taken_at: Offset,
 }
 
 impl VerificationGuard {
-    /// The leader epoch in which the transaction verification guard was taken. The guard is valid only in that epoch.
+    /// The leader epoch in which verification of the transaction began. The result is valid only in that epoch.
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.leader_epoch
     }
@@ -204,9 +204,9 @@ impl ProducerState {
         Ok(SequenceCheck::New)
     }
 
-    /// Invalidates the transaction verification guards taken before the leader appended a V1 marker at `offset`,
-    /// because they verified the transaction that has now ended. Transactions V2 do not need this: a V2 marker bumps
-    /// the producer epoch, and guards for the new epoch stay valid.
+    /// Invalidates the verifications with the transaction coordinator that began before the leader appended a protocol
+    /// V1 marker at `offset`, because they confirmed the transaction that has now ended. Protocol V2 does not need
+    /// this: its marker bumps the producer epoch, and verifications for the new epoch stay valid.
     pub fn void_guards(&mut self, producer_id: ProducerId, offset: Offset) {
         if let Some(producer) = self.producers.get_mut(&producer_id) {
             producer.guards_void_at = Some(offset);

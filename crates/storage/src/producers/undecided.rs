@@ -10,7 +10,8 @@ use protocol::Offset;
 pub(super) struct UnstableTransactions {
     /// The first offsets of the transactions without a marker.
     open: BTreeSet<Offset>,
-    /// Transactions whose marker was not below the last reported high watermark.
+    /// The first offsets of the transactions whose marker was not yet below the high watermark when it was last
+    /// reported.
     ended: BTreeSet<Offset>,
     /// The ended transactions, ordered by the offsets of their markers.
     markers: VecDeque<EndedTransaction>,
@@ -56,7 +57,7 @@ impl UnstableTransactions {
         self.open.first().copied()
     }
 
-    /// The first offset of the oldest undecided transaction.
+    /// The first offset of the oldest transaction that is open or whose marker is not yet below the high watermark.
     pub(super) fn first(&self) -> Option<Offset> {
         let ended = self.ended.first().copied();
         self.first_open().into_iter().chain(ended).min()

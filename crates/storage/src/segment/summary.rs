@@ -89,7 +89,8 @@ impl Segment {
         self.path(FileKind::Log).with_extension(EXTENSION)
     }
 
-    /// The stored summary, unless it is missing, damaged, or from when the segment had another size.
+    /// Reads the segment's `.summary` file, which is used to validate its indexes. Returns `None` if it is missing,
+    /// damaged, or from when the segment had another size.
     pub(super) fn summary(&self) -> Result<Option<SegmentSummary>, StorageError> {
         if self.size() == 0 {
             return Ok(Some(SegmentSummary::new(0, None, &[])));
@@ -119,7 +120,7 @@ impl Segment {
         let _ = std::fs::remove_file(self.summary_path());
     }
 
-    /// Writes the summary of a segment whose index files compaction has just written.
+    /// Writes the `.summary` file of a segment whose index files compaction has just written.
     pub(crate) fn summarize_compacted(&self) {
         let aborted = read_if_present(&self.path(FileKind::TransactionIndex));
         if let (Ok(aborted), Ok(newest)) = (aborted, self.newest()) {

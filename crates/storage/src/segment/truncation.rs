@@ -27,13 +27,14 @@ use crate::fs::disk;
 use crate::fs::paced_file::SYNC_STEP;
 use crate::log::page_cache;
 
-/// The position below which bytes of a segment may have been handed to a socket. Senders share the lock, and a
-/// [`PendingTruncation`] excludes them.
+/// The byte position below which a segment's pages may have been passed to a socket with `sendfile`, behind a lock.
+/// Such pages must not be truncated in place. Senders share the lock, and a [`PendingTruncation`] excludes them.
 #[derive(Debug)]
 pub(super) struct ZeroCopySendTruncationLock(RwLock<AtomicU64>);
 
 impl ZeroCopySendTruncationLock {
-    /// Creates the watermark at `size`, because an earlier process may have sent any of the existing bytes.
+    /// Starts with the whole existing file of `size` bytes counted as passed to a socket, because an earlier process
+    /// may have sent any of it.
     pub(super) fn new(size: u64) -> Self {
         Self(RwLock::new(AtomicU64::new(size)))
     }

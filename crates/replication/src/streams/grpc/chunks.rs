@@ -10,10 +10,10 @@ pub(super) const SHARED_BYTES: usize = 32 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct EncodedChunks {
-    /// The completed chunks, none of which is empty.
+    /// The completed chunks of encoded bytes, none of which is empty.
     closed: VecDeque<Bytes>,
     closed_bytes: usize,
-    /// The bytes after the completed chunks.
+    /// The chunk that is still being written, which follows the completed ones.
     open: BytesMut,
 }
 

@@ -14,7 +14,7 @@ use super::chunks::EncodedChunks;
 const MESSAGE_BYTES: usize = i32::MAX as usize + (1 << 20);
 const PREFIX_BYTES: usize = 5;
 const UNCOMPRESSED: u8 = 0;
-/// The field numbers of `LeaderMessage.data` and `PartitionData.batches`.
+/// The protobuf field number of `LeaderMessage.data`.
 const DATA_FIELD: u32 = 1;
 const BATCHES_FIELD: u32 = 9;
 

@@ -28,8 +28,8 @@ const FOLLOWER_MESSAGE_BYTES: usize = 16 << 20;
 #[derive(Clone, Debug)]
 pub struct ReplicationServer<S>(S);
 
-/// Wraps the service for the internal port. The port's server must set the window and frame sizes from
-/// [`streams`](crate::streams), and TCP_NODELAY on accepted connections.
+/// Wraps the replication service for the inter-broker listener. That listener's server must set the window and frame
+/// sizes from [`streams`](crate::streams), and TCP_NODELAY on accepted connections.
 pub fn replication_server<S: Replication + Clone>(service: S) -> ReplicationServer<S> {
     ReplicationServer(service)
 }
@@ -70,7 +70,7 @@ async fn response(service: impl Replication, request: Request<Body>) -> Result<R
 
 /// The response's body: one message at a time, and then the trailers.
 struct ReplicationResponseBody {
-    /// `None` once the trailers have been sent.
+    /// The messages that remain to be sent to the follower; `None` once the trailers have been sent.
     messages: Option<BoxStream<'static, Result<LeaderMessage, Status>>>,
     encoded: EncodedChunks,
 }

@@ -12,26 +12,28 @@ use crate::MonotonicTime;
 use crate::exchange::LogPosition;
 use crate::streams::wire::{PartitionUpdate, PartitionUpdateBody};
 
-/// The backoff after a rejected fetch. It doubles from the minimum up to the maximum.
+/// The initial backoff after the leader rejects a partition's fetch. It doubles after each failure, up to a maximum.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FollowerFetchSessionPhase {
-    /// The next message to the leader opens a replication session for the partition.
+    /// The follower has not sent its first fetch for the partition yet. Its next message to the leader includes that
+    /// fetch, which starts replication.
     Starting,
-    /// The partition's replication session with the leader is open.
+    /// The follower has sent its first fetch for the partition, and accepts the leader's batches.
     Open,
-    /// The partition's replication session has ended, but its appends are still in flight. They must finish first,
-    /// because they advance the log position at which the next session starts.
+    /// The follower has stopped accepting the partition's batches, but earlier appends are still in flight. They must
+    /// finish first, because they advance the log position from which replication restarts.
     Draining(ActionAfterPendingAppends),
     /// The log is being truncated or restarted.
     Repairing,
-    /// The partition's replication session failed. The follower waits until this time before it opens another.
+    /// Replication of the partition failed. The follower waits until this time before it fetches again.
     BackingOff(MonotonicTime),
 }
 
-/// The action that the follower takes once the appends of a partition's closed replication session have finished.
+/// What a follower does next with a partition whose replication was interrupted, once its appends in flight have
+/// finished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ActionAfterPendingAppends {
     Start,
@@ -57,25 +59,26 @@ pub(super) struct FollowedPartition {
     pub(super) recheck_at: Option<MonotonicTime>,
     /// The compaction progress that was last reported to the leader.
     pub(super) compaction: CompactionProgress,
-    /// The leader's latest bounds for removing tombstones and transaction markers.
+    /// The latest offsets from the leader below which compaction may remove tombstones and transaction markers.
     removal: TombstoneRemovalBounds,
-    /// The leader's offset limits for removing tombstones, as last applied to the replica in the partition's current
-    /// replication session.
+    /// The leader's offset limits for removing tombstones, as last applied to the replica since replication of the
+    /// partition last restarted.
     pub(super) applied_removal: Option<TombstoneRemovalBounds>,
     /// Whether the partition is in the queue of partitions to report to the leader.
     pub(super) queued: bool,
     /// The leader's high watermark and log start offset, held back until the appends in flight have finished.
     pub(super) held: Option<(Offset, Offset)>,
-    /// Whether the high watermark is ahead of all received records, so that the replica cannot be in the ISR.
+    /// Whether the leader's high watermark is ahead of all records that this follower has received, so that the replica
+    /// cannot be in the ISR.
     pub(super) behind: bool,
-    /// The log end offset at the last divergence. Diverging there again means that truncation does not help.
+    /// The log end offset at which the leader last reported that this follower's log diverges. If it diverges there
+    /// again, truncation does not help.
     pub(super) diverged_at: Option<Offset>,
     pub(super) rest: Duration,
 }
 
 impl FollowedPartition {
-    /// Creates the follower's state for a partition. Its replication session starts once no log operation is in flight
-    /// for it.
+    /// Creates the follower's state for a partition. Its first fetch is sent once no log operation is in flight for it.
     pub(super) fn new(leader_epoch: LeaderEpoch, generation: StreamGeneration) -> Self {
         Self {
             phase: FollowerFetchSessionPhase::Draining(ActionAfterPendingAppends::Start),
@@ -109,7 +112,7 @@ impl FollowedPartition {
         rest
     }
 
-    /// Resets the backoff and the divergence check after a successful append.
+    /// Resets the backoff and forgets the last divergence from the leader's log, after a successful append.
     pub(super) fn reset_backoff(&mut self) {
         self.rest = BACKOFF_MIN;
         self.diverged_at = None;
@@ -134,8 +137,8 @@ impl FollowedPartition {
         is_out_of_sync && self.reported.log_start == self.expected && update.log_start < self.expected
     }
 
-    /// Validates an update from the leader for the partition's current replication session. If the update cannot be
-    /// applied, the error is the action to take after closing the session.
+    /// Validates an update from the leader. If it cannot be applied, replication of the partition must restart, and the
+    /// error says what to do first.
     pub(super) fn validate(&mut self, update: &PartitionUpdate) -> Result<(), ActionAfterPendingAppends> {
         if update.leader_epoch != self.leader_epoch {
             return Err(ActionAfterPendingAppends::Backoff);

@@ -26,15 +26,16 @@ const FETCHES_MAX: usize = 512;
 /// Invariants:
 /// - An append's `previous` is the log end offset after all appends that were started before it.
 /// - No position is reported while the log is being truncated.
-/// - The credit that has not been returned equals the bytes that are in transit or being appended.
+/// - The flow-control credit that has not been granted to the leader again equals the bytes that are in transit or
+///   being appended.
 #[derive(Debug)]
 pub struct FollowerStream {
     leader: BrokerId,
     lane: ReplicationStreamKind,
     window: u64,
     partitions: BTreeMap<TopicPartition, FollowedPartition>,
-    /// The number of log operations in flight for each partition. An operation can outlive the partition's replication
-    /// session and its assignment to this stream.
+    /// The number of log operations in flight for each partition. An operation can outlive a restart of the partition's
+    /// replication, and the partition's assignment to this stream.
     in_flight: BTreeMap<TopicPartition, u32>,
     /// The total size of the appends in flight.
     appending_bytes: u64,
@@ -92,8 +93,8 @@ impl FollowerStream {
         self.partitions.len()
     }
 
-    /// Starts following the partition in this leader epoch, from its current log position. Any earlier replication
-    /// session of the partition is discarded.
+    /// Starts following the partition in this leader epoch, from its current log position. Batches that are still in
+    /// transit from an earlier assignment are discarded.
     pub fn assign(&mut self, partition: TopicPartition, leader_epoch: LeaderEpoch) {
         self.forget(partition);
         let followed = FollowedPartition::new(leader_epoch, StreamGeneration(self.generation));
@@ -154,8 +155,8 @@ impl FollowerStream {
         }
     }
 
-    /// Handles a new connection to the leader. The whole flow-control window can be granted again, and every
-    /// partition's replication session restarts.
+    /// Handles a new connection to the leader. The whole flow-control window can be granted again, and every partition
+    /// restarts with a new first fetch.
     pub fn connected(&mut self, now: MonotonicTime) {
         self.returned = self.window.saturating_sub(self.appending_bytes);
         self.stop.clear();
@@ -506,7 +507,8 @@ impl FollowerStream {
         })
     }
 
-    /// Closes the partition's replication session. The action `after` is taken once no append is in flight.
+    /// Stops accepting the leader's batches for the partition, so that its replication can restart. The action `after`
+    /// is taken once no append is in flight.
     fn close(&mut self, partition: TopicPartition, after: ActionAfterPendingAppends, now: MonotonicTime) {
         if let Some(followed) = self.partitions.get_mut(&partition) {
             followed.phase = FollowerFetchSessionPhase::Draining(after);

@@ -11,16 +11,17 @@ use storage::{CompactionProgress, TombstoneRemovalBounds};
 use crate::exchange::{BatchesForFollower, FollowerFetch, FollowerFetchDecision, LeaderOffsets};
 use crate::streams::wire::{PartitionFetchInSession, PartitionUpdate, PartitionUpdateBody};
 
-/// The maximum size of one read, unless its first batch is larger. After one read, it is the next partition's turn.
+/// The maximum size in bytes of one log read for a follower, unless its first batch is larger. Partitions are read in
+/// round-robin order.
 pub(crate) const READ_BYTES: usize = 1 << 20;
 
-/// The maximum credit that a follower can accumulate, in bytes. Grants above it are ignored.
+/// The maximum flow-control credit that a follower can grant in advance, in bytes. Credit above it is ignored.
 const CREDIT_MAX: i64 = 64 << 20;
 
 /// The partitions that this broker leads, as a stream sees them.
 pub trait LeaderPartitionLookup {
     /// Handles a follower's fetch, which acknowledges the records that it has, and returns how replication continues.
-    /// An error ends the partition's replication session.
+    /// After an error, the leader stops sending the partition until the follower starts again.
     fn fetch(
         &self,
         partition: TopicPartition,
@@ -47,8 +48,8 @@ pub trait LeaderPartitionLookup {
         Duration::ZERO
     }
 
-    /// A follower's heartbeat counts as a repeat of its last fetch. Returns for how many of the stream's partitions
-    /// (`sessions`) each heartbeat does so. The partitions take turns.
+    /// Returns for how many of the stream's partitions (`sessions`) one heartbeat from the follower counts as a repeat
+    /// of its last fetch, which keeps an idle follower in the ISR. Successive heartbeats rotate through the partitions.
     fn share_of_heartbeat(&self, sessions: usize) -> usize {
         sessions
     }
@@ -68,7 +69,8 @@ pub enum LeaderAction {
 pub struct FollowerReadRequest {
     /// The partition.
     pub partition: TopicPartition,
-    /// The number that identifies the partition's replication session that the read is for.
+    /// The follower's count of how often it has restarted replication of the partition, as of when the read was
+    /// requested. The result is dropped if it has restarted since.
     pub generation: StreamGeneration,
     /// The offset to read from.
     pub from: Offset,
@@ -92,21 +94,20 @@ struct LeaderFetchSession {
     /// The leader's offset limits for removing tombstones as of the last time that the partition was served. Every update carries
     /// them.
     removal: TombstoneRemovalBounds,
-    /// The next offset to send. Earlier records were sent, or the follower had them when the partition's replication
-    /// session opened.
+    /// The next offset to send. Earlier records have been sent, or the follower already had them at its first fetch.
     next: Offset,
-    /// Whether the leader has instructed the follower to truncate its log. The follower opens a new replication session
-    /// for the partition afterwards.
+    /// Whether the leader has told the follower to truncate its log. The follower then restarts replication of the
+    /// partition with a new first fetch.
     diverged: bool,
     /// Whether a read is in flight.
     reading: bool,
     /// Whether the partition changed while a read was in flight.
     moved: bool,
-    /// Whether the partition is in the `ready` queue.
+    /// Whether the partition is in the `ready` queue of partitions to serve.
     queued: bool,
     /// Whether the partition is in the `starved` queue, where it waits for flow-control credit.
     starved: bool,
-    /// Whether the partition is in the `throttled` list.
+    /// Whether the partition is in the `throttled` list, where it waits for a replication throttle.
     throttled: bool,
     /// The high watermark and log start offset that were last sent to the follower.
     last_sent: Option<(Offset, Offset)>,
@@ -115,22 +116,22 @@ struct LeaderFetchSession {
 /// The leader's state machine for one stream.
 ///
 /// Invariants:
-/// - A session has at most one read in flight.
-/// - Without a new grant, at most the granted credit plus one batch is sent.
-/// - Partitions that are ready take turns.
+/// - A partition has at most one read in flight.
+/// - Until the follower grants more flow-control credit, at most the granted bytes plus one batch is sent.
+/// - Partitions that are ready are served in round-robin order.
 #[derive(Debug, Default)]
 pub struct LeaderStream {
-    /// The bytes that may still be sent and are not reserved for a read. It is negative after a batch that was larger
-    /// than the remaining credit.
+    /// The flow-control credit: the bytes that the follower still allows to be sent, minus those reserved for reads in
+    /// flight. It is negative after a batch that was larger than the remaining credit.
     credit: i64,
     sessions: BTreeMap<TopicPartition, LeaderFetchSession>,
     /// The partitions to serve, in order.
     ready: VecDeque<TopicPartition>,
-    /// Partitions that have batches to send and wait for credit.
+    /// The partitions that have batches to send and wait for flow-control credit from the follower.
     starved: VecDeque<TopicPartition>,
     /// Partitions that have batches to send but are throttled until [`LeaderStream::resume`].
     throttled: Vec<TopicPartition>,
-    /// The shortest delay of a throttled partition, as of when it was checked.
+    /// The shortest remaining delay among the throttled partitions, as of when each was checked.
     wait: Option<Duration>,
     /// The last partition for which a heartbeat counted as a repeat of the last fetch. Partitions take turns, so the
     /// next heartbeat continues with the partitions after this one.
@@ -143,17 +144,17 @@ impl LeaderStream {
         Self::default()
     }
 
-    /// Returns the partitions that have an open replication session on this stream.
+    /// Returns the partitions that the follower is currently fetching on this stream.
     pub fn partitions(&self) -> impl Iterator<Item = TopicPartition> {
         self.sessions.keys().copied()
     }
 
-    /// Whether the partition has an open replication session on this stream.
+    /// Whether the follower is currently fetching the partition on this stream.
     pub fn contains(&self, partition: TopicPartition) -> bool {
         self.sessions.contains_key(&partition)
     }
 
-    /// Adds credit that the follower has granted.
+    /// Adds flow-control credit: `bytes` more bytes that the follower allows the leader to send.
     pub fn on_credit(&mut self, bytes: u64) {
         let bytes = i64::try_from(bytes).unwrap_or(CREDIT_MAX);
         self.set_credit(self.credit.saturating_add(bytes).min(CREDIT_MAX));
@@ -171,7 +172,7 @@ impl LeaderStream {
         }
     }
 
-    /// Closes the replication session of a partition that the follower no longer follows on this stream.
+    /// Stops sending a partition that the follower no longer follows on this stream.
     pub fn on_stop(&mut self, partition: TopicPartition) {
         self.sessions.remove(&partition);
     }
@@ -188,8 +189,8 @@ impl LeaderStream {
         }
     }
 
-    /// Handles a follower's fetch. The first fetch with a new generation number opens a replication session for the
-    /// partition, and later ones acknowledge records.
+    /// Handles a follower's fetch. The first fetch with a new generation number starts (or restarts) streaming the
+    /// partition from the follower's log end offset, and later ones acknowledge records.
     pub fn on_fetch(
         &mut self,
         fetch: &PartitionFetchInSession,
@@ -420,8 +421,8 @@ impl LeaderStream {
         None
     }
 
-    /// Handles the result of a log read, and returns the update to send to the follower if the partition's replication
-    /// session is still open.
+    /// Handles the result of a log read, and returns the update to send to the follower, unless the follower has
+    /// stopped or restarted fetching the partition since.
     pub fn on_read(
         &mut self,
         order: &FollowerReadRequest,

@@ -9,13 +9,13 @@ use storage::TombstoneRemovalBounds;
 use crate::exchange::{FollowerSnapshot, LogPosition};
 use crate::streams::wire::PartitionFetchInSession;
 
-/// One of the two streams from a follower to a leader. Replicas that are catching up have their own stream and credit,
-/// so that their backlog does not delay an acknowledgement that a producer waits for.
+/// One of the two streams from a follower to a leader. Replicas that are catching up have their own stream and flow
+/// control, so that their backlog does not delay an acknowledgement that a producer waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ReplicationStreamKind {
-    /// Replicas in the ISR, or at the high watermark.
+    /// The stream for replicas that are in the ISR or have reached the high watermark.
     InSync,
-    /// Replicas that lag the high watermark.
+    /// The stream for replicas that lag the high watermark.
     CatchingUp,
 }
 
@@ -67,8 +67,9 @@ pub struct FollowerTruncationJob {
     pub partition: TopicPartition,
     /// The leader epoch of the batches. They are appended only if the replica still follows the leader of that epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The log position that the leader validated. A log is truncated only if it still ends there, because the other
-    /// stream to this leader may have truncated it since and appended records that are now committed.
+    /// The follower's log position that the leader compared with its own log. The log is truncated only if it still
+    /// ends there, because the other stream to this leader may have truncated it since and appended records that are
+    /// now committed.
     pub validated: LogPosition,
     /// How the log is to be truncated or reset.
     pub repair: FollowerTruncation,
@@ -79,9 +80,10 @@ pub struct FollowerTruncationJob {
 pub enum FollowerTruncation {
     /// Truncate the log to the highest offset at which both logs can still match.
     Truncate {
-        /// The leader's epoch, as in [`PartitionUpdateBody::Diverged`](crate::streams::wire::PartitionUpdateBody::Diverged).
+        /// The largest leader epoch in the leader's log that is not above the follower's last epoch, as in
+        /// [`PartitionUpdateBody::Diverged`](crate::streams::wire::PartitionUpdateBody::Diverged).
         epoch: Option<LeaderEpoch>,
-        /// That epoch's end offset on the leader.
+        /// The offset at which `epoch` ends in the leader's log.
         end_offset: Offset,
     },
     /// Empty the log and restart it at the leader's log start offset, provided that it still ends below that offset.
@@ -99,7 +101,8 @@ pub enum FollowerTruncation {
 pub struct FollowerAppendJob {
     /// The partition.
     pub partition: TopicPartition,
-    /// The number that identifies the partition's replication session that the batches belong to.
+    /// The follower's count of how often it has restarted replication of the partition, as of when these batches were
+    /// received.
     pub generation: StreamGeneration,
     /// The leader epoch of the batches. They are appended only if the replica still follows the leader of that epoch.
     pub leader_epoch: LeaderEpoch,
@@ -120,7 +123,7 @@ pub struct FollowerAppendJob {
 pub struct StreamMessage {
     /// The per-partition fetches. Each also acknowledges the records that the follower has.
     pub fetches: Vec<PartitionFetchInSession>,
-    /// Additional flow-control credit for the leader, in bytes.
+    /// Additional flow-control credit: the number of further bytes of batches that the leader may send.
     pub credit: u64,
     /// Partitions not followed over this stream any more.
     pub stop: Vec<TopicPartition>,

@@ -42,7 +42,7 @@ type LastOffsetByProducer = HashMap<ProducerId, (ProducerEpoch, Option<Offset>)>
 
 /// The last batch of each producer, which compaction must retain.
 struct LastProducerBatches {
-    /// The last batches as of the log end offset.
+    /// Each producer's last batch as of the log end offset.
     at_end: LastOffsetByProducer,
     /// Each producer's last batch as of the compaction's upper limit, if that may differ from the log end. Later
     /// batches may be uncommitted, and a truncation would make these batches the last ones again.

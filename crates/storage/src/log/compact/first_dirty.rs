@@ -24,12 +24,14 @@ const UNKNOWN: i64 = -1;
 #[derive(Debug)]
 pub(in crate::log) struct FirstDirtyOffset {
     offset: AtomicI64,
-    /// The offset up to which checkpointed first dirty offsets must be ignored, because the log was truncated.
+    /// The offset up to which the log's entry in `cleaner-offset-checkpoint` must be ignored, because the log was
+    /// truncated after it was written.
     void: Mutex<Option<Offset>>,
 }
 
 impl FirstDirtyOffset {
-    /// Loads the state of the log in `dir`, before a checkpoint is applied.
+    /// Creates the first dirty offset of the log in `dir`, and loads the marker file that a truncation leaves to
+    /// invalidate its `cleaner-offset-checkpoint` entry.
     pub(in crate::log) fn open(dir: &Path) -> Result<Self, StorageError> {
         let path = dir.join(CLEANER_CHECKPOINT_VOID_FILE);
         let text = read_if_present(&path).map_err(StorageError::io("read", &path))?;
@@ -50,7 +52,8 @@ impl FirstDirtyOffset {
             .map(Offset)
     }
 
-    /// Applies a checkpointed offset, unless it has been invalidated.
+    /// Restores the first dirty offset from `cleaner-offset-checkpoint`, unless a truncation has invalidated that
+    /// entry.
     pub(super) fn restore(&self, offset: Offset) {
         if self.void.lock().is_none() {
             self.offset.store(offset.0, Ordering::Release);
@@ -70,7 +73,7 @@ impl FirstDirtyOffset {
         Ok(())
     }
 
-    /// Lowers the offset after the log was truncated to `end`.
+    /// Lowers the first dirty offset after the log was truncated to `end`.
     pub(in crate::log) fn lower(&self, end: Offset) {
         self.offset.fetch_min(end.0, Ordering::AcqRel);
     }

@@ -49,7 +49,7 @@ impl<'a> CleanedSegmentWriter<'a> {
         })
     }
 
-    /// Adds the batch at position `begin` of the buffer.
+    /// Adds the batch that starts at position `begin` of the write buffer to the new segment's indexes.
     pub(super) fn apply_batch(&mut self, begin: usize) -> Result<BatchHeader, FilterError> {
         let header = BatchHeader::parse(&self.buffer[begin..])?;
         let position = self.position + begin as u64;

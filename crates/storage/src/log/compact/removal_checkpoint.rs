@@ -46,8 +46,9 @@ impl TombstoneRemovalCheckpointData {
     }
 }
 
-/// The checkpoint of tombstone and marker removal: its file and an in-memory copy. Writers hold the log's structure
-/// lock; readers never wait for the disk.
+/// The `removal-checkpoint` file of a compacted log, and an in-memory copy. It records the offset below which
+/// tombstones and transaction markers may have been removed, and when the remaining ones expire. Writers hold the log's
+/// structure lock; readers never wait for the disk.
 #[derive(Debug)]
 pub(in crate::log) struct TombstoneRemovalCheckpoint {
     stored: Mutex<TombstoneRemovalCheckpointData>,

@@ -16,7 +16,7 @@ use crate::manager::directory::{DataDirectory, DirectoryListing, PartitionOffset
 use crate::manager::names::{DirectorySuffix, suffixed_dir};
 use crate::manager::strays::{StrayLog, StrayReason, forget_reason, note_reason};
 
-/// Logs the loss of records that the log is known to have had.
+/// Logs that recovery found records missing which the log is known to have had.
 pub(super) fn log_loss((topic, partition): &PartitionName, log: &Log, recovery_point: Option<Offset>) {
     let (log_start, log_end) = (log.log_start_offset(), log.log_end_offset());
     let had = recovery_point.filter(|&had| had > log_end);
