@@ -18,11 +18,14 @@ pub const TOPIC_BYTES_IN: &str = "ottla_bytes_in_total";
 pub const TOPIC_BYTES_OUT: &str = "ottla_bytes_out_total";
 /// Records accepted from producers.
 pub const RECORDS_IN: &str = "ottla_messages_in_total";
-/// [`TOPIC_BYTES_IN`] by `topic`. These series disappear with their topics, so they bypass the metrics recorder.
+/// Bytes of record batches accepted from producers, by `topic`. These series are rendered separately from the metrics
+/// recorder, so that they can disappear with their topics.
 pub const BYTES_IN_BY_TOPIC: &str = "ottla_topic_bytes_in_total";
-/// [`TOPIC_BYTES_OUT`] by `topic`. These series disappear with their topics, so they bypass the metrics recorder.
+/// Bytes of record batches sent to consumers, by `topic`. These series are rendered separately from the metrics
+/// recorder, so that they can disappear with their topics.
 pub const BYTES_OUT_BY_TOPIC: &str = "ottla_topic_bytes_out_total";
-/// [`RECORDS_IN`] by `topic`. These series disappear with their topics, so they bypass the metrics recorder.
+/// Records accepted from producers, by `topic`. These series are rendered separately from the metrics recorder, so that
+/// they can disappear with their topics.
 pub const RECORDS_IN_BY_TOPIC: &str = "ottla_topic_messages_in_total";
 /// Logins at SASL listeners, by `outcome`: `succeeded`, `failed`, or `abandoned` by the client. HTTP and gRPC
 /// authenticate every request, so only their failures are counted.
@@ -33,15 +36,18 @@ pub const CLIENT_MEMORY: &str = "ottla_client_memory_bytes";
 pub const BROKER_READY: &str = "ottla_broker_ready";
 /// Offset of the metadata log that this broker has applied.
 pub const METADATA_APPLIED_OFFSET: &str = "ottla_metadata_applied_offset";
-/// The size of each stray replica, by `path`, `topic`, `partition` and `reason`. These series are transient, so they
-/// bypass the recorder.
+/// The size of each stray replica (a partition directory that the metadata no longer assigns here), by `path`, `topic`,
+/// `partition` and `reason`. These series are rendered separately from the metrics recorder, so that they can
+/// disappear.
 pub const STRAY_BYTES: &str = "ottla_aside_bytes";
-/// The metric's `# HELP` text.
+/// The Prometheus `# HELP` text of the metric for the size of stray replicas.
 pub const STRAY_BYTES_HELP: &str =
     "Size of a stray replica in bytes; ottla brokers describe shows the reason and how to remove it";
-/// How many seconds this machine's clock is ahead of the cluster time; negative if it is behind.
+/// How many seconds this machine's clock is ahead of the time of the majority of the cluster's nodes; negative if it is
+/// behind.
 pub const CLOCK_AHEAD: &str = "ottla_clock_ahead_seconds";
-/// 1 if this broker knows the cluster time, otherwise 0. While it is 0, time-based retention is paused.
+/// 1 if this broker has learned the cluster's majority time from the controller, otherwise 0. While it is 0, time-based
+/// retention is paused.
 pub const DELETION_CLOCK_KNOWN: &str = "ottla_deletion_clock_known";
 /// Groups that this broker coordinates, by `state`.
 pub const GROUPS: &str = "ottla_groups";
@@ -50,11 +56,11 @@ pub const GROUP_MEMBERS: &str = "ottla_group_members";
 /// Records between a group's committed offset and the partition's end offset, by `group`, `topic` and `partition`.
 /// These series disappear with their groups and offsets, so they bypass the metrics recorder.
 pub const GROUP_LAG: &str = "ottla_group_lag";
-/// The metric's `# HELP` text.
+/// The Prometheus `# HELP` text of the metric for consumer lag in records.
 pub const GROUP_LAG_HELP: &str = "Records between a group's committed offset and the partition's end offset";
 /// The age of the oldest record that a group has not committed, by `group`, `topic` and `partition`.
 pub const GROUP_LAG_SECONDS: &str = "ottla_group_lag_seconds";
-/// The metric's `# HELP` text.
+/// The Prometheus `# HELP` text of the metric for consumer lag in seconds.
 pub const GROUP_LAG_SECONDS_HELP: &str = "Age of the oldest record that a group has not yet committed";
 /// The age of the oldest open transaction in a partition that this broker leads, or 0 if there is none.
 pub const OLDEST_TRANSACTION: &str = "ottla_partition_oldest_transaction_seconds";

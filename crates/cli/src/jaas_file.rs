@@ -20,7 +20,7 @@ const JVM_OPTION_VARIABLES: [&str; 7] = [
     "EXTRA_ARGS",
 ];
 
-/// The JVM options in an environment.
+/// Concatenates the JVM options from the environment variables that Kafka's start scripts use, such as `KAFKA_OPTS`.
 pub fn jvm_options(variable: impl Fn(&str) -> Option<String>) -> String {
     JVM_OPTION_VARIABLES
         .map(|name| variable(name).unwrap_or_default())

@@ -14,13 +14,13 @@ use java_properties::PropertiesIter;
 use regex::Regex;
 
 const LIST_KEY: &str = "config.providers";
-/// The beginning of the keys that configure one provider.
+/// The prefix of the configuration keys that set up a config provider.
 pub const PREFIX: &str = "config.providers.";
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 /// The largest file that a provider reads.
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
-/// Looks up an environment variable.
+/// A function that looks up an environment variable by name.
 type EnvironmentLookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 enum ConfigProvider {

@@ -1,6 +1,7 @@
 //! The `ottla` program: parses arguments, starts roles, prints tables.
 //!
-//! A library for the build's sake: cargo begins one while `broker` is still being optimised, and a binary only afterwards.
+//! It is a library to shorten the build: Cargo can start compiling a library while `broker` is still being optimized,
+//! but a binary only afterwards.
 
 // Output goes through `printable`, which escapes text that a client chose.
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]

@@ -22,7 +22,7 @@ use crate::{Principal, Secret};
 /// A node's security settings for connections to and from other nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeSecuritySettings {
-    /// `node.id`, which a node certificate must name.
+    /// This node's `node.id`, which must match the node id in its certificate.
     pub node_id: i32,
     /// The hosts that the node advertises to other nodes.
     pub hosts: Vec<String>,
@@ -40,15 +40,16 @@ pub struct NodeSecuritySettings {
 pub struct NodeListenerSettings {
     /// The listener's name.
     pub name: String,
-    /// Whether this node has the listener. Otherwise it only connects to it.
+    /// Whether this node hosts the listener. Otherwise it only connects to that listener on other nodes.
     pub is_local: bool,
     /// Set if the listener uses TLS.
     pub tls: Option<TlsSettings>,
     /// The login with which this node connects, if the listener uses SASL.
     pub login: Option<InterNodeSaslCredentials>,
-    /// The logins that the listener accepts, if it is local and uses SASL.
+    /// The SASL logins that the listener accepts, if this node hosts it and it uses SASL.
     pub sasl: Option<SaslSettings>,
-    /// Whether a peer's node certificate suffices although the listener's own certificate is an ordinary one.
+    /// Whether a peer can authenticate with a certificate that contains a node id, even though this listener's own
+    /// certificate contains none.
     pub accepts_node_certificates: bool,
 }
 
@@ -157,12 +158,14 @@ struct LocalNodeCredentials {
 #[derive(Debug)]
 pub struct InterNodeScramChallenge {
     stored: ScramChallenge,
-    /// Copies of the challenge that verify the proof against the passwords of this node's own logins.
+    /// Copies of the SCRAM challenge, one for each login that this node itself uses. They let a peer that shares such a
+    /// login authenticate without the cluster's metadata.
     own: Vec<ScramChallenge>,
 }
 
 impl InterNodeLoginVerifier {
-    /// Accepts the users of a listener with these `settings`, and this node's `own` logins.
+    /// Creates a verifier that accepts the users of a listener with these `settings`, and also the logins that this
+    /// node itself uses (`own`).
     pub fn new(settings: SaslSettings, own: impl IntoIterator<Item = InterNodeSaslCredentials>) -> Self {
         let own = own.into_iter().map(|login| LocalNodeCredentials {
             login,
@@ -184,7 +187,7 @@ impl InterNodeLoginVerifier {
         self.is_enabled(mechanism) || self.own.iter().any(|own| own.login.mechanism == mechanism)
     }
 
-    /// This node's own login for `principal`, if it has one.
+    /// The login that this node itself uses to connect to other nodes as `principal`, if there is one.
     pub fn own_login(&self, principal: &Principal) -> Option<&InterNodeSaslCredentials> {
         let mut logins = self.own.iter().map(|own| &own.login);
         logins.find(|login| Principal::user(&login.user) == *principal)

@@ -7,9 +7,11 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use security::quota::RateWindows;
 
-/// The cap on the growing delay, however often an address has failed. Client timeouts are longer than this.
+/// The maximum delay before responding to a failed login, however often the client's address has failed. Client
+/// timeouts are longer than this.
 const LONGEST: Duration = Duration::from_secs(5);
-/// The maximum number of tracked addresses. At this limit, every failure is treated as a first failure.
+/// The maximum number of client addresses whose failed logins are tracked. At this limit, every failure is treated as a
+/// first failure.
 const ADDRESSES: usize = 10_000;
 
 /// Recent failed logins by source address.

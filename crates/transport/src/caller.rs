@@ -1,4 +1,5 @@
-//! The authenticated identity of a caller on the internal port, and validation of the node id that it claims.
+//! The authenticated identity of a caller on an inter-broker or controller listener, and validation of the node id that
+//! it claims.
 
 use std::future::Future;
 
@@ -7,7 +8,8 @@ use tonic::Status;
 
 use crate::Certificate;
 
-/// The cluster membership that a peer has proved. Meaningful only on internal ports, which trust the cluster's own CA.
+/// What a peer's TLS certificate proves about it being a cluster node. It is meaningful only on inter-broker and
+/// controller listeners, which trust the cluster's own CA.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerCertificateIdentity {
     /// Unauthenticated: the connection has no TLS.
@@ -31,12 +33,12 @@ pub struct NodeIdMismatch {
 }
 
 tokio::task_local! {
-    /// The peer whose request is being handled.
+    /// The certificate identity of the peer whose request the current task is handling.
     static CALLER: PeerCertificateIdentity;
 }
 
 impl PeerCertificateIdentity {
-    /// The membership that a TLS peer's certificate proves.
+    /// Determines from a TLS peer's certificate, if it has one, whether the peer is a cluster node and which.
     pub fn of(certificate: Option<&Certificate>) -> Self {
         match certificate {
             None => Self::NoCertificate,
@@ -44,7 +46,8 @@ impl PeerCertificateIdentity {
         }
     }
 
-    /// The membership of the peer whose request is being handled. In-process calls have no peer and need no proof.
+    /// Returns the certificate identity of the peer whose request the current task is handling. In-process calls have
+    /// no peer and need no proof.
     pub fn of_caller() -> Self {
         CALLER.try_with(|caller| *caller).unwrap_or(Self::Plain)
     }

@@ -12,7 +12,7 @@ use crate::{StoreContents, distinguished_name};
 /// The prefix of the URI alternative name in a node's certificate. The `node.id` follows it.
 pub const NODE_URI: &str = "ottla://node/";
 
-/// A parsed certificate. Parsing does not verify trust; that is done beforehand.
+/// The names and expiry time of a parsed X.509 certificate. Parsing does not verify that it is trusted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
     /// The subject's distinguished name in Java's notation: the last component first, without spaces.

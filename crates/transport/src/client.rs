@@ -27,8 +27,8 @@ pub struct ClientTls(ClientTlsSource);
 
 enum ClientTlsSource {
     Files(Box<Reloadable<Arc<ClientConfig>>>, HostCheck),
-    /// The stores of the node's own listener. A node presents the same certificate as a server and as a client, so it
-    /// is validated only once.
+    /// The key store and trust store of the node's own listener. A node presents the same certificate as a server and
+    /// as a client, so it is validated only once.
     Node(Arc<ServerTls>),
 }
 
@@ -59,7 +59,7 @@ impl ClientTls {
         Ok(Self(ClientTlsSource::Files(Box::new(files), host_check)))
     }
 
-    /// Uses the stores of a node's internal port.
+    /// Creates a TLS client that uses the key store and trust store of the node's inter-broker or controller listener.
     pub(crate) fn of_node(server: Arc<ServerTls>) -> Self {
         Self(ClientTlsSource::Node(server))
     }
@@ -93,7 +93,7 @@ impl ClientTls {
 pub struct HealthCheckTls(Arc<ClientConfig>);
 
 impl HealthCheckTls {
-    /// Presents a certificate from `keys` on request.
+    /// Creates a TLS client for health checks, which presents a certificate from `keys` if the server asks for one.
     pub fn new(keys: Option<KeyStore>, passwords: StorePasswords) -> Result<Self, TlsError> {
         let source = TlsMaterialSource {
             keys,

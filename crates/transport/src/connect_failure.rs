@@ -4,7 +4,7 @@ use std::io;
 
 use rustls::{AlertDescription, CertificateError};
 
-/// Why a port could not be used. It is displayed as a clause that follows the address.
+/// Why a connection to an address failed. It is displayed as a clause that follows the address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConnectFailure {
     /// The host name does not resolve, or the resolver does not respond.
@@ -47,7 +47,7 @@ pub enum TlsFailure {
         /// The DNS names and addresses in the certificate.
         names: Vec<String>,
     },
-    /// The server's chain leads to no CA of the trust store.
+    /// The server's certificate does not chain to a CA in the trust store.
     #[error("the certificate is not signed by a trusted CA")]
     UnknownIssuer,
     /// The certificate has expired according to this machine's clock.

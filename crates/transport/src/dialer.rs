@@ -23,7 +23,8 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The minimum interval between warnings about failed logins.
 const WARN_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Opens gRPC connections. Clones share the same certificates.
+/// Opens gRPC connections to other nodes, with any TLS and SASL login that they require. Clones share the same
+/// certificates.
 ///
 /// The inter-broker and controller listeners may have different protocols. A node's dialer therefore selects one with
 /// [`Dialer::to_brokers`] or [`Dialer::to_controllers`].
@@ -72,7 +73,7 @@ impl Dialer {
         }
     }
 
-    /// Logs in on each connection.
+    /// Makes each new connection authenticate with this SASL login.
     #[must_use]
     pub fn with_login(mut self, login: InterNodeSaslCredentials) -> Self {
         self.route.login = Some(OutgoingSaslLogin::new(login, false));
@@ -141,7 +142,7 @@ impl Dialer {
         Ok(self.route.open(to, None).await?.into_inner())
     }
 
-    /// Connects now.
+    /// Opens a gRPC channel and waits until it is connected.
     pub async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, Error> {
         if self.route.is_plain() {
             return endpoint.connect().await;

@@ -20,14 +20,15 @@ use crate::{Certificate, CertificateProblem, StoreContents};
 pub(crate) struct KeyEntry {
     /// The private key in the encoding that the store uses, which OpenSSL can also read.
     pub(crate) key: PrivateKeyDer<'static>,
-    /// The signer, and the chain in the order that TLS requires.
+    /// The signing key and its certificate chain, in the order that TLS requires.
     pub(crate) certified: Arc<CertifiedKey>,
-    /// The identity in the first certificate.
+    /// The names and expiry time in the leaf certificate.
     pub(crate) certificate: Certificate,
 }
 
 impl KeyEntry {
-    /// The usable entries, with the best one for `usage` first. Empty only if no key store is configured.
+    /// Reads the usable private keys of a key store with their certificate chains, the best one for `usage` first.
+    /// Empty only if no key store is configured.
     pub(crate) fn read(
         source: &TlsMaterialSource,
         texts: &TlsFileContents,

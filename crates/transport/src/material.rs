@@ -30,7 +30,7 @@ pub enum TlsError {
         "{0} has no certificate: use a JKS or PKCS12 store with one, or PEM with `-----BEGIN CERTIFICATE-----`"
     )]
     NoCertificate(String),
-    /// No trust store is configured, and the machine has none.
+    /// No trust store is configured, and the operating system has no trusted CA certificates.
     #[error(
         "this machine has no trusted CA certificates: set ssl.truststore.location, or install ca-certificates"
     )]
@@ -40,7 +40,7 @@ pub enum TlsError {
     Store {
         /// The store's file path, or the configuration key that holds it inline.
         place: String,
-        /// The problem and its remedy.
+        /// What is wrong with the store, including how to fix it.
         problem: CertificateStoreError,
     },
     /// A certificate in a store is damaged.
@@ -56,9 +56,9 @@ pub enum TlsError {
     Invalid {
         /// The store's file path, or the configuration key that holds it inline.
         place: Box<str>,
-        /// Its subject and serial number.
+        /// The certificate's subject and serial number.
         certificate: Box<str>,
-        /// The problem and its remedy.
+        /// What is wrong with the certificate, including how to fix it.
         problem: CertificateProblem,
     },
     /// `ssl.principal.mapping.rules` cannot be read.
@@ -81,7 +81,7 @@ pub enum TlsError {
         #[source]
         source: rustls::Error,
     },
-    /// The internal port has no trust store, so nodes could not authenticate each other.
+    /// The inter-broker or controller listener has no trust store, so nodes could not authenticate each other.
     #[error(
         "nodes authenticate each other with certificates from the cluster's CA: set ssl.truststore.location for \
          the internal listener"

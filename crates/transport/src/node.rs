@@ -49,12 +49,13 @@ impl NodeTls {
         })))
     }
 
-    /// The TLS configuration of the internal port, which also accepts plaintext connections.
+    /// The server-side TLS configuration of the inter-broker or controller listener, which also accepts plaintext
+    /// connections.
     pub fn server(&self) -> Option<&Arc<ServerTls>> {
         self.0.as_ref().map(|both| &both.server)
     }
 
-    /// The dialer for connections to other nodes.
+    /// The connector that opens connections to other nodes with this TLS configuration.
     pub fn dialer(&self) -> Dialer {
         match &self.0 {
             Some(both) if both.step != PlaintextToTlsMigrationStage::Accept => Dialer::tls(Arc::clone(&both.client)),
@@ -62,7 +63,8 @@ impl NodeTls {
         }
     }
 
-    /// Whether only nodes with a certificate are served.
+    /// Whether other nodes must use TLS and present a certificate, so that plaintext connections from them are
+    /// rejected.
     pub fn is_required(&self) -> bool {
         self.0
             .as_ref()

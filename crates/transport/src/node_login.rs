@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 /// would exceed a gigabyte.
 pub const MAGIC: &[u8; 4] = b"OTLA";
 
-/// The server's response to a message.
+/// The server's response to one message of the SASL login between cluster nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SaslServerResponse {
     /// The exchange continues with this challenge.
@@ -78,7 +78,8 @@ async fn write_message(
     stream.flush().await
 }
 
-/// Logs in. `is_optional` also accepts a listener without SASL.
+/// Performs the client side of the SASL login between cluster nodes. If `is_optional` is set, a listener without SASL
+/// is accepted too.
 pub(crate) async fn log_in(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     login: &InterNodeSaslCredentials,

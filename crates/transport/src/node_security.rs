@@ -11,7 +11,7 @@ use security::tls::{ClientAuth, NodeTlsSettings, PlaintextToTlsMigrationStage, T
 use crate::dialer::{OutgoingSaslLogin, OutgoingConnectionSecurity};
 use crate::{Certificate, ClientTls, Dialer, NODE_URI, NodeTls, ServerTls, TlsError};
 
-/// The names of the CAs that `ottla certificates` and `ottla format-quorum` create.
+/// The subject names of the CAs that `ottla certificates` and `ottla format-quorum` create.
 const OWN_AUTHORITIES: [&str; 2] = ["CN=Ottla CA", "CN=Ottla cluster CA"];
 
 /// A node's security for connections to and from other nodes. The default has none.
@@ -24,7 +24,7 @@ pub struct NodeSecurity {
     dialer: Dialer,
 }
 
-/// The security of a listener that serves nodes.
+/// The loaded TLS and authentication settings of an inter-broker or controller listener.
 #[derive(Clone, Debug, Default)]
 pub struct InterNodeListenerSecurity {
     /// Set if the listener uses TLS.
@@ -39,14 +39,15 @@ pub enum NodeAuthentication {
     /// Nodes are not authenticated: the listener is PLAINTEXT, or SSL without `ssl.client.auth`.
     #[default]
     None,
-    /// Nodes are not authenticated yet: the listener has a node certificate, but still accepts plaintext
-    /// (`ottla.internal.tls`).
+    /// Nodes are not authenticated yet, because the cluster is migrating to TLS (`ottla.internal.tls`): the listener
+    /// has a certificate with a node id, but still accepts plaintext.
     Migrating,
     /// Nodes authenticate with a node certificate, which has the node id in a URI alternative name.
     NodeCertificate,
     /// Nodes authenticate with an ordinary client certificate, which is mapped to a principal.
     ClientCertificate,
-    /// Nodes authenticate with a node certificate, or else with an ordinary client certificate.
+    /// Nodes authenticate with a certificate that contains their node id, or else with an ordinary client certificate
+    /// that is mapped to a principal.
     NodeOrClientCertificate,
     /// Nodes authenticate with a SASL login.
     Sasl(Arc<InterNodeLoginVerifier>),
@@ -61,7 +62,7 @@ pub struct NodeSecurityError {
 }
 
 impl InterNodeListenerSecurity {
-    /// Whether callers of the node services must authenticate.
+    /// Whether peers must authenticate before they can call the inter-node services on this listener.
     pub fn is_authenticated(&self) -> bool {
         !matches!(
             self.authentication,
@@ -69,7 +70,8 @@ impl InterNodeListenerSecurity {
         )
     }
 
-    /// Whether the listener identifies nodes by node certificates, now or after its migration.
+    /// Whether the listener identifies other nodes by the node id in their certificates, now or once the migration to
+    /// TLS is complete.
     pub fn has_node_certificate(&self) -> bool {
         matches!(
             self.authentication,
@@ -152,7 +154,8 @@ impl NodeSecurity {
         self.brokers.is_authenticated() && (self.controllers.is_authenticated() || logs_in)
     }
 
-    /// The distinct certificates to renew, with their names in metrics and logs.
+    /// The node's distinct TLS certificates, which the caller reloads when their files change, each with its name in
+    /// metrics and logs.
     pub fn certificates(&self) -> Vec<(&'static str, Arc<ServerTls>)> {
         let mut all: Vec<_> = [&self.brokers.tls, &self.controllers.tls]
             .into_iter()
@@ -164,7 +167,8 @@ impl NodeSecurity {
     }
 }
 
-/// Adds the SASL users of a listener, which also accepts this node's logins for the `other` listeners.
+/// Sets up SASL authentication for an inter-broker or controller listener. Besides its configured users, it accepts the
+/// logins that this node uses for the `other` listeners.
 fn with_users(
     mut listener: InterNodeListenerSecurity,
     settings: &NodeListenerSettings,
@@ -178,8 +182,8 @@ fn with_users(
     listener
 }
 
-/// Loads the security of the node's second internal listener, which the node either hosts or only connects to. It
-/// shares the key and trust stores of `first` if possible.
+/// Loads the security settings of the second of the two inter-node listeners (inter-broker and controller), which this
+/// node either hosts or only connects to. It shares the key and trust stores of `first` if possible.
 fn load_second(
     node: &NodeSecuritySettings,
     second: &NodeListenerSettings,

@@ -11,7 +11,8 @@ use crate::store::encode_pem;
 use crate::trust::TrustAnchors;
 use crate::validation::ServerOrClientUsage;
 
-/// The private key and the certificate chain of the entry that suits a client best.
+/// Exports as PEM the private key and certificate chain of the key store entry that is best suited for client
+/// authentication.
 pub fn key_store_as_pem(store: &KeyStore, passwords: &StorePasswords) -> Result<(Secret, String), TlsError> {
     let source = TlsMaterialSource {
         keys: Some(store.clone()),
@@ -31,7 +32,7 @@ pub fn key_store_as_pem(store: &KeyStore, passwords: &StorePasswords) -> Result<
     Ok((key, encode(&entry.certified.cert)))
 }
 
-/// The trusted certificates.
+/// Exports the trust store's certificates as PEM.
 pub fn trust_store_as_pem(store: &TrustStore, passwords: &StorePasswords) -> Result<String, TlsError> {
     let source = TlsMaterialSource {
         keys: None,

@@ -39,13 +39,13 @@ pub enum CertificateProblem {
     WrongNode {
         /// This node's id.
         expected: BrokerId,
-        /// The node URIs that it has.
+        /// The `ottla://node/` URIs in the certificate's alternative names.
         found: String,
     },
     /// An extended key usage is missing.
     #[error("lacks the extended key usage {0}: issue it again with that usage")]
     MissingUsage(&'static str),
-    /// Its chain leads to no CA of the trust store.
+    /// The certificate does not chain to a CA in the trust store.
     #[error(
         "is issued by {issuer:?}, which does not chain to a CA in {trust_store}: add the intermediate certificates to the key \
          store, or use a certificate of a trusted CA. To change the CA, keep both CAs in the trust store until all certificates \
@@ -76,7 +76,7 @@ pub enum CertificateProblem {
          delivered with it, because an older issuer certificate with the same name may have a different key"
     )]
     MissingIntermediate(String),
-    /// The distinguished name has changed.
+    /// The renewed certificate has a different distinguished name than the current one.
     #[error(
         "has a different subject from the current certificate, {0:?}: issue it for that subject, or set \
          ssl.allow.dn.changes=true and restart"

@@ -8,12 +8,12 @@ use parking_lot::Mutex;
 use crate::material::TlsError;
 use crate::source::{TlsFileContents, TlsMaterialSource};
 
-/// The outcome of reloading the files.
+/// The outcome of checking a key store and trust store for changed files.
 #[derive(Debug)]
 pub enum ReloadOutcome {
-    /// Nothing has changed.
+    /// The files have not changed, so nothing was reloaded.
     No,
-    /// New handshakes use the new files.
+    /// The files have changed and were reloaded. New handshakes use them.
     Yes,
     /// The files changed but are invalid, so the previous ones stay in use. Reported once per change.
     Refused(TlsError),
@@ -28,7 +28,7 @@ pub(crate) struct Reloadable<T> {
 }
 
 struct LastLoadedTlsFiles {
-    /// The file contents from which `current` was built.
+    /// The contents of the key store and trust store from which the TLS configuration in use was built.
     accepted: TlsFileContents,
     /// The last rejected contents and the reason, so that the rejection is reported only once.
     rejected: Option<(Option<TlsFileContents>, String)>,
@@ -58,8 +58,8 @@ impl<T> Reloadable<T> {
         &self.source
     }
 
-    /// Reads the files again. `make` may reject them. Rejected files are tried again by every call, because a certificate
-    /// may have become valid.
+    /// Reads the TLS files again and, if they have changed, rebuilds the value with `make`, which may reject them.
+    /// Rejected files are tried again by every call, because a certificate may have become valid.
     pub(crate) fn renew(
         &self,
         make: impl FnOnce(&TlsMaterialSource, &TlsFileContents, &T) -> Result<T, TlsError>,

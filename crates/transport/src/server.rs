@@ -29,7 +29,7 @@ const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 pub struct ServerTls {
     settings: TlsSettings,
     mapping: PrincipalMapping,
-    /// The node that the certificate must identify. Set only for the internal port.
+    /// The node that the certificate must identify. Set only for an inter-broker or controller listener.
     node: Option<ExpectedNodeIdentity>,
     material: Reloadable<CurrentServerTls>,
 }
@@ -109,7 +109,7 @@ impl ServerTls {
         self.material.source().keys_place()
     }
 
-    /// Whether peers can accept the certificate in use.
+    /// Checks that peers would accept the listener's current certificate.
     pub fn validate(&self) -> Result<(), TlsError> {
         let stores = &self.material.current().stores;
         stores.validate(
@@ -119,7 +119,7 @@ impl ServerTls {
         )
     }
 
-    /// Whether the certificate in use identifies the node.
+    /// Checks that the listener's current certificate contains this node's id.
     pub(crate) fn check_node(&self) -> Result<(), TlsError> {
         let stores = &self.material.current().stores;
         let source = self.material.source();

@@ -13,7 +13,7 @@ use crate::source::TlsMaterialSource;
 use crate::trust::{TrustAnchors, host_name};
 use crate::{Certificate, CertificateProblem, NODE_URI, distinguished_name};
 
-/// The node that a key store has to identify.
+/// The identity that a node's own certificate must contain.
 #[derive(Clone, Debug)]
 pub(crate) struct ExpectedNodeIdentity {
     pub(crate) id: BrokerId,
@@ -76,7 +76,7 @@ impl StoreCertificates {
         Err(invalid(&source.keys_place(), &self.chain[0], problem))
     }
 
-    /// Whether these stores may replace `old` at `now`.
+    /// Checks that the reloaded key store and trust store may replace the `old` ones at `now`.
     pub(crate) fn validate_renewal(
         &self,
         old: &Self,

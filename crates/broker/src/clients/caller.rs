@@ -12,7 +12,7 @@ use tonic::Request;
 
 use crate::peers::admin;
 
-/// The listener name used for the internal port.
+/// The listener name that is shown for requests which arrive on the inter-broker listener.
 pub(crate) const INTERNAL_PORT: &str = "the internal port";
 
 /// The sender of one request.
@@ -77,7 +77,7 @@ impl Caller {
         }
     }
 
-    /// A broker that identified itself in a request to the internal port.
+    /// Creates the caller for a request that broker `id` sent to the inter-broker listener.
     pub(crate) fn broker<T>(id: BrokerId, request: &Request<T>) -> Self {
         Self {
             connection: Arc::new(ClientConnection {

@@ -26,7 +26,8 @@ pub(crate) struct RequestQuotaUsage {
     pub(crate) response_bytes: Option<usize>,
     /// The thread time spent on the request.
     pub(crate) busy: Duration,
-    /// The result of [`ClientQuotas::change_debt`] when the request arrived.
+    /// The throttle time that the caller already owed to its controller mutation quota when the request arrived. See
+    /// [`ClientQuotas::change_debt`].
     pub(crate) change_debt: Duration,
 }
 
@@ -107,7 +108,8 @@ impl ClientQuotas {
         })
     }
 
-    /// The time until the caller may create or delete partitions again. It is zero if `wants` is not such a request.
+    /// The time until the caller's controller mutation quota allows it to create or delete partitions again. It is zero
+    /// if `wants` is an API that does neither.
     pub(crate) fn change_debt(&self, caller: &Caller, wants: ApiKey) -> Duration {
         let counts = [
             ApiKey::CreateTopics,

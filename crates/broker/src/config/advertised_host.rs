@@ -10,7 +10,7 @@ pub(crate) fn falls_back_to_localhost(endpoint: &Endpoint, without_host: &[Strin
     without_host.contains(&endpoint.listener) && endpoint.host.split('.').next() == Some("localhost")
 }
 
-/// Logs each host that the broker chose by itself.
+/// Logs the advertised host of each listener for which the configuration names none.
 pub(crate) fn log_defaults(config: &BrokerConfig) {
     for endpoint in &config.advertised {
         let Endpoint {

@@ -21,7 +21,7 @@ use tracing::debug;
 
 use crate::control_plane::controller_client::{ControllerClient, ControllerError};
 
-/// The request timeout. The proposals are then retried unchanged.
+/// The timeout for an ISR change request to the controller, after which it is retried unchanged.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of partitions in one request, which keeps the request well below the message size limit.
 const PARTITIONS_MAX: usize = 4096;
@@ -118,7 +118,7 @@ impl IsrProposalSender {
     }
 }
 
-/// The outcomes of one request's proposals.
+/// The controller's results for the ISR changes that were proposed in one request.
 enum IsrChangeResults {
     All(IsrError),
     Each(HashMap<TopicPartition, IsrChangeResult>),

@@ -1,5 +1,5 @@
-//! The group coordinator's interface for request handlers: routes a request to the group's shard and awaits the
-//! response.
+//! The group coordinator's interface for request handlers: routes a request to the group's shard (the coordinator state
+//! for its `__consumer_offsets` partition) and awaits the response.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +29,7 @@ pub struct GroupCoordinatorDependencies {
     pub replicas: Arc<ReplicaManager>,
     /// The client for the active controller.
     pub controller: ControllerClient,
-    /// The configured settings.
+    /// The group coordinator's configuration.
     pub settings: GroupSettings,
     /// The clock that determines when committed offsets expire.
     pub clock: ClusterClock,
@@ -50,7 +50,7 @@ pub struct GroupCoordinator {
 pub type CoordinatorLookupResult = Result<BrokerId, (ErrorCode, String)>;
 
 impl GroupCoordinator {
-    /// Coordinates groups until `stop`.
+    /// Starts the group coordinator, which runs until `stop` is cancelled.
     pub fn start(parts: GroupCoordinatorDependencies, stop: CancellationToken) -> Self {
         let on_runtime = runtime::CoordinatorDeps {
             images: parts.images.subscribe(),
@@ -107,7 +107,8 @@ impl GroupCoordinator {
         self.topic.ensure().await
     }
 
-    /// Routes the request to its group's shard, or rejects it if that shard is not on this broker.
+    /// Sends the request to the local coordinator of the group's `__consumer_offsets` partition, or rejects it if this
+    /// broker does not lead that partition.
     pub async fn call(&self, caller: RequestingClientInfo, request: GroupRequest) -> GroupReply {
         let api_version = caller.api_version;
         let rejection = request.clone();
@@ -131,8 +132,8 @@ impl GroupCoordinator {
         Ok(reply)
     }
 
-    /// Sends a request about all groups to every shard on this broker. A shard that is loading or has not started
-    /// contributes an error reply.
+    /// Sends a request about all groups to the coordinator of each `__consumer_offsets` partition that this broker
+    /// leads. A coordinator that is loading or has not started contributes an error reply.
     pub async fn call_all(&self, caller: &RequestingClientInfo, request: &GroupRequest) -> Vec<GroupReply> {
         let call = GroupRequestWithCaller {
             caller: caller.clone(),
@@ -160,7 +161,8 @@ impl GroupCoordinator {
         self.shards.end_transaction(partition, end, deadline).await
     }
 
-    /// Runs `look` on every shard of this broker, between iterations of the shard's event loop.
+    /// Runs `look` on the group state of each `__consumer_offsets` partition that this broker leads, between the
+    /// requests that the partition's coordinator handles.
     pub(crate) async fn look_at_all<T: Send + 'static>(
         &self,
         look: impl Fn(&GroupShard) -> T + Clone + Send + 'static,

@@ -11,12 +11,12 @@ use tokio::time::Instant;
 use crate::control_plane::controller_client::ControllerClient;
 use crate::control_plane::session::MetadataImageStore;
 
-/// How long after startup a broker waits for other brokers before it creates the topic with fewer replicas than
+/// How long after startup a broker waits for other brokers before it creates an internal topic with fewer replicas than
 /// configured. The brokers of a new cluster do not start simultaneously, and the replication factor is not raised
 /// later.
 const GRACE: Duration = Duration::from_secs(10);
 
-/// How long one request waits for the topic. The client then retries.
+/// How long a request waits for an internal topic to be created. The client then retries.
 const CREATE_WAIT: Duration = Duration::from_secs(5);
 
 /// The settings that the topic is created with.
@@ -48,7 +48,8 @@ impl InternalTopic {
         self.images.current().topic(self.plan.name).is_some()
     }
 
-    /// Creates the handle for a broker that started at `started`.
+    /// Creates the handle for one internal topic. `started` is the broker's start time, from which the wait for other
+    /// brokers to register is measured.
     pub(super) fn new(
         images: MetadataImageStore,
         controller: ControllerClient,

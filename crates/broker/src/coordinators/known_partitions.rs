@@ -10,8 +10,8 @@ use coordinator::transaction::TransactionPartitions;
 use metadata::ClusterImage;
 use protocol::TopicId;
 
-/// Whether the metadata `image` contains all of `partitions` and all of `topic_ids`, which are their topics' ids on the
-/// partition leader.
+/// Whether the transaction coordinator's metadata `image` contains all of `partitions`, and their topics have the same
+/// ids as on the partition leader (`topic_ids`). This detects a topic that was deleted and created again.
 pub(crate) fn knows_partitions(
     image: &ClusterImage,
     partitions: &TransactionPartitions,

@@ -14,13 +14,14 @@ use crate::control_plane::session::MetadataImageStore;
 /// The consequence for a client if a deposed coordinator sends it a stale response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum StaleCoordinatorResponseSeverity {
-    /// The client gives up, aborts or leaves its group.
+    /// The stale response is an error that makes the client give up, abort or leave its group.
     FinalError,
-    /// The client retries or continues normally.
+    /// The stale response is harmless: the client retries or continues normally.
     Ordinary,
 }
 
-/// Checks the leadership of one internal topic's partitions.
+/// Checks, before a coordinator responds, that this broker still leads the coordinator's partition of
+/// `__consumer_offsets` or `__transaction_state`.
 #[derive(Clone, Debug)]
 pub(super) struct LeadershipCheck {
     pub(super) topic: &'static str,

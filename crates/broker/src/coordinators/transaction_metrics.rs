@@ -10,7 +10,7 @@ use super::TransactionCoordinator;
 use crate::control_plane::clock::ClusterClock;
 use crate::metric_names;
 
-/// The interval between measurements.
+/// The interval at which the transaction coordinator's metrics are updated.
 const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Periodically updates the transaction coordinator's metrics, until `stop` is cancelled.

@@ -23,7 +23,8 @@ impl TransactionCoordinator {
         }
     }
 
-    /// Lists this broker's transactional ids that match the filter. Fails if a shard cannot respond yet.
+    /// Lists this broker's transactional ids that match the filter. Fails if the coordinator of one of its
+    /// `__transaction_state` partitions is not ready.
     pub(crate) async fn list(&self, filter: ListFilter) -> Result<Vec<ListedTransaction>, ErrorCode> {
         let mut listed = Vec::new();
         for response in self.ask_all(&TransactionRequest::List(filter)).await {

@@ -1,5 +1,5 @@
 //! The transaction coordinator's interface for request handlers and partition leaders: routes a request to the
-//! transactional id's shard and awaits the response.
+//! transactional id's shard (the coordinator state for its `__transaction_state` partition) and awaits the response.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,7 +37,7 @@ pub struct TransactionCoordinatorDependencies {
     pub replicas: Arc<ReplicaManager>,
     /// The client for the active controller.
     pub controller: ControllerClient,
-    /// The configured settings.
+    /// The transaction coordinator's configuration.
     pub settings: TransactionSettings,
     /// The clock that determines when transactional ids expire.
     pub clock: ClusterClock,
@@ -45,8 +45,8 @@ pub struct TransactionCoordinatorDependencies {
     pub started: Instant,
 }
 
-/// The queue of commands to write transaction markers, in the order in which this broker's coordinator shards issued
-/// them.
+/// The queue of commands to write transaction markers, in the order in which this broker's transaction coordinators
+/// issued them.
 pub(crate) type WriteTxnMarkersCommandQueue = mpsc::UnboundedReceiver<WriteTxnMarkersCommand>;
 
 /// Serves the transactional ids that this broker coordinates and locates the others. Clones share the state.
@@ -59,8 +59,8 @@ pub struct TransactionCoordinator {
 }
 
 impl TransactionCoordinator {
-    /// Coordinates transactions until `stop`. The caller must execute the returned marker commands, or transactions
-    /// never complete.
+    /// Starts the transaction coordinator, which runs until `stop` is cancelled. The caller must write the transaction
+    /// markers that the returned queue requests, or transactions never complete.
     pub(crate) fn start(
         parts: TransactionCoordinatorDependencies,
         stop: CancellationToken,
@@ -101,8 +101,8 @@ impl TransactionCoordinator {
         self.topic.ensure().await
     }
 
-    /// Routes a request to the transactional id's shard, if it is on this broker. Error codes are those of the latest
-    /// Kafka API versions.
+    /// Sends a request to the coordinator of the transactional id's `__transaction_state` partition, if this broker
+    /// leads it. Error codes are those of the latest Kafka API versions.
     pub(crate) async fn ask(
         &self,
         transactional_id: &str,
@@ -123,8 +123,8 @@ impl TransactionCoordinator {
         reply
     }
 
-    /// Sends a request about all ids to every shard on this broker. A shard that is loading, for example, contributes
-    /// an error.
+    /// Sends a request about all transactional ids to the coordinator of each `__transaction_state` partition that this
+    /// broker leads. A coordinator that is loading, for example, contributes an error.
     pub(crate) async fn ask_all(
         &self,
         request: &TransactionRequest,
@@ -133,7 +133,7 @@ impl TransactionCoordinator {
         answers.into_iter().map(|response| response?).collect()
     }
 
-    /// The statistics of this broker's shards, for metrics.
+    /// The transaction statistics of each `__transaction_state` partition that this broker leads, for metrics.
     pub(super) async fn counts(&self) -> Vec<TransactionStats> {
         self.shards.look_at_all(TransactionShard::counts).await
     }

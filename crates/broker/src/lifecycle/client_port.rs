@@ -19,12 +19,12 @@ use server::log_limiter::LogRateLimiter;
 pub(super) struct KafkaConnectionHandler {
     pub(super) listener: Arc<str>,
     pub(super) context: Arc<BrokerContext>,
-    /// Set if clients must authenticate.
+    /// The verifier of SASL credentials. `None` if the listener does not use SASL.
     pub(super) verifier: Option<Arc<CredentialVerifier>>,
     /// Limits log lines about connections that the broker closes.
     pub(super) log_limiter: LogRateLimiter,
-    /// False until the broker first becomes ready. Until then connections are closed immediately, so that clients try
-    /// another broker.
+    /// Whether the broker has become ready since it started. Until then connections are closed immediately, so that
+    /// clients try another broker.
     pub(super) open: watch::Receiver<bool>,
 }
 

@@ -14,7 +14,7 @@ use crate::config::{BrokerConfig, ListenerConfig, SecurityProtocol};
 use crate::control_plane::identity::NodeIdentity;
 use server::http::origin::AllowedHostNames;
 
-/// The state shared by the consoles of all listeners.
+/// The web console's state that all client listeners share.
 #[derive(Debug)]
 pub(super) struct SharedConsoleState {
     rights: ConsoleRights,

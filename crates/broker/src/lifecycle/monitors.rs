@@ -9,7 +9,7 @@ use crate::context::BrokerContext;
 use crate::monitoring::group_lag::{self, LagMeasurementDependencies};
 use crate::service::{ForwardingPolicy, LeaderOffsetLookup};
 
-/// Measures the lag of this broker's groups until `stop`.
+/// Periodically measures the lag of the consumer groups that this broker coordinates, until `stop` is cancelled.
 pub(super) async fn measure_lag(
     broker: Arc<BrokerContext>,
     series: RemovableMetricSeries,

@@ -18,7 +18,7 @@ use server::http::Readiness;
 /// Tracks whether the broker's replicas have caught up since startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum StartupReplicaCatchUpState {
-    /// The client ports do not serve yet.
+    /// The client listeners are not serving yet, so tracking has not started.
     NotBegun,
     /// This many replicas are catching up. They are not named, because `/readyz` is unauthenticated.
     Behind(usize),
@@ -26,7 +26,7 @@ pub(super) enum StartupReplicaCatchUpState {
     Done,
 }
 
-/// Whether the broker is ready, or the first thing that it waits for.
+/// Computes the `/readyz` result: ready, or the first condition that is not met yet.
 pub(super) fn readiness(status: SessionStatus, sync: StartupReplicaCatchUpState) -> Readiness {
     let detail = if status.rejects_quorum {
         "the controllers do not have the metadata that this broker has applied; see the broker's log"
@@ -87,7 +87,8 @@ pub(super) async fn follow_initial_sync(
     }
 }
 
-/// The disk faults that the broker knows locally, in addition to the metadata.
+/// The failed replicas and full log directories that this broker knows about locally, which the metadata may not show
+/// yet.
 #[derive(Debug, Default)]
 struct DiskFaults {
     failed_replicas: BTreeSet<TopicPartition>,

@@ -37,7 +37,8 @@ pub(super) struct ReplicaReconciler {
     pub(super) failed_once: FailedReplicas,
     /// Whether the cluster id has been written to the log directories.
     pub(super) directories_named: AtomicBool,
-    /// The controller-related state stored in the log directories.
+    /// The registration state stored in the log directories: the last broker epoch, the applied metadata and the
+    /// quorum's voters.
     pub(super) memory: Arc<LogDirBrokerEpochStates>,
 }
 

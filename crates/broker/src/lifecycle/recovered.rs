@@ -18,7 +18,7 @@ pub(super) fn bring_back(logs: &LogManager, replicas: &Arc<ReplicaManager>) {
     });
     let replicas: Weak<ReplicaManager> = Arc::downgrade(replicas);
     tokio::spawn(async move {
-        /// The maximum number of replicas handled at once.
+        /// The maximum number of recovered replicas that are brought back online in one step.
         const BATCH: usize = 1024;
         let mut some = Vec::new();
         while recovered.recv_many(&mut some, BATCH).await > 0 {
@@ -37,9 +37,9 @@ pub(super) fn bring_back(logs: &LogManager, replicas: &Arc<ReplicaManager>) {
 pub(super) struct FailedReplicas(Mutex<BTreeSet<TopicPartition>>);
 
 impl FailedReplicas {
-    /// Returns the replicas that failed earlier, are no longer `failing`, and have no leader according to
-    /// `is_leaderless`. They are reported repeatedly until they have one, because the controller may have changed or
-    /// may learn of the recovery before the failure.
+    /// Returns the replicas that failed earlier, have recovered (they are no longer in `failing`), and whose partitions
+    /// have no leader. They are reported to the controller repeatedly until a leader is elected, because the controller
+    /// may have changed or may learn of the recovery before the failure.
     pub(super) fn recovered(
         &self,
         failing: &[TopicPartition],

@@ -38,18 +38,18 @@ use server::listener::{
 };
 use server::log_limiter::LogRateLimiter;
 
-/// The state that all ports share.
+/// The broker components and state that all listeners share.
 pub(super) struct ListenerContext {
     pub(super) context: Arc<BrokerContext>,
     pub(super) metrics: MetricsPage,
     pub(super) status: watch::Receiver<SessionStatus>,
-    /// False until the broker first becomes ready.
+    /// Whether the broker has become ready since it started.
     pub(super) open: watch::Receiver<bool>,
     pub(super) initial_sync: watch::Receiver<StartupReplicaCatchUpState>,
 }
 
 impl ListenerContext {
-    /// Serves all ports. The client ports stop before the internal one.
+    /// Starts serving all listeners. On shutdown, the client listeners stop before the inter-broker listener.
     pub(super) fn start(
         &self,
         ports: BoundPorts,

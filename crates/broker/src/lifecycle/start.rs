@@ -71,12 +71,12 @@ pub enum StartError {
         #[source]
         source: TlsError,
     },
-    /// A listener has no keys to verify tokens with.
+    /// A SASL listener cannot verify logins, for example because it has no keys for OAuth tokens.
     #[error("listener {listener}: {why}")]
     Login {
         /// The listener's name.
         listener: String,
-        /// The condition that was not met.
+        /// The reason why the listener cannot verify logins.
         why: String,
     },
     /// The log directories could not be opened, or are not this broker's.
@@ -107,7 +107,7 @@ pub(super) struct CoreBrokerComponents {
     pub(super) broker_epoch: watch::Receiver<Option<BrokerEpoch>>,
     pub(super) clock: ClusterClock,
     pub(super) started: Instant,
-    /// Stops the tasks that run until after the logs are closed.
+    /// The token that stops the background tasks which must keep running until the logs are closed.
     pub(super) stop: CancellationToken,
 }
 
@@ -328,7 +328,7 @@ impl CoreBrokerComponents {
         context
     }
 
-    /// Starts the collection of sampled metrics, and returns the page that shows all metrics.
+    /// Starts the tasks that periodically sample metrics, and returns the `/metrics` page.
     fn measure(&self, context: &Arc<BrokerContext>, metrics: PrometheusHandle) -> MetricsPage {
         let (lags, stray_series) = (RemovableMetricSeries::default(), RemovableMetricSeries::default());
         let (broker, stop) = (|| Arc::clone(context), || self.stop.child_token());
@@ -348,7 +348,8 @@ impl CoreBrokerComponents {
             .with(traffic)
     }
 
-    /// Starts tracking the replicas' initial sync, and subscribes to its progress.
+    /// Starts tracking whether this broker's replicas have rejoined the ISR since startup, and subscribes to the
+    /// result.
     fn watch_initial_sync(
         &self,
         context: &Arc<BrokerContext>,
@@ -360,7 +361,7 @@ impl CoreBrokerComponents {
         watched
     }
 
-    /// Starts the tasks that update the cluster state stored in the log directories.
+    /// Starts the background tasks that keep the metadata and registration state in the log directories up to date.
     fn run_maintenance(&self, disks: &OpenedLogDirs) {
         let registered = self.broker_epoch.clone();
         let noted = note_registration(Arc::clone(&disks.logs), registered, self.stop.child_token());
@@ -370,7 +371,8 @@ impl CoreBrokerComponents {
     }
 }
 
-/// Opens the client port when the broker first becomes ready, and updates the broker's status gauges.
+/// Follows the status of the controller session: lets clients connect when the broker first becomes ready, and updates
+/// the broker's status gauges.
 async fn follow_status(
     open: watch::Sender<bool>,
     mut status: watch::Receiver<SessionStatus>,

@@ -28,7 +28,8 @@ use server::listener::{
     SniffedStream,
 };
 
-/// Serves the ports until it is dropped. They stay bound for the real servers.
+/// A temporary server that responds to health checks while the broker opens its logs. It stops when dropped, and the
+/// ports stay bound for the real servers.
 #[derive(Debug)]
 pub(super) struct StartupHealthServer {
     metrics: PrometheusHandle,
@@ -71,8 +72,8 @@ impl StartupHealthServer {
         }
     }
 
-    /// The services of the internal port during startup: the HTTP endpoints and the `Node` service, which reports this
-    /// node's identity.
+    /// The services of the inter-broker listener during startup: the HTTP endpoints and the `Node` service, which
+    /// reports this node's identity.
     pub(super) fn node_services(&self, policy: InterNodeAccessPolicy) -> InterNodeServices {
         let nobody = ControllerLocator::new(Arc::clone(&self.identity), Vec::new());
         let node = NodeProbeService::server(Arc::clone(&self.identity), nobody, None);
@@ -108,7 +109,8 @@ impl StartupHealthServer {
     }
 }
 
-/// Closes Kafka connections immediately, as if the port were not open yet.
+/// The Kafka protocol handler during startup, which closes each connection immediately, as if the port were not open
+/// yet.
 struct RejectAllKafkaConnections;
 
 impl KafkaService for RejectAllKafkaConnections {

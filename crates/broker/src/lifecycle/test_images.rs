@@ -17,7 +17,7 @@ pub(super) fn tp(index: i32) -> TopicPartition {
     TopicPartition::new(ORDERS, PartitionIndex(index))
 }
 
-/// The first of `isr` leads.
+/// Builds a partition with these replicas and this ISR. The first member of `isr` is the leader.
 pub(super) fn partition(replicas: &[i32], isr: &[i32]) -> PartitionRegistration {
     let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect();
     PartitionRegistration {

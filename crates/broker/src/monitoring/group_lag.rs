@@ -29,7 +29,7 @@ pub(crate) use history::LagHistory;
 use server::http::{RemovableMetricSeries, label_value};
 use unread::FirstUnconsumedOffsetCache;
 
-/// The interval between measurements.
+/// The interval between consumer lag measurements.
 const INTERVAL: Duration = Duration::from_secs(10);
 /// The maximum number of end offset samples per partition. They cover the time since the partition was first seen, and
 /// older samples are further apart.
@@ -48,7 +48,8 @@ pub(crate) struct LagMeasurementDependencies<'a, F> {
     pub(crate) find_offsets: F,
 }
 
-/// Measures lag until `stop` is cancelled, and publishes each result to `shown`.
+/// Periodically measures consumer lag until `stop` is cancelled, and publishes each result to the metric series
+/// `shown`.
 pub(crate) async fn measure<F, R>(
     sources: LagMeasurementDependencies<'_, F>,
     shown: RemovableMetricSeries,
@@ -94,7 +95,7 @@ pub(crate) async fn measure<F, R>(
     }
 }
 
-/// The group's position in each partition that it has committed for or is assigned.
+/// The group's committed offset, if any, in each partition that it has committed for or is assigned.
 fn positions(group: &GroupLag) -> impl Iterator<Item = CommittedPosition> + '_ {
     let committed = group.offsets.iter();
     let committed =
@@ -129,7 +130,8 @@ fn query((topic, partition): &TopicNameAndPartition, at: At) -> OffsetQuery {
     }
 }
 
-/// Looks up an offset in each partition. Partitions whose leaders do not respond are omitted.
+/// Looks up the same kind of offset, such as the earliest or the latest, in each partition. Partitions whose leaders do
+/// not respond are omitted.
 async fn offsets_at<R: Future<Output = Vec<OffsetAnswer>>>(
     find_offsets: impl Fn(Vec<OffsetQuery>) -> R,
     places: &BTreeSet<TopicNameAndPartition>,
@@ -209,7 +211,8 @@ fn render(measured: &[GroupLagMeasurement]) -> String {
 struct ConsumerLag {
     /// The lag in offsets up to the partition's end, including offsets that have no readable record.
     records: i64,
-    /// Offsets from the first unread record to the end. Zero if the group has caught up.
+    /// The number of offsets from the first record that the group can still consume to the partition's end. Zero if the
+    /// group has caught up.
     unread: i64,
     behind: Duration,
 }
@@ -219,8 +222,9 @@ struct ConsumerLag {
 struct EndOffsetSamples(BTreeMap<TopicNameAndPartition, VecDeque<(Instant, i64)>>);
 
 impl EndOffsetSamples {
-    /// Records the end offsets of `places`, and drops all other partitions because no group uses them any more. A
-    /// partition whose leader did not respond keeps its samples, so its lag in seconds keeps growing.
+    /// Records a sample of the end offset of each partition in `places`, and forgets all other partitions because no
+    /// group uses them any more. A partition whose leader did not respond keeps its samples, so its lag in seconds
+    /// keeps growing.
     fn take(&mut self, now: Instant, places: &BTreeSet<TopicNameAndPartition>, ends: BTreeMap<TopicNameAndPartition, i64>) {
         self.0.retain(|place, _| places.contains(place));
         for (place, end) in ends {

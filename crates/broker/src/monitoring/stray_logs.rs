@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use crate::metric_names;
 use server::http::{RemovableMetricSeries, label_value};
 
-/// How often the series are refreshed.
+/// How often the metrics for stray replicas are refreshed.
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Refreshes `shown` with the current stray replicas until `stop` is cancelled.

@@ -11,13 +11,13 @@ use replication::{ReplicaManager, TrafficCounts};
 use crate::metric_names::{BYTES_IN_BY_TOPIC, BYTES_OUT_BY_TOPIC, RECORDS_IN_BY_TOPIC};
 use server::http::MetricsCollector;
 
-/// The maximum number of topics with their own series. The first topics to have traffic get them.
+/// The maximum number of topics that get their own traffic metric series. The first topics to have traffic get them.
 const TOPICS_MAX: usize = 1000;
 /// The `topic` label for the combined traffic of all topics that have no series of their own. No real topic can have
 /// this name.
 const OTHER: &str = "(other)";
 
-/// Collects the traffic of this broker's replicas.
+/// Collects the bytes and records produced to and fetched from this broker's replicas, by topic, for `/metrics`.
 #[derive(Debug)]
 pub(crate) struct TopicTraffic {
     replicas: Arc<ReplicaManager>,

@@ -88,7 +88,7 @@ pub(crate) struct ValidatedBatch {
 }
 
 impl ValidatedBatch {
-    /// Queues the batch. Appends are made in the order of these calls.
+    /// Queues the batch for appending to the partition's log. Appends are made in the order of these calls.
     pub(crate) fn append(self, permit: TransactionVerificationStatus) -> PendingAppendHandle {
         metrics::counter!(metric_names::TOPIC_BYTES_IN).increment(self.bytes);
         let records = self.record_count.unsigned_abs().into();

@@ -19,7 +19,8 @@ use crate::metric_names;
 /// The maximum response size, regardless of the consumer's limit. One batch may exceed it.
 pub(crate) const MAX_RESPONSE: usize = 64 * 1024 * 1024;
 
-/// How long a waiting fetch may hold its buffers when memory is low.
+/// How long a fetch that is waiting for `min_bytes` may keep the records it has already read in memory, if client
+/// memory is low.
 const HOLDING: Duration = Duration::from_secs(1);
 
 /// One partition to read.
@@ -153,20 +154,22 @@ struct FetchAccumulator<'a> {
     max_bytes: usize,
     isolation: FetchIsolation,
     memory: &'a ClientMemoryPool,
-    /// The bytes counted so far, over all partitions.
+    /// The number of record bytes that the fetch has found so far, over all partitions.
     total: usize,
     /// Whether a partition's result requires an immediate response.
     urgent: bool,
-    /// Whether `parts` is out of date, so that all partitions must be read again for the response.
+    /// Whether the per-partition results are out of date, so that all partitions must be read again before the response
+    /// is sent.
     stale: bool,
 }
 
 /// The records and offsets that a fetch has read from one partition.
 struct PartitionFetchResult {
     found: Result<FetchedRecords<Records>, ErrorCode>,
-    /// The bytes counted towards `min_bytes`, including those in `found`.
+    /// The partition's record bytes that count towards the fetch's `min_bytes`. This includes new records that were
+    /// only measured while waiting and are not in `found`.
     bytes: usize,
-    /// The offset of the first record that has not been counted yet.
+    /// The offset after the last record that has been counted towards the fetch's `min_bytes`.
     next: Offset,
     /// Whether the partition has more records than its size limit allows.
     full: bool,
@@ -220,7 +223,7 @@ impl<'a> FetchAccumulator<'a> {
         wanted.min(largest.saturating_sub(self.total))
     }
 
-    /// The first read of every partition.
+    /// Reads every requested partition from its fetch offset.
     async fn read_all(&mut self) {
         for wanted in self.wanted {
             let room = self.room(wanted.max_bytes);

@@ -16,8 +16,8 @@ pub(crate) struct TopicSettingsCache(RwLock<ResolvedTopicSettings>);
 
 #[derive(Debug, Default)]
 struct ResolvedTopicSettings {
-    /// The dynamic configuration from which the settings were resolved. While this clone exists, any change copies the
-    /// map, so comparing pointers detects changes.
+    /// The dynamic configuration from which the cached settings were resolved. Holding this clone of the persistent map
+    /// makes any change copy it, so a pointer comparison detects changes.
     configs: OrdMap<ConfigResource, OrdMap<String, String>>,
     topics: HashMap<TopicName, TopicSettings>,
 }

@@ -1,4 +1,4 @@
-//! Connections to the internal ports of other brokers.
+//! Connections to the inter-broker listeners of other brokers.
 
 pub(crate) mod admin;
 mod connections;

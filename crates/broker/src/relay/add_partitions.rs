@@ -18,7 +18,8 @@ use crate::coordinators::transactions::coordinator_of;
 
 /// The timeout for the coordinator's response, slightly longer than its commit timeout.
 const TIMEOUT: Duration = Duration::from_secs(6);
-/// How long a coordinator waits for its metadata to show the partitions before the producer has to retry.
+/// How long a transaction coordinator waits for partitions to appear in its metadata when they are added to a
+/// transaction. The producer then gets a retriable error.
 const METADATA_WAIT: Duration = Duration::from_millis(500);
 
 /// A request to verify or add the partitions that a producer writes to for the first time in a transaction.
@@ -31,14 +32,14 @@ pub(crate) struct AddOrVerifyPartitions {
     /// The ids of the partitions' topics, as known to the requesting broker. Empty if that broker runs a release that
     /// does not send them.
     pub(crate) topic_ids: BTreeSet<TopicId>,
-    /// The transaction protocol. Under V1 the producer has already added the partitions; under V2 this request adds
-    /// them.
+    /// The transaction protocol version (KIP-890). Under V1 the producer has already added the partitions, so they are
+    /// only verified. Under V2 this request adds them.
     pub(crate) version: TransactionVersion,
 }
 
-/// Asks the transaction's coordinator, local or remote, and returns the partitions that do not belong to the
-/// transaction. Their batches get TRANSACTION_ABORTABLE. An error is meant for the producer and applies to all
-/// partitions.
+/// Asks the transaction's coordinator, local or remote, to add or verify partitions, and returns those that do not
+/// belong to the transaction. Their batches get TRANSACTION_ABORTABLE. An error is meant for the producer and applies
+/// to all partitions.
 ///
 /// Take the transaction verification guards of all partitions before this call. Otherwise a transaction that ends
 /// during the call goes unnoticed. The call is idempotent.
@@ -76,7 +77,8 @@ async fn ask(
     broker.peers.join_transaction(coordinator, requested).await
 }
 
-/// Handles the request as the transaction's coordinator. Errors are not yet mapped for the producer.
+/// Adds or verifies a transaction's partitions on this broker, as the transaction's coordinator. The errors are the
+/// coordinator's own, not yet converted for a Produce response.
 pub(crate) async fn add_or_verify_locally(
     broker: &BrokerContext,
     requested: AddOrVerifyPartitions,

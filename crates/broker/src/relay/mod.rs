@@ -31,7 +31,8 @@ pub(crate) use add_partitions::{AddOrVerifyPartitions, add_or_verify_locally, jo
 pub(crate) use markers::{write_markers, write_markers_locally};
 pub(crate) use wire::{acks, code_of, isolation, kafka_error};
 
-/// Added to the other broker's timeout, so that its own timeout error arrives before the local deadline.
+/// The time that this broker waits beyond the timeout that it sends to another broker, so that the other broker's own
+/// timeout error arrives first.
 const MARGIN: Duration = Duration::from_millis(500);
 /// The time allowed for a read's response, in addition to its long-poll wait.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
@@ -55,7 +56,7 @@ pub(crate) struct AppendedBatch {
 pub(crate) struct PartitionReadRequest {
     pub(crate) tp: TopicPartition,
     pub(crate) from: Offset,
-    /// The epoch of the reader's last record, with which the leader detects divergence.
+    /// The leader epoch of the last record that the reader has, with which the leader detects log divergence.
     pub(crate) last_epoch: Option<LeaderEpoch>,
 }
 

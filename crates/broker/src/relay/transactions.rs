@@ -117,7 +117,8 @@ fn marker_result(result: RelayMarkerResult) -> (usize, Result<(), ErrorCode>) {
     (result.marker as usize, response)
 }
 
-/// Handles another broker's request to this transaction coordinator.
+/// Handles another broker's request to add or verify a transaction's partitions at this broker's transaction
+/// coordinator.
 pub(crate) async fn join(
     broker: &BrokerContext,
     request: &RelayJoinTransactionRequest,

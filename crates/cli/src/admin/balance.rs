@@ -1,4 +1,4 @@
-//! `ottla balance`: shows which replicas the balancer is moving, and why.
+//! `ottla balance`: shows which replicas the controller's automatic balancer is moving, and why.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
@@ -10,7 +10,7 @@ use super::{
     AuthenticatedAdminClient, ConnectionArgs, bootstrap::call, lacking_room, output::OutputTable, response_of,
 };
 
-/// The maximum number of partitions named in one message.
+/// The maximum number of partitions named in one line of output.
 const NAMED: usize = 5;
 
 /// Arguments of `ottla balance`.
@@ -130,15 +130,16 @@ pub(super) async fn stuck_replicas(client: &mut AuthenticatedAdminClient) -> Vec
     balance.unwrap_or_default().stuck
 }
 
-/// Formats why a replica is stuck and what the operator should do next. An older controller sends no next step.
+/// Formats why a replica's automatic reassignment is blocked and what the operator should do next. An older controller
+/// sends no next step.
 pub(super) fn explanation(stuck: &StuckReplica) -> String {
     format!("{}. {}", stuck.why, stuck.next_step)
         .trim_end()
         .to_owned()
 }
 
-/// Groups stuck replicas by their reason. Returns one representative replica of each group, with the names of the
-/// group's partitions.
+/// Groups the replicas whose reassignment is blocked by the reason. Returns one representative replica of each group,
+/// with the names of the group's partitions.
 pub(super) fn by_reason<'a>(
     stuck: impl IntoIterator<Item = &'a StuckReplica>,
 ) -> Vec<(&'a StuckReplica, String)> {

@@ -13,7 +13,8 @@ use crate::address::parse_address;
 
 /// The timeout for DNS resolution, the TCP connection and the TLS handshake together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Longer than a broker's own timeout for the requests that it sends to other nodes.
+/// The timeout for a gRPC call to a broker. It is longer than the broker's own timeout for the requests that it sends
+/// to other nodes.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const LARGEST_RESPONSE: usize = 64 << 20;
 

@@ -26,12 +26,12 @@ const CHALLENGE_PATH: &str = "/ottla.v1.Login/Challenge";
 /// SASL mechanism.
 const UNSUPPORTED: &str = "ottla-unsupported-mechanism";
 
-/// The credentials of a command.
+/// The credentials with which a CLI command authenticates its gRPC calls.
 #[derive(Clone, Debug, Default)]
 pub(super) enum LoginCredentials {
     #[default]
     None,
-    /// The same `authorization` header in every call.
+    /// A fixed `authorization` header that is sent with every call.
     Header(HeaderValue),
     Scram(Arc<ScramLogin>),
 }
@@ -55,7 +55,7 @@ pub(super) enum BasicAuthFallback {
     Always,
 }
 
-/// An `authorization` header that `Debug` does not show.
+/// Builds an `authorization` header value that is marked as sensitive, so that `Debug` does not show it.
 pub(super) fn authorization(text: &str) -> anyhow::Result<HeaderValue> {
     let mut value = HeaderValue::from_str(text)
         .ok()
@@ -185,7 +185,8 @@ impl AuthenticatedChannel {
         Ok(response)
     }
 
-    /// Continues the call when the broker's response to the first SCRAM message is not a challenge.
+    /// Continues a gRPC call if the broker did not respond to the first SCRAM message with a challenge, for example
+    /// because it has no SASL or does not support SCRAM over HTTP.
     async fn send_without_challenge(
         &self,
         request: Request<Body>,

@@ -216,7 +216,7 @@ fn assigned(topics: &[AssignedTopic]) -> String {
     topics.iter().map(topic).collect::<Vec<_>>().join(" ")
 }
 
-/// Reports the brokers whose results are missing from a list.
+/// Prints the brokers that did not respond to a list request, and returns the exit code.
 fn incomplete(unavailable: &[String]) -> ExitCode {
     for broker in unavailable {
         eprint_line!("ottla: the list is not complete: {broker}");

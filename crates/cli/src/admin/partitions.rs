@@ -68,10 +68,10 @@ enum PartitionsCommand {
         #[arg(long, conflicts_with = "topic")]
         all: bool,
     },
-    /// Let the balancer move replicas again that `reassign` or `cancel` pinned to their brokers.
+    /// Let automatic balancing move replicas again after `reassign` or `cancel` pinned them to their brokers.
     #[command(after_help = "Example:\n  ottla partitions unpin orders")]
     Unpin {
-        /// The topic. Without --partition, the balancer may move the replicas of all its partitions again.
+        /// The topic. Without --partition, automatic balancing may move the replicas of all its partitions again.
         topic: String,
         /// The partition.
         #[arg(long)]

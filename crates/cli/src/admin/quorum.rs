@@ -21,7 +21,7 @@ pub enum QuorumCommand {
     /// Add a running controller that is not yet in a quorum. It becomes a voter once it has caught up.
     #[command(after_help = "Example:\n  ottla quorum add controller-4:9093")]
     Add {
-        /// The controller's internal listener, as host:port.
+        /// The address of the controller's listener, as host:port.
         address: String,
         /// The time allowed for catching up.
         #[command(flatten)]
@@ -41,7 +41,7 @@ pub enum QuorumCommand {
     Replace {
         /// The node id of the controller to remove.
         node: i32,
-        /// The new controller's internal listener, as host:port.
+        /// The address of the new controller's listener, as host:port.
         address: String,
         /// The time allowed for catching up.
         #[command(flatten)]

@@ -173,7 +173,7 @@ fn number(value: f64) -> Value {
     }
 }
 
-/// Formats one entity component as Kafka's tools do.
+/// Formats one component (user, client id or IP address) of a quota entity as Kafka's tools do.
 fn part(name: Option<&str>) -> Value {
     match name {
         None => Value::Null,

@@ -1,4 +1,4 @@
-//! Sizes, counts and durations for people, rounded as the console rounds them.
+//! Formats sizes, counts and durations for people, rounded as the web console rounds them.
 
 pub(super) fn bytes(bytes: u64) -> String {
     const UNITS: [&str; 6] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];

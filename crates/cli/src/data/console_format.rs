@@ -3,7 +3,7 @@
 use anyhow::{Context, bail};
 use rdkafka::{Message, Timestamp, message::Headers};
 
-/// The fields to print, in Kafka's order.
+/// The record fields that `kafka-console-consumer` prints, in the same order as Kafka's tool.
 #[derive(Clone, Debug)]
 pub(crate) struct ConsoleFormat {
     timestamp: bool,
@@ -18,7 +18,8 @@ pub(crate) struct ConsoleFormat {
 }
 
 impl ConsoleFormat {
-    /// Fails on a property that would change the output in an unsupported way.
+    /// Builds the output format from the formatter properties. Fails on a property that would change the output in an
+    /// unsupported way.
     pub(crate) fn new(properties: Vec<(String, String)>) -> anyhow::Result<Self> {
         let mut format = Self {
             timestamp: false,

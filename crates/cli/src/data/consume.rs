@@ -26,7 +26,7 @@ const POLL_TIMEOUT: Duration = Duration::from_millis(200);
 /// The default interval between offset commits, as in Kafka's `auto.commit.interval.ms`.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How long the final commit may take during a rebalance.
+/// How long the consumer's final offset commit at exit is retried while the group is rebalancing.
 const LAST_COMMIT: Duration = Duration::from_secs(30);
 
 /// Print the records of topics as lines on standard output.

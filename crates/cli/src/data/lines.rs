@@ -13,7 +13,7 @@ pub(crate) struct LineFormat {
     /// Lines begin with headers, `name=value,name=value`, and a tab.
     #[arg(long)]
     pub(crate) headers: bool,
-    /// Input headers are `name:value`, as in Kafka's console producer.
+    /// Whether input headers are written as `name:value`, as in Kafka's console producer, instead of `name=value`.
     #[arg(skip)]
     pub(crate) kafka_headers: bool,
     /// The output format of Kafka's console consumer, which replaces the other options.
@@ -21,7 +21,7 @@ pub(crate) struct LineFormat {
     pub(crate) console: Option<ConsoleFormat>,
 }
 
-/// A parsed line.
+/// An input line of `ottla produce`, split into headers, key and value.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct ParsedLine<'a> {
     pub(crate) headers: Vec<(&'a str, &'a str)>,

@@ -73,7 +73,7 @@ impl KafkaClientArgs {
         Ok(config)
     }
 
-    /// The same connection options, for admin requests.
+    /// Converts these connection options to those for gRPC admin requests to the same cluster.
     fn target(&self) -> ConnectionArgs {
         ConnectionArgs {
             bootstrap_server: self.bootstrap_server.clone(),

@@ -56,7 +56,7 @@ struct RecordPrinterState {
     reached: ConsumerPositions,
 }
 
-/// The read positions of the partitions.
+/// The consumer's progress in each partition: the offsets to commit, and whether it has reached the end.
 #[derive(Debug, Default)]
 struct ConsumerPositions {
     /// The offset after the last record that was printed and is not committed, by topic and partition.
@@ -81,7 +81,7 @@ impl PrintingConsumerContext {
         }
     }
 
-    /// How often to commit.
+    /// The interval between periodic offset commits, or `None` if there are none.
     pub(super) fn interval(&self) -> Option<Duration> {
         match self.commits {
             OffsetCommitPolicy::None | OffsetCommitPolicy::AtTheEnd => None,

@@ -10,7 +10,7 @@ use super::produce::DeliveryCounts;
 use crate::admin::{ConnectionArgs, full_disks_of_leaders};
 use crate::printable::eprint_line;
 
-/// The time without an acknowledgement after which the warning is printed.
+/// How long `ottla produce` may go without any record being acknowledged before it prints a warning.
 const STALL_THRESHOLD: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 

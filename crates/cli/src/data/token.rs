@@ -8,7 +8,7 @@ use std::{
 
 use rdkafka::client::OAuthToken;
 
-/// librdkafka hands this property to [`read`]: it holds the file's path.
+/// The librdkafka property that carries the path of the OAuth token file. librdkafka passes its value to [`read`].
 pub(super) const FILE_PROPERTY: &str = "sasl.oauthbearer.config";
 
 /// The token lifetime reported to librdkafka, which refreshes the token before then. The broker reports the real expiry

@@ -65,7 +65,8 @@ async fn query(dialer: &Dialer, address: &str) -> anyhow::Result<Vec<String>> {
         .context("the ApiVersions request timed out")?
 }
 
-/// Returns one line per API, in the order of the API keys.
+/// Sends an ApiVersions request on the stream, and formats the response as one line per API, in the order of the API
+/// keys.
 async fn exchange(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> anyhow::Result<Vec<String>> {
     stream.write_all(&REQUEST).await?;
     stream.flush().await?;

@@ -88,7 +88,8 @@ impl KafkaConfigsArgs {
     }
 }
 
-/// Kafka's name for a scope, and the source of the values that are set in it.
+/// Returns Kafka's name for a configuration resource type, and the name of the config source of the values that are set
+/// on such a resource.
 fn scope_names(scope: AdminConfigScope) -> (&'static str, &'static str) {
     match scope {
         AdminConfigScope::Topic => ("topic", "DYNAMIC_TOPIC_CONFIG"),

@@ -43,7 +43,8 @@ const SHARED_KEYS: [&str; 22] = [
 pub(super) struct ConsoleToolClientSettings {
     connection: ToolConnectionArgs,
     pub(super) settings: BTreeMap<String, String>,
-    /// Keeps open the in-memory properties file that `connection` refers to.
+    /// An in-memory file with the merged client properties. It is only kept open, because `connection` refers to it by
+    /// path.
     _merged: Option<File>,
 }
 

@@ -74,7 +74,8 @@ pub(super) struct EntityFlags {
 /// The entities that the command's flags select.
 #[derive(Debug, PartialEq)]
 pub(super) enum SelectedConfigEntities {
-    /// A resource with configuration keys. Without a name, all resources of the scope.
+    /// A topic, broker or group whose configuration keys are selected. Without a name, all resources of that type are
+    /// selected.
     Resource(AdminConfigScope, Option<String>),
     /// Entities with quotas. A user may also have SCRAM credentials.
     Quotas(SelectedQuotaEntities),
@@ -82,14 +83,16 @@ pub(super) enum SelectedConfigEntities {
 
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct SelectedQuotaEntities {
-    /// The components that have a name. An empty name is the default entity.
+    /// The quota entity components (user, client id or IP address) that were given a name. An empty name selects the
+    /// default entity.
     pub(super) named: QuotaEntity,
     /// Which of user, client id and IP address are selected, with or without a name.
     pub(super) types: [bool; 3],
 }
 
 impl SelectedQuotaEntities {
-    /// Whether `entity` has exactly the selected types.
+    /// Whether the quota `entity` has exactly the selected components (user, client id or IP address), whatever their
+    /// names.
     pub(super) fn has_types_of(&self, entity: &QuotaEntity) -> bool {
         [&entity.user, &entity.client_id, &entity.ip].map(Option::is_some) == self.types
     }

@@ -1,4 +1,5 @@
-//! Formats the empty volume of a node that runs in container mode or from a ZooKeeper-mode file.
+//! Formats the empty volume of a node that is configured by the variables of Kafka's container images, or by a
+//! ZooKeeper-mode file.
 //!
 //! An empty volume may also be a lost one, so formatting grants nothing. The directory gets a new id, which has no vote
 //! in an existing quorum. If all controllers lost their volumes and bootstrap a new quorum, brokers that have data

@@ -162,7 +162,7 @@ fn node_holder(node: BrokerId, mut hosts: Vec<String>) -> anyhow::Result<Certifi
     })
 }
 
-/// Issues a node's certificate, unless it has one.
+/// Issues a certificate for a node, unless its certificate file already exists.
 pub(super) fn issue_once(
     authority: &CertificateAuthority,
     node: BrokerId,

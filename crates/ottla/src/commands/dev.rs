@@ -19,7 +19,7 @@ pub(crate) struct DevArgs {
     /// The data directory. It is formatted on the first start.
     #[arg(long, default_value = "ottla-dev", value_name = "DIR")]
     data: PathBuf,
-    /// The client port. The internal ports are this port plus 10,000 and plus 10,100.
+    /// The client port. The inter-broker listener uses this port plus 10,000, and the controller this port plus 10,100.
     #[arg(long, default_value_t = 9092)]
     port: u16,
     /// Set a configuration key.

@@ -40,7 +40,8 @@ impl InitialScramUsers {
 }
 
 impl InitialScramUsers {
-    /// The credentials to store for the controllers, or `None` if no user is given. Errors never contain secrets.
+    /// The SCRAM credentials of the `--add-scram` users, to be stored in the controller's directory. `None` if no user
+    /// is given. Errors never contain secrets.
     pub(super) fn credentials(&self) -> anyhow::Result<Option<InitialScramCredentials>> {
         let arguments = self.add_scram.iter().map(Secret::expose);
         let users: Vec<_> = arguments.map(first_user).collect::<anyhow::Result<_>>()?;

@@ -48,7 +48,7 @@ pub(crate) struct FormatQuorumArgs {
     first_users: InitialScramUsers,
 }
 
-/// A node and its host names.
+/// A node that `ottla format-quorum` issues a certificate for, with its host names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct QuorumMember {
     node_id: BrokerId,
@@ -112,7 +112,7 @@ enum DirectoryState {
     Formatted { identity: MetaProperties, has_run: bool },
 }
 
-/// The action to take.
+/// What `ottla format-quorum` does with the controllers' directories.
 #[derive(Debug, PartialEq, Eq)]
 enum FormatPlan {
     /// No controller has run yet. Format the empty directories, with the cluster id of the formatted ones if there are
@@ -184,7 +184,7 @@ impl FormatQuorumArgs {
 }
 
 impl FormatQuorumArgs {
-    /// Creates the CA and the certificates of controllers and members, unless they exist.
+    /// Creates the CA, and certificates for the controllers and the other listed nodes, unless they exist.
     fn certify(&self, dir: &Path) -> anyhow::Result<()> {
         let authority = certificates::authority_in(dir, "Ottla cluster CA")?;
         let mut nodes: BTreeMap<BrokerId, &[String]> = self
@@ -205,7 +205,8 @@ impl FormatQuorumArgs {
     }
 }
 
-/// Inspects `dir`. A directory that has files but no identity is an error.
+/// Determines whether a controller's directory is empty or formatted. A directory that has files but no
+/// `meta.properties` is an error.
 fn look(dir: &Path) -> anyhow::Result<DirectoryState> {
     let mut has_more = false;
     match fs::read_dir(dir) {

@@ -31,7 +31,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// name another one. TLS is detected, and the node's certificate is not verified.
 #[derive(Debug, clap::Args)]
 pub(crate) struct HealthcheckArgs {
-    /// A broker's client port, or a controller's internal port. It takes precedence over --bootstrap-server.
+    /// The address of a broker's client listener or of a controller's listener. It takes precedence over
+    /// --bootstrap-server.
     #[arg(long, value_name = "HOST:PORT")]
     address: Option<String>,
     /// Client addresses as host:port,host:port. Only the first is checked, because each node reports only its own
@@ -62,7 +63,8 @@ impl HealthcheckArgs {
         self.address.as_deref().or_else(|| servers.map(first_server))
     }
 
-    /// The configuration of the node. An error is reported only if the user named the file.
+    /// Loads the configuration of the node to check, from `--config`, the server's command line or the environment. An
+    /// error is reported only if the user named the file.
     fn node(&self, cmdline: &str) -> anyhow::Result<Option<NodeConfig>> {
         let load = || NodeConfig::from_properties(config::load(self.config.as_deref(), &[])?);
         if self.config.is_some() {
@@ -73,7 +75,8 @@ impl HealthcheckArgs {
             .ok())
     }
 
-    /// Chooses the port. `cmdline` is that of `--server-pid`, and `variable` is `OTTLA_BOOTSTRAP_SERVER`.
+    /// Chooses the port that the health check connects to. `cmdline` is the command line of the `--server-pid` process,
+    /// and `variable` is the value of `OTTLA_BOOTSTRAP_SERVER`.
     fn port(&self, cmdline: &str, variable: Option<&str>) -> anyhow::Result<HealthPort> {
         let node = self.node(cmdline)?;
         let is_local =
@@ -120,7 +123,8 @@ fn first_server(list: &str) -> &str {
         .unwrap_or_default()
 }
 
-/// Whether a file or a variable describes the node. Without any, the defaults still make one.
+/// Whether a file or an environment variable configured the node, as opposed to a configuration that consists only of
+/// defaults.
 fn is_configured(node: &NodeConfig) -> bool {
     let keys = [
         "process.roles",

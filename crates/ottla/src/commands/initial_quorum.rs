@@ -57,7 +57,7 @@ impl InitialQuorum {
         })
     }
 
-    /// Records the choice in the directory of the metadata log.
+    /// Stores in the metadata log directory which quorum the controller may bootstrap, for its first start.
     pub(super) fn store(&self, dir: &Path) -> io::Result<()> {
         match self {
             Self::Configured => Ok(()),

@@ -29,7 +29,7 @@ pub(super) struct RecoverQuorumArgs {
     /// Override a key of the file.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     settings: Vec<String>,
-    /// The internal address of a broker to ask, if none is found automatically. May be repeated.
+    /// The inter-broker address of a broker to ask, if none is found automatically. May be repeated.
     #[arg(long = "broker", value_name = "HOST:PORT")]
     brokers: Vec<String>,
     /// Also read the metadata in this log directory of a stopped broker or controller. May be repeated.

@@ -362,7 +362,7 @@ impl BitnamiVariables {
     }
 }
 
-/// The mechanisms of the listener with this key prefix.
+/// The SASL mechanisms that are enabled on the listener with this configuration key prefix.
 fn mechanisms(draft: &UnvalidatedNodeConfig, prefix: &str) -> Vec<String> {
     let key = "sasl.enabled.mechanisms";
     let list = draft.get(&format!("{prefix}{key}")).or_else(|| draft.get(key));
@@ -370,7 +370,7 @@ fn mechanisms(draft: &UnvalidatedNodeConfig, prefix: &str) -> Vec<String> {
     list.into_iter().map(str::to_ascii_uppercase).collect()
 }
 
-/// The JAAS entry with which a node logs in as `own` and, for PLAIN, accepts `users`.
+/// Builds the `sasl.jaas.config` value with which a node logs in as the user `own` and, for PLAIN, accepts `users`.
 fn jaas_entry(
     mechanism: &str,
     own: Option<UsernameAndPassword<'_>>,

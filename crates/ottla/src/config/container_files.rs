@@ -26,13 +26,13 @@ const BITNAMI: DefaultLogDirVolume = (
     "/bitnami/kafka/data",
     &["/bitnami/kafka/data", "/bitnami/kafka", "/bitnami"],
 );
-/// The Apache image's defaults. They are used only if they are mount points.
+/// The default log directories of the Apache Kafka image. They are used only if they are mount points.
 const APACHE: [&str; 2] = ["/tmp/kraft-combined-logs", "/tmp/kafka-logs"];
 
 /// A read-only view of the container's file system.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ContainerFileSystem {
-    /// The directory that stands for `/`; empty outside tests.
+    /// A directory that tests substitute for the file system root. Unset in production.
     root: Option<PathBuf>,
     mount_points: Vec<String>,
 }

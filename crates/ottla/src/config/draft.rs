@@ -1,4 +1,4 @@
-//! A node's keys after the layers are merged and before they are validated.
+//! A node's configuration keys after all sources are merged and before they are validated.
 
 use std::collections::BTreeMap;
 
@@ -11,12 +11,12 @@ use super::properties::ConfigKeySources;
 pub(super) struct UnvalidatedNodeConfig {
     pub(super) values: BTreeMap<String, String>,
     pub(super) sources: ConfigKeySources,
-    /// What the operator should know about how the keys were interpreted.
+    /// Messages that tell the operator how configuration keys were translated or defaulted.
     pub(super) notices: Vec<String>,
 }
 
 impl UnvalidatedNodeConfig {
-    /// The value, unless it is missing or empty.
+    /// The value of a configuration key, or `None` if it is missing or empty.
     pub(super) fn get(&self, key: &str) -> Option<&str> {
         self.values
             .get(key)
@@ -33,7 +33,7 @@ impl UnvalidatedNodeConfig {
         self.sources.insert(key, source);
     }
 
-    /// Sets a key that is not present.
+    /// Sets a configuration key unless it is already set. `source` says where the default came from.
     pub(super) fn set_default(&mut self, key: &str, value: &str, source: &str) {
         if !self.values.contains_key(key) {
             self.set(key, value, source);
@@ -65,7 +65,8 @@ impl UnvalidatedNodeConfig {
         named.unwrap_or("INTERNAL").to_ascii_uppercase()
     }
 
-    /// The listeners that this node serves or connects to, whose upper-case protocol name matches.
+    /// The names of the listeners that this node serves or connects to and whose security protocol, in upper case,
+    /// satisfies `matches`.
     pub(super) fn listeners_with(&self, matches: impl Fn(&str) -> bool) -> Vec<String> {
         let map = self.list("listener.security.protocol.map");
         let map: BTreeMap<String, String> = map

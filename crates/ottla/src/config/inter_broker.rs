@@ -23,7 +23,8 @@ pub(super) const INTERNAL: &str = "INTERNAL";
 pub(super) const NAME_KEY: &str = "inter.broker.listener.name";
 pub(super) const PROTOCOL_KEY: &str = "security.inter.broker.protocol";
 const CLIENTS_KEY: &str = "ottla.inter.broker.listener.clients";
-/// The distance from a broker's client port to its internal port, if no configured listener serves inter-node traffic.
+/// The number that is added to a broker's first client port to get the port of its inter-broker listener, if none is
+/// configured.
 const INTERNAL_PORT_DISTANCE: u16 = 10_000;
 
 /// A broker's listeners, by purpose.
@@ -32,7 +33,8 @@ pub(super) struct BrokerListeners {
     pub(super) clients: Vec<ListenerConfig>,
     /// The listener that serves connections from other nodes.
     pub(super) inter_broker: Listener,
-    /// Set if `inter_broker` is also among `clients`.
+    /// The client access settings of the inter-broker listener, if it also serves clients and is therefore listed in
+    /// `clients`.
     pub(super) shared: Option<InterBrokerListenerServingClients>,
 }
 
@@ -61,7 +63,8 @@ pub(super) fn wanted_protocol(reader: &ConfigReader<'_>) -> SecurityProtocol {
         .unwrap_or(SecurityProtocol::Plaintext)
 }
 
-/// `ottla.inter.broker.listener.clients`, or `None` for `auto`.
+/// Reads `ottla.inter.broker.listener.clients`: whether the inter-broker listener also serves clients. Returns `None`
+/// for `auto`.
 pub(super) fn serves_clients(reader: &ConfigReader<'_>) -> anyhow::Result<Option<bool>> {
     Ok(match reader.or_default(CLIENTS_KEY)?.trim() {
         "auto" => None,
@@ -170,9 +173,10 @@ fn authenticates(listener: &ListenerConfig) -> bool {
     listener.sasl.is_some() || asks_for_certificates
 }
 
-/// Whether `other` already admits the certificates that `listener` would, on the same interface and as the same
-/// principals. A listener without authentication does not count: only the network protects it, and a monitoring system
-/// may be allowed to reach `listener` alone.
+/// Whether the client listener `other` already accepts the same client certificates as the inter-broker `listener`, on
+/// the same interface and as the same principals. Opening `listener` to clients then grants no new access. A listener
+/// without authentication does not count: only the network protects it, and a monitoring system may be allowed to reach
+/// `listener` alone.
 fn trusts_alike(other: &ListenerConfig, listener: &ListenerConfig) -> bool {
     let both = other.tls.as_ref().zip(listener.tls.as_ref());
     other.sasl.is_none()
@@ -209,8 +213,8 @@ fn loopback_port(reader: &ConfigReader<'_>, first: &HostPort) -> anyhow::Result<
     })
 }
 
-/// Whether Kafka's default, the listener named after the protocol, is used instead of a loopback port. `listeners` is not
-/// empty.
+/// Whether inter-broker traffic uses Kafka's default, the listener named after `security.inter.broker.protocol`,
+/// instead of an extra listener on a loopback port. `listeners` must not be empty.
 fn replaces_loopback(
     reader: &ConfigReader<'_>,
     (node_id, controllers): (BrokerId, &[ControllerVoter]),

@@ -44,9 +44,9 @@ pub(super) struct KafkaVariables {
     pub(super) keys: BTreeMap<String, (String, String)>,
     pub(super) ignored: Vec<IgnoredConfigEntry>,
     pub(super) cluster_id: Option<String>,
-    /// The voters of a new quorum, as for `ottla format --initial-controllers`.
+    /// The initial voters of a new controller quorum, in the format of `ottla format --initial-controllers`.
     pub(super) initial_controllers: Option<String>,
-    /// Present if the set-up was written for Bitnami's image.
+    /// The Bitnami-specific variables, if the environment was written for Bitnami's Kafka image.
     pub(super) bitnami: Option<BitnamiVariables>,
     pub(super) files: ContainerFileSystem,
 }

@@ -15,7 +15,7 @@ use super::reader::ConfigReader;
 
 const DEFAULT_CLOCK_SKEW: Duration = Duration::from_secs(300);
 
-/// The machine's Kerberos defaults that an acceptor needs.
+/// The settings from the machine's `krb5.conf` that a broker needs to accept Kerberos logins.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct KerberosDefaults {
     realm: Option<String>,

@@ -42,14 +42,16 @@ const RESERVED: [&str; 6] = [
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ConfigLayers {
     file: BTreeMap<String, String>,
-    /// The keys from the environment variables of Kafka's container images. It is set only in container mode.
+    /// The configuration keys from the environment variables of Kafka's container images, such as `KAFKA_NODE_ID`.
+    /// `None` if the node does not read those variables.
     container: Option<KafkaVariables>,
     environment: BTreeMap<String, String>,
     command_line: BTreeMap<String, String>,
     strange_variables: Vec<String>,
     /// `KAFKA_OPTS` and similar variables, which may name a JAAS file.
     jvm_options: Secret,
-    /// Whether a controller that formats itself must join an existing quorum.
+    /// Whether a controller that formats its directory automatically must join an existing quorum instead of
+    /// bootstrapping a new one.
     no_initial_controllers: bool,
 }
 
@@ -95,7 +97,7 @@ impl ConfigLayers {
         self
     }
 
-    /// Takes the variables that begin with `OTTLA_`.
+    /// Adds the environment variables that begin with `OTTLA_` as a configuration source.
     pub(crate) fn with_environment(mut self, variables: impl Iterator<Item = (String, String)>) -> Self {
         for (variable, value) in variables {
             let Some(name) = variable.strip_prefix("OTTLA_") else {
@@ -116,13 +118,13 @@ impl ConfigLayers {
         self
     }
 
-    /// Takes the options that Kafka's start scripts would pass to the JVM.
+    /// Adds the JVM options that Kafka's start scripts would use, which may name a JAAS file.
     pub(crate) fn with_jvm_options(mut self, options: String) -> Self {
         self.jvm_options = Secret::new(options);
         self
     }
 
-    /// Takes `--set key=value` arguments.
+    /// Adds the `--set key=value` arguments as a configuration source.
     pub(crate) fn with_settings(mut self, settings: &[String]) -> anyhow::Result<Self> {
         for setting in settings {
             let Some((key, value)) = setting.split_once('=') else {
@@ -218,7 +220,8 @@ impl ConfigLayers {
         draft
     }
 
-    /// Adds the keys that follow from others, and decides whether the node formats itself.
+    /// Adds the configuration keys that are derived from others, and decides whether the node formats its empty
+    /// directories automatically.
     fn complete(&self, draft: &mut UnvalidatedNodeConfig, properties: &mut Properties) -> anyhow::Result<()> {
         let container = self.container.as_ref();
         let is_single_node = defaults::complete(draft, container)?;
@@ -245,7 +248,7 @@ impl ConfigLayers {
     }
 }
 
-/// Validates one key, and records it as applied, secret or ignored.
+/// Validates one configuration key, and adds it to `properties` as a normal value, a secret or an ignored key.
 fn add(properties: &mut Properties, key: String, mut value: String) -> Result<(), ConfigError> {
     if is_known_but_absent(&key) {
         properties.without_effect.push(key);

@@ -13,7 +13,7 @@ pub(crate) struct Listener {
     pub(crate) address: HostPort,
 }
 
-/// Reads a list; names must not repeat.
+/// Parses a listener list such as `listeners`. Fails if a listener name repeats.
 pub(crate) fn parse_list(key: &str, text: &str) -> anyhow::Result<Vec<Listener>> {
     let mut listeners: Vec<Listener> = Vec::new();
     for entry in text.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {

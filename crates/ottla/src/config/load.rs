@@ -14,7 +14,7 @@ use super::{
     kafka_variables::{EnvironmentVariables, KafkaVariables},
 };
 
-/// The variable that turns container mode on or off.
+/// The environment variable that controls whether the node reads the `KAFKA_*` variables of Kafka's container images.
 const SWITCH: &str = "OTTLA_KAFKA_ENV";
 /// The variable that stands for `--no-initial-controllers`.
 const JOINS: &str = "OTTLA_NO_INITIAL_CONTROLLERS";

@@ -27,7 +27,7 @@ use super::{
     security::authorizer,
 };
 
-/// `process.roles`.
+/// The roles of a node, from `process.roles`: broker, controller or both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct RoleSet {
     broker: bool,
@@ -54,7 +54,8 @@ pub(crate) struct NodeConfig {
     pub(crate) broker: Option<BrokerConfig>,
     /// How nodes authenticate each other.
     pub(crate) node_security: NodeSecuritySettings,
-    /// Decides which principals are nodes. `None` if authorization is disabled.
+    /// The ACL authorizer, which here decides which principals may act as cluster nodes. `None` if authorization is
+    /// disabled.
     pub(crate) authorizer: Option<Arc<Authorizer>>,
     pub(crate) properties: Properties,
 }

@@ -30,7 +30,7 @@ pub(super) struct NodeListeners<'a> {
     /// The name of the controller listener.
     pub(super) controller: &'a str,
     pub(super) is_controller: bool,
-    /// Whether the node is a broker and the only controller, and so needs no other node.
+    /// Whether the node is both a broker and the cluster's only controller, and so needs no other node.
     pub(super) is_standalone: bool,
 }
 
@@ -111,7 +111,8 @@ pub(super) fn node_security(
     })
 }
 
-/// In 0.1.0, a dedicated controller served the holders of node certificates even if its own certificate had no node URI.
+/// Keeps the behaviour of Ottla 0.1.0 for a dedicated controller whose own certificate has no node URI: it still asks
+/// peers for a certificate, and accepts those that contain a node id.
 fn keep_requiring_certificates(reader: &ConfigReader<'_>, listener: &mut NodeListenerSettings) {
     listener.accepts_node_certificates = true;
     let is_unset = reader
@@ -146,7 +147,8 @@ fn brokers_of_controller(
     brokers
 }
 
-/// The settings for connections to listener `name` with the TLS stores of `own`.
+/// Builds the settings for outgoing connections to the listener `name`, using the key store and trust store of this
+/// node's listener `own`.
 fn with_stores_of(own: &NodeListenerSettings, name: &str) -> NodeListenerSettings {
     NodeListenerSettings {
         name: name.to_owned(),
@@ -176,7 +178,7 @@ fn listener(
     })
 }
 
-/// The login with which this node connects to `reader`'s listener.
+/// Reads the SASL mechanism and credentials with which this node connects to the listener that `reader` is for.
 fn login(
     reader: &ConfigReader<'_>,
     listener: &str,

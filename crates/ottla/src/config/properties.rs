@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use security::Secret;
 
-/// Validated keys and values.
+/// A node's validated configuration keys and values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Properties {
     /// The trimmed values, with secrets redacted.
@@ -16,13 +16,14 @@ pub(crate) struct Properties {
     pub(crate) provided: BTreeSet<String>,
     /// Kafka configuration keys that are set but have no effect in Ottla.
     pub(crate) without_effect: Vec<String>,
-    /// `OTTLA_` environment variables that match no key.
+    /// `OTTLA_` environment variables that match no configuration key.
     pub(crate) strange_variables: Vec<String>,
     /// Keys of other software, and `KAFKA_` variables that match no key.
     pub(crate) ignored: Vec<IgnoredConfigEntry>,
-    /// What the operator should know about how the keys were interpreted.
+    /// Messages that tell the operator how configuration keys were translated or defaulted.
     pub(crate) notices: Vec<String>,
-    /// Present if the node formats an empty directory by itself.
+    /// The settings with which the node formats an empty directory at startup. `None` if it must be formatted with
+    /// `ottla format`.
     pub(crate) auto_format: Option<AutoFormatSettings>,
 }
 
@@ -51,11 +52,11 @@ impl IgnoredConfigEntry {
     }
 }
 
-/// The arguments with which a node formats itself.
+/// The arguments with which a node formats its empty directory at startup, instead of `ottla format`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct AutoFormatSettings {
     pub(crate) cluster_id: Option<String>,
-    /// Whether the node is a cluster by itself, so that no other node needs to know its cluster id.
+    /// Whether the node is the whole cluster, so that no other node needs to know its cluster id.
     pub(crate) is_single_node: bool,
     pub(crate) initial_controllers: Option<String>,
     pub(crate) no_initial_controllers: bool,
@@ -70,7 +71,8 @@ pub(crate) struct InitialUser {
     pub(crate) password: Secret,
 }
 
-/// Where each key was set. Lookups ignore case and separators, because the spelling of per-listener keys is normalized.
+/// The source (file, variable or argument) of each configuration key. Lookups ignore case and separators, because the
+/// spelling of per-listener keys is normalized.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ConfigKeySources(BTreeMap<String, String>);
 

@@ -1,4 +1,4 @@
-//! Typed reading of validated properties, with the table's defaults.
+//! Reads typed values from a node's validated configuration, falling back to each key's default.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -12,7 +12,7 @@ use super::Properties;
 /// node's.
 pub(super) struct ConfigReader<'a> {
     properties: &'a Properties,
-    /// The key prefixes to try, most specific first.
+    /// The key prefixes to try, most specific first, such as `listener.name.external.` before no prefix.
     prefixes: Vec<String>,
 }
 
@@ -23,24 +23,25 @@ impl<'a> ConfigReader<'a> {
         Self { properties, prefixes }
     }
 
-    /// Everything that was set, without the secrets.
+    /// All configuration keys that were set, with their values. Secrets are redacted.
     pub(super) fn values(&self) -> &'a BTreeMap<String, String> {
         &self.properties.values
     }
 
-    /// A reader for the named listener.
+    /// Returns a reader for the named listener's configuration, which falls back to the node-wide keys.
     pub(super) fn of_listener(&self, name: &str) -> Self {
         let prefixes = vec![listener_prefix(name), String::new()];
         Self { prefixes, ..*self }
     }
 
-    /// Reads only what is set for the listener itself.
+    /// Returns a reader that sees only the keys with this listener's prefix, without falling back to the node-wide
+    /// keys.
     pub(super) fn own(&self) -> Self {
         let prefixes = self.prefixes.iter().take(1).cloned().collect();
         Self { prefixes, ..*self }
     }
 
-    /// A reader for one SASL mechanism of the listener.
+    /// Returns a reader for one SASL mechanism of the listener, which falls back to the less specific keys.
     pub(super) fn of_mechanism(&self, name: &str) -> Self {
         let name = name.to_ascii_lowercase();
         let both = |prefix: &String| [format!("{prefix}{name}."), prefix.clone()];
@@ -48,7 +49,8 @@ impl<'a> ConfigReader<'a> {
         Self { prefixes, ..*self }
     }
 
-    /// Reads only what is set for one mechanism.
+    /// Returns a reader that sees only the keys with the prefix of this SASL mechanism, without falling back to less
+    /// specific keys.
     pub(super) fn only_of_mechanism(&self, name: &str) -> Self {
         let name = name.to_ascii_lowercase();
         let prefixes = self.prefixes.iter().map(|prefix| format!("{prefix}{name}."));
@@ -58,7 +60,7 @@ impl<'a> ConfigReader<'a> {
         }
     }
 
-    /// The value, and the key by which it was set.
+    /// Looks up a configuration key under each prefix. Returns the full key that is set, and its value.
     fn found(&self, key: &str) -> Option<(String, &'a String)> {
         self.prefixes.iter().find_map(|prefix| {
             let key = format!("{prefix}{key}");
@@ -67,7 +69,8 @@ impl<'a> ConfigReader<'a> {
         })
     }
 
-    /// The key's name for error messages: with the prefix under which it was set, or else without one.
+    /// The name of a configuration key for error messages: with the listener prefix under which it was set, or else
+    /// without a prefix.
     pub(super) fn called(&self, key: &str) -> String {
         self.found(key).map_or_else(|| key.to_owned(), |(key, _)| key)
     }
@@ -86,7 +89,7 @@ impl<'a> ConfigReader<'a> {
         values.next().is_some_and(|value| value.trim().is_empty())
     }
 
-    /// A password, private key or other secret value.
+    /// Reads a configuration key that holds a password, private key or other secret.
     pub(super) fn secret(&self, key: &str) -> Option<&'a Secret> {
         let (key, _) = self.found(key)?;
         self.properties.secrets.get(&key)
@@ -112,7 +115,8 @@ impl<'a> ConfigReader<'a> {
 
     /// Reads a duration in milliseconds, for which −1 means "never".
     pub(super) fn millis_or_never(&self, key: &str) -> anyhow::Result<Duration> {
-        /// Longer than any process runs, but small enough to add to a clock without overflow.
+        /// The duration that stands for "never". It is longer than any process runs, but small enough to add to a clock
+        /// without overflow.
         const NEVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
         let millis: i64 = self.number(key)?;
         Ok(u64::try_from(millis).map_or(NEVER, |millis| Duration::from_millis(millis).min(NEVER)))
@@ -122,13 +126,13 @@ impl<'a> ConfigReader<'a> {
         Ok(self.or_default(key)?.trim().eq_ignore_ascii_case("true"))
     }
 
-    /// The items of a list that is set.
+    /// Reads a configuration key as a comma-separated list. Empty if the key is not set.
     pub(super) fn list(&self, key: &str) -> Vec<String> {
         let text = self.text(key).map_or("", String::as_str);
         list_items(text).into_iter().map(str::to_owned).collect()
     }
 
-    /// The items of a list, or of its default.
+    /// Reads a configuration key as a comma-separated list, using the key's default if it is not set.
     pub(super) fn list_or_default(&self, key: &str) -> anyhow::Result<Vec<String>> {
         let text = self.or_default(key)?;
         Ok(list_items(&text).into_iter().map(str::to_owned).collect())

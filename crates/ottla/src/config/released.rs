@@ -1,7 +1,7 @@
-//! Recognises listeners for nodes that release 0.1.0 accepted.
+//! Recognizes the inter-broker and controller listener configurations that Ottla 0.1.0 accepted.
 //!
-//! That release served only nodes on them, and always required certificates with SSL. The same file means something more
-//! open to Kafka, so Kafka's meaning applies only to a file that 0.1.0 rejected, or on request.
+//! That release served only cluster nodes on these listeners, and always required certificates with SSL. In Kafka the
+//! same file allows more access, so Kafka's meaning applies only to a file that 0.1.0 rejected, or on request.
 
 use broker::config::SecurityProtocol;
 
@@ -10,8 +10,9 @@ use super::listeners::ProtocolMap;
 use super::node::controller_listener_names;
 use super::reader::ConfigReader;
 
-/// Whether 0.1.0 accepted `name` as an SSL listener for nodes. It read only unencrypted PEM stores, needed a trust store,
-/// and gave both listeners of a combined node the same protocol.
+/// Whether Ottla 0.1.0 would have accepted this configuration of the SSL listener `name` for traffic between nodes.
+/// That release read only unencrypted PEM stores, needed a trust store, and gave both listeners of a combined node the
+/// same protocol.
 pub(super) fn accepted_ssl_listener(reader: &ConfigReader<'_>, protocols: &ProtocolMap, name: &str) -> bool {
     let is_ssl = |name: &str| protocols.of(name, wanted_protocol(reader)) == SecurityProtocol::Ssl;
     let is_controller = reader

@@ -42,7 +42,7 @@ pub(super) fn sasl(reader: &ConfigReader<'_>) -> anyhow::Result<SaslSettings> {
     })
 }
 
-/// Reads the SASL settings of `reader`'s listener as they apply to nodes, which log in only with passwords.
+/// Reads a listener's SASL settings as they apply to logins by other cluster nodes, which use only password mechanisms.
 pub(super) fn node_sasl(reader: &ConfigReader<'_>) -> anyhow::Result<SaslSettings> {
     let enabled = reader.list("sasl.enabled.mechanisms");
     let mechanisms = enabled
@@ -96,7 +96,8 @@ fn plain_users(reader: &ConfigReader<'_>) -> anyhow::Result<Option<BTreeMap<Stri
     Ok(Some(module.users()))
 }
 
-/// A listener has a single reauthentication interval, so all its mechanisms must agree on it.
+/// Reads the listener's `connections.max.reauth.ms`. A listener has a single reauthentication interval, so all its SASL
+/// mechanisms must agree on it.
 fn max_reauth(reader: &ConfigReader<'_>, mechanisms: &[SaslMechanism]) -> anyhow::Result<Option<Duration>> {
     let key = "connections.max.reauth.ms";
     let of = |mechanism: &SaslMechanism| reader.of_mechanism(mechanism.name()).millis(key);

@@ -7,10 +7,11 @@ use super::{draft::UnvalidatedNodeConfig, listeners::parse_list};
 
 const SOURCE: &str = "single-node default";
 
-/// The offset of the added controller's port from the first client port, as in `ottla dev`.
+/// The number that is added to the first client port to get the port of the controller that is added to a single
+/// broker, as in `ottla dev`.
 const CONTROLLER_PORT_DISTANCE: u16 = 10_100;
 
-/// Keys that must be 1 for a single broker to work.
+/// The replication factor and minimum ISR keys, which must be 1 for a single broker to work.
 const REPLICA_COUNTS: [&str; 5] = [
     "default.replication.factor",
     "offsets.topic.replication.factor",
@@ -19,7 +20,7 @@ const REPLICA_COUNTS: [&str; 5] = [
     "transaction.state.log.min.isr",
 ];
 
-/// The first broker id that ZooKeeper generates. Single-broker set-ups often pin it.
+/// The first broker id that Kafka in ZooKeeper mode generates. Single-broker configurations often set it explicitly.
 const FIRST_GENERATED_ID: i32 = 1001;
 
 /// Whether the configuration has neither roles nor a quorum.
@@ -62,7 +63,7 @@ pub(super) fn translate_host_and_port(draft: &mut UnvalidatedNodeConfig) {
     draft.set_default("listeners", &address, "host.name and port");
 }
 
-/// Makes the node a broker and the only controller.
+/// Completes a configuration that has no roles, so that the node runs as a broker and as the cluster's only controller.
 pub(super) fn complete(draft: &mut UnvalidatedNodeConfig) -> anyhow::Result<()> {
     let is_zookeeper_mode = draft.has("zookeeper.connect");
     for key in REPLICA_COUNTS {

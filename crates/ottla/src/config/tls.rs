@@ -20,7 +20,7 @@ const CIPHER_SUITES: &str = "ssl.cipher.suites";
 /// The obsolete SSL and TLS protocol names that Java accepts and Ottla does not support.
 const OBSOLETE_PROTOCOLS: [&str; 5] = ["SSLv2Hello", "SSLv2", "SSLv3", "TLSv1", "TLSv1.1"];
 
-/// Reads the TLS settings of `reader`'s listener. `own` reads only the keys set for that listener.
+/// Reads the TLS settings of the listener that `reader` is for.
 pub(super) fn tls(reader: &ConfigReader<'_>, client_auth: ClientAuth) -> anyhow::Result<TlsSettings> {
     let trust = trust_store(reader)?;
     ensure!(
@@ -103,7 +103,8 @@ fn cipher_suites(reader: &ConfigReader<'_>, versions: &[TlsVersion]) -> anyhow::
     Ok(usable)
 }
 
-/// One warning for each list of protocols or cipher suites that has entries which are skipped.
+/// Returns one warning for each configured list of TLS protocols or cipher suites that has unsupported entries, which
+/// are skipped.
 pub(super) fn warnings(properties: &Properties) -> Vec<String> {
     let suites: Vec<String> = TlsVersion::ALL.into_iter().flat_map(cipher_suite_names).collect();
     let warning = |(key, value): (&String, &String)| {

@@ -2,7 +2,8 @@
 
 use metadata::configs::{IGNORED_CONFIGS, KNOWN_BUT_ABSENT, NODE_CONFIGS, TOPIC_CONFIGS};
 
-/// Prefixes of vendors' and plugins' keys that begin like, or resemble, one of Kafka's.
+/// The prefixes of configuration keys that belong to other vendors and plugins. They resemble Kafka's keys, and must
+/// not be reported as misspellings.
 const VENDOR_PREFIXES: [&str; 12] = [
     "client.quota.callback.",
     "confluent.",
@@ -75,9 +76,9 @@ const CRITICAL_PREFIXES: [&str; 11] = [
     "super.users",
 ];
 
-/// The most edits by which a misspelt key differs from the real one.
+/// The maximum edit distance at which an unknown configuration key counts as a misspelling of a known one.
 const MAX_TYPOS: usize = 2;
-/// The longest key that is compared with the known ones.
+/// The maximum length of an unknown configuration key that is checked for being a misspelling.
 const MAX_KEY_BYTES: usize = 200;
 
 fn known_keys() -> impl Iterator<Item = &'static str> {
@@ -85,7 +86,7 @@ fn known_keys() -> impl Iterator<Item = &'static str> {
     defined.chain(KNOWN_BUT_ABSENT.iter().copied())
 }
 
-/// The node key of which `key` is probably a misspelling.
+/// The known configuration key of which `key` is probably a misspelling.
 pub(super) fn misspelling_of(key: &str) -> Option<&'static str> {
     if key.len() > MAX_KEY_BYTES {
         return None;

@@ -1,4 +1,4 @@
-//! The controller role: its Raft node and services on its internal port.
+//! The controller role: its Raft node, and the services on the controller listener.
 
 use std::time::Duration;
 
@@ -17,14 +17,14 @@ use transport::NodeSecurity;
 use super::{auto_join, quorum_watch};
 use crate::config::{ControllerSettings, NodeConfig};
 
-/// A controller and its port.
+/// A running controller and the server for its listener.
 pub(super) struct RunningController {
     handle: ControllerHandle,
     port: JoinHandle<()>,
     stop_port: CancellationToken,
 }
 
-/// Binds the internal port, starts the controller and serves.
+/// Binds the controller listener, starts the controller and serves its gRPC services.
 pub(super) async fn start(
     node: &NodeConfig,
     settings: &ControllerSettings,

@@ -1,7 +1,8 @@
 //! Sizes the kernel's table of this process's file descriptors at the start.
 //!
-//! Linux doubles the table when it is full. In a process with threads, whoever opens or accepts then waits for an RCU grace
-//! period: each time, a burst of connections holds up a worker and its clients for tens of milliseconds. The table never shrinks.
+//! Linux doubles the table when it is full. In a process with threads, the thread that opens a file or accepts a
+//! connection then waits for an RCU grace period. During a burst of connections, each doubling delays a worker thread
+//! and its clients by tens of milliseconds. The table never shrinks.
 
 /// The maximum number of entries to preallocate in the file descriptor table. A table of this size takes 1 MiB of
 /// kernel memory.

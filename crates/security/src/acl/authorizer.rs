@@ -53,22 +53,22 @@ pub enum AuthorizationDecision<'a> {
     Allowed {
         /// The ACL's pattern type.
         pattern_type: PatternType,
-        /// The ACL's resource.
+        /// The resource name or prefix in the ACL that allows the operation.
         name: &'a str,
         /// The ACL's principal.
         principal: &'a Principal,
-        /// The matching rule.
+        /// The host, operation and permission of the ACL that allows the operation.
         rule: &'a AclEntry,
     },
-    /// An ACL denies it.
+    /// An ACL denies the operation.
     Denied {
         /// The ACL's pattern type.
         pattern_type: PatternType,
-        /// The ACL's resource.
+        /// The resource name or prefix in the ACL that denies the operation.
         name: &'a str,
         /// The ACL's principal.
         principal: &'a Principal,
-        /// The matching rule.
+        /// The host, operation and permission of the ACL that denies the operation.
         rule: &'a AclEntry,
     },
     /// The resource has ACLs, but none allows this operation for this client.
@@ -179,7 +179,7 @@ impl Authorizer {
     }
 }
 
-/// The rules that apply to the client: those for its principal, and those for the wildcard principal.
+/// The ACL entries that apply to the client: those for its principal, and those for the wildcard principal.
 fn rules_for<'a>(
     rules: &'a AclsByPrincipal,
     client: AclSubject<'_>,

@@ -30,7 +30,7 @@ pub enum InvalidBinding {
     /// The resource name is empty.
     #[error("the resource's name is empty")]
     EmptyName,
-    /// The cluster resource has the wrong name.
+    /// The ACL is for the cluster resource, but its resource name is not `kafka-cluster`.
     #[error("a CLUSTER resource is named {CLUSTER:?}, not {0:?}")]
     NotTheCluster(String),
     /// The host is not an address, a network or `*`.

@@ -5,11 +5,11 @@ use super::{ANY_NAME, AclBinding, Operation, PatternType, Permission, ResourceTy
 /// How a filter's resource name is matched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PatternFilter {
-    /// ACLs of any pattern with exactly this name.
+    /// Selects ACLs with exactly this resource name, whatever their pattern type.
     Any,
     /// ACLs that apply to the resource with this name: literal, wildcard and prefixed ones.
     Match,
-    /// ACLs of this pattern with exactly this name.
+    /// Selects ACLs with this pattern type and exactly this resource name.
     Exactly(PatternType),
 }
 
@@ -28,7 +28,7 @@ pub struct AclFilter {
     pub host: Option<String>,
     /// The operation.
     pub operation: Option<Operation>,
-    /// Allow or deny.
+    /// Whether to select ALLOW or DENY ACLs.
     pub permission: Option<Permission>,
 }
 

@@ -199,7 +199,8 @@ impl AclSet {
         })
     }
 
-    /// Returns every ACL pattern that matches a resource, together with its rules.
+    /// Returns every resource pattern (literal, wildcard or prefix) that matches a resource, together with its ACL
+    /// entries.
     pub(super) fn about<'a>(
         &'a self,
         resource_type: ResourceType,
@@ -237,7 +238,8 @@ impl AclEntry {
     }
 }
 
-/// An iterator over the keys that are prefixes of a name, longest first.
+/// An iterator over the prefixed ACL patterns that match a resource name, longest first. The patterns are the keys of
+/// an ordered map.
 ///
 /// Each step finds the greatest key that is not above the remaining name. That key is either a prefix, or its common
 /// prefix with the name bounds the length of the next match.

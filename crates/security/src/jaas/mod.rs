@@ -28,7 +28,8 @@ pub enum InvalidJaas {
     /// The control flag is missing or unknown.
     #[error("expected required, requisite, sufficient or optional after the login module's class name")]
     Flag,
-    /// A word without `="…"`, by its position among the options. The word may be the rest of an unquoted password.
+    /// An option has no `="…"` value. It is identified by its position, because the word may be the rest of an unquoted
+    /// password.
     #[error("option number {0} has no value: expected NAME=\"VALUE\", with quotes around the whole value")]
     NoValue(usize),
     /// A quote that is not closed.
@@ -40,7 +41,7 @@ pub enum InvalidJaas {
     /// A `/*` without `*/`.
     #[error("a comment is not closed: add */")]
     OpenComment,
-    /// A file has something other than a section, or a section is not closed.
+    /// The JAAS file has text outside of a section, or a section is not closed.
     #[error("expected a section: NAME {{ MODULE required NAME=\"VALUE\"; }};")]
     Section,
     /// A file has two sections of one name.
@@ -86,7 +87,7 @@ impl LoginModule {
         Ok(Self { class, options })
     }
 
-    /// The module as a value of `sasl.jaas.config`.
+    /// Formats the login module as a value of `sasl.jaas.config`.
     pub fn to_config(&self) -> Secret {
         let quoted = |text: &str| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""));
         let options = self.options.iter();

@@ -12,9 +12,9 @@ use super::{KerberosError, KerberosName, Keytab, LocalNameRules, ReplayCache, Se
 /// A listener's Kerberos settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KerberosSettings {
-    /// The login module's `keyTab`.
+    /// The keytab file's path, from the JAAS option `keyTab`.
     pub keytab: PathBuf,
-    /// The login module's `principal`.
+    /// The service principal that clients' tickets must be for, from the JAAS option `principal`.
     pub service: ServicePrincipal,
     /// `sasl.kerberos.principal.to.local.rules`.
     pub rules: LocalNameRules,
@@ -25,9 +25,10 @@ pub struct KerberosSettings {
 /// The principals whose tickets a listener accepts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ServicePrincipal {
-    /// One principal.
+    /// Only tickets for this service principal are accepted.
     Exact(KerberosName),
-    /// The keytab's principals whose first component is this service name.
+    /// Tickets are accepted for any principal in the keytab whose first component is this service name, whatever its
+    /// host.
     AnyHost(String),
 }
 
@@ -49,7 +50,8 @@ impl fmt::Display for ServicePrincipal {
     }
 }
 
-/// Verifies a client's first token. `now` is the time since the Unix epoch. `replays` is locked only after decryption.
+/// Verifies the Kerberos ticket and authenticator in a client's first GSS-API token. `now` is the time since the Unix
+/// epoch. The replay cache is locked only after decryption.
 pub fn accept(
     token: &[u8],
     settings: &KerberosSettings,

@@ -19,7 +19,8 @@ const MAX_WRAP_BYTES: usize = 4096;
 pub struct SecurityContext {
     user: String,
     key: KerberosKey,
-    /// [`ACCEPTOR_SUBKEY`] if the broker chose the key, or else 0.
+    /// The flag bit for GSS-API wrap tokens that says whose key protects them: [`ACCEPTOR_SUBKEY`] if the broker chose
+    /// the key, or else 0.
     key_flag: u8,
     sequence_number: u32,
     mutual_response: Option<Vec<u8>>,

@@ -12,7 +12,8 @@ use super::KerberosError;
 const BLOCK: usize = 16;
 type AesBlock = [u8; BLOCK];
 
-/// What a key is used for. Each usage derives its own keys.
+/// The Kerberos key usage numbers (RFC 4120), which say what kind of message a key protects. Separate keys are derived
+/// for each usage.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum KeyUsage {
     Ticket = 2,
@@ -22,7 +23,8 @@ pub(super) enum KeyUsage {
     InitiatorWrap = 24,
 }
 
-/// The last byte of a key derivation's label.
+/// The kind of key that is derived for a key usage (RFC 3961): for checksums, encryption or integrity. Its value is the
+/// last byte of the derivation constant.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum DerivedKeyKind {
     Checksum = 0x99,
@@ -140,7 +142,7 @@ impl KerberosKey {
         [ciphertext, mac].concat()
     }
 
-    /// Returns `None` if the integrity check fails.
+    /// Decrypts a Kerberos ciphertext. Returns `None` if the integrity check fails.
     pub(super) fn decrypt(&self, usage: KeyUsage, data: &[u8]) -> Option<Vec<u8>> {
         let length = data
             .len()

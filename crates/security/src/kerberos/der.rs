@@ -33,7 +33,7 @@ pub(super) fn take<'a>(input: &mut &'a [u8], tag: u8) -> Option<&'a [u8]> {
     Some(content)
 }
 
-/// The content of the element that `input` begins with.
+/// Returns the content of the DER element at the start of `input`, if it has this tag.
 pub(super) fn content(mut input: &[u8], tag: u8) -> Option<&[u8]> {
     take(&mut input, tag)
 }

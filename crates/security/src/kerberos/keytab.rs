@@ -27,7 +27,7 @@ pub enum InvalidKeytab {
     /// An incomplete or malformed entry at this offset.
     #[error("the entry at byte {0} is damaged; export the keytab again")]
     Damaged(usize),
-    /// No entry for the service.
+    /// The keytab has no entry for the configured service principal.
     #[error("the keytab has no key for {service}, only for [{found}]; correct the principal option")]
     NoPrincipal {
         /// The configured principal.
@@ -92,8 +92,8 @@ impl Keytab {
         })
     }
 
-    /// The keys that may have encrypted a ticket. An entry with key version 0 matches any key version, and old-format
-    /// entries store only the low byte of the key version.
+    /// The keytab's keys that may have encrypted a ticket. An entry with key version 0 matches any key version, and
+    /// old-format entries store only the low byte of the key version.
     pub(super) fn keys(
         &self,
         service: &KerberosName,

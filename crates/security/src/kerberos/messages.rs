@@ -43,11 +43,11 @@ pub struct TicketContents {
     pub(super) has_unchecked_transit: bool,
 }
 
-/// A decrypted authenticator.
+/// A decrypted Kerberos authenticator, with which a client proves that it holds the ticket's session key.
 #[derive(Debug)]
 pub struct Authenticator<'a> {
     pub(super) client: KerberosName,
-    /// Seconds since the Unix epoch.
+    /// The client's timestamp, in seconds since the Unix epoch.
     pub(super) time: i64,
     /// The timestamp exactly as the client encoded it. The broker's `KRB_AP_REP` response echoes it.
     time_text: &'a [u8],

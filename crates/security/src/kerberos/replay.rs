@@ -7,8 +7,8 @@ use ring::digest::{SHA256, digest};
 
 use super::KerberosName;
 
-/// The maximum number of cached authenticators. They take about 30 MB, and allow 800 logins a second at the usual clock
-/// skew limit.
+/// The maximum number of Kerberos authenticators in the replay cache. They take about 30 MB, and allow 800 logins a
+/// second at the usual clock skew limit.
 const CAPACITY: usize = 250_000;
 const CLIENT_BUCKETS: u64 = 1 << 16;
 
@@ -22,11 +22,14 @@ pub struct ReplayCache {
     /// The cached authenticators. Each entry has the timestamp in microseconds, the digest and the hash bucket of the
     /// client.
     seen: BTreeSet<(i64, [u8; 16], u16)>,
-    /// The same entries, by hash bucket.
+    /// The cached authenticators, grouped by a hash of the client's name, so that the busiest client's oldest entry can
+    /// be evicted.
     by_bucket: BTreeMap<u16, BTreeSet<(i64, [u8; 16])>>,
-    /// The non-empty hash buckets, ordered by their number of entries.
+    /// The size and id of each non-empty bucket of cached authenticators, in size order, for finding the client that
+    /// has the most.
     by_size: BTreeSet<(usize, u16)>,
-    /// For each hash bucket of clients, the timestamp of the newest authenticator that was evicted.
+    /// For each bucket of clients (by a hash of the name), the timestamp of the newest authenticator that was evicted.
+    /// Authenticators up to that time are rejected, because a replay could not be detected.
     dropped: BTreeMap<u16, i64>,
     buckets: RandomState,
 }

@@ -23,7 +23,7 @@ struct LocalNameRule {
     format: String,
     filter: Option<Regex>,
     substitution: Option<(Regex, String)>,
-    /// How many matches are substituted; 0 for all.
+    /// How many matches of the rule's `s/…/…/` pattern are replaced. 0 means all (the `g` flag).
     limit: usize,
     convert_case: fn(&str) -> String,
 }

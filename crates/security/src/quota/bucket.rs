@@ -25,7 +25,8 @@ impl MutationTokenBucket {
         }
     }
 
-    /// Deducts `amount`, even if that overdraws the bucket. A client in debt may not start another mutation.
+    /// Deducts `amount` tokens, even if that overdraws the bucket. A client may not start another mutation while its
+    /// bucket is overdrawn.
     pub fn take(&mut self, amount: f64, rate: f64, now: Instant) {
         self.fill(rate, now);
         self.left -= amount;

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use imbl::OrdMap;
 
-/// One part of a quota's entity.
+/// The value of one component (user, client id or IP address) of a quota entity: a name, or the default.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum QuotaEntityName {
     /// The default, which applies unless a more specific quota is set.
@@ -66,7 +66,8 @@ impl QuotaKey {
     }
 }
 
-/// The fractional part tolerated in an integer quota, as in Kafka. Clients compute these values in floating point.
+/// The largest fractional part that is tolerated in a quota that must be an integer, as in Kafka. Clients compute these
+/// values in floating point.
 const TOLERANCE: f64 = 1e-6;
 
 /// A cluster's quotas, by entity. Entities without quotas are omitted.

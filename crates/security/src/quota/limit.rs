@@ -2,7 +2,7 @@
 
 use super::{QuotaEntity, QuotaEntityName, QuotaKey, QuotaSet};
 
-/// The group of clients that share one limit.
+/// The set of clients that share one quota limit, identified by user and client id.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct QuotaScope {
     /// The user, or `None` for all users.

@@ -8,14 +8,15 @@ use super::bucket::MutationTokenBucket;
 use super::limit::{EffectiveQuota, QuotaScope};
 use super::windows::{RateWindows, WINDOW, WINDOWS};
 
-/// The maximum throttle time for the request time quota: one window.
+/// The maximum throttle time for the `request_percentage` quota: one quota window, as in Kafka.
 const LONGEST_FOR_TIME: Duration = WINDOW;
 /// The burst allowed to an idle client, expressed as time at its quota rate: the length of all complete quota windows.
 const AT_ONCE: Duration = Duration::from_secs(WINDOWS as u64 - 1);
-/// Idle entries are evicted when the entry count has doubled since the last eviction and is at least this large.
+/// The minimum number of tracked quota usage entries at which idle ones are evicted. Eviction runs when the count has
+/// doubled since the last eviction.
 const FEW: usize = 1000;
 
-/// Whether a request is served now or must be retried.
+/// The result of a quota check: whether a request is served now or must be retried, and the throttle time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ThrottleDecision {
     /// Serve it now, then throttle the client for this long.
@@ -46,7 +47,7 @@ impl ThrottleDecision {
 pub struct QuotaUsage {
     rates: HashMap<(QuotaKey, QuotaScope), RateWindows>,
     changes: HashMap<QuotaScope, MutationTokenBucket>,
-    /// The entry count that triggers the next eviction of idle entries.
+    /// The number of tracked clients at which the entries of idle clients are next evicted.
     room: usize,
 }
 
@@ -85,14 +86,14 @@ impl QuotaUsage {
         ThrottleDecision::Later(wait.min(WINDOW * WINDOWS))
     }
 
-    /// The amount that a client may still use in one burst.
+    /// The amount, such as bytes, that a client may still use at once without exceeding its quota.
     pub fn left(&mut self, key: QuotaKey, limit: &EffectiveQuota, now: Instant) -> f64 {
         let windows = self.rates.get_mut(&(key, limit.sharers.clone()));
         let used = windows.map_or(0.0, |windows| windows.used(now));
         (limit.rate * AT_ONCE.as_secs_f64() - used).max(0.0)
     }
 
-    /// The token bucket for controller mutations.
+    /// Returns the token bucket that tracks the controller mutation quota of the clients that share this limit.
     pub fn changes(&mut self, limit: &EffectiveQuota, now: Instant) -> &mut MutationTokenBucket {
         self.make_room(now);
         self.changes

@@ -10,10 +10,12 @@ use crate::Secret;
 use crate::kerberos::{KerberosError, SecurityContext};
 use crate::scram::{ScramChallenge, ScramCredential, ScramMechanism, ScramServer};
 
-/// A lookup that the exchange needs before it can continue. It may be slow.
+/// A credential lookup or verification that the caller must perform before a SASL exchange can continue. It may be
+/// slow.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CredentialLookupRequest {
-    /// Look up the user's credential ([`scram::credential_for`](crate::scram::credential_for)) and generate a nonce.
+    /// The exchange needs the user's SCRAM credential ([`scram::credential_for`](crate::scram::credential_for)) and a
+    /// new nonce.
     Credential {
         /// The user name.
         user: String,
@@ -27,7 +29,7 @@ pub enum CredentialLookupRequest {
         /// The password to verify.
         password: Secret,
     },
-    /// Validate this token.
+    /// The exchange needs this OAuth bearer token to be validated.
     Token(Secret),
     /// Verify the ticket in this GSS-API token ([`kerberos::accept`](crate::kerberos::accept)).
     Ticket(Vec<u8>),
@@ -36,18 +38,18 @@ pub enum CredentialLookupRequest {
 /// The result of a [`CredentialLookupRequest`].
 #[derive(Clone, Debug)]
 pub enum CredentialLookupResult {
-    /// The result of [`CredentialLookupRequest::Credential`].
+    /// The user's SCRAM credential and a nonce, in response to [`CredentialLookupRequest::Credential`].
     Credential {
         /// The user's credential, or a decoy if the user does not exist.
         credential: ScramCredential,
         /// The server's nonce: printable ASCII without commas, never used before.
         nonce: String,
     },
-    /// The result of [`CredentialLookupRequest::Password`].
+    /// Whether the password is correct, in response to [`CredentialLookupRequest::Password`].
     Password(PasswordCheckResult),
-    /// The result of [`CredentialLookupRequest::Token`].
+    /// The result of validating an OAuth bearer token, in response to [`CredentialLookupRequest::Token`].
     Token(Result<Token, TokenError>),
-    /// The result of [`CredentialLookupRequest::Ticket`].
+    /// The result of verifying a Kerberos ticket, in response to [`CredentialLookupRequest::Ticket`].
     Ticket(Result<Box<SecurityContext>, KerberosError>),
 }
 
@@ -60,14 +62,14 @@ pub enum PasswordCheckResult {
     Wrong,
 }
 
-/// The state of an exchange.
+/// The server-side state of one SASL exchange.
 #[derive(Debug)]
 pub(super) enum SaslExchange {
     /// No message has been received yet.
     Begun(SaslMechanism),
     /// The user's credential is being looked up.
     Asked(ScramServer),
-    /// The client has to prove its password.
+    /// The SCRAM challenge was sent, and the client must respond with its proof.
     Challenged(Box<ScramChallenge>),
     /// This user's password is being checked.
     Named(String),
@@ -79,7 +81,7 @@ pub(super) enum SaslExchange {
     VerifyingTicket,
     /// The broker has authenticated itself, and the client must acknowledge that with an empty message.
     MutualResponseSent(Box<SecurityContext>),
-    /// The client has to choose a security layer.
+    /// The broker has offered its GSSAPI security layers, and the client must choose one.
     LayersOffered(Box<SecurityContext>),
 }
 
@@ -88,7 +90,7 @@ pub(super) enum SaslExchange {
 pub(super) enum ExchangeStep {
     /// Send this challenge and wait for the client's response.
     Say(SaslExchange, Vec<u8>),
-    /// Perform this lookup.
+    /// The caller must perform this credential lookup, and then continue the exchange with its result.
     Ask(SaslExchange, CredentialLookupRequest),
     /// The client is authenticated.
     Proved(AuthenticatedUser),
@@ -98,7 +100,7 @@ pub(super) enum ExchangeStep {
 #[derive(Debug)]
 pub(super) struct AuthenticatedUser {
     pub(super) user: String,
-    /// The last message to the client; may be empty.
+    /// The SASL mechanism's final message to the client, which may be empty.
     pub(super) last: Vec<u8>,
     /// The remaining lifetime of the credential, if it expires.
     pub(super) valid_for: Option<Duration>,
@@ -178,7 +180,7 @@ impl SaslExchange {
         ExchangeStep::Say(Self::LayersOffered(context), offer)
     }
 
-    /// Continues with the result of the lookup.
+    /// Continues the SASL exchange with the result of the credential lookup that it requested.
     pub(super) fn learn(self, finding: CredentialLookupResult) -> Result<ExchangeStep, LoginFailureReason> {
         match (self, finding) {
             (Self::Asked(server), CredentialLookupResult::Credential { credential, nonce }) => {

@@ -52,7 +52,7 @@ pub enum SaslFraming {
 pub enum LoginAction {
     /// Send the usual ApiVersions response.
     Versions,
-    /// Accept the mechanism.
+    /// Send a SaslHandshake response that accepts the requested mechanism.
     Handshake,
     /// Send this challenge and wait for the client's response.
     Say(Vec<u8>),
@@ -79,7 +79,7 @@ pub struct AuthenticatedSession {
     renewed: Option<Instant>,
 }
 
-/// The login of one connection.
+/// The SASL authentication state machine of one connection.
 #[derive(Debug)]
 pub struct LoginStateMachine {
     settings: Arc<SaslSettings>,
@@ -92,7 +92,7 @@ pub struct LoginStateMachine {
 enum LoginState {
     /// The client may send ApiVersions or SaslHandshake.
     Begun,
-    /// The client has sent ApiVersions.
+    /// The client has sent ApiVersions, and must send SaslHandshake next.
     Versioned,
     /// SASL tokens are being exchanged.
     Exchange {

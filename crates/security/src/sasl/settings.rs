@@ -54,7 +54,7 @@ impl SaslMechanism {
     }
 }
 
-/// A listener's settings.
+/// A listener's SASL settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SaslSettings {
     /// `sasl.enabled.mechanisms`, in their order.
@@ -95,7 +95,8 @@ pub struct OAuthBearerSettings {
 }
 
 impl SaslSettings {
-    /// Checks a PLAIN login: against the listener's own users or, if it has none, against the cluster's.
+    /// Checks a PLAIN login against the users in the listener's JAAS configuration or, if it has none, against the
+    /// SCRAM credentials in the cluster's metadata.
     pub fn check_password(&self, cluster: &ScramCredentials, user: &str, password: &Secret) -> PasswordCheckResult {
         let right = match &self.plain_users {
             Some(users) => users.get(user).is_some_and(|expected| {

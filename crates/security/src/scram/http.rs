@@ -16,7 +16,7 @@ pub const MECHANISMS: &str = "ottla-sasl-mechanisms";
 /// unauthenticated client.
 const MAX_BYTES: usize = 2048;
 
-/// The parameters of one header.
+/// The parameters of an HTTP authentication header that carries a SCRAM message (RFC 7804).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuthHeaderParameters {
     /// The id that the server gave the exchange. The first message has none.
@@ -42,7 +42,8 @@ impl AuthHeaderParameters {
         })
     }
 
-    /// The value of `Authorization` or `WWW-Authenticate`.
+    /// Formats the parameters after the SCRAM scheme name, as the value of an `Authorization` or `WWW-Authenticate`
+    /// header.
     pub fn with_scheme(&self, mechanism: ScramMechanism) -> String {
         format!("{} {self}", mechanism.name())
     }

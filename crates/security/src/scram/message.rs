@@ -23,7 +23,7 @@ pub enum ScramError {
     /// The client's proof is invalid: the password is wrong, or the user does not exist.
     #[error("wrong password, or no such user")]
     Proof,
-    /// The server does not know the password.
+    /// The server's final signature is invalid, which means that the server does not have the user's credential.
     #[error("the server did not prove that it knows the password")]
     Server,
     /// A message arrived that the exchange does not expect, such as one after its end.

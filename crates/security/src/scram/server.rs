@@ -5,7 +5,7 @@ use subtle::ConstantTimeEq;
 use super::message::{ClientFinal, ClientFirst, decode, encode};
 use super::{ScramCredential, ScramError, ScramMechanism};
 
-/// An exchange after the client-first message.
+/// The server side of a SCRAM exchange that has received the client-first message.
 #[derive(Clone)]
 pub struct ScramServer {
     mechanism: ScramMechanism,

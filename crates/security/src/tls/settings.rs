@@ -9,7 +9,7 @@ use crate::Secret;
 pub enum KeyStore {
     /// `ssl.keystore.location`: a JKS, PKCS12 or PEM file.
     File(PathBuf),
-    /// `ssl.keystore.key` and `ssl.keystore.certificate.chain`.
+    /// PEM text in the configuration: `ssl.keystore.key` and `ssl.keystore.certificate.chain`.
     Inline {
         /// The private key.
         key: Secret,
@@ -125,9 +125,9 @@ pub struct CertificateRenewalPolicy {
 pub struct NodeTlsSettings {
     /// The node's own certificate, and the cluster's CA.
     pub tls: TlsSettings,
-    /// The stage of the migration to TLS.
+    /// The stage of the cluster's rolling migration from plaintext to TLS between nodes.
     pub step: PlaintextToTlsMigrationStage,
-    /// `node.id`, which the certificate must name.
+    /// This node's `node.id`, which must match the node id in its certificate.
     pub node_id: i32,
     /// The hosts that the node advertises to other nodes.
     pub hosts: Vec<String>,

@@ -1,8 +1,8 @@
 //! Keeps the pages of other sites from using a visitor's browser against gRPC, `/metrics` and `/readyz`, on every port.
 //!
-//! A page can make a browser send two kinds of request here. Across sites it can send a simple request, which cannot have gRPC's
-//! content type. With DNS rebinding it can send any request, but only over HTTP/1.1 and under its own host name, and the browser
-//! adds `AppendOrigin` to every POST. The console has its own, stricter check.
+//! A page can make a browser send two kinds of request here. Across sites it can send a simple request, which cannot
+//! have gRPC's content type. With DNS rebinding it can send any request, but only over HTTP/1.1 and under its own host
+//! name, and the browser adds `Origin` to every POST. The console has its own, stricter check.
 
 use std::net::IpAddr;
 
@@ -32,7 +32,8 @@ fn check_grpc<B>(request: &http::Request<B>) -> Result<(), (StatusCode, &'static
     if request.method() != Method::POST {
         return Err((StatusCode::METHOD_NOT_ALLOWED, "a gRPC request uses POST\n"));
     }
-    // A gRPC-Web proxy passes `AppendOrigin` on, over HTTP/2. Browsers use HTTP/2 only with TLS, which rules out DNS rebinding.
+    // A gRPC-Web proxy passes `Origin` on, over HTTP/2. Browsers use HTTP/2 only with TLS, which rules out DNS
+    // rebinding.
     if request.version() != Version::HTTP_2 && request.headers().contains_key(header::ORIGIN) {
         return Err((StatusCode::FORBIDDEN, "web pages cannot call gRPC methods\n"));
     }

@@ -45,8 +45,8 @@ struct HttpRouteState {
     readiness: ReadinessProbe,
 }
 
-/// Builds the router for a node's HTTP endpoints and `grpc`. An unknown path gives 404, or UNIMPLEMENTED for a gRPC
-/// call.
+/// Builds the router for a node's HTTP endpoints and the gRPC services in `grpc`. An unknown path gives 404, or
+/// UNIMPLEMENTED for a gRPC call.
 pub fn router(
     metrics: impl Into<MetricsPage>,
     readiness: ReadinessProbe,

@@ -1,4 +1,4 @@
-//! The content of `/metrics`: the recorder's metrics and transient series.
+//! The content of `/metrics`: the metrics recorder's series, and series that can disappear with their topics or groups.
 
 use std::{borrow::Cow, fmt::Write, sync::Arc, time::Duration};
 
@@ -25,7 +25,7 @@ pub fn recorder() -> PrometheusRecorder {
         .build_recorder()
 }
 
-/// The source of the `/metrics` page. Clones share the metrics.
+/// Renders the `/metrics` page from the metrics recorder and any additional collectors. Clones share the metrics.
 #[derive(Clone, Debug)]
 pub struct MetricsPage {
     recorder: PrometheusHandle,

@@ -1,4 +1,5 @@
-//! The place of a connection under its port's client limits, from the accept until it closes or proves to be a node's.
+//! Counts a connection against its listener's client connection limits, from when it is accepted until it closes or
+//! turns out to come from a cluster node.
 
 use std::future::pending;
 use std::net::IpAddr;
@@ -17,7 +18,7 @@ use super::overflow::OverLimitConnections;
 use super::peer_policy::InterNodeAccessError;
 use super::{ClientServices, DRAIN, ListenerServices, Peer};
 
-/// Why a connection may not use the client services.
+/// Why a connection may not send client requests on this listener.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(super) enum ClientAdmissionError {
     #[error(
@@ -33,8 +34,9 @@ pub(super) enum ClientAdmissionError {
     Denied(InterNodeAccessError),
 }
 
-/// A connection's place under the client connection limits or in the overflow reserve. It is held until the connection
-/// closes or is identified as coming from a cluster node.
+/// The slot that a connection occupies: a normal one under the client connection limits, or one of the few spare slots
+/// in which a connection above the limits may wait to be identified as a cluster node's. It is released when the
+/// connection closes or is so identified.
 #[derive(Debug)]
 enum ConnectionLimitSlot {
     Client {
@@ -57,8 +59,8 @@ pub(super) struct ConnectionAdmission {
 }
 
 impl ConnectionAdmission {
-    /// Admits a connection, and returns a future that completes when the connection must be closed. Admission can fail
-    /// only on a port that does not also serve cluster nodes.
+    /// Counts a new connection against the client connection limits, and returns a future that completes when the
+    /// connection must be closed. It can fail only on a listener that does not also serve cluster nodes.
     pub(super) fn new(
         services: &ListenerServices,
         overflow: &OverLimitConnections,
@@ -97,7 +99,7 @@ impl ConnectionAdmission {
         }))
     }
 
-    /// The client services, if `peer` may use them.
+    /// Returns the listener's services for clients, if `peer` is allowed to use them.
     pub(super) fn client<'a>(
         &self,
         services: &'a ListenerServices,
@@ -155,7 +157,8 @@ impl ConnectionAdmission {
         self.is_node.cancelled().await;
     }
 
-    /// Completes when the port disconnects its clients, if this is a client connection.
+    /// Completes when the listener starts disconnecting its clients for shutdown. It never completes for a cluster
+    /// node's connection.
     pub(super) async fn clients_stopped(&self, services: &ListenerServices) {
         if let (Some(clients), None) = (&services.clients, &self.rejection) {
             clients.stop.cancelled().await;

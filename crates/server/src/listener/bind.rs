@@ -8,7 +8,7 @@ use tokio::net::{TcpListener, lookup_host};
 
 use transport::HostPort;
 
-/// Connections that the kernel may hold until they are accepted.
+/// The listen backlog: how many connections the kernel may queue until they are accepted.
 const BACKLOG: i32 = 1024;
 
 /// A listener that could not be opened.

@@ -41,7 +41,7 @@ impl Default for ConnectionLimits {
 
 /// Provides the current metadata image, which holds the connection limits that were set at runtime.
 pub trait MetadataImageSource: std::fmt::Debug + Send + Sync + 'static {
-    /// The latest image.
+    /// The latest metadata image.
     fn current(&self) -> Arc<ClusterImage>;
 }
 
@@ -74,7 +74,7 @@ pub(super) enum ConnectionRejection {
     TooFast(f64),
 }
 
-/// The number of tracked addresses at which idle ones are evicted.
+/// The number of client addresses with a tracked connection rate at which idle ones are evicted.
 const ADDRESSES: usize = 10_000;
 
 /// Counts open connections; shared by the listeners of a broker.
@@ -168,7 +168,8 @@ impl ConnectionLimiter {
         }
     }
 
-    /// The number of connections that the available file descriptors allow.
+    /// The maximum number of connections that fit in the process's file descriptor limit, after reserving descriptors
+    /// for the logs.
     fn room(&self) -> usize {
         let (Some((limit, broker)), Some((images, _))) = (self.descriptors, &self.live) else {
             return usize::MAX;
@@ -195,7 +196,8 @@ impl ConnectionLimiter {
         &self.limits
     }
 
-    /// Records a new connection and returns the delay before the next accept.
+    /// Records a new connection, and returns how long to wait before the next accept in order to stay within
+    /// `max.connection.creation.rate`.
     pub(super) fn pace(&self) -> Duration {
         let now = Instant::now().into_std();
         let wait = |recent: &mut RateWindows, rate: u32| {

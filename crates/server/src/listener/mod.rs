@@ -64,7 +64,7 @@ pub trait KafkaService: Send + Sync + 'static {
     fn serve(&self, stream: SniffedStream, peer: Peer, stop: CancellationToken) -> BoxFuture<'static, ()>;
 }
 
-/// The services that a listener provides.
+/// The services that a listener provides to clients and to other cluster nodes.
 #[derive(Debug)]
 pub struct ListenerServices {
     /// Whether the listener uses TLS.
@@ -85,7 +85,8 @@ pub struct ClientServices {
     pub gate: ConnectionLimiter,
     /// Whether clients need a certificate (`ssl.client.auth=required`).
     pub requires_certificate: bool,
-    /// Disconnects the clients. Nodes stay connected until the port stops.
+    /// The token that disconnects the clients when it is cancelled. Cluster nodes stay connected until the whole
+    /// listener stops.
     pub stop: CancellationToken,
     /// Tracks the open client connections.
     pub connections: TaskTracker,
@@ -96,7 +97,7 @@ pub struct ClientServices {
 pub struct InterNodeServices {
     /// The router for gRPC, health check and metrics requests.
     pub web: Router,
-    /// The peers that may call these services.
+    /// The policy that decides which peers count as cluster nodes and may call these services.
     pub policy: InterNodeAccessPolicy,
 }
 
@@ -179,13 +180,14 @@ struct ListenerState {
     services: ListenerServices,
     overflow: OverLimitConnections,
     stop: CancellationToken,
-    /// Cancelled when the drain timeout has expired.
+    /// The token that force-closes the remaining connections, once the time for a graceful close at shutdown has
+    /// expired.
     cut: CancellationToken,
     /// Limits log lines about connections that could not be accepted.
     rejections: LogRateLimiter,
     /// Limits log lines about clients that use the wrong protocol.
     strangers: LogRateLimiter,
-    /// Limits log lines about callers that are not nodes.
+    /// Limits log lines about peers that call inter-node services without being authorized as cluster nodes.
     denials: LogRateLimiter,
 }
 

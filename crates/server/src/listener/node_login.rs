@@ -21,7 +21,7 @@ const WRONG_CREDENTIALS: &str = "the user or the password is wrong: check userna
 pub(super) enum LoginError {
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The two nodes' configurations differ.
+    /// The login failed because the two nodes' SASL configurations do not match.
     #[error("{0}")]
     Mismatch(String),
     #[error("{0}")]

@@ -10,8 +10,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// The maximum number of connections that may wait in the overflow reserve. They use file descriptors that are not
-/// available to clients.
+/// The maximum number of connections above the client connection limits that may wait to be identified as coming from a
+/// cluster node. They use file descriptors that are not available to clients.
 const CAPACITY: usize = 48;
 /// How long a connection above the client limits may wait to be identified as a cluster node's.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -22,9 +22,9 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct OverLimitConnections(Arc<Mutex<Vec<(IpAddr, CancellationToken)>>>);
 
 impl OverLimitConnections {
-    /// Adds a connection to the overflow reserve, the few slots for connections above the listener's limit. The
-    /// connection leaves the reserve when the returned guard is dropped, and must be closed when the returned future
-    /// completes.
+    /// Lets a connection above the listener's limit wait in one of a few spare slots, in case it comes from a cluster
+    /// node. The slot is freed when the returned guard is dropped. The connection must be closed when the returned
+    /// future completes.
     pub(super) fn enter(&self, address: IpAddr) -> (DropGuard, impl Future<Output = ()> + use<>) {
         let mut waiting = self.0.lock();
         waiting.retain(|(_, evicted)| !evicted.is_cancelled());

@@ -12,7 +12,7 @@ pub struct Peer {
     pub address: SocketAddr,
     /// The certificate's principal, or `User:ANONYMOUS` if the peer presented none.
     pub principal: Principal,
-    /// Whether the peer has proved that it belongs to the cluster.
+    /// What the peer's TLS certificate proves about it being a cluster node.
     pub membership: PeerCertificateIdentity,
 }
 

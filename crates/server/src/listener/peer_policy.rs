@@ -29,7 +29,7 @@ use transport::{NodeAuthentication, InterNodeListenerSecurity, PeerCertificateId
 use super::{MetadataImageSource, Peer};
 use crate::login_failures::LoginFailures;
 
-/// The access rules of a listener's node services.
+/// Decides which peers may call a listener's inter-node gRPC services, such as replication and the controller's.
 #[derive(Debug)]
 pub struct InterNodeAccessPolicy {
     pub(super) listener: InterNodeListenerSecurity,
@@ -39,13 +39,14 @@ pub struct InterNodeAccessPolicy {
     /// users replace them.
     startup_users: (ScramCredentials, Option<Offset>),
     failures: LoginFailures,
-    /// Lets a flood of node logins occupy only one core with password hashing.
+    /// Limits password hashing for SASL logins by cluster nodes, so that a flood of logins occupies only one core.
     login_hashing: Arc<Semaphore>,
-    /// The same limit for Basic requests. It is separate, so that they cannot queue ahead of nodes' logins.
+    /// Limits password hashing for HTTP Basic requests to one core. It is separate from the limit for logins by cluster
+    /// nodes, so that these requests cannot queue ahead of them.
     basic_hashing: Arc<Semaphore>,
 }
 
-/// Why a peer may not call the node services.
+/// Why a peer may not call the gRPC services that are reserved for cluster nodes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum InterNodeAccessError {
     #[error("this listener requires TLS: set security.protocol to SSL or SASL_SSL")]
@@ -81,7 +82,7 @@ impl InterNodeAccessError {
 }
 
 impl InterNodeAccessPolicy {
-    /// The policy of a node that has no metadata.
+    /// Creates a policy that uses only the static configuration, without the users and ACLs in the cluster's metadata.
     pub fn new(listener: InterNodeListenerSecurity, authorizer: Option<Arc<Authorizer>>) -> Self {
         Self {
             listener,
@@ -109,7 +110,8 @@ impl InterNodeAccessPolicy {
         self
     }
 
-    /// Whether `peer` may call the node services. `login` is its SASL principal.
+    /// Checks that `peer` may call the gRPC services that are reserved for cluster nodes. `login` is its SASL
+    /// principal.
     pub(super) fn check_node(&self, peer: &Peer, login: Option<&Principal>) -> Result<(), InterNodeAccessError> {
         match (&self.listener.authentication, peer.membership) {
             (
@@ -255,7 +257,7 @@ fn parse_basic(authorization: &HeaderValue) -> Option<(String, Secret)> {
     is_valid.then(|| (user.to_owned(), Secret::new(password)))
 }
 
-/// Warns if the node services at `address` are open to other machines.
+/// Warns if the inter-node services at `address` can be reached from other machines without authentication.
 pub fn warn_of_exposure(listener: &InterNodeListenerSecurity, address: SocketAddr) {
     if !listener.is_authenticated() && !address.ip().is_loopback() {
         tracing::warn!(

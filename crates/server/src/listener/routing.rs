@@ -27,14 +27,14 @@ use crate::metric_names;
 
 /// The gRPC metadata key with which a broker identifies itself in a call to the admin service.
 pub const HELLO_HEADER: &str = "ottla-hello-bin";
-/// Ottla's services for clients. All its other services are for nodes.
+/// The gRPC services that clients may call. All of Ottla's other gRPC services are only for cluster nodes.
 const PUBLIC_SERVICES: [&str; 3] = ["Admin/", "Login/", "Records/"];
 
-/// Routes the requests of one connection.
+/// Routes the HTTP requests of one connection to either the client services or the inter-node services of its listener.
 pub(super) struct ConnectionRouter {
     port: Arc<ListenerState>,
     peer: Peer,
-    /// The principal of the connection's node login.
+    /// The principal from the SASL login that a cluster node performs before HTTP/2 begins, if this connection had one.
     login: Option<Principal>,
     pub(super) admission: Arc<ConnectionAdmission>,
     /// The SASL principal, if any, with which the connection was identified as coming from a cluster node. Unset until
@@ -62,7 +62,7 @@ impl ConnectionRouter {
     }
 
     /// Returns the connection's HTTP/2 flow-control windows. They are fixed before the first request, so every peer
-    /// that may act as a node gets the larger node windows.
+    /// that may be a cluster node gets the larger windows meant for replication.
     pub(super) fn windows(&self) -> Http2Windows {
         let nodes = self.port.services.nodes.as_ref();
         if nodes.is_some_and(|nodes| nodes.policy.check_node(&self.peer, self.login.as_ref()).is_ok()) {

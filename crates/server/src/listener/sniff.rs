@@ -15,11 +15,11 @@ pub(super) enum DetectedProtocol {
     Http,
     /// A TLS handshake.
     Tls,
-    /// A node's SASL login, which HTTP/2 follows.
+    /// Ottla's own SASL login between cluster nodes, after which the connection continues with HTTP/2.
     NodeLogin,
 }
 
-/// How many bytes always suffice for [`classify`].
+/// The number of initial bytes of a connection that always suffice to detect its protocol with [`classify`].
 pub(super) const ENOUGH: usize = 4;
 
 /// The first four bytes of each HTTP/1 method and of the HTTP/2 preface.

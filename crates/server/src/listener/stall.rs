@@ -8,7 +8,8 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep_until};
 
-/// How often the timeout is re-evaluated during a stall, because it may shrink.
+/// How often the stall timeout is recomputed while a peer is not reading, because the timeout may shrink when memory
+/// runs low.
 const LOOK: Duration = Duration::from_secs(1);
 
 /// Measures how long an I/O operation has made no progress.

@@ -38,8 +38,8 @@ pub enum TlsMode {
 }
 
 impl TlsMode {
-    /// The mode of a node's internal port. Plaintext is always accepted, because health checks are open to everyone.
-    /// [`InterNodeAccessPolicy`](super::InterNodeAccessPolicy) restricts all other requests.
+    /// The TLS mode of an inter-broker or controller listener. Plaintext is always accepted, because health checks are
+    /// open to everyone. [`InterNodeAccessPolicy`](super::InterNodeAccessPolicy) restricts all other requests.
     pub fn of_nodes(listener: &InterNodeListenerSecurity) -> Self {
         listener.tls.clone().map_or(Self::Never, Self::Either)
     }

@@ -22,7 +22,7 @@ use super::{ConnectionLimits, ListenerState};
 const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval and the timeout of HTTP/2 pings.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
-/// How often a node's connection is authorized again, because its streams never end.
+/// How often an open connection from another cluster node is authorized again, because its streams never end.
 const REAUTHORIZE: Duration = Duration::from_secs(5);
 /// The maximum HTTP/2 frame size. It is large, so that a record batch needs few frames.
 const MAX_FRAME_BYTES: u32 = 1 << 20;

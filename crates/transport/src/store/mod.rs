@@ -40,7 +40,7 @@ impl From<der::Error> for CertificateStoreError {
     }
 }
 
-/// What a store is opened for, with the passwords that this needs.
+/// Whether a store is opened as a key store or as a trust store, with the passwords that this needs.
 #[derive(Clone, Copy)]
 pub(crate) enum KeyStoreOrTrustStore<'a> {
     Keys {
@@ -58,7 +58,7 @@ impl<'a> KeyStoreOrTrustStore<'a> {
         }
     }
 
-    /// Returns the error for a store whose password is wrong or missing.
+    /// Returns the error for a key store or trust store whose password is wrong or missing.
     fn password_problem(self) -> CertificateStoreError {
         let key = match self {
             Self::Keys { .. } => "ssl.keystore.password",
@@ -79,7 +79,8 @@ pub struct StoreContents {
     pub(crate) keys: Vec<Result<PrivateKeyDer<'static>, CertificateStoreError>>,
     /// All certificates. Those of key entries come first.
     pub(crate) certificates: Vec<CertificateDer<'static>>,
-    /// The certificates that count in a trust store. As in Java, a key entry adds its own certificate but not its issuers.
+    /// The certificates that are trusted if this is used as a trust store. As in Java, a key entry contributes its own
+    /// certificate but not its issuers.
     pub(crate) trusted: Vec<CertificateDer<'static>>,
 }
 

@@ -32,13 +32,14 @@ pub(crate) use verifiers::{AcceptAnyServerVerifier, ClientVerifier, HostCheck, S
 
 const PEM_START: &[u8] = b"-----BEGIN ";
 
-/// The contents of a trust store.
+/// The certificates of a trust store, against which peers' certificates are verified.
 #[derive(Debug)]
 pub(crate) struct TrustAnchors {
     /// All certificates, in the order in which the store lists them.
     pub(crate) certificates: Vec<CertificateDer<'static>>,
     pinned: HashSet<Vec<u8>>,
-    /// The certificates that may issue others.
+    /// The trusted certificates that may act as CAs, as opposed to those that are trusted only as a peer's own
+    /// certificate.
     authorities: Vec<CertificateDer<'static>>,
     roots: Arc<RootCertStore>,
     /// The verifier for client certificates, or `None` if the store has no CA certificates.

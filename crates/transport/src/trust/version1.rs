@@ -12,8 +12,8 @@ use x509_parser::prelude::X509Certificate;
 use super::{TrustAnchors, check_validity, has_name_constraints, is_authority};
 use crate::validation::{ServerOrClientUsage, check_usage, parse};
 
-/// The maximum number of intermediate certificates and, below, of signature checks. These are webpki's limits, which
-/// bound the work that a peer can cause.
+/// The maximum number of intermediate certificates in a chain. This limit and the following one on signature checks are
+/// webpki's, and bound the work that a peer can cause.
 const MAX_INTERMEDIATES: u32 = 6;
 const MAX_SIGNATURES: u32 = 100;
 /// The number of fields in an X.509 version 1 certificate: serial number, signature algorithm, issuer, validity,

@@ -121,8 +121,8 @@ pub(super) fn topics(view: &AuthorizedMetadataView, include_internal: bool) -> L
     }
 }
 
-/// Adds each topic's statistics to the list. For a forwarded request (`ForwardingPolicy::Here`), only topics with a
-/// partition led by this broker are kept, and the requesting broker sums the results.
+/// Adds each topic's statistics to a topic list. If another broker forwarded the request, only topics with a partition
+/// led by this broker are kept, because that broker sums the results of all leaders.
 pub(super) fn add_stats(listed: &mut ListTopicsResponse, known: &TopicStatsByName, reach: ForwardingPolicy) {
     for topic in &mut listed.topics {
         topic.figures = known.topics.get(&topic.name).copied();

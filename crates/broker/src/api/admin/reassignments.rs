@@ -95,7 +95,8 @@ pub(super) async fn list(
 /// Replica sizes by broker, topic and partition.
 type ReplicaSizes = BTreeMap<(BrokerId, String, i32), ReplicaSize>;
 
-/// Fetches sizes concurrently from the leaders and the new replicas' brokers. Brokers that do not respond are omitted.
+/// Fetches the log sizes of the partitions being reassigned, concurrently from their leaders and from the brokers that
+/// are gaining a replica. Brokers that do not respond are omitted.
 async fn sizes(
     service: &CallerScopedBrokerService,
     under_way: &[(TopicPartition, &str, &PartitionRegistration)],
@@ -131,7 +132,8 @@ async fn sizes(
     told.into_iter().flatten().map(entry).collect()
 }
 
-/// Rejects the whole request if a partition has both explicit replicas and a replication factor or `unpin`.
+/// Rejects the whole reassignment request if a partition has an explicit replica list and also a replication factor or
+/// `unpin`, which hands the placement back to automatic balancing.
 pub(super) fn check(request: &AdminAlterReassignmentsRequest) -> Result<(), Status> {
     let ambiguous = |target: &&PartitionTarget| {
         !target.replicas.is_empty() && (target.replication_factor.is_some() || target.unpin)

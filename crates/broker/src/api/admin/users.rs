@@ -60,7 +60,7 @@ pub(super) async fn set_password(
     Ok(SetPasswordResponse { error })
 }
 
-/// Removes a user's credentials for the named mechanisms, or else for all.
+/// Removes a user's SCRAM credentials for the mechanisms in the request, or for all mechanisms if it names none.
 pub(super) async fn remove(
     service: &CallerScopedBrokerService,
     request: RemoveUserRequest,

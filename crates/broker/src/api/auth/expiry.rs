@@ -1,7 +1,8 @@
-//! When the login of an open HTTP or gRPC stream stops being valid.
+//! Detects when the login of an open HTTP or gRPC stream stops being valid.
 //!
-//! A stream's client cannot re-authenticate, so the broker does it with the credentials of the request. A valid login therefore
-//! outlasts `connections.max.reauth.ms`, and an invalid one ends within that time.
+//! A stream's client cannot re-authenticate, so the broker checks the credentials of the original request again. A
+//! stream with valid credentials therefore outlasts `connections.max.reauth.ms`, and one with invalid credentials ends
+//! within that time.
 
 use std::sync::Arc;
 use std::time::Duration;

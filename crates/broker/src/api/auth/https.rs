@@ -14,7 +14,7 @@ use rustls::crypto::CryptoProvider;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::time::timeout;
 
-/// The timeout for the whole fetch, from connecting to the last byte.
+/// The timeout for a whole HTTPS request, from connecting to the last byte of the response.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why a page could not be fetched.
@@ -32,7 +32,7 @@ pub(super) enum HttpsFetchError {
     Body(usize),
 }
 
-/// `https://host[:port]/path`.
+/// A validated URL of the form `https://host[:port]/path`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct HttpsUrl(Uri);
 
@@ -44,7 +44,7 @@ impl HttpsUrl {
     }
 }
 
-/// The certificates that this machine trusts, or those of the file that `SSL_CERT_FILE` names.
+/// The root CA certificates that this machine trusts, or those in the file that `SSL_CERT_FILE` names.
 pub(super) fn machine_roots() -> RootCertStore {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);

@@ -71,8 +71,8 @@ pub(crate) struct StaleMetadataGuard {
 }
 
 impl StaleMetadataGuard {
-    /// Creates a listener's check for stale ACLs and users. `verifier` is the listener's credential verifier if it uses
-    /// SASL.
+    /// Creates a listener's guard, which rejects requests while the broker's ACLs and users may be out of date.
+    /// `verifier` is the listener's credential verifier if it uses SASL.
     pub(crate) fn new(broker: &BrokerContext, verifier: Option<&CredentialVerifier>) -> Self {
         Self {
             images: broker.images.clone(),

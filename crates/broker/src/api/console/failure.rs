@@ -9,12 +9,12 @@ use tonic::{Code, Status};
 use crate::api::records::status::kafka_error_of;
 use crate::service::MissingPermission;
 
-/// A failed call, serialized as `{"error":{…}}`.
+/// The error response of the console's JSON API, serialized as `{"error":{…}}`.
 #[derive(Debug, Serialize)]
 pub(crate) struct ConsoleApiError {
     #[serde(skip)]
     code: Code,
-    /// The code's name in `google.rpc.Code`.
+    /// The name of the gRPC status code, as in `google.rpc.Code`.
     status: &'static str,
     message: String,
     #[serde(rename = "kafkaError", skip_serializing_if = "Option::is_none")]
@@ -62,7 +62,7 @@ impl ConsoleApiError {
         self
     }
 
-    /// One line of JSON, without the newline.
+    /// Serializes the error as one line of JSON, without the newline.
     pub(crate) fn line(&self) -> Vec<u8> {
         serde_json::to_vec(&ErrorBody { error: self }).expect("all JSON keys are strings")
     }

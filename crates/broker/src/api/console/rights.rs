@@ -15,7 +15,8 @@ pub(crate) enum AuthorizationMode {
     Disabled,
 }
 
-/// The access that the settings and the broker's ACLs allow console users.
+/// Decides whether a console user gets read-only or full access, from `ottla.console.access` and whether ACLs are
+/// enforced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ConsoleRights {
     pub(crate) access: ConsoleAccess,
@@ -46,7 +47,7 @@ impl ConsoleRights {
         self.access == ConsoleAccess::Off
     }
 
-    /// The access for a client with this address and these headers.
+    /// The console access level granted to a client with this address and these request headers.
     pub(super) fn of(self, address: IpAddr, headers: &HeaderMap) -> GrantedConsoleAccess {
         let here = address.to_canonical().is_loopback();
         let for_another = OF_PROXIES.iter().any(|header| headers.contains_key(*header));

@@ -37,7 +37,7 @@ impl ConsoleLoginMethod {
     }
 }
 
-/// The broker details that the session endpoint reports.
+/// The details about this broker that `GET /api/session` reports to the console.
 #[derive(Clone, Debug)]
 pub(crate) struct ConsoleBrokerInfo {
     pub(crate) identity: Arc<NodeIdentity>,
@@ -47,13 +47,13 @@ pub(crate) struct ConsoleBrokerInfo {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct ConsoleSession {
-    /// `null` for an anonymous user.
+    /// The name of the logged-in user, or `null` for an anonymous user.
     user: Option<String>,
     access: &'static str,
     login: &'static str,
     version: &'static str,
     broker_id: i32,
-    /// `null` until the broker knows it.
+    /// The cluster id, or `null` until the broker knows it.
     cluster_id: Option<String>,
 }
 

@@ -15,7 +15,8 @@ const LONGEST: Duration = Duration::from_secs(300);
 /// seconds.
 pub(crate) const USUAL_TIMEOUT_MS: i32 = 20_000;
 
-/// Added to the controller's timeout, so that its own timeout error arrives before the local deadline.
+/// The time that this broker waits beyond the timeout that it sends to the controller, so that the controller's own
+/// timeout error arrives first.
 const MARGIN: Duration = Duration::from_millis(500);
 
 /// Returns the timeout in milliseconds to send to the controller, and the local deadline.

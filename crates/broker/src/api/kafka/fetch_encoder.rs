@@ -18,7 +18,8 @@ pub(crate) struct FetchedPartition {
     pub(crate) high_watermark: Option<Offset>,
     pub(crate) last_stable_offset: Option<Offset>,
     pub(crate) log_start_offset: Option<Offset>,
-    /// The point at which the client's log diverges (KIP-595). Sent only if the client gave its last fetched epoch.
+    /// The leader epoch and end offset at which the client's log diverges from the leader's (KIP-595). Sent only if the
+    /// client gave its last fetched epoch.
     pub(crate) diverging: Option<(LeaderEpoch, Offset)>,
     /// The aborted transactions, ordered by first offset. `None` for a read-uncommitted client.
     pub(crate) aborted: Option<Vec<AbortedTransaction>>,

@@ -30,7 +30,7 @@ pub(crate) struct FrameSizeLimits {
 }
 
 impl FrameSizeLimits {
-    /// The bounds for normal requests.
+    /// The frame size limits for Kafka requests from a client that needs no further authentication.
     pub(crate) const fn requests(largest: usize) -> Self {
         Self {
             smallest: SMALLEST,
@@ -39,7 +39,7 @@ impl FrameSizeLimits {
         }
     }
 
-    /// The bounds for requests during authentication.
+    /// The frame size limits for Kafka requests during SASL authentication.
     pub(crate) const fn logins(largest: usize) -> Self {
         Self {
             setting: "sasl.server.max.receive.size",
@@ -47,7 +47,7 @@ impl FrameSizeLimits {
         }
     }
 
-    /// The bounds for raw SASL tokens, which have no request header.
+    /// The frame size limits for raw SASL tokens, which have no request header.
     pub(crate) const fn tokens(largest: usize) -> Self {
         Self {
             smallest: 0,
@@ -64,7 +64,7 @@ pub(crate) enum FrameError {
     Length {
         /// The length that the client sent.
         length: i32,
-        /// The connection's current bounds.
+        /// The frame size limits that applied to the connection.
         bounds: FrameSizeLimits,
     },
     /// The client stopped sending in the middle of a large request.
@@ -75,7 +75,7 @@ pub(crate) enum FrameError {
     Io(#[from] std::io::Error),
 }
 
-/// An item produced by the decoder.
+/// An event from the frame decoder: a large frame has started to arrive, or a frame is complete.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum DecodedFrame {
     /// The start of a frame of this size, which is large enough to need a memory reservation. Reported once per frame.
@@ -88,7 +88,7 @@ pub(crate) enum DecodedFrame {
 #[derive(Debug)]
 pub(crate) struct FrameDecoder {
     bounds: FrameSizeLimits,
-    /// Whether `PartialFrame` was already reported for the current frame.
+    /// Whether the decoder has already announced the current large frame, so that memory is reserved for it only once.
     told: bool,
     /// The number of buffer bytes that may be allocated before the data arrives.
     read_ahead: usize,
@@ -104,7 +104,7 @@ impl FrameDecoder {
         }
     }
 
-    /// Applies these bounds from the next frame on.
+    /// Applies these frame size limits from the next frame on.
     pub(crate) fn expect(&mut self, bounds: FrameSizeLimits) {
         self.bounds = bounds;
     }

@@ -10,7 +10,7 @@ use crate::service;
 const AT_ONCE: usize = 32;
 
 /// Runs calls for many groups and returns the results in order. Concurrency is limited, so that one client cannot fill
-/// a shard's queue.
+/// the request queue of a coordinator partition.
 pub(super) async fn each<T>(calls: impl Iterator<Item = impl Future<Output = T>>) -> Vec<T> {
     futures::stream::iter(calls).buffered(AT_ONCE).collect().await
 }

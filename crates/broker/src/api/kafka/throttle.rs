@@ -13,7 +13,7 @@ use super::request::{EncodeError, EncodedResponse, encode};
 /// The size of the length prefix and correlation id, which precede the response body.
 const HEADER: usize = 8;
 
-/// The request that a response belongs to.
+/// The details of a throttled request that are needed to write the throttle time into its response.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ThrottledRequest {
     pub(super) api: ApiKey,

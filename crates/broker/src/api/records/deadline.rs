@@ -7,7 +7,7 @@ use tonic::metadata::MetadataMap;
 
 /// The timeout if the client gives none.
 pub(super) const DEFAULT: Duration = Duration::from_secs(30);
-/// The maximum timeout of an attempt.
+/// The maximum timeout that a client can request for one records API operation.
 pub(super) const LONGEST: Duration = Duration::from_secs(300);
 
 /// The deadline from the client's `grpc-timeout` header, if any.
@@ -16,7 +16,8 @@ pub(super) fn of_client(metadata: &MetadataMap) -> Option<Instant> {
     Instant::now().checked_add(timeout)
 }
 
-/// The deadline of an attempt that starts now: `timeout_ms` from now or the client's deadline, whichever is earlier.
+/// The deadline of an operation that starts now: `timeout_ms` from now or the gRPC call's deadline, whichever is
+/// earlier.
 pub(super) fn of_attempt(timeout_ms: Option<u32>, of_client: Option<Instant>) -> Instant {
     let timeout = timeout_ms.map_or(DEFAULT, |ms| Duration::from_millis(ms.into()).min(LONGEST));
     let end = Instant::now() + timeout;

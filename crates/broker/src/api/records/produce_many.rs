@@ -1,4 +1,4 @@
-//! Streaming produce. The next round of requests accumulates while the current one is written.
+//! The streaming ProduceMany call. Incoming requests are coalesced while the previous ones are being written.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
@@ -17,12 +17,12 @@ use super::producers::PooledProducer;
 use super::{RecordsService, check, deadline, status, within_quota, writing};
 use crate::service::CallerScopedBrokerService;
 
-/// The bytes of messages to accumulate before applying backpressure to the stream.
+/// The number of bytes of produce requests that a stream buffers before it applies backpressure to the client.
 const ROUND_BYTES: usize = 4 << 20;
-/// How long a broker that is shutting down waits for the result of the group of messages that is being written.
+/// How long a broker that is shutting down waits for the acknowledgement of a produce stream's write in progress.
 const LAST_ROUND: Duration = Duration::from_secs(2);
 
-/// Consecutive messages with the same topic and options, which are written together.
+/// Consecutive requests of a produce stream that have the same topic and options, and are written together.
 #[derive(Debug)]
 struct CoalescedProduceRequests {
     request: ProduceRequest,
@@ -33,10 +33,11 @@ struct CoalescedProduceRequests {
     room: OwnedSemaphorePermit,
 }
 
-/// A message, its size, and its memory reservation or the error from waiting for it.
+/// A request received on a produce stream, its size in memory, and its memory reservation or the error from waiting for
+/// it.
 type ReceivedProduceMessage = (ProduceRequest, usize, Result<OwnedSemaphorePermit, Status>);
 
-/// The outcome of writing one group of messages, and the idempotent producer to use for the next group.
+/// The outcome of writing a set of coalesced produce requests, and the idempotent producer to use for the next set.
 type CoalescedProduceResult = (
     u64,
     String,
@@ -44,7 +45,7 @@ type CoalescedProduceResult = (
     Option<PooledProducer>,
 );
 
-/// The stream's progress so far.
+/// The results of the writes that a ProduceMany stream has completed so far.
 #[derive(Debug, Default)]
 struct ProduceStreamProgress {
     progress: ProduceProgress,
@@ -187,8 +188,8 @@ fn weighed(request: ProduceRequest) -> Result<(ProduceRequest, usize), Status> {
     Ok((request, bytes))
 }
 
-/// Adds a message to the last group of messages if it has the same topic and options and fits. Otherwise starts a new
-/// group.
+/// Coalesces a produce request with the preceding ones if it has the same topic and options and fits. Otherwise it
+/// starts a new set of requests.
 fn gather(
     rounds: &mut VecDeque<CoalescedProduceRequests>,
     mut request: ProduceRequest,
@@ -224,7 +225,8 @@ fn gather(
 }
 
 impl ProduceStreamProgress {
-    /// Records the result of writing one group of messages. A returned error is the stream's final status.
+    /// Records the result of writing a set of coalesced produce requests. A returned error ends the stream with that
+    /// status.
     fn take(
         &mut self,
         messages: u64,
@@ -261,7 +263,7 @@ impl ProduceStreamProgress {
         }
     }
 
-    /// The stream's final status: the error with the progress attached.
+    /// Builds the final status of a failed produce stream: the error, with details of what was written before it.
     fn ends(&self, refused: &Status) -> Status {
         status::and(refused, "ProduceProgress", &self.progress)
     }

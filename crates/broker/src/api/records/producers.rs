@@ -71,7 +71,7 @@ impl IdempotentProducerPool {
         }
     }
 
-    /// Takes the most recently used idle producer.
+    /// Takes the most recently used idempotent producer out of the pool.
     fn kept(&self) -> Option<PooledProducer> {
         let mut idle = self.idle.lock();
         idle.retain(PooledProducer::is_fresh);
@@ -94,7 +94,7 @@ impl PooledProducer {
         self.used.elapsed() < IDLE
     }
 
-    /// The sequence for the next batch to `tp`.
+    /// The producer id and sequence number for the next batch to partition `tp`.
     pub(super) fn sequence(&self, tp: TopicPartition) -> IdempotentSequence {
         IdempotentSequence {
             producer: self.id,

@@ -6,11 +6,12 @@ use std::path::Path;
 /// The assumed memory size if the machine's cannot be read.
 const UNKNOWN: u64 = 2 << 30;
 
-/// The upper limit of the default client memory budget. A larger budget gains little, because reading records for
-/// stalled clients slows down the other clients.
+/// The upper limit of the default memory budget for client requests and responses. A larger budget gains little,
+/// because reading records for stalled clients slows down the other clients.
 const ENOUGH: u64 = 512 << 20;
 
-/// The default budget in bytes: a quarter of the available memory, but at most [`ENOUGH`].
+/// The default memory budget for client requests and responses, in bytes: a quarter of the available memory, but at
+/// most [`ENOUGH`].
 pub(crate) fn usual() -> usize {
     (usable() / 4).min(ENOUGH) as usize
 }

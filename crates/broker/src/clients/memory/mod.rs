@@ -23,11 +23,11 @@ pub(crate) const PAGE: usize = 64 << 10;
 /// The response size that is allowed however little memory is free: one batch of the default `max.message.bytes`.
 pub(crate) const SMALLEST_RESPONSE: usize = 1 << 20;
 
-/// How long a response waits for memory before it is sent without records.
+/// How long a fetch waits for memory for its response before it responds without records.
 const TURN: Duration = Duration::from_secs(5);
 
-/// The stall timeouts for a client that is reading a large response or sending a large request. An entry `(n, timeout)`
-/// applies if at least 1/n of the memory is free.
+/// How long a client may stall while it reads a large response or sends a large request, depending on free memory. An
+/// entry `(n, timeout)` applies if at least 1/n of the client memory budget is free.
 const STALL_TIMEOUTS: [(usize, Duration); 3] = [
     (2, Duration::from_secs(30)),
     (4, Duration::from_secs(5)),
@@ -83,12 +83,14 @@ impl ClientMemoryPool {
         self.take(bytes).await
     }
 
-    /// The current stall timeout for a client that holds memory.
+    /// How long a client that holds reserved memory may currently stall before it is disconnected. The time shrinks as
+    /// free memory runs low.
     pub(crate) fn timeout(&self) -> Duration {
         stall_timeout(self.free.available_permits(), self.pages)
     }
 
-    /// Whether memory is so scarce that holding records while waiting for more would delay other clients.
+    /// Whether so little client memory is free that a fetch should not hold its records while it waits for more data,
+    /// because that would delay other clients.
     pub(crate) fn is_short(&self) -> bool {
         self.timeout() < STALL_TIMEOUTS[0].1
     }
@@ -112,7 +114,8 @@ impl ClientMemoryPool {
         timeout(TURN, self.take(bytes)).await.ok()
     }
 
-    /// The number of pages to reserve, or `None` for less than one page.
+    /// Converts `bytes` to the number of accounting pages to reserve. Returns `None` for less than one page, which is
+    /// not accounted.
     fn pages_of(&self, bytes: usize) -> Option<u32> {
         let pages = (bytes / PAGE).min(self.pages);
         u32::try_from(pages).ok().filter(|&pages| pages > 0)

@@ -1,14 +1,16 @@
-//! Decides which time is safe to use for deletion. This is a pure state machine that reads no clock.
+//! Decides which time is safe to use for time-based retention and expiry. This is a pure state machine that reads no
+//! clock.
 
 /// The earliest plausible time, which predates this software. A clock that was reset shows 1970 or its firmware's build
 /// date.
 pub(crate) const EARLIEST_MS: i64 = 1_735_689_600_000;
 
-/// How much more than the locally elapsed time the cluster time may advance between two controller responses. Anything
-/// more is a clock jump.
+/// The tolerance for clock jumps. If the cluster's majority time advances between two controller responses by this much
+/// more than the locally elapsed time, the clocks are considered to have jumped.
 const LEAP_MS: i64 = 60_000;
 
-/// The cluster time that the controller last reported, and this machine's wall clock at startup.
+/// An estimate of the cluster time (the time that a majority of the nodes' clocks have reached), based on the
+/// controller's last report. It keeps a wrong clock from deleting data early.
 ///
 /// Deletion uses the earlier of two times: this machine's clock, and the majority's time advanced by the elapsed time.
 /// Both must be wrong before data is deleted too early. Neither is enough alone: one machine may boot a month ahead,
@@ -28,18 +30,21 @@ pub(super) struct ClusterTimeEstimate {
     received: Option<ClusterTimeSample>,
 }
 
-/// A cluster time reported by the controller.
+/// One report from the controller of the cluster time, which is the time that a majority of the nodes' clocks have
+/// reached.
 #[derive(Clone, Copy, Debug)]
 struct ClusterTimeSample {
-    /// The reported time.
+    /// The majority's wall clock time as the controller reported it, in milliseconds since the Unix epoch.
     reported_ms: i64,
-    /// The reported time, excluding clock jumps that were not accepted.
+    /// The reported time minus any sudden forward jump of the cluster's clocks that this machine's clock does not
+    /// confirm. Retention uses this value.
     trusted_ms: i64,
     at: u64,
 }
 
 impl ClusterTimeEstimate {
-    /// Creates the state without a sample. A `moment` is the monotonic time since this call, in milliseconds.
+    /// Creates an estimate that has no report from the controller yet. The other methods' `moment` parameter is the
+    /// monotonic time since this call, in milliseconds.
     pub(super) fn new(started_ms: i64) -> Self {
         Self {
             started_ms,
@@ -47,8 +52,8 @@ impl ClusterTimeEstimate {
         }
     }
 
-    /// Records the cluster time that the controller reported. If the controller does not know it, the previous sample
-    /// stays in use.
+    /// Records the time that a majority of the cluster's clocks have reached, as the controller reported it. If the
+    /// controller does not know that time, the previous report stays in use.
     pub(super) fn on_message(&mut self, cluster_ms: i64, moment: u64) {
         if cluster_ms < EARLIEST_MS {
             return;
@@ -68,13 +73,15 @@ impl ClusterTimeEstimate {
         });
     }
 
-    /// The cluster time, extrapolated to `moment`. Returns `None` if no controller has reported it.
+    /// The time that a majority of the cluster's clocks have reached, extrapolated to `moment`. Returns `None` if no
+    /// controller has reported it.
     pub(super) fn cluster_ms(&self, moment: u64) -> Option<i64> {
         let received = self.received?;
         Some(later(received.reported_ms, moment.saturating_sub(received.at)))
     }
 
-    /// The extrapolated cluster time, excluding clock jumps that were not accepted.
+    /// The majority's time extrapolated to `moment`, minus any sudden forward jump of the cluster's clocks that this
+    /// machine's clock does not confirm.
     pub(super) fn trusted_ms(&self, moment: u64) -> Option<i64> {
         let received = self.received?;
         Some(later(received.trusted_ms, moment.saturating_sub(received.at)))
@@ -91,7 +98,8 @@ impl ClusterTimeEstimate {
         })
     }
 
-    /// The timestamp for data that expires by age. A slow local clock cannot make the data look older than it is.
+    /// The timestamp to store with data that expires by age: the later of the local clock and the cluster's majority
+    /// time. A slow local clock thus cannot make the data look older than it is.
     pub(super) fn stamp_ms(&self, wall_ms: i64, moment: u64) -> i64 {
         self.cluster_ms(moment)
             .map_or(wall_ms, |cluster_ms| wall_ms.max(cluster_ms))

@@ -16,8 +16,8 @@ pub(super) struct MetadataImageWithBrokerEpoch {
     pub(super) epoch: BrokerEpoch,
 }
 
-/// Applies the newest ready metadata image to the replicas, until stopped. If several arrive while one is being
-/// applied, only the last is used. Whole images are compared, so no change is lost.
+/// Applies the newest metadata image to the replicas, until stopped. If several arrive while one is being applied, only
+/// the last is used. Whole images are compared, so no change is lost.
 pub(super) async fn apply_images(
     status: Arc<SessionState>,
     images: MetadataImageStore,

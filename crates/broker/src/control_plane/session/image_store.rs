@@ -132,8 +132,9 @@ impl MetadataImageStore {
         self.contact.store(Some(Arc::new(renewed)));
     }
 
-    /// Records the committed metadata offset from the controller's heartbeat response. Once the ACLs and users at that
-    /// offset are in effect on this broker, its metadata is not considered stale before the time `until`.
+    /// Records the committed metadata offset from the controller's heartbeat response. Once this broker has applied the
+    /// ACL and credential changes up to that offset, it may rely on its metadata for authorization until the time
+    /// `until`.
     pub(crate) fn confirm(&self, committed: Offset, until: Instant) {
         self.update_freshness(|freshness| freshness.on_response(committed, until, Instant::now()));
     }

@@ -18,7 +18,8 @@ use protocol::grpc::v1::{CommittedEntry, SnapshotChunk};
 use protocol::{LeaderEpoch, Offset};
 
 const FILE: &str = "applied-metadata";
-/// The file that keeps metadata which the operator told the broker to abandon.
+/// The name to which the metadata file is renamed when the operator makes the broker follow a different controller
+/// quorum.
 const ABANDONED: &str = "applied-metadata.abandoned";
 const HEADER: &[u8] = b"OTTLMETA\0\0\0\x01";
 /// The number of bytes of entries that may be appended to the journal before a new snapshot replaces them. If the
@@ -105,7 +106,7 @@ pub(super) struct MetadataJournal {
 struct OpenJournalFile {
     file: File,
     offset: Option<Offset>,
-    /// How many more bytes of entries may be appended.
+    /// How many more bytes of metadata entries may be appended to the file before a new snapshot must replace it.
     room: usize,
 }
 
@@ -117,7 +118,8 @@ impl MetadataJournal {
         }
     }
 
-    /// Renames the existing file, so that the next write does not replace it. Blocking.
+    /// Renames the stored metadata file to `applied-metadata.abandoned`, so that another quorum's metadata does not
+    /// overwrite it. Blocking.
     pub(super) fn abandon(&self) -> io::Result<()> {
         std::fs::rename(self.directory.join(FILE), self.directory.join(ABANDONED))
     }
@@ -155,8 +157,8 @@ impl MetadataJournal {
 }
 
 impl OpenJournalFile {
-    /// Encodes the entries that must be appended to bring the journal up to `image`. Returns `None` if an entry is
-    /// missing or they exceed the journal's remaining space.
+    /// Encodes the metadata log entries that must be appended to bring the file up to `image`. Returns `None` if an
+    /// entry is missing or they exceed the size at which a new snapshot is written instead.
     fn frames_up_to(&self, image: &ClusterImage, entries: &[CommittedEntry]) -> Option<Vec<u8>> {
         let mut last = self.offset?;
         let mut frames = Vec::new();

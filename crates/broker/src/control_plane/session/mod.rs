@@ -62,7 +62,7 @@ pub trait MetadataImageListener: Send + Sync + 'static {
     /// Replicas that failed on this broker's disks and must leave ISR and leadership.
     fn failed_replicas(&self) -> Vec<TopicPartition>;
 
-    /// Log directories that went offline since the start.
+    /// The log directories that have gone offline since the broker started.
     fn offline_directories(&self) -> Vec<DirectoryId>;
 
     /// Log directories whose disks are currently too full to accept produce requests.
@@ -70,7 +70,7 @@ pub trait MetadataImageListener: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// The space of each online log directory.
+    /// The disk space figures of each online log directory, which are reported to the controller.
     fn directory_space(&self) -> Vec<DirectorySpace> {
         Vec::new()
     }
@@ -85,8 +85,8 @@ pub trait MetadataImageListener: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// A counter that changes whenever the state of the replicas or log directories that this trait reports changes, so
-    /// that the controller is notified immediately.
+    /// Subscribes to a counter that changes whenever a replica or log directory fails, fills up or recovers, so that
+    /// the controller can be notified immediately.
     fn failures(&self) -> watch::Receiver<u64>;
 
     /// This machine's clock in milliseconds since 1970, for the controller to compare. 0 means not reported.
@@ -94,7 +94,8 @@ pub trait MetadataImageListener: Send + Sync + 'static {
         0
     }
 
-    /// Receives the cluster's majority time from the controller, in milliseconds since 1970. 0 means unknown.
+    /// Receives from the controller the time that a majority of the cluster's clocks have reached, in milliseconds
+    /// since 1970. 0 means unknown.
     fn on_cluster_clock(&self, _cluster_ms: i64) {}
 }
 
@@ -103,7 +104,7 @@ pub trait MetadataImageListener: Send + Sync + 'static {
 pub struct SessionTimings {
     /// The heartbeat interval.
     pub heartbeat: Duration,
-    /// After this long without contact, the broker considers itself fenced.
+    /// The session timeout: after this long without contact with the controller, the broker considers itself fenced.
     pub timeout: Duration,
 }
 
@@ -112,17 +113,19 @@ pub struct SessionTimings {
 pub struct BrokerRegistrationInfo {
     /// The listeners that clients connect to.
     pub listeners: Vec<Listener>,
-    /// `host:port` of the internal port.
+    /// The `host:port` of the inter-broker listener.
     pub internal_address: String,
     /// `broker.rack`.
     pub rack: Option<String>,
     /// Every online log directory.
     pub log_dirs: Vec<DirectoryId>,
-    /// For each log directory, the broker epoch under which it was last used, if recorded. Empty if this process could
-    /// not store its incarnation id in every directory, so that none is mistaken for a stale copy.
+    /// For each log directory, the broker epoch under which it was last used, if recorded. The controller uses it to
+    /// detect a directory that was restored from an old copy. Empty if this process could not store its incarnation id
+    /// in every directory, since the check could then give a false result.
     pub log_dir_epochs: Vec<Option<BrokerEpoch>>,
-    /// For each log directory, the incarnation ids of earlier processes that may have registered without storing their
-    /// broker epoch there.
+    /// For each log directory, the incarnation ids of earlier broker processes that may have registered and then died
+    /// before storing their broker epoch there. They keep the controller from mistaking the directory for an outdated
+    /// copy.
     pub log_dir_runs: Vec<DirectoryRuns>,
     /// The number of configured log directories that were unusable at startup. Their replicas may come back later.
     pub unusable_log_dirs: usize,

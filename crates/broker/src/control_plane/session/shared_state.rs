@@ -19,7 +19,8 @@ pub(super) struct SessionState {
     /// When a controller last confirmed that this broker is not fenced. `None` after the broker has resigned its
     /// leaderships.
     pub(super) contact: watch::Sender<Option<Instant>>,
-    /// The newest metadata image that is ready to be applied.
+    /// The newest received metadata image that contains this broker's current registration and can therefore be applied
+    /// to the replicas.
     pub(super) ready: watch::Sender<Option<MetadataImageWithBrokerEpoch>>,
     /// How many times the broker has resigned all its leaderships. A resignation ends the session, because the broker
     /// must register again before it can lead.
@@ -59,9 +60,9 @@ impl SessionState {
         self.resignations.send_modify(|count| *count += 1);
     }
 
-    /// Returns the newest ready metadata image if it is still valid. The caller must start applying it before dropping
-    /// the result: a resignation of leaderships waits for the drop, and then sees the work in progress. `current` is
-    /// the last applied image.
+    /// Returns the next metadata image to apply to the replicas, unless the broker has resigned its leaderships since
+    /// it was received. The caller must start applying it before dropping the result: a resignation waits for the drop,
+    /// and then sees the work in progress. `current` is the last applied image.
     pub(super) fn begin(
         &self,
         ready: &mut watch::Receiver<Option<MetadataImageWithBrokerEpoch>>,
@@ -88,8 +89,8 @@ impl SessionState {
         })
     }
 
-    /// Starts the session timer if the metadata image shows this broker as unfenced and the timer is not running yet.
-    /// Without the timer, the broker would not notice the loss of all controllers.
+    /// Starts the session timeout if the metadata image shows this broker as unfenced and no heartbeat response has
+    /// started it yet. Otherwise the broker would not notice the loss of all controllers.
     fn await_contact(&self, image: &ClusterImage, epoch: BrokerEpoch) {
         self.contact.send_if_modified(|contact| {
             let mut brokers = image.brokers.values();

@@ -14,10 +14,10 @@ const MIN_INTERVAL: Duration = Duration::from_secs(1);
 const INTERVAL_PER_REPLICA: Duration = Duration::from_micros(300);
 /// The minimum change in a replica's size, in bytes, that is reported to the controller.
 const MUCH: u64 = 256 << 10;
-/// The divisor for the relative reporting threshold: a change smaller than the replica's size divided by this is not
-/// reported. The controller tolerates that inaccuracy.
+/// The divisor for the threshold at which a replica's size is reported to the controller again: a change smaller than
+/// the size divided by this is not reported.
 const PART: u64 = 20;
-/// The maximum number of replicas per message. The rest follow in later messages.
+/// The maximum number of replica sizes in one report to the controller. The rest follow in later reports.
 const AT_ONCE: usize = 10_000;
 
 /// The replica sizes that this broker has reported during one session with the controller.
@@ -28,7 +28,7 @@ pub(super) struct ReportedReplicaSizes {
 }
 
 impl ReportedReplicaSizes {
-    /// Returns the sizes to report now.
+    /// Returns the replica sizes that have changed enough to be reported to the controller now.
     pub(super) fn update(
         &mut self,
         now: Instant,

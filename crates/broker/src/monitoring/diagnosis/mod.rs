@@ -25,7 +25,8 @@ use crate::control_plane::session::MetadataImageStore;
 use crate::monitoring::stats::CachedResult;
 use growth::DiskGrowthTracker;
 
-/// Collects this broker's diagnosis for `ottla doctor`.
+/// Collects the facts about this broker that `ottla doctor` checks, such as disk usage, certificates and connections to
+/// other nodes.
 #[derive(Debug)]
 pub(crate) struct BrokerDiagnostics {
     config: Arc<BrokerConfig>,
@@ -74,7 +75,7 @@ impl BrokerDiagnostics {
         listeners.collect()
     }
 
-    /// The diagnosis of one log directory, or `None` if it is offline.
+    /// The usage and growth of one log directory, for `ottla doctor`. `None` if the directory is offline.
     fn disk(&self, directory: &LogDirectory) -> Option<DiskDiagnosis> {
         let mut topics = BTreeMap::<&str, u64>::new();
         for log in directory.logs.iter().filter(|log| log.size_bytes > 0) {
@@ -98,7 +99,7 @@ impl BrokerDiagnostics {
         })
     }
 
-    /// The broker's diagnosis, at most a second old.
+    /// Returns the facts about this broker that `ottla doctor` checks. The result is cached for one second.
     pub(crate) async fn diagnose(&self) -> Result<DiagnoseBrokerResponse, Status> {
         (*self.last.get(self.collect()).await).clone()
     }

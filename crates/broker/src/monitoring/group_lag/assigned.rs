@@ -10,8 +10,8 @@ use coordinator::group::GroupLag;
 
 use super::{CommittedPosition, TopicNameAndPartition};
 
-/// For each group, the end offset of each assigned partition without a commit, at the time when the assignment was
-/// first seen.
+/// For each group, the end offset that each assigned partition had when the assignment was first seen. Lag in seconds
+/// counts from there until the group commits an offset.
 #[derive(Debug, Default)]
 pub(super) struct EndOffsetsAtAssignment(BTreeMap<String, BTreeMap<TopicNameAndPartition, i64>>);
 
@@ -32,7 +32,8 @@ impl EndOffsetsAtAssignment {
         }
     }
 
-    /// The position from which the group's records count as unread; `None` until the partition's end is known.
+    /// The offset from which records count as unread by the group: its committed offset, or else the end offset when
+    /// the partition was assigned. `None` until that end offset is known.
     pub(super) fn unread_from(
         &self,
         group: &GroupLag,

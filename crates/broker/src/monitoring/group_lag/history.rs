@@ -13,11 +13,11 @@ use tokio::time::Instant;
 
 use super::{ConsumerLag, INTERVAL, TopicNameAndPartition};
 
-/// The interval between retained samples.
+/// The interval between the samples that are kept in a group's lag history.
 const APART: Duration = Duration::from_secs(30);
-/// The number of retained samples, which covers one hour.
+/// The number of samples that are kept in a group's lag history, which covers one hour.
 const SAMPLES: usize = 120;
-/// The window over which the trend is computed.
+/// The time window over which a group's lag trend is computed.
 const RECENT: Duration = Duration::from_secs(300);
 /// A consumer counts as stuck if records have waited this long at an unchanged committed offset.
 const STUCK: Duration = Duration::from_secs(180);
@@ -30,21 +30,22 @@ const COMMIT_PAUSE: Duration = Duration::from_secs(60);
 /// The change in lag must exceed both this fraction of the lag and this number of records to count as a trend.
 const NOTABLE: (f64, f64) = (0.1, 10.0);
 
-/// One measurement of a group.
+/// One measurement of a consumer group's lag in all its partitions.
 pub(super) struct GroupLagMeasurement {
     pub(super) group: String,
     /// The committed offset and the lag of each partition.
     pub(super) places: Vec<(TopicNameAndPartition, Option<i64>, ConsumerLag)>,
 }
 
-/// The lag samples of the last hour. Clones share the state.
+/// The lag samples of the last hour for each group that this broker coordinates. Clones share the state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LagHistory(Arc<Mutex<BTreeMap<String, GroupHistory>>>);
 
 /// The lag history of one group.
 #[derive(Debug, Default)]
 struct GroupHistory {
-    /// Oldest first. The newest sample is replaced until it is [`APART`] from the one before it.
+    /// The group's lag samples, oldest first. Each measurement overwrites the newest sample until that is [`APART`]
+    /// later than the one before it.
     samples: VecDeque<GroupLagSample>,
     places: BTreeMap<TopicNameAndPartition, PartitionProgress>,
     /// The time of the last measurement at which the group's lag was within [`KEEPING_UP`].
@@ -60,7 +61,7 @@ struct GroupLagSample {
     behind: Duration,
 }
 
-/// A group's progress on one partition.
+/// How a group's committed offset advances in one partition, tracked to detect a stuck consumer.
 #[derive(Clone, Copy, Debug)]
 struct PartitionProgress {
     committed: Option<i64>,

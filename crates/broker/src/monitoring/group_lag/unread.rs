@@ -10,13 +10,14 @@ use tokio::time::Instant;
 
 use super::{CommittedPosition, TopicNameAndPartition};
 
-/// The maximum number of searches for a first unread record in one lag measurement.
+/// The maximum number of partitions' logs that one lag measurement searches for the first consumable record after a
+/// committed offset.
 const MAX_SEARCHES: usize = 1000;
-/// How long a found first unread record is cached. It must then be checked again, because it can still be aborted or
-/// compacted.
+/// How long the offset of the first consumable record after a committed offset is cached. It must then be looked up
+/// again, because the record can still be aborted or compacted away.
 const RECHECK_AFTER: Duration = Duration::from_secs(60);
-/// How close to the partition's end a recently advanced committed offset must be for its first unread record to be
-/// searched. If it is further back, the consumer is still reading.
+/// The maximum lag, in offsets, at which the log is searched for the first consumable record after a committed offset
+/// that advanced recently. A consumer with more lag is still reading, so the search is skipped.
 const NEAR_END: i64 = 100;
 
 #[derive(Debug, Default)]
@@ -24,20 +25,21 @@ pub(super) struct FirstUnconsumedOffsetCache(BTreeMap<CommittedPosition, FirstUn
 
 #[derive(Clone, Copy, Debug, Default)]
 struct FirstUnconsumedOffsetSearch {
-    /// The partition's first offset, once known.
+    /// The partition's log start offset, once known.
     start: Option<i64>,
-    /// The partition's end at the last measurement.
+    /// The partition's end offset at the last lag measurement.
     end: i64,
-    /// No unread record lies below this offset.
+    /// The offset at which the search for the group's first consumable record continues. No such record lies below it.
     next: i64,
-    /// When a search for the first unread record last stopped before the partition's end.
+    /// When the search last found a record that the group has not consumed, or reached its read limit before the
+    /// partition's end.
     found_at: Option<Instant>,
 }
 
 impl FirstUnconsumedOffsetCache {
-    /// Records the groups' current positions and forgets all others. Returns the positions whose first unread record
-    /// must be searched for, each with the offset to search from. `starts` and `ends` lack the partitions whose leaders
-    /// did not respond.
+    /// Records the groups' current committed offsets and forgets all others. Returns those after which the log must be
+    /// searched for the first consumable record, each with the offset to search from. `starts` and `ends` lack the
+    /// partitions whose leaders did not respond.
     pub(super) fn plan(
         &mut self,
         now: Instant,
@@ -82,7 +84,8 @@ impl FirstUnconsumedOffsetCache {
         }
     }
 
-    /// The partition's first offset, once known, and the offset of the first unread record.
+    /// The partition's log start offset, once known, and the offset of the first consumable record after the committed
+    /// offset.
     pub(super) fn offsets(&self, position: &CommittedPosition) -> Option<(Option<i64>, i64)> {
         let progress = self.0.get(position)?;
         Some((progress.start, progress.next))

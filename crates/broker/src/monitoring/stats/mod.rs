@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use rates::TrafficRateTracker;
 pub(crate) use shared::CachedResult;
 
-/// The most recently computed statistics.
+/// The most recently computed topic statistics and cluster health, each cached for one second.
 #[derive(Debug, Default)]
 pub(crate) struct BrokerStatsCache {
     rates: Mutex<TrafficRateTracker<TopicName>>,

@@ -7,12 +7,12 @@ use std::time::Duration;
 use replication::TrafficCounts;
 use tokio::time::Instant;
 
-/// The minimum interval between samples.
+/// The minimum interval between the two counter samples from which a rate is computed.
 const LEAST: Duration = Duration::from_millis(900);
-/// The maximum age of a previous sample that is still used.
+/// The maximum age of the previous counter sample. No rate is computed from an older one.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// The counters at the last sample, and the rates since the previous one.
+/// Computes per-second traffic rates by key from successive samples of counters.
 #[derive(Debug)]
 pub(super) struct TrafficRateTracker<K> {
     last: Option<(Instant, HashMap<K, TrafficCounts>)>,

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 /// How long a result is cached.
 const FRESH: Duration = Duration::from_secs(1);
 
-/// The cached result. Only one computation runs at a time.
+/// Caches the result of a computation for one second. Only one caller computes it at a time.
 #[derive(Debug)]
 pub(crate) struct CachedResult<T>(Mutex<Option<(Instant, Arc<T>)>>);
 

@@ -28,16 +28,16 @@ pub enum RecordError {
     TooLarge {
         /// The batch size, or 0 if recompression stopped at the limit.
         size: usize,
-        /// The limit.
+        /// The topic's `max.message.bytes`.
         limit: usize,
     },
     /// The batch decompresses to more than its [bounds](protocol::records::DecompressionLimits) allow.
     #[error("the batch decompresses to more than {limit} bytes")]
     OpensTooLarge {
-        /// The limit in bytes.
+        /// The maximum decompressed size in bytes.
         limit: u64,
     },
-    /// Zstandard in a Produce version that does not support it (KIP-110).
+    /// The batch uses Zstandard, which this Produce version does not support (KIP-110).
     #[error("{0:?} compression needs a newer version of the produce request")]
     Unsupported(Compression),
     /// The base offset is not 0.
@@ -66,7 +66,8 @@ pub enum RecordError {
     /// The producer set the timestamp type to `LogAppendTime`.
     #[error("producers must not set the timestamp type to LogAppendTime")]
     TimestampType,
-    /// A header timestamp is out of range, when only the header is validated.
+    /// A timestamp in the batch header is outside the topic's allowed range. This is reported if only the header is
+    /// validated.
     #[error("the batch's timestamp {0} is out of range")]
     HeaderTimestamp(i64),
     /// The batch's contents do not decode to the records that it declares.
@@ -100,7 +101,8 @@ pub enum RecordViolationKind {
     /// No key, on a compacted topic.
     #[error("a compacted topic cannot accept a record without a key")]
     NoKey,
-    /// Outside `message.timestamp.before.max.ms` and `message.timestamp.after.max.ms`.
+    /// The record's timestamp is outside the range that `message.timestamp.before.max.ms` and
+    /// `message.timestamp.after.max.ms` allow.
     #[error("timestamp {timestamp} is out of range, it should be within {earliest} and {latest}")]
     Timestamp {
         /// The record's timestamp in milliseconds since the Unix epoch.

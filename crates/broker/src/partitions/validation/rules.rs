@@ -38,7 +38,8 @@ pub struct RecordValidationRules {
 }
 
 impl Default for RecordValidationRules {
-    /// Kafka's defaults for a topic, a current client, no transaction, and a clock at 0.
+    /// Kafka's default topic settings, for a non-transactional request of a current Produce version, with the broker's
+    /// clock at 0.
     fn default() -> Self {
         Self {
             max_message_bytes: 1_048_588,

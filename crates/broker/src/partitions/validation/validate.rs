@@ -16,16 +16,17 @@ use super::{
     rules::{RecordValidationRules, ValidatedRecords},
 };
 
-/// The maximum decompressed size of a batch that is validated inline, which takes well under a millisecond.
+/// The maximum decompressed size of a batch that is validated on the async task instead of a blocking thread, which
+/// takes well under a millisecond.
 const BRIEF: usize = 128 << 10;
-/// The maximum size of an uncompressed batch that is validated inline. It is higher than for compressed batches,
-/// because only the checksum reads the values.
+/// The maximum size of an uncompressed batch that is validated on the async task instead of a blocking thread. It is
+/// higher than for compressed batches, because only the checksum reads the values.
 const BRIEF_UNCOMPRESSED: usize = 1 << 20;
-/// The maximum size of a compressed batch that is validated inline, chosen so that it rarely decompresses to more than
-/// [`BRIEF`]. A batch that does is partly decompressed twice.
+/// The maximum compressed size of a batch that is validated on the async task instead of a blocking thread. Such a
+/// batch rarely decompresses to more than [`BRIEF`]. One that does is validated again on a blocking thread.
 const BRIEF_COMPRESSED: usize = BRIEF / 4;
-/// The maximum record count of an uncompressed batch that is validated inline. It matches librdkafka's largest default
-/// batch.
+/// The maximum record count of an uncompressed batch that is validated on the async task instead of a blocking thread.
+/// It matches librdkafka's largest default batch.
 const BRIEF_RECORDS: i32 = 10_000;
 
 const MAGIC_AT: usize = 16;
@@ -197,7 +198,8 @@ impl<R: BufRead> BufRead for CountingReader<R> {
     }
 }
 
-/// Recompresses a batch that some clients cannot read into the form that all can.
+/// Recompresses a batch whose compression framing only some Kafka clients can read, such as multi-member gzip, into the
+/// standard framing.
 fn make_plain(
     batches: &[u8],
     source: Compression,

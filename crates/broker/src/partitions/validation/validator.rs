@@ -12,13 +12,13 @@ use super::{
     validate::{validate, validate_briefly},
 };
 
-/// The batch size above which inline validation yields to other tasks afterwards.
+/// The batch size above which validation on an async task yields to other tasks afterwards.
 const TURN_BYTES: usize = 128 << 10;
 
 /// Validates batches without blocking other tasks on the same thread. Clones share the concurrency limit.
 #[derive(Clone, Debug)]
 pub struct BatchValidator {
-    /// One permit per CPU, because more would not add throughput.
+    /// Limits concurrent validations on blocking threads to one per CPU, because more would not add throughput.
     places: Arc<Semaphore>,
 }
 
@@ -48,7 +48,8 @@ impl BatchValidator {
         self.beside(move || validate(batches, &rules)).await
     }
 
-    /// Runs other batch work on a blocking thread, under the same concurrency limit.
+    /// Runs other CPU-heavy work on a batch, such as compression, on a blocking thread under the same concurrency limit
+    /// as validation.
     pub async fn beside<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
         // The semaphore is never closed. A missing permit would merely lift the limit.
         let place = Arc::clone(&self.places).acquire_owned().await.ok();

@@ -1,7 +1,8 @@
 //! Transaction markers, which commit or abort a transaction in each of its partitions.
 //!
-//! A coordinator shard decides the outcome and issues a [`WriteTxnMarkersCommand`](coordinator::transaction::WriteTxnMarkersCommand).
-//! [`write_markers`] executes the commands of all shards on this broker, and the partition leaders append the markers.
+//! A transaction coordinator decides the outcome and issues a
+//! [`WriteTxnMarkersCommand`](coordinator::transaction::WriteTxnMarkersCommand). [`write_markers`] executes the
+//! commands of all shards on this broker, and the partition leaders append the markers.
 
 mod local;
 mod pending;

@@ -5,7 +5,8 @@
 //! flight, because under transaction protocol version 1 a late marker would end the producer's next transaction.
 //!
 //! A partition that the broker's image lacks may be deleted, or newer than the image. Its marker is dropped only after
-//! a [`MetadataRefreshId`] that began after the command arrived, and so after the partition joined the transaction.
+//! a metadata refresh ([`MetadataRefreshId`]) that began after the command arrived, and so after the partition joined
+//! the transaction.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,11 +20,13 @@ use protocol::batch::{EndMarker, TransactionVersion};
 use protocol::{BrokerId, ErrorCode, PartitionIndex, TopicName, TopicPartition};
 use tokio::time::Instant;
 
-/// The initial retry backoff, which doubles with each attempt. A new leader is elected in tens of milliseconds.
+/// The initial backoff for retrying a transaction marker write, which doubles with each attempt. A new leader is
+/// elected in tens of milliseconds.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 /// The maximum retry backoff.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
-/// The number of attempts after which a warning is logged: about ten seconds.
+/// The number of failed attempts to write a transaction marker after which a warning is logged. They take about ten
+/// seconds.
 const REPORT_AFTER: u32 = 15;
 /// The delay before retrying a report of written markers that the transaction coordinator did not accept.
 const REPORT_PAUSE: Duration = Duration::from_millis(20);
@@ -58,12 +61,13 @@ impl LeaderLocation {
     }
 }
 
-/// Identifies one catch-up of this broker's metadata image to the controller's committed offset. These checks are
-/// numbered in the order in which they begin.
+/// Numbers the requests with which this broker catches up with the controller's committed metadata, in the order in
+/// which they begin. The marker for an unknown partition is dropped only after a catch-up that began later than the
+/// marker's command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct MetadataRefreshId(u64);
 
-/// A marker in flight.
+/// A transaction marker that was sent to a partition leader and has no result yet.
 #[derive(Clone, Debug)]
 pub(super) struct InFlightMarker {
     pub(super) transactional_id: TransactionalId,
@@ -75,7 +79,8 @@ pub(super) struct InFlightMarker {
     pub(super) version: TransactionVersion,
 }
 
-/// The actions that are due now.
+/// The work that the transaction marker writer must do now: markers to send, results to report to the coordinator, and
+/// a metadata catch-up.
 #[derive(Debug, Default)]
 pub(super) struct MarkerRequestsReadyToSend {
     /// Markers by destination broker. The result of each must be passed to [`PendingMarkers::responded`].
@@ -83,14 +88,16 @@ pub(super) struct MarkerRequestsReadyToSend {
     /// The transaction marker results to send to the coordinator. Each report must then be acknowledged with
     /// [`PendingMarkers::reported`].
     pub(super) reports: Vec<WriteTxnMarkersProgressReport>,
-    /// A metadata catch-up to begin now, and to retry until it can be [completed](PendingMarkers::metadata_checked).
+    /// If set, the caller must catch up with the controller's committed metadata, retrying until that succeeds, and
+    /// then pass this number to [`PendingMarkers::metadata_checked`]. This shows whether unknown partitions were
+    /// deleted.
     pub(super) check: Option<MetadataRefreshId>,
 }
 
 /// The state of one partition's marker.
 #[derive(Clone, Copy, Debug)]
 enum MarkerState {
-    /// The marker is sent at `until`, or earlier if the leader is no longer the broker that was tried.
+    /// The marker is waiting to be retried. It is sent at `until`, or earlier if the partition gets a different leader.
     Waits {
         until: Instant,
         tried: Option<BrokerId>,
@@ -110,14 +117,15 @@ enum WriteTxnMarkersCommandState {
     /// A partition has seen a newer coordinator epoch. No more markers are sent, and the fencing is reported once no
     /// marker is in flight.
     Refused,
-    /// The command is finished, and the coordinator needs no further report.
+    /// Writing this transaction's markers has ended, and nothing remains to be reported to the coordinator.
     Over,
 }
 
-/// The state of a report to the coordinator.
+/// Whether the results of writing a transaction's markers are being reported to the coordinator, or when they may be
+/// reported next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ReportToCoordinatorState {
-    /// The next report may be sent from this time.
+    /// No report of marker results is in flight, and the next may be sent to the coordinator from this time on.
     From(Instant),
     OnItsWay,
 }
@@ -132,11 +140,14 @@ struct PendingWriteTxnMarkersCommand {
     /// The partitions whose transaction markers have a final result that the coordinator has not acknowledged yet.
     settled: TransactionPartitions,
     reporting: ReportToCoordinatorState,
-    /// The command that will replace this one.
+    /// A newer command to write markers for the same transactional id. It starts once none of this command's markers is
+    /// in flight.
     next: Option<WriteTxnMarkersCommand>,
-    /// The first metadata catch-up that begins after the latest command arrived.
+    /// The number of the first metadata catch-up that begins after the latest marker command arrived. A partition that
+    /// is still unknown after that catch-up has been deleted.
     decisive_check: MetadataRefreshId,
-    /// Whether a marker is waiting for the metadata catch-up `decisive_check` to complete.
+    /// Whether a marker's partition is missing from this broker's metadata, so that a catch-up with the controller is
+    /// needed to tell whether it was deleted.
     needs_check: bool,
 }
 
@@ -144,17 +155,19 @@ struct PendingWriteTxnMarkersCommand {
 #[derive(Debug, Default)]
 pub(super) struct PendingMarkers {
     pending: BTreeMap<TransactionalId, PendingWriteTxnMarkersCommand>,
-    /// The transactions that may have work due now.
+    /// The transactional ids that had an event since they were last processed, and may have markers to send or results
+    /// to report.
     touched: BTreeSet<TransactionalId>,
-    /// The deadlines of delayed work.
+    /// When each transaction's next marker retry or report to the coordinator is due.
     timers: BTreeSet<(Instant, TransactionalId)>,
-    /// The last metadata catch-up that began. Only one runs at a time.
+    /// The number of the last catch-up with the controller's metadata that was started. Only one runs at a time.
     check_begun: MetadataRefreshId,
     check_completed: MetadataRefreshId,
 }
 
 impl PendingMarkers {
-    /// Accepts a command, replacing any earlier one for the same transactional id.
+    /// Accepts the coordinator's command to write a transaction's markers, replacing any earlier command for the same
+    /// transactional id.
     pub(super) fn take(&mut self, order: WriteTxnMarkersCommand, now: Instant) {
         debug_assert!(
             !order.partitions.is_empty(),
@@ -184,7 +197,7 @@ impl PendingMarkers {
         self.touched.insert(id.clone());
     }
 
-    /// Records whether the coordinator accepted a report.
+    /// Records whether the transaction coordinator accepted a report of which markers were written.
     pub(super) fn reported(&mut self, report: &WriteTxnMarkersProgressReport, response: Result<(), ErrorCode>, now: Instant) {
         let id = &report.transactional_id;
         let Some(pending) = self.pending.get_mut(id) else {
@@ -198,13 +211,14 @@ impl PendingMarkers {
         self.touched.insert(id.clone());
     }
 
-    /// Schedules all pending commands for re-evaluation, because partitions may have new leaders or be deleted.
+    /// Schedules all unwritten markers for another look after a metadata change, because their partitions may have new
+    /// leaders or be deleted.
     pub(super) fn cluster_changed(&mut self) {
         self.touched.extend(self.pending.keys().cloned());
     }
 
-    /// Records that the metadata catch-up `check` has completed, so every later metadata image contains what was
-    /// committed when it began.
+    /// Records that this broker has caught up with the metadata that was committed when catch-up number `check` began.
+    /// Partitions that are still unknown can then be treated as deleted.
     pub(super) fn metadata_checked(&mut self, check: MetadataRefreshId) {
         self.check_completed = check;
         self.cluster_changed();
@@ -215,13 +229,13 @@ impl PendingMarkers {
         self.timers.first().map(|(due, _)| *due)
     }
 
-    /// The number of transactions with a pending command.
+    /// The number of transactions whose markers are still being written or reported.
     #[cfg(test)]
     pub(super) fn len(&self) -> usize {
         self.pending.len()
     }
 
-    /// Returns the actions that are due. `find` looks up a partition's current leader.
+    /// Returns the markers to send and the results to report now. `find` looks up a partition's current leader.
     pub(super) fn due(
         &mut self,
         now: Instant,
@@ -256,12 +270,12 @@ impl PendingMarkers {
     }
 }
 
-/// When a command is next due for processing.
+/// When the writing of a transaction's markers next needs processing.
 enum NextMarkerAttemptTime {
     /// The command is finished, so it is never due again.
     Done,
     At(Instant),
-    /// The command is due when its next event arrives.
+    /// Nothing is due until the next event, such as a leader's response or a metadata change.
     Event,
 }
 
@@ -341,7 +355,7 @@ impl PendingWriteTxnMarkersCommand {
         self.settled.insert(place.0.clone(), place.1);
     }
 
-    /// Adds this command's due actions to `todo`.
+    /// Adds to `todo` the markers to send and the results to report now for this transaction.
     fn advance(
         &mut self,
         now: Instant,

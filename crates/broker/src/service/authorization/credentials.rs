@@ -128,7 +128,7 @@ impl CallerScopedBrokerService {
         Ok(results.into_iter().next().and_then(|result| result.error))
     }
 
-    /// Whether the caller may change `user`'s credentials. Only super users may change a super user's password.
+    /// Whether the caller may change `user`'s SCRAM credentials. Only super users may change a super user's password.
     /// Otherwise Alter on the cluster would be enough to become a super user.
     fn may_alter(&self, grant: AuthorizationGrant, user: &str) -> bool {
         let Some(authorizer) = &self.broker(grant).config.authorizer else {

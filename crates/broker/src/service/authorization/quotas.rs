@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use crate::control_plane::controller_client::ControllerError;
 use crate::service::{CallerScopedBrokerService, not_allowed};
 
-/// A condition on one component of a quota entity.
+/// A filter condition on one component (user, client id or IP address) of a quota entity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum QuotaFilterComponent {
     /// The component has exactly this name.

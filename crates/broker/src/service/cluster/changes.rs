@@ -48,7 +48,8 @@ fn sort_out<T, A>(items: &mut Vec<T>, refused: impl Fn(&T) -> Option<A>) -> Vec<
     answers
 }
 
-/// A topic's partition count before the change, if the caller may perform `operation` on it.
+/// The current partition count of a topic that is about to be changed, or `None` if the caller may not perform
+/// `operation` on it.
 fn partitions_of(view: &AuthorizedMetadataView, topic: &str, operation: Operation) -> Option<usize> {
     let topic = view.topic_named(topic, operation).ok()?;
     Some(topic.partitions.len())
@@ -269,7 +270,8 @@ impl CallerScopedBrokerService {
         controller.elect_leaders(request, deadline).await
     }
 
-    /// Makes the chosen replicas leaders of partitions that have no complete replica available.
+    /// Restores leaderless partitions that have no complete replica available, by electing the replicas that an
+    /// operator has chosen. Records may be lost.
     pub(crate) async fn recover_partitions(
         &self,
         request: RecoverPartitionsRequest,
@@ -310,7 +312,7 @@ impl CallerScopedBrokerService {
         controller.alter_partition_reassignments(request, deadline).await
     }
 
-    /// Starts or stops draining a broker.
+    /// Starts or stops draining a broker, which moves all its replicas to other brokers.
     pub(crate) async fn drain_broker(
         &self,
         request: DrainBrokerRequest,

@@ -11,15 +11,15 @@ use crate::coordinators::{CoordinatorLookupResult, located_in, transaction_locat
 use crate::service::access::AuthorizationGrant;
 use crate::service::{CallerScopedBrokerService, TopicRef};
 
-/// The message for the client. The broker's log has the reason.
+/// The error message for a client if the cluster does not support transactions. The broker's log has the reason.
 const NOT_SERVED: &str =
     "Transactions are not available until an administrator runs `ottla features upgrade`.";
 
-/// How long a coordinator is withheld from clients after this broker loses its connection to it. By then it has
-/// reconnected, or the controller has fenced it.
+/// How long FindCoordinator does not return a broker after this broker has lost its connection to it. By then the
+/// connection is restored, or the controller has fenced that broker.
 const LOST_FOR: Duration = Duration::from_secs(3);
 
-/// The coordinator type.
+/// Whether a coordinator lookup is for a consumer group or a transactional id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CoordinatorType {
     Group,

@@ -55,7 +55,8 @@ impl CallerScopedBrokerService {
         listed.map_or(0, |listed| metadata::configs::list_items(listed).len())
     }
 
-    /// Diagnoses this broker. The result is identical for all callers that may describe the cluster.
+    /// Returns the facts about this broker that `ottla doctor` checks. The result is identical for all callers that may
+    /// describe the cluster.
     pub(crate) async fn diagnose(&self, grant: AuthorizationGrant) -> Result<DiagnoseBrokerResponse, Status> {
         self.broker(grant).diagnostics.diagnose().await
     }

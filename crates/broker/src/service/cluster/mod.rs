@@ -1,4 +1,4 @@
-//! Cluster information for clients, from this broker's image or from the active controller.
+//! Cluster information for clients, from this broker's metadata image or from the active controller.
 
 pub(crate) mod changes;
 pub(crate) mod coordinators;
@@ -104,7 +104,7 @@ impl CallerScopedBrokerService {
             .find_map(|partition| lost.lost_until(partition.leader?))
     }
 
-    /// The maximum number of partitions in one response.
+    /// The maximum number of partitions in one DescribeTopicPartitions response.
     pub(crate) fn max_partitions_described(&self) -> usize {
         self.broker(AuthorizationGrant::FREE)
             .config
@@ -122,7 +122,8 @@ impl CallerScopedBrokerService {
             .describe_quorum(DescribeQuorumRequest {}, deadline)
             .await
     }
-    /// Describes the balancer's automatic reassignments.
+    /// Describes the reassignments that the controller makes automatically to replace lost replicas, drain brokers and
+    /// balance load.
     pub(crate) async fn describe_balance(
         &self,
         deadline: Instant,

@@ -1,4 +1,4 @@
-//! Forwards operations to another broker's internal port, using `admin.proto` messages.
+//! Forwards operations to another broker's inter-broker listener, using `admin.proto` messages.
 
 use std::time::Duration;
 

@@ -16,8 +16,8 @@ use crate::control_plane::controller_client::ControllerError;
 use crate::service::CallerScopedBrokerService;
 use crate::service::access::AuthorizationGrant;
 
-/// How long a shutdown request waits for the active controller's quorum check. It is shorter than the timeout of a
-/// broker that forwarded the request.
+/// How long a shutdown request waits for the active controller to confirm that the quorum keeps its majority without
+/// this node. It is shorter than the timeout of a broker that forwarded the request.
 const SHUTDOWN_CHECK_TIMEOUT: Duration = Duration::from_secs(8);
 
 impl CallerScopedBrokerService {

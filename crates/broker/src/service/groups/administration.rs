@@ -67,13 +67,14 @@ pub(super) enum GroupAdminCallIdempotency {
 pub(super) trait GroupAdminCall: Send + Sync {
     /// The response type.
     type Response: GroupAdminResponse;
-    /// An error that counts as success if an earlier attempt had an unknown outcome.
+    /// An error that counts as success on a retry, because an earlier attempt with an unknown outcome may have caused
+    /// it. An example is GROUP_ID_NOT_FOUND for a deletion.
     const DONE_BEFORE: Option<ErrorCode> = None;
 
     /// The group id.
     fn group(&self) -> &str;
 
-    /// The call's effect on the group.
+    /// Whether the call changes the group, and whether it is safe to repeat.
     fn effect(&self) -> GroupAdminCallIdempotency;
 
     /// The permission that the caller needs on the group.

@@ -7,9 +7,9 @@ use protocol::grpc::v1::{AssignedTopic, DescribeGroupResponse, GroupMember};
 
 use super::assignment;
 
-/// The type of groups that use JoinGroup and SyncGroup.
+/// The group type name for groups that use the classic protocol (JoinGroup and SyncGroup).
 pub(super) const CLASSIC: &str = "classic";
-/// The type of KIP-848 groups.
+/// The group type name for groups that use the KIP-848 consumer protocol.
 const CONSUMER: &str = "consumer";
 
 /// Converts the group and its members. The caller adds the group id, coordinator and offsets.

@@ -10,14 +10,14 @@ use crate::relay::kafka_error;
 use crate::service::access::AuthorizationGrant;
 use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
 
-/// The location of a group's coordinator.
+/// Whether a group's coordinator is this broker or another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CoordinatorLocation {
     Here,
     There(BrokerId),
 }
 
-/// The forwarding and retry settings for a coordinator call.
+/// Whether a call to a group's coordinator may be forwarded to another broker, and how it is retried.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CoordinatorCallOptions {
     pub(super) reach: ForwardingPolicy,
@@ -32,7 +32,7 @@ pub(super) trait RetryableCoordinatorCall {
     /// The result of an attempt.
     type Response;
 
-    /// Makes one attempt.
+    /// Makes one attempt to call the group's coordinator at this location.
     fn ask(&mut self, coordinator: CoordinatorLocation) -> impl Future<Output = Self::Response> + Send;
 
     /// The result of an attempt that found no coordinator.

@@ -13,7 +13,7 @@ use super::group_error;
 use crate::service::CallerScopedBrokerService;
 use coordinator::group::{GroupReply, GroupRequest};
 
-/// Deletes this group.
+/// The admin call that deletes the group with this id.
 pub(super) struct DeleteGroupCall(pub(super) String);
 
 impl GroupAdminCall for DeleteGroupCall {

@@ -21,7 +21,7 @@ use super::{assignment, consumer, group_error};
 use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
 use coordinator::group::{GroupReply, GroupRequest};
 
-/// Describes a group.
+/// The admin call that describes a group at its coordinator.
 pub(super) struct DescribeGroupCall(pub(super) DescribeGroupRequest);
 
 impl GroupAdminCall for DescribeGroupCall {
@@ -147,7 +147,7 @@ impl CallerScopedBrokerService {
         Ok(committed)
     }
 
-    /// Lists the committed or assigned partitions, each with its end offset and lag.
+    /// Lists the partitions that the group has committed offsets for or is assigned, each with its end offset and lag.
     async fn with_ends(&self, committed: CommittedOffsets, members: &[GroupMember]) -> Vec<GroupOffset> {
         let mut offsets: BTreeMap<(String, i32), GroupOffset> = committed
             .into_iter()

@@ -17,7 +17,7 @@ use super::PAUSE;
 use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
 use coordinator::group::{GROUP_STATES, GroupKind};
 
-/// How long to retry brokers that are unreachable or still loading their groups.
+/// How long ListGroups retries brokers that are unreachable or still loading their groups.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for one request to a broker.
 const RESPONSE: Duration = Duration::from_secs(5);
@@ -30,13 +30,14 @@ type LocallyLedOffsetsTopicPartitions = Vec<(PartitionIndex, LeaderEpoch)>;
 /// The responses received so far.
 #[derive(Default)]
 struct ListGroupsResponses {
-    /// Each broker's response, with the partitions that it led when it was queried.
+    /// Each broker's list of groups, with the `__consumer_offsets` partitions that it led when it was queried.
     by_broker: BTreeMap<BrokerId, (LocallyLedOffsetsTopicPartitions, ListGroupsResponse)>,
 }
 
 impl ListGroupsResponses {
-    /// Returns the `live` brokers that have no complete response for the partitions they now lead. Drops the responses
-    /// of brokers that are down, because their groups move to other brokers.
+    /// Returns the `live` brokers that must be queried again, because they have not listed the groups of all
+    /// `__consumer_offsets` partitions that they now lead. Drops the responses of brokers that are down, because their
+    /// groups move to other brokers.
     fn missing(
         &mut self,
         live: BTreeMap<BrokerId, LocallyLedOffsetsTopicPartitions>,

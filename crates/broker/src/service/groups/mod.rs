@@ -39,14 +39,14 @@ use super::access::AuthorizationGrant;
 use super::{AuthorizedMetadataView, CallerScopedBrokerService, ForwardingPolicy};
 use crate::relay::kafka_error;
 
-/// The delay between retries.
+/// The delay between retries of a request to a group coordinator.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// The groups that this broker coordinates.
 #[derive(Debug, Default)]
 pub(crate) struct LocallyCoordinatedGroups {
     pub(crate) groups: Vec<ListedGroup>,
-    /// The reasons why the list is incomplete, such as a shard that is still loading.
+    /// The reasons why the list is incomplete, such as a `__consumer_offsets` partition that is still loading.
     pub(crate) errors: Vec<ErrorCode>,
 }
 

@@ -32,7 +32,8 @@ use coordinator::group::{GroupReply, GroupRequest};
 
 /// The maximum response size for one group, in bytes. Up to 32 groups of a request are fetched concurrently.
 const RESPONSE_BYTES: usize = 4 << 20;
-/// An upper bound on the encoded size of a partition or topic without its strings: five numbers of eleven bytes each.
+/// An upper bound on the encoded size of one partition or topic in an offset fetch reply, without its strings: five
+/// varints of at most eleven bytes each.
 const OVERHEAD_BYTES: usize = 64;
 
 /// A group's committed offsets by topic, or a group-level error.
@@ -103,8 +104,8 @@ impl CallerScopedBrokerService {
     }
 }
 
-/// Maps the result to the client's response. `Ok(None)` means that the coordinator is known but cannot serve a proxied
-/// request.
+/// Converts the result of a proxied offset fetch to the client's response. An input of `Ok(None)` means that the
+/// coordinator is known but cannot serve a proxied request.
 fn told(
     response: Result<Option<Vec<OffsetFetchResponseTopics>>, KafkaError>,
 ) -> Result<Vec<OffsetFetchResponseTopics>, ErrorCode> {

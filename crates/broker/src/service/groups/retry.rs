@@ -13,10 +13,10 @@ use super::coordinator_lookup::{RetryableCoordinatorCall, CoordinatorCallOptions
 use crate::relay::{code_of, is_permanent, kafka_error};
 use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
 
-/// The delay between retries.
+/// The delay between retries of a request to a group coordinator.
 const PAUSE: Duration = Duration::from_millis(50);
-/// The maximum number of brokers on which one call may fail with a transport error. The call itself may be crashing
-/// them.
+/// The maximum number of brokers on which one coordinator call may fail with a transport error before it is no longer
+/// retried. The call itself may be crashing them.
 const MAX_BROKEN: usize = 2;
 
 /// A pending coordinator response. The outer `Status` is a failure of the gRPC call itself.
@@ -88,7 +88,7 @@ impl<T: Send> RetryableCoordinatorCall for RetryingCoordinatorCall<'_, T> {
     }
 }
 
-/// Whether a retry may find the coordinator. All calls in this module are idempotent.
+/// Whether this error means that the group's coordinator was unavailable or has moved, so that a retry may succeed.
 pub(super) fn may_find_it(error: &KafkaError) -> bool {
     matches!(
         code_of(error),

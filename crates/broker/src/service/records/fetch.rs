@@ -27,7 +27,7 @@ pub(crate) struct FetchPartition {
     pub(crate) max_bytes: usize,
     /// The leader epoch that the client believes is current (KIP-320).
     pub(crate) current_leader_epoch: Option<LeaderEpoch>,
-    /// The epoch of the last record that the client has.
+    /// The leader epoch of the last record that the client has fetched.
     pub(crate) last_fetched_epoch: Option<LeaderEpoch>,
 }
 

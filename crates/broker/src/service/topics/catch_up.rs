@@ -20,7 +20,8 @@ use crate::relay::kafka_error;
 use crate::service::CallerScopedBrokerService;
 use crate::service::access::AuthorizationGrant;
 
-/// How long an offset fetch waits for a topic deletion to be applied on this broker.
+/// How long an offset fetch waits for this broker to apply a topic deletion that it has received, so that it does not
+/// return the deleted topic's offsets.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The partitions of a request whose existence this broker could not confirm with the controller, by topic.
@@ -110,8 +111,8 @@ impl CallerScopedBrokerService {
         PartitionsMissingFromStaleMetadata::after_catching_up(&broker.controller, partitions).await
     }
 
-    /// Fetches committed offsets from the local coordinator, omitting topics whose deletion this broker has received
-    /// from the controller.
+    /// Fetches committed offsets from the local coordinator. It omits the offsets of topics that the controller has
+    /// deleted, even if this broker has not finished applying the deletion.
     pub(in crate::service) async fn fetch_current_offsets(
         &self,
         grant: AuthorizationGrant,
@@ -152,8 +153,8 @@ async fn fetch_after_deletions<F: Future<Output = GroupReply>>(
     }
 }
 
-/// Keeps only the partitions that are missing from the applied metadata image, or whose topic is deleted in the newer,
-/// received image.
+/// Keeps in `partitions` only those whose existence is in doubt: they are missing from this broker's applied metadata,
+/// or their topic's deletion has been received but not applied yet.
 fn keep_unsettled(images: &MetadataImageStore, partitions: &mut Vec<(&str, i32)>) {
     let (applied, received) = (images.current(), images.received());
     partitions.retain(|&(topic, partition)| {

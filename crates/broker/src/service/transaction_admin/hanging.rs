@@ -17,14 +17,14 @@ use tonic::Response;
 use super::{MetadataFreshnessCheckMethod, RESPONSE, TransactionAdmin};
 use crate::service::ForwardingPolicy;
 
-/// How long a transaction may outlast the maximum timeout. Coordinators check timeouts only periodically, and writing
-/// markers takes time.
+/// How long a transaction may stay open beyond `transaction.max.timeout.ms` before it is checked for hanging.
+/// Coordinators check timeouts only periodically, and writing markers takes time.
 const GRACE: Duration = Duration::from_secs(300);
 
 /// A transaction in a partition: topic, partition, producer id.
 type PartitionTransactionKey = (String, i32, i64);
 
-/// The transactional id that owns each transaction in a partition.
+/// Maps each open transaction (topic, partition and producer id) to the transactional id that owns it.
 type TransactionalIdsByOpenTransaction = BTreeMap<PartitionTransactionKey, String>;
 
 /// The open transactions that partition leaders reported.
@@ -85,7 +85,8 @@ impl TransactionAdmin<'_> {
         Ok(())
     }
 
-    /// The default minimum age at which an open transaction is checked.
+    /// The default age from which an open transaction is checked for hanging: the maximum transaction timeout plus a
+    /// grace period.
     pub(crate) fn longest_transaction(self) -> Duration {
         self.0.config.transactions.max_timeout + GRACE
     }

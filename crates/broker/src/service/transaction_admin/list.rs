@@ -16,8 +16,8 @@ use crate::coordinators::transactions_served;
 use crate::service::ForwardingPolicy;
 
 /// The gRPC header with which a broker that forwards ListTransactions tells the receiver not to ask the controller
-/// whether its metadata is current, as long as its heartbeats are recent ([`CoordinatorFreshnessCheck::Heartbeats`]).
-/// Older brokers ignore it.
+/// whether its metadata is current, as long as its heartbeats are recent
+/// ([`MetadataFreshnessCheckMethod::Heartbeats`]). Older brokers ignore it.
 const HEARTBEATS_SUFFICE: &str = "ottla-heartbeats-suffice";
 
 /// How a broker checks that its metadata names the current transaction coordinators, before it reports a transaction

@@ -29,7 +29,7 @@ use crate::relay::kafka_error;
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for one request to a broker.
 const RESPONSE: Duration = Duration::from_secs(5);
-/// The delay between retries.
+/// The delay between retries of a request to a transaction coordinator.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Runs transaction operations across all brokers.

@@ -13,7 +13,8 @@ use crate::context::BrokerContext;
 use crate::metric_names;
 use crate::service::TransactionAdmin;
 
-/// The interval between checks. Coordinators are queried only about transactions older than the maximum timeout.
+/// The interval between checks for hanging transactions. Coordinators are queried only about transactions older than
+/// the maximum timeout.
 const INTERVAL: Duration = Duration::from_secs(30);
 
 /// Periodically checks for hanging transactions and reports them, until `stop` is cancelled.

@@ -11,7 +11,8 @@ use crate::relay::write_markers_locally;
 use crate::service::access::AuthorizationGrant;
 use crate::service::{CallerScopedBrokerService, TopicRef};
 
-/// A transaction marker for one partition.
+/// A transaction marker for one partition that a client requested with WriteTxnMarkers, usually to abort a hanging
+/// transaction.
 #[derive(Clone, Debug)]
 pub(crate) struct WriteTxnMarkersRequestEntry {
     pub(crate) topic: TopicRef,

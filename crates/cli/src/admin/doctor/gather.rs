@@ -1,4 +1,4 @@
-//! Collects one observation of a cluster: the bootstrap servers, their advertised addresses, then every broker's
+//! Collects the data that `ottla doctor` checks: the bootstrap servers, their advertised addresses, then every broker's
 //! diagnosis.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,7 +39,7 @@ pub(super) async fn gather(config: &ClientConfig, addresses: &[String]) -> Colle
     }
 }
 
-/// Ranks a bootstrap server by how much it can report about its cluster. Lower is better, and `None` means that it can
+/// Ranks a bootstrap server by how much cluster information it returned. Lower is better, and `None` means that it can
 /// report nothing.
 fn rank(contact: &ProbedAddress) -> Option<u8> {
     match contact.outcome {

@@ -1,4 +1,4 @@
-//! The data collected in one pass over a cluster.
+//! The data that `ottla doctor` collects in one pass over a cluster.
 
 use std::collections::BTreeMap;
 
@@ -15,11 +15,11 @@ use crate::admin::client_config::ClientSecurity;
 pub(super) struct CollectedDiagnostics {
     pub(super) security: ClientSecurity,
     pub(super) bootstrap: Vec<ProbedAddress>,
-    /// `None` if no bootstrap server accepted this client.
+    /// What the cluster reported about itself. `None` if no bootstrap server accepted this client.
     pub(super) cluster: Option<CollectedClusterDiagnostics>,
 }
 
-/// An address that this machine has tried.
+/// An address that `ottla doctor` tried to connect to, with the outcome.
 #[derive(Clone, Debug)]
 pub(super) struct ProbedAddress {
     pub(super) address: String,
@@ -43,9 +43,10 @@ pub(super) struct ClockOffset {
 
 #[derive(Clone, Debug)]
 pub(super) struct CollectedClusterDiagnostics {
-    /// The bootstrap server that was asked about the cluster.
+    /// The bootstrap server from which the cluster's description was fetched.
     pub(super) entry: ProbedAddress,
-    /// Each broker's advertised address. `None` if the broker lacks the listener.
+    /// The result of connecting to each broker's advertised address. `None` if the broker does not have the listener
+    /// that the bootstrap server was reached on.
     pub(super) advertised: BTreeMap<BrokerId, Option<ProbedAddress>>,
     pub(super) brokers: Result<Vec<BrokerNode>, CallError>,
     pub(super) health: Result<DescribeHealthResponse, CallError>,
@@ -80,7 +81,7 @@ impl ProbedAddress {
 }
 
 impl CollectedClusterDiagnostics {
-    /// The diagnoses that were received.
+    /// The self-reported diagnosis of each broker that responded.
     pub(super) fn diagnosed(&self) -> impl Iterator<Item = (BrokerId, &DiagnoseBrokerResponse)> {
         self.diagnoses
             .iter()

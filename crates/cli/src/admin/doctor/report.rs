@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::printable::printable;
 
-/// The kinds of problems, with causes ordered before their effects.
+/// The kinds of checks that `ottla doctor` reports on, ordered so that likely causes are listed before their effects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum CheckKind {
     Bootstrap,
@@ -66,23 +66,23 @@ pub(super) enum FindingSeverity {
     Critical,
     /// Client requests are not failing yet.
     Warning,
-    /// A risk that an operator may have chosen. It does not affect the verdict.
+    /// A risk that an operator may have accepted deliberately. The cluster can still be reported as healthy.
     Note,
 }
 
-/// One problem.
+/// One problem that `ottla doctor` found.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Finding {
     pub(super) level: FindingSeverity,
     pub(super) check: CheckKind,
-    /// The affected resource. Together with `check`, it identifies the same problem in two observations, even if the
-    /// numbers in its description change.
+    /// The affected resource, such as a broker or topic. Together with `check`, it identifies the same problem in two
+    /// successive runs of the checks, even if the numbers in its description change.
     pub(super) subject: String,
     pub(super) problem: String,
     pub(super) next_step: String,
 }
 
-/// Something that could not be checked.
+/// A check that `ottla doctor` could not complete.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct SkippedCheck {
     pub(super) subject: String,

@@ -140,9 +140,9 @@ impl GroupsArgs {
 /// How to handle a group that does not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum MissingGroupPolicy {
-    /// The user named the group, so this is an error.
+    /// The user named the group explicitly, so a missing group is an error.
     Fails,
-    /// The group was just listed and has since been deleted.
+    /// The group came from a listing and has since been deleted, so it is skipped without an error.
     IsGone,
 }
 
@@ -231,7 +231,7 @@ fn print_members(groups: Vec<DescribeGroupResponse>, format: OutputFormat) {
     rows.print(format);
 }
 
-/// The member's id, epoch, instance id, client, host, assignment and target assignment.
+/// The table cells for one group member: its id, epoch, instance id, client id, host, assignment and target assignment.
 fn of_member(member: &GroupMember) -> [Value; 7] {
     [
         member.member_id.clone().into(),

@@ -54,7 +54,8 @@ struct LeaderlessPartition {
     topic: String,
     description: PartitionDescription,
     replicas: Vec<(i32, ReplicaState)>,
-    /// The broker that gets an empty replica, if every replica's broker is unregistered.
+    /// The broker that will host a new, empty replica as the leader, if the brokers of all existing replicas are
+    /// unregistered.
     substitute: Option<i32>,
 }
 
@@ -147,7 +148,7 @@ impl RecoverPartitionArgs {
 }
 
 /// Chooses a running broker to host an empty replica for each partition whose brokers are all unregistered, starting
-/// with the emptiest broker. A registered broker may come back with its records, so its partitions get no substitute.
+/// with the emptiest broker. A registered broker may come back with its records, so its partitions get no new replica.
 fn choose_substitutes(cases: &mut [LeaderlessPartition], mut brokers: Vec<BrokerNode>, drained: &[i32]) {
     for case in cases.iter_mut().filter(|case| case.choice().is_none()) {
         if brokers
@@ -168,7 +169,8 @@ fn choose_substitutes(cases: &mut [LeaderlessPartition], mut brokers: Vec<Broker
     }
 }
 
-/// Asks each broker once for all its replicas.
+/// Fetches the log state (leader epoch and offsets) of the leaderless partitions' replicas, with one request per
+/// broker.
 async fn look_at_replicas(client: &mut AuthenticatedAdminClient, cases: &mut [LeaderlessPartition]) {
     let mut requested: BTreeMap<i32, BTreeMap<String, Vec<i32>>> = BTreeMap::new();
     for case in cases.iter() {
@@ -246,7 +248,7 @@ impl LeaderlessPartition {
         best.or_else(|| self.substitute.map(|broker| (broker, &ReplicaState::Nothing)))
     }
 
-    /// Describes the replicas and the possible data loss.
+    /// Builds the text that shows the operator each replica's log and the possible data loss.
     fn notify(&self) -> String {
         let choice = self.choice();
         let mut lines = vec![format!(

@@ -19,7 +19,7 @@ pub(super) struct BrokerAddressesToTry {
     config: ClientConfig,
     /// The bootstrap servers. The list is never empty.
     bootstrap: Vec<String>,
-    /// The most recently received cluster id and addresses.
+    /// The cluster id and the brokers' addresses, as a broker last reported them.
     listener: Option<DescribeListenerResponse>,
     current: Option<BrokerConnection>,
 }

@@ -9,8 +9,8 @@ use super::table::TableColumn::{Name, Statistic, Text};
 use super::table::{Table, TableCell};
 use crate::admin::units;
 
-/// The time without contact after which a controller is shown as unresponsive. Controllers exchange heartbeats several
-/// times per second.
+/// The time without contact after which `ottla top` shows a controller as unresponsive. Controllers exchange heartbeats
+/// several times per second.
 const SILENT_AFTER_MS: i64 = 3_000;
 
 fn bytes(value: Option<f64>) -> TableCell {

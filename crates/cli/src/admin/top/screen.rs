@@ -80,7 +80,7 @@ fn color(level: HealthLevel) -> Color {
     }
 }
 
-/// The health summary. A stale "healthy" status is never shown.
+/// The health summary line at the top of the screen. It never shows "healthy" from outdated data.
 fn headline(known: &ClusterSnapshot) -> Line<'static> {
     match (&known.disconnected, &known.health.error, &known.health.last) {
         (Some(_), ..) => line("No broker responds; retrying. The data below is stale.").red(),

@@ -28,7 +28,7 @@ pub(super) struct ClusterSnapshot {
     pub(super) lags: HashMap<String, GroupLagTrend>,
 }
 
-/// The last response to a call. It stays on the screen if the next call fails.
+/// The result of the last successful poll for one kind of data. It stays on the screen if the next poll fails.
 #[derive(Debug, Default)]
 pub(super) struct LastPollResult<T> {
     pub(super) last: Option<T>,
@@ -47,7 +47,7 @@ impl<T> LastPollResult<T> {
 #[derive(Debug)]
 pub(super) struct GroupLagTrend {
     pub(super) requested: Instant,
-    /// The latest sample. `None` if the lag has not been measured yet, or the coordinator did not respond.
+    /// The group's latest lag sample. `None` if the lag has not been measured yet, or the coordinator did not respond.
     pub(super) newest: Option<LagSample>,
     pub(super) trend: LagTrend,
 }

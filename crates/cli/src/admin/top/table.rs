@@ -1,4 +1,4 @@
-//! A table that can be searched and sorted. All text in it is printable.
+//! A table for `ottla top` that can be searched and sorted. Control characters in its text are escaped.
 
 use std::cmp::Ordering;
 use std::ops::Range;

@@ -38,7 +38,7 @@ pub(super) struct ViewState {
     pub(super) page: Page,
     pub(super) mode: InputMode,
     pub(super) search: String,
-    /// The sort column's offset from the table's default sort column.
+    /// How many columns the user has moved the sort column away from the table's default one.
     pub(super) sort_shift: usize,
     first_row: usize,
     /// The number of rows that fit on the screen at the last draw.

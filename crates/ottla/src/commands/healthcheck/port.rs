@@ -19,7 +19,7 @@ pub(super) struct HealthPort {
 
 impl HealthPort {
     /// Chooses the node's first client listener that requires no client certificate. If there is none, chooses the
-    /// internal port, which serves health checks without TLS.
+    /// inter-broker or controller listener, which serves health checks without TLS.
     pub(super) fn of(node: &NodeConfig) -> Option<Self> {
         let is_open = |listener: &&ListenerConfig| {
             listener
@@ -58,7 +58,7 @@ impl HealthPort {
     }
 }
 
-/// Whether a process's `cmdline` runs a node.
+/// Whether a process's command line is that of a running Ottla node.
 pub(super) fn runs_node(cmdline: &str) -> bool {
     let words: Vec<&str> = cmdline.split_terminator('\0').collect();
     let is_node =

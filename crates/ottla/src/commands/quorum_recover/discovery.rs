@@ -1,5 +1,5 @@
-//! Finds brokers without any metadata. Brokers that have no controller probe the controllers' addresses continuously, and send
-//! their own address with each probe.
+//! Finds the brokers when no metadata is left to list them. Brokers that have no controller probe the controllers'
+//! addresses continuously, and send their own address with each probe.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -26,7 +26,8 @@ const MAX_BROKERS: usize = 1_000;
 const MAX_ADDRESS_BYTES: usize = 300;
 const NOT_RUNNING: &str = "this controller is being recovered with `ottla quorum recover`, and serves no requests";
 
-/// Listens on the controller's port for a moment. Returns the brokers that called, with their internal addresses.
+/// Listens briefly on the stopped controller's port. Returns the brokers that connected, with their inter-broker
+/// addresses.
 pub(super) async fn listen_for_brokers(
     address: &HostPort,
     policy: InterNodeAccessPolicy,
@@ -51,7 +52,8 @@ pub(super) async fn listen_for_brokers(
         .clone())
 }
 
-/// A Node service that records brokers, and otherwise behaves like a controller that is down.
+/// A gRPC `Node` service that records the address of each broker that probes it, and otherwise responds like a
+/// controller that is unavailable.
 #[derive(Default)]
 struct BrokerAddressCollector {
     brokers: Mutex<BTreeMap<BrokerId, String>>,

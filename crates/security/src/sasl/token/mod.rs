@@ -20,7 +20,7 @@ use super::OAuthBearerSettings;
 /// The maximum token size in bytes. Real tokens have a few kilobytes.
 const LONGEST: usize = 64 << 10;
 
-/// The identity from a valid token.
+/// The identity and remaining lifetime from a validated OAuth bearer token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Token {
     /// The token's subject.
@@ -32,10 +32,10 @@ pub struct Token {
 /// Why a token is rejected. The reason is not sent to the client and never includes the token.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
-    /// Not a signed token.
+    /// The text is not a well-formed signed JWT.
     #[error("not a valid signed token: {0}")]
     Malformed(&'static str),
-    /// The token is signed with a shared secret.
+    /// The token is signed with a symmetric algorithm (a shared secret), which is not accepted.
     #[error("the token uses a symmetric algorithm; use RS, PS, ES256, ES384 or EdDSA")]
     Symmetric,
     /// The key set has no matching key. The provider may have rotated its keys since they were loaded.

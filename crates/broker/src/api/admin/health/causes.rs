@@ -17,7 +17,8 @@ pub(super) enum OutOfSyncCause {
     Unregistered(BrokerId),
     ShuttingDown(BrokerId),
     DirectoryLost(BrokerId),
-    /// The replica's broker is running but the partition has no leader, so the broker has no usable copy.
+    /// The replica's broker is running but was not elected for the leaderless partition, which means that it has no
+    /// usable copy of the log.
     NotElected(BrokerId),
     DiskFull(BrokerId),
     Throttled(DynamicReplicationThrottle),
@@ -28,7 +29,7 @@ pub(super) enum OutOfSyncCause {
         rate_key: &'static str,
         list_key: &'static str,
     },
-    /// A reassignment is adding the replica, and nothing is known to block it.
+    /// A reassignment is adding the replica, which is still catching up. Nothing is known to block it.
     Added(BrokerId),
     Unknown(BrokerId),
 }
@@ -62,7 +63,8 @@ impl<'a> OutOfSyncAnalyzer<'a> {
         }
     }
 
-    /// The causes of every replica that is out of sync. Without a leader, only replicas that could be elected count.
+    /// Finds the cause for each out-of-sync replica of a partition. If the partition has no leader, only replicas that
+    /// could be elected are considered.
     pub(super) fn of(
         &self,
         topic: &Topic,
@@ -123,8 +125,8 @@ impl<'a> OutOfSyncAnalyzer<'a> {
         }
     }
 
-    /// The throttle on the source or destination broker of a replica copy. The recovery rate is reported only if it is
-    /// below its default.
+    /// The replication throttle that limits a replica's catch-up, on the sending or the receiving broker. The throttle
+    /// for rebuilding a lost broker's replicas is reported only if it is below its default.
     fn throttle(
         &self,
         end: ThrottleSide,
@@ -172,7 +174,7 @@ impl<'a> OutOfSyncAnalyzer<'a> {
 }
 
 impl OutOfSyncCause {
-    /// The cause and the next step, for a replica of `topic`.
+    /// Text for the operator that explains why a replica of `topic` is out of sync and what to do about it.
     pub(super) fn advice(self, topic: &str) -> String {
         match self {
             Self::Down(id) => format!("Start broker {id}, which is down."),

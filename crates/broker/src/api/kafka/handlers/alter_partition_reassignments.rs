@@ -72,7 +72,7 @@ async fn handle(
     response.with_responses(topics.collect())
 }
 
-/// Builds one topic's response, taking one of `results` per partition.
+/// Builds one topic's part of the response, consuming one item of `results` for each of its partitions.
 fn topic_response(
     name: TopicName,
     partitions: &[i32],

@@ -62,7 +62,7 @@ async fn handle(
     AlterUserScramCredentialsResponse::default().with_results(results.collect())
 }
 
-/// A request's valid changes, and the errors for the rest.
+/// The SCRAM credential changes of one request, split into the valid changes and the errors for the invalid ones.
 #[derive(Debug, Default)]
 struct CredentialChanges {
     changes: Vec<ScramCredentialRecord>,

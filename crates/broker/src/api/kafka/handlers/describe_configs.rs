@@ -1,8 +1,8 @@
 //! DescribeConfigs (key 32), versions 1–4: the effective configuration of a topic, broker or group, with each value's
 //! source.
 //!
-//! Any broker describes topics, groups and the cluster-wide default from its image and its own static configuration. As
-//! in Kafka, a broker's configuration must be requested from that broker.
+//! Any broker describes topics, groups and the cluster-wide default from its metadata image and its own static
+//! configuration. As in Kafka, a broker's configuration must be requested from that broker.
 
 use kafka_protocol::{
     messages::{

@@ -55,7 +55,7 @@ async fn handle(
     DescribeUserScramCredentialsResponse::default().with_results(results)
 }
 
-/// The result for a user who appears `times` times in the request.
+/// Builds the response entry for a user whose name appears `times` times in the request.
 fn described(
     name: StrBytes,
     times: usize,

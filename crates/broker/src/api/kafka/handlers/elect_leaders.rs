@@ -89,7 +89,7 @@ async fn handle(request: RequestContext, message: ElectLeadersRequest) -> ElectL
     ElectLeadersResponse::default().with_replica_election_results(results.collect())
 }
 
-/// The response with a top-level error. Version 0 has no field for it.
+/// Builds a response that reports `error` for the whole request. Version 0 has no top-level error field.
 fn whole(request: &RequestContext, error: ErrorCode) -> ElectLeadersResponse {
     let response = ElectLeadersResponse::default();
     if request.version >= 1 {

@@ -1,4 +1,5 @@
-//! Metadata (key 3), versions 0–13: describes brokers, topics, partitions and leaders from this broker's image.
+//! Metadata (key 3), versions 0–13: describes brokers, topics, partitions and leaders from this broker's metadata
+//! image.
 //!
 //! If `auto.create.topics.enable` and the request allow it, a missing topic is created, and the response waits briefly
 //! until this broker has applied it. The reported controller is a live broker, because any broker forwards admin

@@ -81,7 +81,7 @@ fn named_again(groups: &[OffsetFetchRequestGroup]) -> HashSet<GroupId> {
     again.map(|group| group.group_id.clone()).collect()
 }
 
-/// Converts a topic to the single-group format used before version 8.
+/// Converts one topic's committed offsets to the single-group response format used before version 8.
 fn single(
     topic: kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseTopics,
 ) -> OffsetFetchResponseTopic {

@@ -1,4 +1,5 @@
-//! SaslAuthenticate (key 36), versions 0–2, when no authentication is expected. See `sasl_handshake`.
+//! SaslAuthenticate (key 36), versions 0–2, for a connection on which no authentication is expected: the listener has
+//! no SASL, or the client is already authenticated.
 
 use kafka_protocol::messages::{ApiKey, SaslAuthenticateRequest, SaslAuthenticateResponse};
 use protocol::ErrorCode;

@@ -45,7 +45,7 @@ enum FetchStartPosition {
 }
 
 impl RecordsService {
-    /// Returns the stream once every partition's start offset is known.
+    /// Starts a gRPC Fetch call, and returns its response stream once every partition's start offset is resolved.
     pub(super) async fn begin_fetch(
         &self,
         request: Request<FetchRequest>,
@@ -81,9 +81,9 @@ impl RecordsService {
     }
 }
 
-/// Returns the caller's view of the metadata, after catching up with the controller if `topic` or its partition `last`
-/// is unknown. Anything still missing from the view then really does not exist. Fails with UNAVAILABLE if this broker
-/// cannot confirm that.
+/// Returns the caller's view of the metadata, after catching up with the controller if `topic` or the partition with
+/// index `last` is unknown. Anything still missing from the view then really does not exist. Fails with UNAVAILABLE if
+/// this broker cannot confirm that.
 pub(super) async fn confirmed_view(
     service: &CallerScopedBrokerService,
     topic: &str,

@@ -9,21 +9,24 @@ use crate::partitions::validation::BatchValidator;
 /// The maximum bytes of batches that are being read or waiting to be sent, across all streams.
 const HELD_BYTES: usize = 256 << 20;
 
-/// The read-ahead budget of a broker's streams. Clones share the budget.
+/// The broker-wide memory budget for records that gRPC fetch streams have read but not sent yet. Clones share the
+/// budget.
 #[derive(Clone, Debug)]
 pub(in crate::api::records) struct PrefetchBudget {
-    /// One permit per byte.
+    /// The remaining read-ahead memory, as one semaphore permit per byte.
     bytes: Arc<Semaphore>,
-    /// A separate pool, so that decoding does not take slots from Kafka producers.
+    /// Limits how many batches are decoded concurrently. It is separate from the limit for produce validation, so that
+    /// decoding does not delay Kafka producers.
     pub(super) decoding: BatchValidator,
 }
 
-/// A reservation from the budget, released on drop.
+/// Read-ahead memory that a fetch stream has reserved. It is released on drop.
 #[derive(Debug)]
 pub(super) struct PrefetchReservation {
-    /// `None` only if the semaphore is closed, which never happens and would merely lift the limit.
+    /// The permits for the reserved bytes. `None` only if the semaphore is closed, which never happens and would merely
+    /// lift the limit.
     permit: Option<OwnedSemaphorePermit>,
-    /// Whether the reservation had to wait.
+    /// Whether the stream had to wait for this memory, which means that other streams compete for it.
     pub(super) waited: bool,
 }
 

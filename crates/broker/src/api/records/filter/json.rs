@@ -18,7 +18,7 @@ pub(super) struct JsonPath(Vec<String>);
 pub(super) enum JsonCondition {
     Compare {
         order: ComparisonOperator,
-        /// The literal as written.
+        /// The value to compare the field with, as written in the filter.
         than: String,
         /// The literal's numeric value, if it is an unquoted number.
         number: Option<ExactNumber>,
@@ -28,7 +28,7 @@ pub(super) enum JsonCondition {
     Pattern(SearchPattern),
 }
 
-/// A number that stays exact if it is an integer.
+/// A number in a JSON value or a filter. Integers are kept exact instead of being rounded to floating point.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum ExactNumber {
     Whole(i128),
@@ -126,7 +126,7 @@ impl JsonPath {
     }
 }
 
-/// The remaining path segments.
+/// The segments of a JSON path that remain to be followed while a value is parsed.
 #[derive(Clone, Copy)]
 struct PathSegments<'p>(&'p [String]);
 
@@ -203,7 +203,7 @@ impl<'de> Visitor<'de> for PathSegments<'_> {
     }
 }
 
-/// Compares a key without allocating it.
+/// Compares a JSON object key with a path segment without allocating the key.
 #[derive(Clone, Copy)]
 struct KeyMatcher<'p>(&'p str);
 

@@ -41,7 +41,7 @@ pub struct FilterInput<'a> {
 
 #[derive(Debug)]
 enum FilterExpression {
-    /// A conjunction. An empty one matches every record.
+    /// Matches if all subexpressions match. An empty list matches every record.
     All(Vec<Self>),
     Any(Vec<Self>),
     Not(Box<Self>),

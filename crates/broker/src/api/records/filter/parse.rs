@@ -23,7 +23,7 @@ pub const MAX_TERMS: usize = 64;
 pub struct FilterError {
     /// The character position, counted from 1.
     pub at: usize,
-    /// The error message.
+    /// A description of the syntax error.
     pub why: String,
 }
 
@@ -83,7 +83,7 @@ enum FilterField {
 /// A literal value in a filter.
 struct FilterLiteral {
     bytes: Vec<u8>,
-    /// A quoted literal is always text, even if it looks like a number or `null`.
+    /// Whether the literal was quoted. A quoted literal is always text, even if it looks like a number or `null`.
     quoted: bool,
     at: usize,
 }
@@ -97,7 +97,7 @@ enum FilterKeyword {
 
 struct FilterParser<'a> {
     text: &'a str,
-    /// The byte position, always on a character boundary.
+    /// The parser's byte position in the filter text, always on a character boundary.
     at: usize,
     depth: usize,
     terms: usize,
@@ -481,7 +481,7 @@ impl<'a> FilterParser<'a> {
     }
 }
 
-/// Joins several parts into one expression. A single part is returned unchanged.
+/// Combines the operands of an `and` or `or` into one expression. A single operand is returned unchanged.
 fn only(
     mut parts: Vec<FilterExpression>,
     join: fn(Vec<FilterExpression>) -> FilterExpression,

@@ -11,7 +11,7 @@ const REGEX_BYTES: usize = 1 << 20;
 /// The number of leading bytes of a key, value or header that a regular expression searches.
 const REGEX_REACH: usize = 64 << 10;
 
-/// One condition.
+/// One condition of a record filter, such as a text search or a field comparison.
 #[derive(Debug)]
 pub(super) enum FilterCondition {
     /// Matches text in the key, the value or any header.
@@ -21,12 +21,12 @@ pub(super) enum FilterCondition {
     Json(JsonPath, JsonCondition),
 }
 
-/// A byte field of a record.
+/// The record field that a filter compares as bytes: the key, the value or a header.
 #[derive(Debug)]
 pub(super) enum BytesField {
     Key,
     Value,
-    /// Any header of this name.
+    /// The value of any record header with this name.
     Header(Vec<u8>),
 }
 

@@ -1,4 +1,4 @@
-//! Merges one search round's matches from several partitions into one list.
+//! Merges the matching records that one scan pass of a search found in several partitions into one list.
 
 use std::collections::VecDeque;
 
@@ -6,7 +6,7 @@ use protocol::grpc::v1::FetchedRecord;
 
 use super::ranges::{OffsetRange, ResultOrder};
 
-/// The matches in one partition.
+/// The records in one partition that matched a search's filter in one scan pass.
 #[derive(Debug)]
 pub(super) struct PartitionMatches {
     /// The partition's unsearched offset range before the current scan pass.

@@ -11,7 +11,7 @@ use super::super::fetch::{AbortedTransactionFilter, BatchDecodeError, fetched, o
 use super::ranges::{OffsetRange, ResultOrder};
 use crate::api::records::filter::{FilterInput, RecordFilter};
 
-/// The search criteria.
+/// The filter, time range and truncation length of a record search.
 #[derive(Debug)]
 pub(super) struct SearchCriteria {
     pub(super) filter: RecordFilter,
@@ -19,7 +19,7 @@ pub(super) struct SearchCriteria {
     /// Milliseconds since the Unix epoch.
     pub(super) from_ms: i64,
     pub(super) until_ms: i64,
-    /// The length at which keys and values are truncated.
+    /// The maximum number of bytes returned for each key and value of a matching record.
     pub(super) cut_to: usize,
 }
 
@@ -37,7 +37,7 @@ pub(super) struct RangeMatches {
     pub(super) cost: ScanCost,
 }
 
-/// The amount of data that was read.
+/// The amount of data that a search has read while scanning for matches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct ScanCost {
     pub(super) bytes: u64,
@@ -72,7 +72,8 @@ impl RangeMatches {
         (self.part, records)
     }
 
-    /// Adds a match. At the limit, the range shrinks to exclude the records that come last in the requested order.
+    /// Adds a matching record. If that exceeds the record or byte limit, the matches that come last in the requested
+    /// order are dropped, and the scanned offset range shrinks to exclude them.
     fn keep(&mut self, record: FetchedRecord) {
         let size = |record: &FetchedRecord| {
             let headers = record.headers.iter();

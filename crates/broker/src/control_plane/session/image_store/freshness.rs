@@ -1,9 +1,9 @@
 //! Decides how long the broker may rely on its ACLs and users.
 //!
 //! A heartbeat response has the controller's committed offset, which covers every change made before the heartbeat was
-//! sent. The metadata is fresh once the revoked ACLs and credentials up to that offset are in effect. Other metadata,
-//! including new users and grants, only has to be received, because creating thousands of replicas can take longer than
-//! the session timeout.
+//! sent. The metadata is fresh once the broker has applied all revocations of ACLs and credentials up to that offset.
+//! Other metadata, including new users and grants, only has to be received, because creating thousands of replicas can
+//! take longer than the session timeout.
 
 use std::collections::VecDeque;
 
@@ -38,10 +38,11 @@ pub(super) fn revokes_access(old: &ClusterImage, new: &ClusterImage) -> bool {
 pub(super) struct MetadataFreshness {
     received: Option<Offset>,
     applied: Option<Offset>,
-    /// The offset of the last received metadata image that revoked access.
+    /// The offset of the last received metadata image that removed a permission or changed a credential.
     access_changed: Option<Offset>,
-    /// The committed offset and expiry of each heartbeat response whose metadata is not in effect yet, oldest first.
-    /// Expired entries are dropped, which bounds the queue.
+    /// The heartbeat responses whose committed metadata offset this broker has not caught up with yet, oldest first.
+    /// Each entry has that offset, and the time until which the metadata counts as fresh once it is reached. Expired
+    /// entries are dropped, which bounds the queue.
     pending: VecDeque<(Offset, Instant)>,
     until: Option<Instant>,
 }
@@ -52,8 +53,8 @@ impl MetadataFreshness {
         self.until
     }
 
-    /// Records the committed metadata offset from the controller's heartbeat response. `until` is the heartbeat's send
-    /// time plus the session timeout.
+    /// Records the committed metadata offset from the controller's heartbeat response. Once the broker reaches that
+    /// offset, its metadata counts as fresh until `until`, which is the heartbeat's send time plus the session timeout.
     pub(super) fn on_response(&mut self, committed: Offset, until: Instant, now: Instant) {
         self.pending.push_back((committed, until));
         while self.pending.front().is_some_and(|&(_, until)| until <= now) {

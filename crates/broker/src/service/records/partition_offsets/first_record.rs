@@ -8,8 +8,8 @@ use protocol::batch::BatchIterator;
 use replication::{ClientReadRequest, FetchIsolation, Partition, PartitionReadError};
 use storage::AbortedTransaction;
 
-/// The sizes of the successive reads in one search. The first read is small, because the first batch usually has a
-/// matching record.
+/// The sizes of the successive log reads when searching for the next record that a consumer would receive. The first
+/// read is small, because the first batch usually has such a record.
 const READ_BYTES: [usize; 5] = [1 << 10, 64 << 10, 1 << 20, 1 << 20, 1 << 20];
 
 /// The first offset at or after `from` with a record that is not a marker, aborted or deleted; the high watermark if

@@ -9,7 +9,7 @@ use crate::admin::doctor::observation::{ClockOffset, CollectedClusterDiagnostics
 use crate::admin::doctor::report::{CheckKind, DoctorReport, Finding, FindingSeverity};
 use crate::admin::units;
 
-/// The clock skew at which a broker also logs a warning.
+/// The clock skew above which `ottla doctor` reports a finding. A broker logs a warning at the same threshold.
 const TOLERANCE_MS: u64 = 5_000;
 
 pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {

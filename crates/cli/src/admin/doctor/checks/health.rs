@@ -50,8 +50,8 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
     }));
 }
 
-/// Whether the balancer already reports why this topic's replicas share a rack. Its report is then the more useful
-/// finding.
+/// Whether `ottla doctor` already reports this topic's rack placement problem as a blocked automatic reassignment. That
+/// finding gives the reason, so it is the more useful one.
 fn is_reported_as_stuck(cluster: &CollectedClusterDiagnostics, problem: &HealthProblem) -> bool {
     let mut stuck = cluster.stuck.iter().flatten();
     stuck.any(|replica| replica.topic == problem.topic && replica.why.contains("share a rack"))
@@ -65,7 +65,7 @@ fn subject(problem: &HealthProblem) -> String {
     }
 }
 
-/// Builds a finding that uses the broker's own text.
+/// Converts a health problem that the broker reported to a doctor finding, keeping the broker's text.
 fn finding(check: CheckKind, problem: &HealthProblem) -> Finding {
     Finding {
         level: match problem.level() {

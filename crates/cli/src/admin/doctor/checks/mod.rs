@@ -1,4 +1,4 @@
-//! Turns an observation into a report. Pure: no socket, no clock.
+//! Turns the data that `ottla doctor` collected from a cluster into a report. The checks use no network and no clock.
 
 mod addresses;
 mod balance;

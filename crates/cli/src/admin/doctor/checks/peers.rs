@@ -1,4 +1,4 @@
-//! Checks the connections between nodes: internal ports and the controller quorum.
+//! Checks the connections between nodes: inter-broker listeners and the controller quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use super::names::{NodeRole, brokers, capitalized, listed};
 use crate::admin::doctor::observation::CollectedClusterDiagnostics;
 use crate::admin::doctor::report::{CheckKind, DoctorReport, Finding, FindingSeverity};
 
-/// The subject of a finding about the majority of the controllers.
+/// The name under which `ottla doctor` reports findings about the controller quorum as a whole.
 pub(super) const QUORUM: &str = "the quorum";
 
 pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {

@@ -105,7 +105,8 @@ impl FetchStreamReader {
         }
     }
 
-    /// Decodes the next part of a batch. `open` is the state from the previous part, if any.
+    /// Decodes the records of a batch that fit in the next response message. `open` is the decoding state left by the
+    /// previous message, if the batch spans several.
     async fn decode(
         &self,
         batch: &Bytes,
