@@ -1,5 +1,4 @@
-//! Generates the gRPC types from `proto/`, and what each of them may take in memory. Pure Rust: no system
-//! `protoc` is needed.
+//! Generates the gRPC types from `proto/`, and the estimates of their decoded sizes. It needs no system `protoc`.
 
 use std::{collections::BTreeMap, env, error::Error, fs, path::PathBuf};
 

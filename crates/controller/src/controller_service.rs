@@ -1,5 +1,5 @@
-//! Serves brokers' requests to the active controller. The event loop decides each request, and the response is sent
-//! once the decision is committed.
+//! Serves brokers' requests to the active controller. The event loop turns each request into metadata records, and the
+//! response is sent once they are committed.
 
 mod majority;
 mod voters;

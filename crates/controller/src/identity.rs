@@ -1,5 +1,5 @@
-//! This controller's identity, which it sends in the hello of every internal call, and the validation of a peer's
-//! hello.
+//! This controller's identity, which it sends in the handshake message (hello) of every call to another node, and the
+//! validation of a peer's handshake.
 
 use protocol::grpc::v1::InternalHello;
 use protocol::hello::{HandshakeMismatch, LocalNodeIdentity};

@@ -1,6 +1,6 @@
-//! Whether a blank controller may bootstrap a quorum. `ottla format --no-initial-controllers` forbids it with a marker
-//! file beside the metadata log. Without the marker, a controller whose voter list names only itself would start a
-//! separate cluster with the id of the cluster that it should join.
+//! Whether a controller with an empty metadata log may bootstrap a quorum. `ottla format --no-initial-controllers`
+//! forbids it with a marker file beside the metadata log. Without the marker, a controller whose voter list names only
+//! itself would start a separate cluster with the id of the cluster that it should join.
 
 use std::io;
 use std::path::Path;

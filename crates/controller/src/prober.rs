@@ -1,5 +1,5 @@
-//! Probes a node's internal port for its identity. Probes distinguish a crashed process from an unresponsive one, and
-//! let the voters find each other.
+//! Connects to another node and asks for its identity (a probe). Probes distinguish a crashed process from an
+//! unresponsive one, and let the voters find each other.
 
 use std::error::Error;
 use std::io;

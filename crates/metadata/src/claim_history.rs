@@ -1,5 +1,6 @@
-//! The recent changes of controller epoch and claim. Claims are random, so they identify the log that an image comes from even
-//! when a controller that was restored from a backup has used the same offsets and epochs again.
+//! The recent changes of the controller epoch and of the leadership claim (the log entry that makes a controller
+//! active). Claim ids are random, so they identify the log that an image comes from even when a controller that was
+//! restored from a backup has used the same offsets and epochs again.
 
 use imbl::OrdMap;
 use protocol::grpc::v1::ClaimChange;

@@ -1,7 +1,7 @@
-//! Whether one view of the metadata log continues another one.
+//! Determines whether one node's metadata extends the history of another's.
 //!
-//! A recovery continues the log at a random, much higher offset. The offsets that it skips form a gap. A position in a gap
-//! belongs to entries that the recovery lost, or to a competing recovery.
+//! A quorum recovery continues the log at a random, much higher offset. The offsets that it skips form a gap. A
+//! position in a gap belongs to entries that the recovery lost, or to a competing recovery.
 
 use protocol::grpc::v1::{MetadataStatus, QuorumRecovery};
 use protocol::{LeaderEpoch, LineageId, Offset};

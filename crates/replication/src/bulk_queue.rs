@@ -4,7 +4,7 @@
 //! copy a megabyte. Large operations therefore wait here, outside the scheduler. They are admitted one at a time, and
 //! the sockets are polled in between.
 //!
-//! A turn is a wake-up and not a permit, so a future that is no longer polled blocks no other.
+//! Admission only wakes the waiter and holds no permit, so a future that is no longer polled blocks no other.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

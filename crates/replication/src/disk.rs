@@ -1,8 +1,8 @@
 //! Thread pools for blocking disk I/O, so that no tokio worker blocks on the disk.
 //!
-//! A [`SerialExecutor`] runs its jobs one at a time in submission order, so a partition's appends, truncations and role changes
-//! never overlap. Strands share the pool's threads and yield after a few jobs. The queues are bounded: when one is
-//! full, the caller gets a "disk busy" error and memory does not grow.
+//! A [`SerialExecutor`] runs its jobs one at a time in submission order, so a partition's appends, truncations and role
+//! changes never overlap. Serial executors share the pool's threads and yield after a few jobs. The queues are bounded:
+//! when one is full, the caller gets a "disk busy" error and memory does not grow.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -1,7 +1,7 @@
-//! The one decision on whether a broker may remove its copy of a partition.
+//! The only place that decides whether a broker may remove its copy of a partition.
 //!
-//! It depends only on the current image and on the copy, and not on how the broker came to see that image. Absence from the
-//! metadata is never enough: the metadata may lag, or may have lost entries in a recovery.
+//! It depends only on the current image and on the copy, and not on how the broker came to see that image. Absence from
+//! the metadata is never enough: the metadata may lag, or may have lost entries in a recovery.
 
 use metadata::ClusterImage;
 use protocol::{BrokerId, LeaderEpoch, TopicPartition};

@@ -1,8 +1,8 @@
-//! High-watermark hints in sled, which a restarted broker uses until it learns the real values.
+//! The on-disk cache of high watermarks, stored in sled, which a restarted broker uses until it learns the real values.
 //!
-//! sled is not safe against power loss, so correctness never depends on a hint. A missing hint means the log start
-//! offset, a stale one only causes a delay, and the caller caps one that exceeds the log end offset. A store that fails
-//! to open is deleted and recreated.
+//! sled is not safe against power loss, so correctness never depends on a cached value. A missing value means the log
+//! start offset, a stale one only causes a delay, and the caller caps one that exceeds the log end offset. A cache that
+//! fails to open is deleted and recreated.
 
 use std::{fs, io, panic, path::Path};
 

@@ -1,4 +1,5 @@
-//! The cluster time, as agreed by a majority of clocks. Brokers delete no data based on a clock that is ahead of it.
+//! Computes the cluster time: the latest time that a majority of the brokers' clocks have reached. Brokers do not
+//! delete data by age based on a clock that is ahead of it.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! The errors of decisions, one enum per operation, and their mapping to Kafka error codes.
+//! The errors with which the controller rejects requests, one enum per operation, and their mapping to Kafka error
+//! codes.
 
 use metadata::{ApplyError, configs::ConfigError};
 use protocol::{

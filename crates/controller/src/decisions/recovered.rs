@@ -1,4 +1,4 @@
-//! Replicas that had failed on a live broker and can be used again.
+//! Elects leaders for partitions whose replica had failed on a live broker and is usable again.
 
 use protocol::{BrokerEpoch, BrokerId, TopicPartition};
 

@@ -1,5 +1,5 @@
-//! Packs decisions into entries. Small decisions share an entry. A large one spans several entries between a begin and
-//! an end record, so every decision is applied atomically.
+//! Packs metadata records into log entries. Small requests share an entry. The records of a large one span several
+//! entries between a begin and an end record, so every request is applied atomically.
 
 use metadata::records::record;
 use prost::Message;

@@ -1,5 +1,5 @@
-//! A request to the active controller as it passes through the event loop. It is decided once, and the response is sent
-//! when the decision is committed.
+//! A request to the active controller as it passes through the event loop. Its metadata records are computed once, and
+//! the response is sent when they are committed.
 
 use std::fmt;
 

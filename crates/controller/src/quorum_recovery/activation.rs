@@ -1,4 +1,5 @@
-//! Decides whether a pending recovery may become the cluster's quorum. This module does no I/O.
+//! Decides whether the quorum that `ottla quorum recover` created may become the cluster's quorum. This module does no
+//! I/O.
 //!
 //! Between the command and the controller's start, the old quorum may return, or the command may be run on another
 //! controller. So the brokers are asked again at startup. Two recoveries cannot both be accepted if the sets of brokers

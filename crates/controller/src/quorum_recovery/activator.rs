@@ -1,4 +1,4 @@
-//! Stores a pending recovery in the new log's directory, and asks the brokers to accept it.
+//! Stores a pending quorum recovery in the new metadata log's directory, and asks the brokers to accept it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

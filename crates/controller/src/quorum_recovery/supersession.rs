@@ -1,4 +1,4 @@
-//! Detects whether a recovery has replaced this controller's quorum.
+//! Detects whether `ottla quorum recover` has replaced this controller's quorum.
 //!
 //! If all the old voters return together, none of them knows about the recovery, and a sole voter has no peer to ask.
 //! So brokers and former voters are probed too. The result is stored in a file, in case none of them responds after a

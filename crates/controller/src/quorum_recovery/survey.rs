@@ -1,4 +1,5 @@
-//! Collects the metadata of every node that can be found. Each image that is read may name further brokers.
+//! Collects the metadata of every node that `ottla quorum recover` can find. Each metadata image that is read may name
+//! further brokers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

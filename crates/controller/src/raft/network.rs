@@ -1,7 +1,7 @@
-//! Raft's calls to other controllers, over the internal gRPC port.
+//! Raft's calls to other controllers, over gRPC.
 //!
-//! Every call carries a hello and uses the timeout that the library gives it. Heartbeats and snapshots use separate
-//! connections, so that a large transfer never delays a heartbeat.
+//! Every call carries a handshake message and uses the timeout that the library gives it. Heartbeats and snapshots use
+//! separate connections, so that a large transfer never delays a heartbeat.
 
 use std::future::Future;
 use std::sync::Arc;

@@ -1,5 +1,6 @@
 //! Periodically probes the other voters for their identity. The responses are used to bootstrap the quorum of a new
-//! cluster, to report why a blank or removed controller is waiting, and to learn each voter's directory id.
+//! cluster, to report why a controller that is removed or has an empty log is waiting, and to learn each voter's
+//! directory id.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! A shard's timers for sessions, rebalances and offset expiry.
+//! The group coordinator's timers for sessions, rebalances and offset expiry.
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -1,4 +1,5 @@
-//! Read-only views of a shard: its groups with their offsets, and its persistent state.
+//! Read-only views of the groups in one `__consumer_offsets` partition, for lag metrics and for comparing persistent
+//! state.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! The clocks of a shard.
+//! The monotonic clock and the wall clock that a coordinator uses.
 
 use std::fmt::Debug;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Appends a shard's records to its partition. The records of a round form one batch, or several if one would be too
-//! large. The records of one event stay in one batch if they fit.
+//! Appends a coordinator's records to its partition. The records of requests that are handled together form one batch,
+//! or several if one would be too large. The records of one request or timer stay in one batch if they fit.
 
 use std::ops::Range;
 

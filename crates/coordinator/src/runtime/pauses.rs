@@ -1,8 +1,8 @@
-//! Backoff after a shard fails to append to or load its log.
+//! Backoff after a coordinator fails to append to or load its log.
 //!
-//! A failed append invalidates the shard's state, and the whole log is replayed. While a disk is full, every attempted
-//! commit would cause such a reload. After a failure, writes are therefore rejected for a period that grows with each
-//! failure. Reads and heartbeats are still served from the committed state.
+//! A failed append invalidates the in-memory state of that partition, and the whole log is replayed. While a disk is
+//! full, every attempted commit would cause such a reload. After a failure, writes are therefore rejected for a period
+//! that grows with each failure. Reads and heartbeats are still served from the committed state.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Routes requests to the shards that run on this broker.
+//! Routes requests to the coordinator's shards on this broker. A shard is the state machine for one partition of the
+//! internal topic.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Starts and stops shards as this broker gains and loses leadership of their partitions.
+//! Starts and stops the coordinator's per-partition tasks (shards) as this broker gains and loses leadership of their
+//! partitions.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The node keys whose defaults make a node behave differently from a Kafka broker.
+//! The configuration keys whose defaults make a node behave differently from a Kafka broker.
 
 /// A configuration key whose default differs between Kafka and Ottla.
 #[derive(Clone, Copy, Debug)]

@@ -1,5 +1,5 @@
-//! The node keys that Ottla supports. Names, types and defaults are those of Kafka 4.x, unless a key's description says
-//! otherwise. Ottla's own keys begin with `ottla.`.
+//! The broker and controller configuration keys that Ottla supports. Names, types and defaults are those of Kafka 4.x,
+//! unless a key's description says otherwise. Ottla's own keys begin with `ottla.`.
 
 use super::def::{ConfigDef, ConfigType, UpdateMode, ValidValues};
 

@@ -1,8 +1,8 @@
 //! Guards disk reads against a concurrent truncation.
 //!
-//! A read is validated under the core's lock, but its bytes are read later, on another thread. On a slow disk, the
-//! replica may in the meantime become a follower, truncate its log, and append another leader's records at the same
-//! offsets. The read would then return records other than those it was validated for.
+//! A read is validated under the partition's state lock, but its bytes are read later, on another thread. On a slow
+//! disk, the replica may in the meantime become a follower, truncate its log, and append another leader's records at
+//! the same offsets. The read would then return records other than those it was validated for.
 
 use std::sync::Arc;
 

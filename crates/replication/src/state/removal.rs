@@ -1,7 +1,7 @@
 //! Which transaction markers and tombstones a replica may remove: those that every assigned replica has compacted past.
 //!
-//! The leader computes the bounds from its followers' reports, and followers take them from the leader. Every new
-//! role starts from "nothing may be removed".
+//! The leader computes the bounds from its followers' reports, and followers take them from the leader. After every
+//! role change, nothing may be removed until the bounds are known again.
 
 use protocol::{BrokerId, LeaderEpoch, Offset};
 use storage::{CompactionProgress, TombstoneRemovalBounds};

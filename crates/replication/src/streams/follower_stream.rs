@@ -1,5 +1,5 @@
-//! The task of one lane to one leader. It keeps the stream open, passes received batches to the logs, and acknowledges
-//! their progress to the leader.
+//! The task that runs one of a follower's two replication streams (in-sync or catch-up) to one leader. It keeps the
+//! stream open, passes received batches to the logs, and acknowledges their progress to the leader.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The leader's `Replication` service on the internal port, with one task per stream.
+//! The leader's `Replication` service on the inter-broker listener, with one task per stream.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The one connection to a leader's internal port that both lanes share.
+//! A follower's single connection to a leader, which its in-sync and catch-up replication streams share.
 
 use std::sync::Arc;
 use std::time::Duration;

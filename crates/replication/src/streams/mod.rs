@@ -1,8 +1,8 @@
 //! Replication streams, which copy a leader's log to its followers.
 //!
-//! [`LeaderService`] serves followers on the internal port, and [`FetcherManager`] holds this broker's streams to its
-//! leaders. Both are thin shells. [`stream_state`] decides which messages are sent and accepted, and the partitions
-//! decide what is acknowledged.
+//! [`LeaderService`] serves followers on the inter-broker listener, and [`FetcherManager`] holds this broker's streams
+//! to its leaders. Both only do the I/O. [`stream_state`] decides which messages are sent and accepted, and the
+//! partitions decide what is acknowledged.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Tracks operators' placement requests, which the balancer must not undo.
+//! Tracks which replicas operators have placed explicitly, so that the balancer does not move them.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! One round of the balancer: its inputs and its decisions so far.
+//! One pass of the balancer: its inputs, and the reassignments that it has started so far.
 
 use std::collections::{BTreeMap, BTreeSet};
 

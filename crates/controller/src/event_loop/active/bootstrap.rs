@@ -1,5 +1,5 @@
 //! The bootstrap records that the active controller writes if the metadata log lacks them: the cluster id, the initial
-//! feature levels, the first users and the lineage.
+//! feature levels, the first SCRAM users, and the random id that identifies the log.
 
 use metadata::{ClusterImage, records};
 use protocol::features::{NUMBERED_ENTRIES, SUPPORTED};

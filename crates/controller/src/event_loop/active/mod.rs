@@ -1,5 +1,5 @@
-//! The active controller's state: the speculative image, the decisions that are not proposed yet, and the brokers'
-//! sessions.
+//! The active controller's state: its metadata image including uncommitted changes, the records that are not proposed
+//! to Raft yet, and the brokers' sessions.
 //!
 //! This module reads no clock and does no I/O. [`super::EventLoop`] passes it events and carries out its effects.
 

@@ -1,4 +1,4 @@
-//! Turns decisions into the entries that are proposed.
+//! Turns queued metadata records into the log entries that are proposed to Raft.
 //!
 //! Each entry depends on all that were proposed before it. If every node understands entry sequence numbers, entries
 //! are pipelined: when one does not reach the log, the later ones have no effect on any node. Below `metadata.version`

@@ -1,5 +1,6 @@
-//! Moves from one claim to the next within a term. The sessions are kept, uncommitted decisions are dropped, and the
-//! decisions that follow from the sessions are made again.
+//! Resumes as the active controller within the same Raft term, after a rejected proposal has forced it to commit a new
+//! leadership claim (the log entry that makes a controller active). Broker sessions are kept, uncommitted records are
+//! dropped, and the changes that follow from the sessions, such as fencing, are computed again.
 
 use metadata::ClusterImage;
 use protocol::ClaimId;

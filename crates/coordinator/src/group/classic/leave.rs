@@ -1,4 +1,5 @@
-//! LeaveGroup handling, and the rejection of parked requests when this broker stops coordinating a group.
+//! LeaveGroup handling, and the rejection of waiting JoinGroup and SyncGroup requests when this broker stops
+//! coordinating a group.
 
 use kafka_protocol::messages::{
     LeaveGroupRequest, LeaveGroupResponse, leave_group_request::MemberIdentity,

@@ -1,4 +1,5 @@
-//! Membership of a classic group: adding and removing members, leader election, protocol selection and parked requests.
+//! Membership of a classic group: adding and removing members, leader election, protocol selection and the requests
+//! that wait for a rebalance.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,5 @@
-//! The inputs and outputs of a follower's stream other than the leader's updates: lanes, log operations and messages.
+//! The types that a follower's stream state machine uses besides the leader's updates: the two kinds of stream, log
+//! operations and messages to the leader.
 
 use std::time::Duration;
 
