@@ -165,7 +165,7 @@ impl ClassicGroup {
     }
 
     /// Returns a copy of the group as replaying the log would rebuild it, without in-memory state. Returns `None` if
-    /// the group has changed since its last record.
+    /// the group has no record yet or is rebalancing.
     #[cfg(test)]
     pub(super) fn at_rest(&self) -> Option<Self> {
         let is_at_rest = matches!(self.state, ClassicGroupState::Empty | ClassicGroupState::Stable)
