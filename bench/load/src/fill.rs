@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_key_comes_about_as_often() {
+    fn keys_are_evenly_distributed() {
         let keys: BTreeSet<u64> = (0..10_000).map(|number| key(number, 100)).collect();
         assert_eq!(keys, (0..100).collect());
         let first = (0..10_000).filter(|&number| key(number, 100) == 0).count();

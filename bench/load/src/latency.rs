@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn percentiles_are_values_that_occurred() {
+    fn percentiles_are_recorded_values() {
         assert_eq!(
             of((1..=100).rev()),
             json!({"p50": 50.0, "p99": 99.0, "p999": 100.0, "max": 100.0})

@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn groups_are_read() {
+    fn process_groups_are_parsed() {
         let group = Group::from_str("brokers=12,7").expect("well formed");
         assert_eq!(
             group,
@@ -144,14 +144,14 @@ mod tests {
     }
 
     #[test]
-    fn process_times_stand_behind_any_name() {
+    fn cpu_times_are_parsed_after_any_process_name() {
         let stat = "42 (a) name (R)) S 1 42 42 0 -1 4194560 100 0 0 0 250 50 0 0 20 0 1 0 5 1 1";
         assert_eq!(process_seconds(stat), Some(3.0));
         assert_eq!(process_seconds("42 (cut"), None);
     }
 
     #[test]
-    fn idle_and_waiting_are_not_busy() {
+    fn idle_and_iowait_are_not_busy_time() {
         let stat = "cpu  100 200 300 9999 9999 50 50 25 0 0\ncpu0 1 1 1 1 1 1 1 1 0 0\n";
         assert_eq!(machine_seconds(stat), Some((7.0, 0.25)));
         assert_eq!(machine_seconds("intr 1"), None);

@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn they_are_read_as_they_were_stored_and_by_their_owner_alone() {
+    fn credentials_round_trip_and_are_readable_only_by_the_owner() {
         use std::os::unix::fs::PermissionsExt;
         let dir = tempfile::tempdir().expect("temp dir");
         let load = || InitialScramCredentials::load(dir.path());

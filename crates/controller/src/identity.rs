@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_are_rejected_by_name() {
+    fn mismatched_handshakes_are_rejected() {
         let me = node(101, "ours");
         let friend = node(102, "ours");
         assert!(me.check_other(Some(&friend.hello(Some(BrokerId(101))))).is_ok());
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_without_a_cluster_yet_fits() {
+    fn a_broker_without_a_cluster_id_is_accepted() {
         let mut hello = node(1, "any").hello(None);
         hello.cluster_id.clear();
         assert!(node(101, "ours").check(Some(&hello)).is_ok());

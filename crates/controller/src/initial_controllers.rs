@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn voters_are_read_as_stored_and_damage_is_an_error() {
+    fn voters_round_trip_and_corruption_is_an_error() {
         let dir = tempfile::tempdir().expect("temp dir");
         assert_eq!(load(dir.path()).expect("no file"), []);
         let voters = [

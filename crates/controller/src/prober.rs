@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_listening_is_rejected_and_a_mute_listener_is_silent() {
+    async fn a_closed_port_is_refused_and_an_unresponsive_listener_times_out() {
         let identity = identity();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -144,7 +144,7 @@ mod tests {
     /// A crash must also be distinguished from an unresponsive node with TLS, because that determines how soon a leader
     /// is replaced.
     #[tokio::test]
-    async fn with_tls_a_dead_node_is_rejected_too() {
+    async fn a_dead_node_is_detected_with_tls() {
         const HOUR: Duration = Duration::from_secs(3600);
         let authority = transport::CertificateAuthority::create("test CA", HOUR).unwrap();
         let trust = TrustStore::Inline(Secret::new(authority.certificate()));
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_port_that_is_just_closing_is_asked_again() {
+    async fn a_closing_port_is_probed_again() {
         let identity = identity();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();

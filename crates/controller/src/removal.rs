@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_remembered_until_it_is_over() {
+    fn removal_is_persisted_until_it_is_cleared() {
         let dir = tempfile::tempdir().expect("temp dir");
         assert_eq!(load(dir.path()).expect("read"), None);
         for why in ["102 says so", "103 says so"] {

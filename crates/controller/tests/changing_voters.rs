@@ -141,7 +141,7 @@ async fn commit(running: &[Running], id: i32) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_controller_becomes_three_and_the_first_one_goes() {
+async fn a_quorum_grows_from_one_to_three_and_removes_the_first_voter() {
     let mut first = Seat::new(101).await;
     let alone = list([&first]);
     let mut running = vec![first.start(&alone).await.unwrap()];
@@ -209,7 +209,7 @@ async fn one_controller_becomes_three_and_the_first_one_goes() {
 
 /// A newcomer that begins with a snapshot has the members from there, and not from entries.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_says_who_votes() {
+async fn a_new_controller_learns_the_voters_from_a_snapshot() {
     let mut seats = [Seat::new(101).await, Seat::new(102).await];
     for seat in &mut seats {
         seat.raft.snapshot_every = 10;
@@ -249,7 +249,7 @@ async fn a_snapshot_says_who_votes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disk_is_exchanged_under_its_old_id() {
+async fn a_disk_is_replaced_under_the_same_node_id() {
     let (mut seats, mut running) = founded().await;
     let list = list(&seats);
     commit(&running, 0).await;
@@ -288,7 +288,7 @@ async fn a_disk_is_exchanged_under_its_old_id() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_next_leader_finishes_an_addition() {
+async fn the_next_leader_finishes_adding_a_voter() {
     let (seats, mut running) = founded().await;
     commit(&running, 1).await;
     let list = list(&seats);

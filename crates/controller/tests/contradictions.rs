@@ -61,7 +61,7 @@ fn damage(log_dir: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_with_a_contradiction_opens_and_is_whole_but_for_it() {
+async fn a_contradictory_record_is_skipped_and_the_log_still_opens() {
     tracing::subscriber::set_global_default(Listener).unwrap();
     let mut quorum = Quorum::start(3).await;
     quorum.active().await;

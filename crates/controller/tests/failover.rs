@@ -51,7 +51,7 @@ async fn create(quorum: &Quorum, i: usize, name: &str) -> Outcome {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_acknowledged_survives_every_leader() {
+async fn acknowledged_changes_survive_every_leader_change() {
     let mut quorum = Quorum::start(3).await;
     let mut broker = FakeBroker::new(1).await;
     let mut active = quorum.join(&mut broker).await;
@@ -111,7 +111,7 @@ async fn what_was_acknowledged_survives_every_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_that_dies_with_the_active_controller_is_fenced_by_the_next_one_before_its_session_timeout()
+async fn a_broker_that_dies_with_the_controller_is_fenced_before_its_session_timeout()
 {
     let mut quorum = Quorum::start(3).await;
     let (mut dying, mut living) = (FakeBroker::new(1).await, FakeBroker::new(2).await);

@@ -71,7 +71,7 @@ impl Alive {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_is_created_once_every_broker_shows_it() {
+async fn topic_creation_responds_once_every_broker_has_applied_it() {
     let quorum = Quorum::start(1).await;
     let alive = Alive::start(&quorum, 3).await;
     let mut client = quorum.client(0);
@@ -97,7 +97,7 @@ async fn a_topic_is_created_once_every_broker_shows_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_slow_broker_delays_the_answer_no_longer_than_the_timeout() {
+async fn a_slow_broker_delays_the_response_only_until_the_timeout() {
     let quorum = Quorum::start(1).await;
     let mut slow = FakeBroker::new(1).await;
     quorum.join(&mut slow).await;
@@ -139,7 +139,7 @@ async fn create_once(quorum: &Quorum, request: CreateTopicsRequest) -> KafkaErro
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn more_partitions_than_fit_one_entry_appear_at_once() {
+async fn partitions_that_span_several_entries_appear_atomically() {
     let quorum = Quorum::start(3).await;
     let mut brokers = Vec::new();
     for id in 1..=3 {
@@ -174,7 +174,7 @@ async fn more_partitions_than_fit_one_entry_appear_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_request_is_decided_and_shows_in_the_image() {
+async fn every_request_type_is_applied_to_the_image() {
     let quorum = Quorum::start(1).await;
     let alive = Alive::start(&quorum, 3).await;
     let mut client = quorum.client(0);

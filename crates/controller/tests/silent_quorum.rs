@@ -13,7 +13,7 @@ use tokio::time::sleep;
 const SILENCE: std::time::Duration = std::time::Duration::from_millis(900);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn decisions_wait_for_the_quorum_and_sessions_go_on() {
+async fn requests_wait_for_the_quorum_while_sessions_continue() {
     let mut quorum = Quorum::start(3).await;
     let (mut stays, mut leaves) = (FakeBroker::new(1).await, FakeBroker::new(2).await);
     quorum.join(&mut leaves).await;
@@ -51,7 +51,7 @@ async fn decisions_wait_for_the_quorum_and_sessions_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_newborn_log_has_the_highest_level_and_a_lineage() {
+async fn a_new_log_has_the_highest_feature_level_and_a_lineage_id() {
     let mut quorum = Quorum::start(3).await;
     let active = quorum.active().await;
     let born = quorum.image(active, |image| image.lineage.is_some()).await;

@@ -53,7 +53,7 @@ async fn start_error(config: ControllerConfig) -> StartError {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_directory_that_does_not_fit_is_rejected_with_a_sentence() {
+async fn a_mismatched_directory_is_rejected_with_an_explanation() {
     let dir = tempfile::tempdir().unwrap();
     let error = start_error(config(dir.path())).await;
     assert!(error.to_string().contains("run `ottla format"), "{error}");
@@ -93,7 +93,7 @@ async fn a_broker_registers_and_is_unfenced_once_it_has_caught_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_process_is_fenced_at_once_and_a_hung_up_one_comes_back_unfenced() {
+async fn a_dead_process_is_fenced_at_once_and_a_disconnected_one_stays_unfenced() {
     let quorum = Quorum::start(1).await;
     let mut broker = FakeBroker::new(1).await;
     let active = quorum.join(&mut broker).await;
@@ -113,7 +113,7 @@ async fn a_dead_process_is_fenced_at_once_and_a_hung_up_one_comes_back_unfenced(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_silent_process_is_fenced_after_the_session_timeout() {
+async fn an_unresponsive_process_is_fenced_after_the_session_timeout() {
     let quorum = Quorum::start_with(1, raft_settings(), SHORT_TIMEOUT).await;
     let mut broker = FakeBroker::new(1).await;
     let active = quorum.join(&mut broker).await;
@@ -157,7 +157,7 @@ async fn a_second_process_with_the_same_id_is_rejected_while_the_first_lives() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_that_leaves_is_let_go() {
+async fn controlled_shutdown_completes() {
     let quorum = Quorum::start(1).await;
     let mut broker = FakeBroker::new(1).await;
     let active = quorum.join(&mut broker).await;
@@ -197,7 +197,7 @@ async fn a_broker_that_followed_another_log_is_rejected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn everything_is_there_after_a_restart() {
+async fn metadata_survives_a_restart() {
     let mut quorum = Quorum::start(1).await;
     let mut broker = FakeBroker::new(1).await;
     quorum.join(&mut broker).await;
@@ -219,7 +219,7 @@ async fn everything_is_there_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_controller_below_a_finalized_level_is_rejected_by_name() {
+async fn a_controller_below_a_finalized_level_is_rejected() {
     let quorum = Quorum::start(1).await;
     let born = |image: &Arc<ClusterImage>| image.metadata_version() == NEWEST_METADATA_VERSION;
     quorum.image(0, born).await;
@@ -270,7 +270,7 @@ async fn users_after_a_start(dir: &Path, user: &str) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn first_users_come_with_the_founding_and_at_no_other_time() {
+async fn initial_users_are_created_only_at_bootstrap() {
     let dir = tempfile::tempdir().unwrap();
     meta_properties::format(
         dir.path(),

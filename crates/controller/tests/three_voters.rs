@@ -46,7 +46,7 @@ async fn the_next_leader_has_what_was_committed_and_the_old_one_catches_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_is_not_active_says_who_is() {
+async fn an_inactive_controller_names_the_active_one() {
     let quorum = Quorum::start(3).await;
     let mut broker = FakeBroker::new(1).await;
     let (active, known, first, unregistered, probed) = quorum
@@ -99,7 +99,7 @@ fn copy(from: &Path, to: &Path) {
 
 /// Somebody restores a standby's folder from yesterday's copy: the active controller goes on, and brings it up to date.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_controller_that_comes_from_a_backup_ends_nobody() {
+async fn a_controller_restored_from_a_backup_does_not_crash_the_others() {
     let mut quorum = Quorum::start(3).await;
     let mut broker = FakeBroker::new(1).await;
     let active = quorum.join(&mut broker).await;
@@ -126,7 +126,7 @@ async fn a_controller_that_comes_from_a_backup_ends_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_minority_decides_nothing() {
+async fn a_minority_commits_nothing() {
     let mut quorum = Quorum::start(3).await;
     let active = quorum.active().await;
     quorum.stop_seat((active + 1) % 3).await;
@@ -141,7 +141,7 @@ async fn a_minority_decides_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_lags_behind_the_log_gets_a_snapshot() {
+async fn a_follower_behind_the_log_start_gets_a_snapshot() {
     let settings = RaftSettings {
         snapshot_every: 20,
         keep_entries: 2,
@@ -199,7 +199,7 @@ async fn who_lags_behind_the_log_gets_a_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_quorum_describes_itself() {
+async fn describe_quorum_reports_the_voters() {
     let quorum = Quorum::start(3).await;
     let mut broker = FakeBroker::new(1).await;
     let (active, reply) = quorum

@@ -12,7 +12,7 @@ use support::seats::{Seat, format, founded, list};
 use tokio::time::timeout;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_founds_before_all_are_there() {
+async fn bootstrap_waits_for_all_voters() {
     let mut seats = [Seat::new(101).await, Seat::new(102).await, Seat::new(103).await];
     let voters = list(&seats);
     let first = seats[0].start(&voters).await.unwrap();
@@ -38,7 +38,7 @@ async fn nobody_founds_before_all_are_there() {
 /// The founder dies between its first entry and the quorum's first leader, or soon after: whichever it was, the next
 /// start completes the birth.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_founder_that_dies_half_way_completes_the_birth_when_it_returns() {
+async fn an_interrupted_bootstrap_completes_after_a_restart() {
     let mut seats = [Seat::new(101).await, Seat::new(102).await, Seat::new(103).await];
     let voters = list(&seats);
     let founder = seats[0].start(&voters).await.unwrap();
@@ -64,7 +64,7 @@ async fn a_founder_that_dies_half_way_completes_the_birth_when_it_returns() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_controller_does_not_become_three_by_a_list() {
+async fn editing_the_voter_list_does_not_grow_the_quorum() {
     let mut old = Seat::new(101).await;
     let alone = old.start(&list([&old])).await.unwrap();
     alone.active().await;
@@ -101,7 +101,7 @@ async fn one_controller_does_not_become_three_by_a_list() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_was_formatted_again_does_not_vote() {
+async fn a_reformatted_disk_does_not_vote() {
     let (mut seats, mut running) = founded().await;
     let voters = list(&seats);
     // Two are wiped, one after the other: with the second, the healthy one is alone and must stay so.
@@ -133,7 +133,7 @@ async fn a_disk_that_was_formatted_again_does_not_vote() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn controllers_that_have_moved_find_each_other_and_say_where_they_are() {
+async fn controllers_with_new_addresses_find_each_other_and_advertise_them() {
     let (mut seats, running) = founded().await;
     for controller in running {
         controller.stop().await;
@@ -159,7 +159,7 @@ async fn controllers_that_have_moved_find_each_other_and_say_where_they_are() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_stays_with_its_directory() {
+async fn a_log_is_bound_to_its_directory_id() {
     let mut seat = Seat::new(101).await;
     let voters = list([&seat]);
     let alone = seat.start(&voters).await.unwrap();
@@ -172,7 +172,7 @@ async fn a_log_stays_with_its_directory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_controller_that_formats_itself_needs_every_bootstrap_server_to_be_blank() {
+async fn automatic_formatting_needs_every_bootstrap_server_to_be_empty() {
     for is_in_voters_key in [true, false] {
         let (mut first, mut second) = (Seat::new(101).await, Seat::new(102).await);
         let servers = vec![first.address.to_string(), second.address.to_string()];

@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_finalized_level_is_followed() {
+    fn the_config_follows_the_finalized_level() {
         let mut context_source = TransactionConfigPublisher::new(TransactionConfig::default());
         let mut told = context_source.subscribe();
         let older = ClusterImage::default();

@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_absent_directory_can_be_told_from_every_other() {
+    fn placeholder_ids_differ_from_real_directory_ids() {
         let (directory, other) = (DirectoryId::random(), DirectoryId::random());
         assert!(!is_absent(directory) && !is_absent(DirectoryId::ZERO));
         for epoch in [None, Some(BrokerEpoch(0)), Some(BrokerEpoch(1 << 40))] {

@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_level_is_finalized_once_every_node_knows_it() {
+    fn a_level_is_finalized_once_every_node_supports_it() {
         let image = ClusterImage::default();
         let request = update(METADATA_VERSION, 2);
         assert_eq!(
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_level_never_goes_down_and_its_own_is_no_change() {
+    fn downgrades_are_rejected_and_the_current_level_is_a_no_op() {
         let mut image = ClusterImage::default();
         image.features.insert(METADATA_VERSION.to_owned(), 2);
         assert_eq!(
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn the_protocol_of_transactions_can_be_changed_both_ways() {
+    fn transaction_version_can_be_upgraded_and_downgraded() {
         let mut image = ClusterImage::default();
         let raised = decide(&image, &update(TRANSACTION_VERSION, 2), &[Some(new_binary())]);
         assert_eq!(raised, (1, String::new()));
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_below_a_finalized_level_is_rejected_by_name() {
+    fn a_node_below_a_finalized_level_is_rejected() {
         let mut image = ClusterImage::default();
         assert_eq!(
             check_levels(&image, &[]),
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_not_placed_again_once_there_may_be_some() {
+    fn coordinator_placement_is_fixed_once_groups_may_exist() {
         let update = update(COORDINATOR_PLACEMENT, 1);
         let empty = ClusterImage::default();
         assert_eq!(decide(&empty, &update, &[Some(new_binary())]), (1, String::new()));

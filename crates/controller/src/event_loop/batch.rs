@@ -112,7 +112,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn entries_are_bounded_and_lose_nothing(
+        fn packed_entries_are_size_limited_and_keep_all_records(
             groups in proptest::collection::vec(proptest::collection::vec(1usize..40, 0..12), 0..12)
         ) {
             const LIMIT: usize = 150;

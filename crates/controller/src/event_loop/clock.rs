@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_that_nobody_listened_in_does_not_count() {
+    fn event_loop_pauses_do_not_advance_the_clock() {
         let start = Instant::now();
         let mut clock = EventLoopClock::new(start);
         assert_eq!(clock.read(start + Duration::from_millis(200)), MonotonicTime(200));

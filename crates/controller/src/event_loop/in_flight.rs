@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn commits_come_in_order_and_losses_at_once() {
+    fn commits_are_reported_in_order_and_failures_immediately() {
         let mut in_flight = InFlightProposals::new();
         let mut results = proposed(&mut in_flight, 5).into_iter();
         let mut settle = |result| results.next().expect("one more").send(result).expect("followed");

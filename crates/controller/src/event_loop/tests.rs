@@ -51,7 +51,7 @@ async fn active(dir: &std::path::Path) -> EventLoop {
 }
 
 #[tokio::test]
-async fn a_rejected_proposal_with_none_beside_it_voids_the_claim() {
+async fn a_single_rejected_proposal_invalidates_the_leadership_claim() {
     let dir = tempfile::tempdir().expect("a folder");
     let mut event_loop = active(dir.path()).await;
     let (operation, result) = OperationWithReplyChannel::new(|_: DecisionContext<'_>| ControllerResult {

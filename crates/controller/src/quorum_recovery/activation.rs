@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn every_broker_that_responded_the_command_is_needed_or_else_a_majority() {
+    fn activation_needs_all_surveyed_brokers_or_else_a_majority() {
         let fits = up(BASE, None);
         let waits_for = |ids: &[i32]| Err(WaitingForBrokers(ids.iter().copied().map(BrokerId).collect()));
         assert_eq!(
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn newer_metadata_blocks_unless_the_operator_gave_it_up() {
+    fn newer_metadata_blocks_activation_unless_the_operator_excluded_it() {
         let brokers = [up(BASE, None), up(BASE - 5, None), up(BASE + 1, None)];
         let mut pending = pending(&[1, 2]);
         assert_eq!(ask(&pending, brokers, Down), Err(NewerMetadata(BrokerId(3))));
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recovery_that_the_command_did_not_see_blocks() {
+    fn an_unknown_competing_recovery_blocks_activation() {
         let (pending, fits) = (pending(&[1]), up(BASE, None));
         assert_eq!(
             ask(&pending, [up(BASE, Some(500)), up(BASE, Some(1_000)), fits], Down),

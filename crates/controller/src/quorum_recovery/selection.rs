@@ -161,7 +161,7 @@ mod tests {
         Ok(MetadataSourceNode::Controller(BrokerId(102)));
 
     #[test]
-    fn the_newest_node_is_chosen() {
+    fn the_newest_metadata_is_chosen() {
         let brokers = [at(3, 40), at(4, 50)];
         assert_eq!(select(&[], &[], None), Err(MetadataSelectionError::NoMetadata));
         assert_eq!(select(&brokers, &[], None), BROKER_2);
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recovery_that_was_never_active_counts_as_its_base() {
+    fn a_recovery_that_was_never_active_ranks_as_its_base() {
         let unused = || log(101, recovered(&at(3, 40)));
         assert_eq!(select(&[at(3, 40), at(4, 50)], &[unused()], None), BROKER_2);
         assert_eq!(

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_quorums_exactly_the_older_one_stops() {
+    fn only_the_older_of_two_quorums_stops() {
         let original = ClusterImage::default()
             .apply(Offset(40), LeaderEpoch(1), None)
             .unwrap();

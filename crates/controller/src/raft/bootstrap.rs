@@ -449,7 +449,7 @@ mod tests {
     }
 
     #[test]
-    fn one_of_them_founds_once_all_are_there_and_blank() {
+    fn one_voter_bootstraps_once_all_respond_with_empty_logs() {
         let own = DirectoryId::random();
         let (second, third) = (blank(), blank());
         let BootstrapDecision::Bootstrap(directories) =
@@ -475,7 +475,7 @@ mod tests {
     }
 
     #[test]
-    fn two_blank_ones_beside_one_with_a_log_found_nothing() {
+    fn empty_voters_do_not_bootstrap_if_another_has_a_log() {
         // An operator tried to grow a quorum of one to three by editing the new controllers' voter lists.
         let alone = stands(true, &[(BrokerId(101), Some(DirectoryId::random()))]);
         for own in [102, 103] {
@@ -491,7 +491,7 @@ mod tests {
     }
 
     #[test]
-    fn a_blank_voter_is_taken_in_by_its_directory_alone() {
+    fn an_empty_voter_joins_only_if_its_directory_id_is_known() {
         let (own, earlier) = (DirectoryId::random(), DirectoryId::random());
         let knows = |directory| {
             let voters = IDS.map(|id| (id, directory));
@@ -516,7 +516,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_named() {
+    fn bootstrap_mismatches_are_explained() {
         let own = DirectoryId::random();
         let two = stands(false, &[(IDS[0], None), (IDS[1], None)]);
         let output = waits(decision(101, own, &[(102, two), (103, blank())])).to_string();
@@ -533,7 +533,7 @@ mod tests {
     }
 
     #[test]
-    fn directories_are_pinned_once_and_never_by_a_blank_voter() {
+    fn directory_ids_are_stored_once_and_never_by_an_empty_voter() {
         let (first, third) = (DirectoryId::random(), DirectoryId::random());
         let with_log = QuorumStatus {
             has_log: true,
@@ -557,7 +557,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_removed_hears_it_from_those_who_know_more() {
+    fn removal_is_learned_from_voters_with_a_newer_membership() {
         let directory = DirectoryId::random();
         let own = |is_member, voters_offset| LocalQuorumStatus {
             id: IDS[0],

@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_address_of_another_machine_is_not_this_one() {
+    async fn a_remote_address_is_not_treated_as_local() {
         assert!(is_only_this_machine("localhost:1").await);
         // Reserved for documentation. It is only bound, never contacted.
         assert!(!is_only_this_machine("192.0.2.1:1").await);

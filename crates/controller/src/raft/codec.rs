@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_batch_is_no_entry() {
+    fn a_corrupt_batch_is_rejected() {
         let mut bytes = encode(&Entry::new(log_id(1, 1), Payload::Blank)).expect("fits");
         let last = bytes.len() - 1;
         bytes[last] ^= 1;
@@ -212,7 +212,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn foreign_bytes_never_panic(body in proptest::collection::vec(any::<u8>(), 0..80), control: bool) {
+        fn arbitrary_bytes_never_panic(body in proptest::collection::vec(any::<u8>(), 0..80), control: bool) {
             let builder = BatchBuilder {
                 attributes: if control { CONTROL } else { 0 },
                 ..BatchBuilder::default()

@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_found_below_whatever_wraps_it() {
+    fn exhaustion_is_detected_through_wrapping_errors() {
         let sorted = |errno: Errno| StorageError::io("create", Path::new("x"))(errno.into());
         for errno in [Errno::MFILE, Errno::NFILE, Errno::NOSPC, Errno::DQUOT] {
             assert!(is_exhaustion(&io::Error::from(errno)));

@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_the_same_leader_was_told_needs_no_disk() {
+    fn only_entries_acknowledged_to_the_same_leader_skip_the_disk() {
         let vote = |term| Vote::new_committed(term, 101);
         let told = AckedLogPosition::default();
         assert!(!told.holds(vote(1), None));

@@ -303,7 +303,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lease_and_sampled_time_together_stay_within_the_settings() {
+    fn lease_plus_election_timeout_stays_within_the_settings() {
         let settings = RaftSettings::default();
         let config = config(&settings).expect("openraft takes them");
         let lease = config.election_timeout_max;

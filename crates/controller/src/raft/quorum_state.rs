@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_round_trips_and_none_is_empty() {
+    fn state_round_trips_and_a_missing_file_is_empty() {
         let dir = tempfile::tempdir().expect("temp dir");
         assert_eq!(
             QuorumState::load(dir.path()).expect("empty"),
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn each_write_replaces_the_whole() {
+    fn each_write_replaces_the_whole_state() {
         let dir = tempfile::tempdir().expect("temp dir");
         let mut file = QuorumStateFile::open(dir.path(), &QuorumState::default()).expect("opened");
         assert_eq!(
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_known_by_its_node_id_stays_readable_for_the_first_release() {
+    fn state_without_a_raft_id_is_readable_by_the_first_release() {
         let text = QuorumState::default().to_text().expect("text");
         assert!(
             text.contains("\"format_version\":1") && !text.contains("raft_id"),
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn any_flipped_byte_is_noticed() {
+    fn any_flipped_byte_is_detected() {
         let dir = tempfile::tempdir().expect("temp dir");
         store(dir.path(), &some_state());
         let path = dir.path().join(FILE_NAME);
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_format_is_rejected_by_name() {
+    fn a_newer_format_version_is_rejected() {
         let dir = tempfile::tempdir().expect("temp dir");
         let json = r#"{"format_version":9}"#;
         let text = format!("{json}\n{}\n", crc_line(json));

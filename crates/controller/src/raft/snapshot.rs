@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn any_flipped_byte_is_noticed() {
+    fn any_flipped_byte_is_detected() {
         let dir = tempfile::tempdir().expect("temp dir");
         let (_, file, _) = some_snapshot(dir.path(), 10);
         let good = std::fs::read(&file.path).expect("read");
@@ -468,7 +468,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_newest_gives_way_to_the_one_before() {
+    fn a_corrupt_snapshot_falls_back_to_the_previous_one() {
         let dir = tempfile::tempdir().expect("temp dir");
         some_snapshot(dir.path(), 10);
         let (snapshots, file, _) = some_snapshot(dir.path(), 20);
@@ -479,7 +479,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unfinished_transfer_leaves_nothing() {
+    fn an_unfinished_transfer_leaves_no_file() {
         let dir = tempfile::tempdir().expect("temp dir");
         let snapshots = SnapshotDirectory::new(dir.path().to_owned());
         let mut incoming = snapshots.incoming().expect("created");

@@ -87,7 +87,7 @@ async fn entries_votes_and_pointers_survive_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_left_memory_is_read_from_disk() {
+async fn evicted_entries_are_read_from_disk() {
     const ENTRIES: u64 = 40;
     let dir = tempfile::tempdir().expect("temp dir");
     let mut store = LogStore::open(dir.path(), 0).expect("opens");
@@ -113,7 +113,7 @@ async fn what_left_memory_is_read_from_disk() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_crash_while_a_snapshot_replaces_the_log_is_healed() {
+async fn a_crash_during_snapshot_installation_is_recovered() {
     let dir = tempfile::tempdir().expect("temp dir");
     let mut store = LogStore::open(dir.path(), 0).expect("opens");
     store
@@ -146,7 +146,7 @@ async fn a_crash_while_a_snapshot_replaces_the_log_is_healed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_process_is_kept_away() {
+async fn a_second_process_cannot_open_the_log() {
     let dir = tempfile::tempdir().expect("temp dir");
     let store = LogStore::open(dir.path(), 0).expect("opens");
     let error = LogStore::open(dir.path(), 0).expect_err("in use");

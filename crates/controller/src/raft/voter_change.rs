@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newcomer_follows_before_it_votes() {
+    fn a_new_controller_is_a_learner_before_it_votes() {
         let first = voter(101, DirectoryId::random());
         let (id, newcomer) = voter(102, DirectoryId::random());
         let none = BTreeMap::new();
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn who_leaves_is_meant_by_its_disk() {
+    fn removal_matches_the_directory_id() {
         let (directory, pinned) = (DirectoryId::random(), DirectoryId::random());
         // The second member is in the format that commit b4c8e7f wrote at bootstrap.
         let of_first_release = Voter {
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_has_to_be_left() {
+    fn a_responding_majority_must_remain() {
         let members: Vec<_> = (101..104).map(|id| voter(id, DirectoryId::random())).collect();
         let ids: Vec<u64> = members.iter().map(|(id, _)| *id).collect();
         let missing =
@@ -231,7 +231,7 @@ mod tests {
     proptest! {
         /// For any sequence of changes, any two majorities of consecutive memberships share a voter.
         #[test]
-        fn majorities_meet(steps in proptest::collection::vec((0..3u8, 0..5usize, 0..3usize), 1..40)) {
+        fn majorities_of_consecutive_memberships_overlap(steps in proptest::collection::vec((0..3u8, 0..5usize, 0..3usize), 1..40)) {
             let disks: Vec<Vec<_>> = (0..5)
                 .map(|node| (0..3).map(|_| voter(101 + node, DirectoryId::random())).collect())
                 .collect();

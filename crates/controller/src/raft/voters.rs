@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn the_own_configuration_wins_and_the_others_take_their_turn() {
+    fn the_configured_address_is_tried_before_the_others() {
         let (me, other) = (node(101), node(102));
         let voters = VoterRegistry::new(
             &me,
@@ -450,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_is_its_id_and_its_directory() {
+    fn a_voter_is_identified_by_node_id_and_directory_id() {
         let (me, other, formatted_again) = (node(101), node(102), node(102));
         let voters = VoterRegistry::new(
             &me,

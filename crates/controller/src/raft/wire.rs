@@ -125,14 +125,14 @@ mod tests {
     }
 
     #[test]
-    fn a_term_that_no_log_can_hold_is_rejected() {
+    fn a_term_too_large_for_the_log_is_rejected() {
         let payload = append_to_payload(&append(1 << 40)).unwrap();
         assert!(matches!(append_from_payload(&payload), Err(WireError::Term(_))));
     }
 
     proptest! {
         #[test]
-        fn foreign_payloads_never_panic(mut bytes in proptest::collection::vec(any::<u8>(), 0..200), cut in 0usize..300) {
+        fn arbitrary_payloads_never_panic(mut bytes in proptest::collection::vec(any::<u8>(), 0..200), cut in 0usize..300) {
             let _ = append_from_payload(&bytes.clone().into());
             let mut whole = append_to_payload(&append(3)).unwrap().to_vec();
             whole.truncate(cut);

@@ -121,7 +121,7 @@ fn codes(results: &[KafkaError]) -> Vec<ErrorCode> {
 }
 
 #[test]
-fn nothing_is_written_that_an_older_node_could_not_read() {
+fn records_that_an_older_node_cannot_read_are_not_written() {
     let mut old = Cluster::new();
     let before = old.image.clone();
     let refused = ErrorCode::UnsupportedVersion;
@@ -168,7 +168,7 @@ fn acls_are_validated_one_by_one() {
 }
 
 #[test]
-fn a_password_is_set_for_each_mechanism_once_or_not_at_all() {
+fn a_users_credential_changes_are_atomic_and_unambiguous() {
     let mut cluster = secured();
     let both = [
         credential("alice", 1, Some(4096)),
@@ -209,7 +209,7 @@ fn a_password_is_set_for_each_mechanism_once_or_not_at_all() {
 }
 
 #[test]
-fn an_entity_gets_all_of_its_quotas_or_none() {
+fn quota_changes_are_atomic_per_entity() {
     let mut cluster = secured();
     let (produce, fetch) = ("producer_byte_rate", "consumer_byte_rate");
     let entries = vec![
@@ -279,7 +279,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 proptest! {
     #[test]
-    fn decisions_do_to_the_image_what_they_do_to_plain_collections(steps in prop::collection::vec(step(), 1..40)) {
+    fn access_changes_match_a_model_of_plain_collections(steps in prop::collection::vec(step(), 1..40)) {
         let mut cluster = secured();
         let mut acls: BTreeSet<AclBinding> = BTreeSet::new();
         let mut credentials: BTreeMap<(String, ScramMechanism), u32> = BTreeMap::new();

@@ -9,7 +9,7 @@ use protocol::{
 use crate::cluster::{Cluster, b, code};
 
 #[test]
-fn the_isr_shrinks_and_grows_and_the_elr_with_it() {
+fn the_elr_follows_isr_shrinks_and_expansions() {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3], |_| "");
     let tp = cluster.create("t", &[1, 2, 3], &[]);
     cluster.set_isr(tp, &[1, 2]);
@@ -23,7 +23,7 @@ fn the_isr_shrinks_and_grows_and_the_elr_with_it() {
 }
 
 #[test]
-fn an_unchanged_isr_is_a_success_without_a_record() {
+fn an_unchanged_isr_succeeds_without_a_record() {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3], |_| "");
     let tp = cluster.create("t", &[1, 2, 3], &[]);
     let outcome = decisions::alter_partitions(cluster.view(), &cluster.alter_request(tp, &[3, 2, 1]));
@@ -35,7 +35,7 @@ fn an_unchanged_isr_is_a_success_without_a_record() {
 }
 
 #[test]
-fn whatever_is_stale_or_wrong_is_rejected_by_its_name() {
+fn stale_or_invalid_requests_get_specific_errors() {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3, 4], |_| "");
     let tp = cluster.create("t", &[1, 2, 3], &[]);
     cluster.fence(3);

@@ -124,7 +124,7 @@ pub(crate) fn fill(world: &mut World, count: usize, replicas: &[i32]) {
 }
 
 #[test]
-fn replicas_of_a_broker_that_stays_away_are_built_elsewhere() {
+fn replicas_of_a_broker_that_stays_down_are_rebuilt_elsewhere() {
     let mut world = World::new(&[1, 2, 3, 4], |_| "").without_evenness();
     fill(&mut world, 25, &[1, 2, 3]);
     world.tick(0);
@@ -143,7 +143,7 @@ fn replicas_of_a_broker_that_stays_away_are_built_elsewhere() {
 }
 
 #[test]
-fn nothing_is_built_on_a_full_disk() {
+fn no_replica_is_rebuilt_on_a_full_disk() {
     let mut world = World::new(&[1, 2, 3, 4, 5], |_| "").without_evenness();
     fill(&mut world, 6, &[1, 2, 3]);
     world.cluster.disks.full.notify(b(4), vec![dir(4)]);
@@ -156,7 +156,7 @@ fn nothing_is_built_on_a_full_disk() {
 }
 
 #[test]
-fn a_broker_that_comes_back_first_keeps_its_replicas() {
+fn a_broker_that_returns_before_the_rebuild_keeps_its_replicas() {
     let mut world = World::new(&[1, 2, 3, 4], |_| "").without_evenness();
     fill(&mut world, 3, &[1, 2, 3]);
     world.tick(0);
@@ -172,7 +172,7 @@ fn a_broker_that_comes_back_first_keeps_its_replicas() {
 }
 
 #[test]
-fn one_comes_back_and_another_stays_away() {
+fn one_broker_returns_while_another_stays_down() {
     let mut world = World::new(&[1, 2, 3, 4, 5, 6, 7, 8, 9], |_| "").without_evenness();
     let tp = world.cluster.create("t", &[1, 2, 3], &[]);
     world.tick(0);
@@ -240,7 +240,7 @@ fn an_outage_moves_nothing() {
 }
 
 #[test]
-fn a_drained_broker_ends_up_empty_and_stays_so() {
+fn a_drained_broker_ends_up_empty_and_stays_empty() {
     let mut world = World::new(&[1, 2, 3, 4], |_| "");
     fill(&mut world, 12, &[1, 2, 3]);
     let outcome = decisions::drain(world.cluster.view(), b(1)).expect("there is room");
@@ -259,7 +259,7 @@ fn a_drained_broker_ends_up_empty_and_stays_so() {
 }
 
 #[test]
-fn brokers_that_join_get_their_share_and_nothing_moves_after_that() {
+fn new_brokers_get_their_share_and_balancing_then_stops() {
     let mut world = World::new(&[1, 2, 3], |_| "");
     fill(&mut world, 60, &[1, 2, 3]);
     world.settle();
@@ -328,7 +328,7 @@ fn tell_sizes(world: &mut World, large: &[TopicPartition], bytes: u64) -> BTreeM
 }
 
 #[test]
-fn disks_are_evened_out_while_brokers_keep_as_many_replicas() {
+fn disk_usage_is_balanced_without_changing_replica_counts() {
     const GIB: u64 = 1 << 30;
     let mut world = World::new(&[1, 2, 3], |_| "");
     let mut large = Vec::new();
@@ -370,7 +370,7 @@ fn disks_are_evened_out_while_brokers_keep_as_many_replicas() {
 }
 
 #[test]
-fn who_an_operator_has_made_the_preferred_leader_stays_it() {
+fn a_preferred_leader_set_by_an_operator_is_kept() {
     let mut world = World::new(&[1, 2, 3], |_| "");
     fill(&mut world, 30, &[1, 2, 3]);
     world.settle();
@@ -427,7 +427,7 @@ pub(crate) fn to_first(tp: TopicPartition, replicas: &[i32]) -> AlterReassignmen
 }
 
 #[test]
-fn two_copies_never_end_up_in_one_rack_that_were_in_two() {
+fn moves_never_reduce_rack_spread() {
     let rack = |id| ["a", "b", "c"][id as usize % 3];
     let mut world = World::new(&[1, 2, 3, 4, 5, 6], rack);
     fill(&mut world, 30, &[1, 2, 3]);

@@ -55,7 +55,7 @@ fn a_member_of_the_elr_leads_when_the_isr_is_empty() {
 }
 
 #[test]
-fn no_process_resumes_an_epoch_that_it_did_not_start() {
+fn a_restarted_broker_never_resumes_its_old_leader_epoch() {
     let mut cluster = three();
     let alone = cluster.create("alone", &[1], &[]);
     let tp = cluster.create("t", &[1, 2, 3], &[]);
@@ -89,7 +89,7 @@ fn a_second_process_with_the_same_id_is_rejected() {
 }
 
 #[test]
-fn a_broker_below_a_finalized_level_is_rejected_by_name() {
+fn a_broker_below_a_finalized_level_is_rejected() {
     let mut cluster = three();
     // It tells no levels, as the first release does.
     let mut request = cluster.registration(4);
@@ -113,7 +113,7 @@ fn a_broker_below_a_finalized_level_is_rejected_by_name() {
 }
 
 #[test]
-fn a_lost_page_cache_costs_what_was_acknowledged_from_it() {
+fn a_lost_page_cache_removes_unflushed_replicas_from_isr_and_elr() {
     const NEVER: &str = "9223372036854775807";
     for (broker_static, flushed_stays) in [(0, true), (i64::MAX, false)] {
         let mut cluster = three();
@@ -133,7 +133,7 @@ fn a_lost_page_cache_costs_what_was_acknowledged_from_it() {
 }
 
 #[test]
-fn a_damaged_replica_makes_way_where_another_has_everything() {
+fn a_damaged_replica_is_removed_if_another_has_all_records() {
     let mut cluster = three();
     let alone = cluster.create("alone", &[1], &[]);
     let tp = cluster.create("t", &[1, 2], &[("min.insync.replicas", "2")]);
@@ -186,7 +186,7 @@ fn a_failed_replica_leaves_leadership_and_isr() {
 }
 
 #[test]
-fn a_controlled_shutdown_moves_everything_away() {
+fn controlled_shutdown_moves_all_leaderships() {
     let mut cluster = three();
     let tp = cluster.create("t", &[1, 2, 3], &[]);
     assert!(!decisions::may_shut_down(&cluster.image, b(1)));
@@ -207,7 +207,7 @@ fn a_controlled_shutdown_moves_everything_away() {
 }
 
 #[test]
-fn an_old_incarnation_decides_nothing() {
+fn requests_from_an_old_incarnation_are_rejected() {
     let mut cluster = three();
     let old = cluster.epoch(1);
     cluster.restart(1);
@@ -230,7 +230,7 @@ fn an_old_incarnation_decides_nothing() {
 }
 
 #[test]
-fn an_unregistered_broker_is_forgotten_and_its_replicas_wait() {
+fn an_unregistered_broker_keeps_its_replica_assignments() {
     let mut cluster = three();
     let tp = cluster.create("t", &[1, 2, 3], &[]);
     let outcome = decisions::unregister(cluster.view(), b(1)).expect("registered");
@@ -293,7 +293,7 @@ fn preferred_leaders_get_their_partitions_back() {
 }
 
 #[test]
-fn producer_ids_are_given_once() {
+fn producer_ids_are_allocated_only_once() {
     let mut cluster = three();
     let request = AllocateProducerIdsRequest {
         broker_id: 1,
@@ -309,7 +309,7 @@ fn producer_ids_are_given_once() {
 }
 
 #[test]
-fn a_broker_without_directories_is_not_taken_for_wiped() {
+fn a_broker_that_reports_no_directories_is_not_treated_as_wiped() {
     let mut cluster = Cluster::new();
     let mut request = cluster.registration(1);
     request.log_dirs.clear();

@@ -65,7 +65,7 @@ fn keys_are_set_deleted_extended_and_replaced() {
 }
 
 #[test]
-fn a_bad_change_is_rejected_whole() {
+fn an_invalid_change_is_rejected_atomically() {
     let mut cluster = Cluster::with_brokers(&[1], |_| "");
     cluster.create("t", &[1], &[]);
     let good = || change("retention.ms", ConfigOp::Set, Some("5"));
@@ -140,7 +140,7 @@ fn a_bad_change_is_rejected_whole() {
 }
 
 #[test]
-fn a_group_s_times_are_set_within_the_limits() {
+fn group_timeouts_must_be_within_the_limits() {
     let mut cluster = Cluster::with_brokers(&[1], |_| "");
     let session = "consumer.session.timeout.ms";
     let mut set = |key, value| {
@@ -200,7 +200,7 @@ fn a_lower_min_insync_replicas_empties_the_elr_in_the_same_records() {
 }
 
 #[test]
-fn allowing_unclean_elections_elects() {
+fn enabling_unclean_elections_elects_leaders() {
     let mut cluster = Cluster::with_brokers(&[1, 2], |_| "");
     let tp = cluster.create("t", &[1, 2], &[]);
     cluster.set_isr(tp, &[1]);
@@ -240,7 +240,7 @@ fn takes_over(cluster: &mut Cluster, in_file: Option<&str>) -> Option<String> {
 }
 
 #[test]
-fn the_controllers_own_min_insync_replicas_becomes_everybody_s_as_long_as_it_is_in_the_file() {
+fn static_min_insync_replicas_is_published_as_the_cluster_default() {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3], |_| "");
     let tp = cluster.create("t", &[1, 2, 3], &[]);
     assert_eq!(takes_over(&mut cluster, Some("3")).as_deref(), Some("3"));
@@ -257,7 +257,7 @@ fn the_controllers_own_min_insync_replicas_becomes_everybody_s_as_long_as_it_is_
 }
 
 #[test]
-fn what_was_set_at_runtime_outlasts_every_file() {
+fn a_dynamic_default_overrides_the_configuration_file() {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3], |_| "");
     let set = |cluster: &mut Cluster, value| {
         let change = change("min.insync.replicas", ConfigOp::Set, Some(value));
@@ -274,7 +274,7 @@ fn what_was_set_at_runtime_outlasts_every_file() {
 }
 
 #[test]
-fn what_an_earlier_version_took_from_the_file_goes_with_it_too() {
+fn a_default_that_an_earlier_version_published_follows_the_file() {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3], |_| "");
     cluster.commit_records(vec![metadata::records::config_record(
         &ConfigResource::ClusterDefault,
@@ -300,7 +300,7 @@ fn validate_only_changes_nothing() {
 }
 
 #[test]
-fn cleaner_threads_are_not_left_without_memory() {
+fn cleaner_threads_need_enough_memory() {
     let mut cluster = Cluster::with_brokers(&[1], |_| "");
     let (threads, buffer) = ("log.cleaner.threads", "log.cleaner.dedupe.buffer.size");
     for name in ["", "1"] {
@@ -322,7 +322,7 @@ fn cleaner_threads_are_not_left_without_memory() {
 }
 
 #[test]
-fn compaction_lags_that_contradict_each_other_are_rejected() {
+fn inconsistent_compaction_lags_are_rejected() {
     let mut cluster = Cluster::with_brokers(&[1], |_| "");
     let (least, limit) = ("min.compaction.lag.ms", "max.compaction.lag.ms");
     cluster.create("t", &[1], &[(least, "100")]);

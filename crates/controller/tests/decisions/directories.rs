@@ -36,7 +36,7 @@ fn fail(cluster: &mut Cluster, directory: u128) {
 }
 
 #[test]
-fn new_replicas_go_where_the_fewest_are() {
+fn new_replicas_go_to_the_directory_with_the_fewest() {
     let mut cluster = three();
     let homes: Vec<_> = (0..4)
         .map(|i| {
@@ -53,7 +53,7 @@ fn new_replicas_go_where_the_fewest_are() {
 }
 
 #[test]
-fn a_directory_that_fails_takes_its_replicas_and_no_others() {
+fn a_directory_failure_affects_only_its_own_replicas() {
     let mut cluster = three();
     let (stays, moves) = (
         cluster.create("stays", &[1, 2, 3], &[]),
@@ -101,7 +101,7 @@ fn a_sole_replica_waits_for_its_directory() {
 }
 
 #[test]
-fn a_directory_that_is_missing_for_good_is_replaced_evenly() {
+fn replicas_of_a_lost_directory_are_spread_evenly() {
     let mut cluster = three();
     let topics: Vec<_> = (0..6)
         .map(|i| cluster.create(&format!("t{i}"), &[1, 2], &[]))
@@ -123,7 +123,7 @@ fn a_directory_that_is_missing_for_good_is_replaced_evenly() {
 }
 
 #[test]
-fn a_broker_says_where_its_replicas_lie() {
+fn a_broker_assigns_replicas_to_its_directories() {
     let mut cluster = three();
     let tp = cluster.create("t", &[1, 2], &[]);
     let other = cluster.create("other", &[2, 3], &[]);

@@ -24,7 +24,7 @@ fn leader_and_isr(cluster: &Cluster, tp: TopicPartition) -> (i32, Vec<i32>) {
 }
 
 #[test]
-fn others_take_over_where_enough_are_in_sync_and_have_room() {
+fn replicas_on_a_full_disk_leave_the_isr_if_enough_others_remain() {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3], |_| "");
     let safe = cluster.create("safe", &[1, 2, 3], &[]);
     let strict = cluster.create("strict", &[1, 2, 3], &[("min.insync.replicas", "3")]);
@@ -40,7 +40,7 @@ fn others_take_over_where_enough_are_in_sync_and_have_room() {
 }
 
 #[test]
-fn a_full_disk_is_not_relieved_by_another() {
+fn leadership_does_not_move_to_another_full_disk() {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3], |_| "");
     let tp = cluster.create("events", &[1, 2, 3], &[]);
     let loose = cluster.create("loose", &[1, 2, 3], &[("min.insync.replicas", "1")]);

@@ -54,7 +54,7 @@ fn alter(
 }
 
 #[test]
-fn internal_topics_are_deleted_only_once_that_is_enabled() {
+fn internal_topic_deletion_must_be_enabled() {
     let mut cluster = Cluster::with_brokers(&[1], |_| "");
     cluster.create(CONSUMER_OFFSETS, &[1], &[]);
     cluster.create("t", &[1], &[]);
@@ -146,7 +146,7 @@ fn internal_topics_stay_compacted_and_writable() {
 }
 
 #[test]
-fn limits_that_admit_nothing_are_rejected() {
+fn zero_connection_limits_are_rejected() {
     let mut cluster = Cluster::with_brokers(&[1], |_| "");
     for resource in [ALL_BROKERS, BROKER_1] {
         for key in [
@@ -206,7 +206,7 @@ fn a_connection_rate_that_rounds_to_zero_is_rejected() {
 }
 
 #[test]
-fn stored_limits_that_keep_everybody_out_can_be_escaped() {
+fn stored_zero_connection_limits_can_be_fixed() {
     let mut cluster = Cluster::with_brokers(&[1], |_| "");
     cluster.finalize(ACCESS_CONTROL);
     let stored = |key, value| records::config_record(&ConfigResource::ClusterDefault, key, Some(value));
@@ -283,7 +283,7 @@ fn recover(cluster: &mut Cluster, tp: TopicPartition, leader: i32) -> ErrorCode 
 }
 
 #[test]
-fn other_brokers_take_over_a_partition_only_when_its_brokers_are_all_unregistered() {
+fn recovery_on_other_brokers_requires_all_replicas_to_be_unregistered() {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3, 4, 5], |_| "");
     let tp = cluster.create_pinned("t", &[1, 2], &[]);
     assert_eq!(recover(&mut cluster, tp, 3), ErrorCode::ElectionNotNeeded);
@@ -317,7 +317,7 @@ fn other_brokers_take_over_a_partition_only_when_its_brokers_are_all_unregistere
 }
 
 #[test]
-fn every_feature_of_a_rejected_upgrade_names_the_node_in_the_way() {
+fn a_rejected_upgrade_names_the_blocking_node_for_every_feature() {
     let cluster = Cluster::with_brokers(&[1], |_| "");
     let known = SupportedFeatureLevels {
         incarnation: cluster.image.brokers[&b(1)].incarnation,

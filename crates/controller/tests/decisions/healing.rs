@@ -177,7 +177,7 @@ fn one_spare_broker_replaces_one_of_two_lost_replicas() {
 }
 
 #[test]
-fn a_new_controller_continues_healing_without_another_delay() {
+fn a_new_controller_continues_rebuilding_without_another_delay() {
     let mut world = World::new(&[1, 2, 3, 4], NO_RACK).without_evenness();
     fill(&mut world, 25, &[1, 2, 3]);
     world.lose(3);
@@ -190,7 +190,7 @@ fn a_new_controller_continues_healing_without_another_delay() {
 }
 
 #[test]
-fn a_destination_that_dies_does_not_turn_healing_into_an_outage() {
+fn a_dead_destination_does_not_count_as_an_outage() {
     let mut world = World::new(&[1, 2, 3, 4, 5], NO_RACK).without_evenness();
     fill(&mut world, 40, &[1, 2, 3]);
     world.lose(3);
@@ -258,7 +258,7 @@ fn a_new_controller_places_nothing_before_the_brokers_have_reported() {
 }
 
 #[test]
-fn a_copy_is_redirected_or_withdrawn_before_it_fills_its_destination() {
+fn a_copy_is_redirected_or_cancelled_before_it_fills_its_destination() {
     let mut world = World::new(&[1, 2, 3, 4], NO_RACK).without_evenness();
     let tp = world.cluster.create("t", &[1, 2], &[]);
     world.cluster.create("other", &[4], &[]);
@@ -293,7 +293,7 @@ fn an_older_broker_that_a_copy_has_filled_is_not_chosen_again_at_once() {
 }
 
 #[test]
-fn a_broker_at_its_file_limit_is_passed_over() {
+fn a_broker_at_its_file_limit_is_skipped() {
     let mut world = World::new(&[1, 2, 3, 4], NO_RACK).without_evenness();
     let tp = world.cluster.create("t", &[1, 2], &[]);
     world.cluster.create("a", &[3], &[]);
@@ -305,7 +305,7 @@ fn a_broker_at_its_file_limit_is_passed_over() {
 }
 
 #[test]
-fn evening_out_does_not_fill_a_small_disk() {
+fn balancing_does_not_fill_a_small_disk() {
     let mut world = World::new(&[1, 2], NO_RACK);
     fill(&mut world, 40, &[1]);
     let sizes: Vec<_> = partitions(&world.cluster.image)
@@ -361,7 +361,7 @@ fn a_drain_waits_for_a_rack_that_is_restarting() {
 }
 
 #[test]
-fn healing_does_without_a_lost_rack_and_returns_to_it_later() {
+fn rebuilding_skips_a_lost_rack_and_returns_to_it_later() {
     let mut world = World::new(&[1, 2, 3, 4, 5], THREE_RACKS).without_evenness();
     let tp = world.cluster.create("t", &[1, 2, 3], &[]);
     world.lose(3);
@@ -411,7 +411,7 @@ fn an_operators_target_survives_the_return_of_the_broker_being_replaced() {
 }
 
 #[test]
-fn cancelled_healing_starts_again_only_after_another_delay() {
+fn a_cancelled_rebuild_restarts_only_after_another_delay() {
     let mut world = World::new(&[1, 2, 3, 4], NO_RACK);
     let tp = world.cluster.create("t", &[1, 2, 3], &[]);
     world.lose(3);
@@ -426,7 +426,7 @@ fn cancelled_healing_starts_again_only_after_another_delay() {
 }
 
 #[test]
-fn an_operators_failed_destination_is_reported_and_replaced_only_for_healing() {
+fn an_operators_failed_destination_is_reported_and_replaced_only_to_rebuild() {
     let mut world = World::new(&[1, 2, 3, 4, 5, 6], NO_RACK);
     let tp = world.cluster.create("t", &[1, 2, 3], &[]);
     world.reassign(tp, &[1, 2, 4]);
@@ -519,7 +519,7 @@ fn rack_spread_leaves_explicit_and_unknown_placements_until_they_are_unpinned() 
 }
 
 #[test]
-fn a_broker_with_only_leaderless_partitions_is_no_part_of_an_outage() {
+fn a_broker_with_only_leaderless_partitions_does_not_count_for_an_outage() {
     let mut world = World::new(&[1, 2, 3, 4, 5], NO_RACK);
     world.cluster.create("single", &[5], &[]);
     let tp = world.cluster.create("t", &[1, 3], &[]);
@@ -632,7 +632,7 @@ proptest! {
 
     /// Broker 6 is the only one of its rack that is certain to be usable in the end.
     #[test]
-    fn healing_ends_in_three_racks_whatever_happened_before(steps in steps()) {
+    fn rebuilding_always_ends_in_three_racks(steps in steps()) {
         let mut world = World::new(&[1, 2, 3, 4, 5, 6, 7], THREE_RACKS);
         fill(&mut world, 12, &[1, 2, 3]);
         for tp in partitions(&world.cluster.image) {

@@ -716,7 +716,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
     #[test]
-    fn whoever_may_be_elected_has_every_acknowledged_record(
+    fn every_electable_replica_has_all_acknowledged_records(
         events in prop::collection::vec(event(), 1..150),
     ) {
         let mut world = World::new();
@@ -734,7 +734,7 @@ proptest! {
     /// Whatever comes to a tracker, a broker that is silent for the session timeout is fenced, once, and
     /// one that sends heartbeats is not.
     #[test]
-    fn silence_is_fenced_and_life_is_not(
+    fn only_unresponsive_brokers_are_fenced(
         steps in prop::collection::vec((0..6u8, 1..400u64), 1..60),
     ) {
         const TIMEOUT: u64 = 1000;

@@ -164,7 +164,7 @@ fn the_last_user_with_alter_on_the_cluster_keeps_its_credential() {
 }
 
 #[test]
-fn without_an_authorizer_somebody_must_be_able_to_log_in() {
+fn without_an_authorizer_one_user_must_be_able_to_log_in() {
     let mut secured = Secured::new(&[], &["a", "b"]);
     secured.policy.has_authorizer = false;
     assert_eq!(secured.alter(vec![remove("a")]), [OK]);

@@ -44,7 +44,7 @@ fn elect_unclean(cluster: &mut Cluster) -> usize {
 }
 
 #[test]
-fn the_last_copy_is_waited_for_and_leads_when_it_is_back() {
+fn the_last_replica_is_awaited_and_leads_when_it_returns() {
     let mut cluster = three();
     let alone = cluster.create("alone", &[1], &[]);
     let tp = cluster.create("t", &[1, 2, 3], &[]);
@@ -66,7 +66,7 @@ fn the_last_copy_is_waited_for_and_leads_when_it_is_back() {
 }
 
 #[test]
-fn a_directory_that_is_gone_for_good_is_given_up_by_a_person() {
+fn an_operator_can_give_up_on_a_lost_directory() {
     let mut cluster = three();
     let alone = cluster.create("alone", &[1], &[]);
     returns(&mut cluster, 1, &[(99, NEVER)]);
@@ -97,7 +97,7 @@ fn recover(cluster: &mut Cluster, topic: &str, leader: i32, partition_epoch: i32
 }
 
 #[test]
-fn the_replica_that_a_person_has_chosen_leads_where_all_that_had_everything_are_gone() {
+fn the_operators_choice_leads_when_all_complete_replicas_are_gone() {
     let mut cluster = three();
     let tp = cluster.create("t", &[1, 2, 3], &[("unclean.leader.election.enable", "false")]);
     cluster.set_isr(tp, &[1]);
@@ -133,7 +133,7 @@ fn the_replica_that_a_person_has_chosen_leads_where_all_that_had_everything_are_
 }
 
 #[test]
-fn whoever_of_the_last_members_is_back_first_leads_and_the_others_begin_again() {
+fn the_first_returning_member_leads_and_the_others_are_rebuilt() {
     let mut cluster = three();
     let tp = cluster.create("t", &[1, 2, 3], &[]);
     let last = [1, 2, 3].map(|id| cluster.epoch(id));
@@ -154,7 +154,7 @@ fn whoever_of_the_last_members_is_back_first_leads_and_the_others_begin_again() 
 }
 
 #[test]
-fn who_was_away_when_somebody_took_over_begins_again_when_it_may_take_part() {
+fn a_replica_that_missed_a_takeover_is_rebuilt_once_it_is_eligible() {
     let mut cluster = three();
     let tp = cluster.create("t", &[2, 3], &[("min.insync.replicas", "2")]);
     let last = cluster.epoch(2);
@@ -174,7 +174,7 @@ fn who_was_away_when_somebody_took_over_begins_again_when_it_may_take_part() {
 }
 
 #[test]
-fn a_copy_from_the_past_follows_and_does_not_lead() {
+fn a_stale_directory_copy_follows_and_does_not_lead() {
     let mut cluster = three();
     let tp = cluster.create("t", &[3, 2], &[("min.insync.replicas", "2")]);
     let yesterday = cluster.epoch(3);
@@ -197,7 +197,7 @@ fn a_copy_from_the_past_follows_and_does_not_lead() {
 }
 
 #[test]
-fn the_last_copy_is_led_from_the_right_directory_or_by_a_persons_word() {
+fn the_last_replica_leads_only_from_its_directory_or_by_operator_request() {
     for right_one_is_back in [true, false] {
         let mut cluster = three();
         let alone = cluster.create("alone", &[1], &[]);
@@ -221,7 +221,7 @@ fn the_last_copy_is_led_from_the_right_directory_or_by_a_persons_word() {
 }
 
 #[test]
-fn what_only_looks_like_a_copy_from_the_past_is_none() {
+fn a_directory_that_only_looks_stale_is_accepted() {
     let mut cluster = three();
     let alone = cluster.create("alone", &[1], &[]);
     let leads = |cluster: &Cluster, why: &str| assert_eq!(cluster.state(alone).0, Some(1), "{why}");

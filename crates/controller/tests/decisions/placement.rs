@@ -56,7 +56,7 @@ proptest! {
 }
 
 #[test]
-fn a_small_topic_goes_to_the_brokers_with_least() {
+fn a_small_topic_goes_to_the_least_loaded_brokers() {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3], |_| "");
     for name in ["a", "b", "c"] {
         cluster.create(name, &[1, 2], &[]);
@@ -68,7 +68,7 @@ fn a_small_topic_goes_to_the_brokers_with_least() {
 }
 
 #[test]
-fn brokers_do_not_always_share_their_partitions() {
+fn replica_sets_vary_between_partitions() {
     let all: Vec<_> = (1..=6).collect();
     let cluster = Cluster::with_brokers(&all, |_| "");
     let placed = ReplicaPlacer::new(cluster.view(), 1)
@@ -79,7 +79,7 @@ fn brokers_do_not_always_share_their_partitions() {
 }
 
 #[test]
-fn a_broker_that_is_down_holds_copies_only_where_live_ones_are_too_few() {
+fn down_brokers_get_replicas_only_if_live_ones_are_too_few() {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3], |_| "");
     cluster.fence(2);
     let placed = ReplicaPlacer::new(cluster.view(), 0)
@@ -93,7 +93,7 @@ fn a_broker_that_is_down_holds_copies_only_where_live_ones_are_too_few() {
 }
 
 #[test]
-fn a_rack_whose_broker_is_down_still_gets_its_copy() {
+fn a_rack_whose_broker_is_down_still_gets_a_replica() {
     let rack = |id| if id < 3 { "a" } else { "b" };
     let mut cluster = Cluster::with_brokers(&[1, 2, 3], rack);
     cluster.fence(3);

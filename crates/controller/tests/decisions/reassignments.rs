@@ -75,7 +75,7 @@ fn another_replica_takes_over_once_it_is_in_sync() {
 }
 
 #[test]
-fn what_needs_no_copy_is_done_at_once() {
+fn a_reassignment_without_new_replicas_completes_immediately() {
     let mut cluster = cluster();
     let tp = cluster.create("t", &[1, 2, 3], &[]);
     let epoch = cluster.partition(tp).leader_epoch;
@@ -96,7 +96,7 @@ fn what_needs_no_copy_is_done_at_once() {
 }
 
 #[test]
-fn a_shrinking_partition_waits_for_those_that_stay() {
+fn a_shrinking_reassignment_waits_for_the_remaining_replicas() {
     let mut cluster = cluster();
     let tp = cluster.create("t", &[1, 2, 3], &[]);
     cluster.set_isr(tp, &[1, 2]);
@@ -108,7 +108,7 @@ fn a_shrinking_partition_waits_for_those_that_stay() {
 }
 
 #[test]
-fn a_dead_bystander_does_not_hold_it_up() {
+fn an_unrelated_dead_replica_does_not_block_completion() {
     let mut cluster = cluster();
     let tp = cluster.create("t", &[1, 2, 3], &[]);
     cluster.fence(2);
@@ -119,7 +119,7 @@ fn a_dead_bystander_does_not_hold_it_up() {
 }
 
 #[test]
-fn no_copy_is_given_up_below_min_insync_replicas() {
+fn no_replica_is_removed_below_min_insync_replicas() {
     let mut cluster = cluster();
     let tp = cluster.create("t", &[1, 2, 3], &[]);
     cluster.set_isr(tp, &[1]);
@@ -133,7 +133,7 @@ fn no_copy_is_given_up_below_min_insync_replicas() {
 }
 
 #[test]
-fn another_target_keeps_the_copy_that_counts_until_the_end() {
+fn a_new_target_keeps_in_sync_replicas_until_completion() {
     let mut cluster = cluster();
     let tp = cluster.create("t", &[1, 2], &[("min.insync.replicas", "2")]);
     reassign(&mut cluster, tp, &[3, 4]);
@@ -153,7 +153,7 @@ fn another_target_keeps_the_copy_that_counts_until_the_end() {
 }
 
 #[test]
-fn cancelling_must_not_cost_acknowledged_records() {
+fn cancelling_must_not_lose_acknowledged_records() {
     let mut cluster = cluster();
     let tp = cluster.create("t", &[1, 2, 3], &[]);
     assert_eq!(
@@ -175,7 +175,7 @@ fn cancelling_must_not_cost_acknowledged_records() {
 }
 
 #[test]
-fn the_controller_chooses_replicas_for_a_number_of_them() {
+fn the_controller_chooses_replicas_for_a_new_replication_factor() {
     let mut cluster = cluster();
     let tp = cluster.create("t", &[1, 2], &[]);
     let factor = |replication_factor| AlterReassignment {
@@ -200,7 +200,7 @@ fn the_controller_chooses_replicas_for_a_number_of_them() {
 }
 
 #[test]
-fn wrong_requests_have_kafkas_errors() {
+fn invalid_requests_get_kafka_error_codes() {
     use ErrorCode::*;
     let mut cluster = cluster();
     let tp = cluster.create("t", &[1, 2, 3], &[]);

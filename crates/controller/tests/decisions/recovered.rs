@@ -31,7 +31,7 @@ fn the_only_replica_leads_again_without_a_restart() {
 }
 
 #[test]
-fn a_replica_that_may_lack_records_is_not_elected_because_it_is_back() {
+fn a_recovered_replica_that_may_lack_records_is_not_elected() {
     let mut cluster = Cluster::with_brokers(&[1, 2], |_| "");
     let tp = cluster.create("t", &[1, 2], &[("min.insync.replicas", "1")]);
     fail(&mut cluster, 1, &[tp]);

@@ -51,7 +51,7 @@ fn create(cluster: &mut Cluster, topics: Vec<NewTopic>) -> Vec<CreatedTopic> {
 }
 
 #[test]
-fn a_topic_s_configuration_goes_together() {
+fn inconsistent_topic_configs_are_rejected() {
     let mut cluster = Cluster::with_brokers(&[1], |_| "");
     let lags = |name: &str, least: &str, limit: &str| {
         let mut requested_change = configured(name, "min.compaction.lag.ms", Some(least));
@@ -71,7 +71,7 @@ fn a_topic_s_configuration_goes_together() {
 }
 
 #[test]
-fn a_topic_is_created_whole() {
+fn a_topic_is_created_atomically() {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3], |_| "");
     let created = create(
         &mut cluster,
@@ -102,7 +102,7 @@ fn a_topic_is_created_whole() {
 }
 
 #[test]
-fn defaults_are_the_controllers() {
+fn topic_defaults_come_from_the_controller() {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3], |_| "");
     cluster.defaults(&[("num.partitions", "4"), ("default.replication.factor", "2")]);
     let created = create(&mut cluster, vec![requested_change("t", -1, -1)]).remove(0);
@@ -110,7 +110,7 @@ fn defaults_are_the_controllers() {
 }
 
 #[test]
-fn each_rejection_has_kafka_s_code() {
+fn each_rejection_has_the_kafka_error_code() {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3], |_| "");
     cluster.fence(3);
     create(
@@ -173,7 +173,7 @@ fn each_rejection_has_kafka_s_code() {
 }
 
 #[test]
-fn topics_of_one_request_know_of_each_other() {
+fn later_topics_in_a_request_see_the_earlier_ones() {
     let mut cluster = Cluster::with_brokers(&[1], |_| "");
     let requested_changes = vec![
         requested_change("x.y", 1, 1),
@@ -201,7 +201,7 @@ fn topics_of_one_request_know_of_each_other() {
 }
 
 #[test]
-fn only_live_replicas_of_an_assignment_begin_in_sync() {
+fn only_live_assigned_replicas_start_in_the_isr() {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3], |_| "");
     cluster.fence(1);
     let tp = cluster.create("t", &[1, 2, 3], &[]);
@@ -209,7 +209,7 @@ fn only_live_replicas_of_an_assignment_begin_in_sync() {
 }
 
 #[test]
-fn a_broker_that_is_down_does_not_keep_topics_from_being_made_and_extended() {
+fn a_down_broker_does_not_block_creating_topics_or_partitions() {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3], |_| "");
     cluster.fence(3);
     let created = create(&mut cluster, vec![requested_change("t", 1, 3)]).remove(0);
@@ -235,7 +235,7 @@ fn a_broker_that_is_down_does_not_keep_topics_from_being_made_and_extended() {
 /// Found in simulation: such a partition lost its only candidate with that broker's disk and stayed without
 /// a leader, although nothing had been acknowledged that the others lacked.
 #[test]
-fn with_fewer_live_replicas_than_acknowledge_the_others_begin_eligible() {
+fn down_replicas_start_in_the_elr_if_the_isr_is_below_the_minimum() {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3], |_| "");
     cluster.fence(1);
     cluster.fence(2);
@@ -264,7 +264,7 @@ fn with_fewer_live_replicas_than_acknowledge_the_others_begin_eligible() {
 }
 
 #[test]
-fn validate_only_and_auto_create_create_nothing_they_should_not() {
+fn validate_only_and_auto_create_have_no_unwanted_effects() {
     let mut cluster = Cluster::with_brokers(&[1], |_| "");
     let validated = cluster.create_with(&CreateTopicsRequest {
         topics: vec![requested_change("t", 1, 1)],
@@ -388,7 +388,7 @@ fn topics_are_deleted_by_name_and_by_id() {
 }
 
 #[test]
-fn no_broker_gets_more_replicas_than_it_may_open_files_for() {
+fn replica_counts_stay_within_each_brokers_file_limit() {
     let mut cluster = Cluster::with_brokers(&[1, 2], |_| "");
     cluster.replica_limits.note(BrokerId(2), 10);
     let created = create(

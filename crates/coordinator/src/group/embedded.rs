@@ -171,7 +171,7 @@ mod tests {
     use crate::group::topics::TopicView;
 
     #[test]
-    fn topics_are_read_from_any_version_and_never_beyond_the_bytes() {
+    fn topics_are_parsed_from_any_version_within_bounds() {
         let whole = b"\0\x03\0\0\0\x02\0\x01a\0\x02bc\xff\xff\xff\xffanything";
         let mut topics = BTreeSet::new();
         assert_eq!(add_topics(whole, &mut topics), Some(()));
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn an_assignment_is_written_as_kafka_writes_it_and_read_again() {
+    fn assignments_round_trip_in_the_kafka_format() {
         let topic = |id, name| {
             let name = TopicName::new(name).expect("a topic's name");
             TopicView::new(TopicId(Uuid::from_u128(id)), name, vec![BTreeSet::new(); 9])

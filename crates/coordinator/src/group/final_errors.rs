@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_that_end_a_membership_are_final_wherever_they_stand() {
+    fn fencing_errors_are_final_at_any_level_of_a_response() {
         let topic = OffsetCommitRequestTopic::default()
             .with_partitions(vec![OffsetCommitRequestPartition::default()]);
         let commit = OffsetCommitRequest::default().with_topics(vec![topic]);

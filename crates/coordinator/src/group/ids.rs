@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fresh_member_id_says_who_it_is_and_fits_a_record() {
+    fn a_new_member_id_has_the_client_prefix_and_fits_a_record() {
         let unique = Uuid::from_u128(7);
         let suffix = "-00000000-0000-0000-0000-000000000007";
         assert_eq!(

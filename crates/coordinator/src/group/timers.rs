@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timers_come_due_in_order_and_once() {
+    fn timers_fire_once_and_in_order() {
         let mut timers = TimerQueue::default();
         let session = |name: &str| TimerKey::Session("g".into(), name.into());
         timers.schedule(session("late"), 30);

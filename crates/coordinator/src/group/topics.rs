@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn topics_are_found_by_name_and_by_identity() {
+    fn topics_are_found_by_name_and_by_id() {
         let view: TopicsView = [topic(1, "b", &[&[]]), topic(2, "a", &[&[], &[]])]
             .into_iter()
             .collect();
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_created_again_takes_the_place_of_its_namesake() {
+    fn a_recreated_topic_replaces_the_old_one() {
         let older: TopicsView = [topic(1, "a", &[&[]])].into_iter().collect();
         let newer = older.clone().with(topic(2, "a", &[&[], &[]]));
         assert_eq!(newer.topics().count(), 1);
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn the_hash_tells_partitions_and_racks_apart() {
+    fn the_hash_depends_on_partitions_and_racks() {
         let variants = [
             topic(1, "a", &[]),
             topic(1, "a", &[&[]]),

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_set_for_a_group_is_followed() {
+    fn group_overrides_follow_the_metadata() {
         let mut config = GroupConfig::default();
         let empty = ClusterImage::default();
         let set = |resource: ConfigResource, key: &str, value: &str| {

@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn topics_and_racks_are_followed_and_leaders_are_not() {
+    fn topic_and_rack_changes_update_the_view_but_leader_changes_do_not() {
         let brokers = [broker(1, 1, "a"), broker(2, 2, "b")];
         let with = |topics: &[Vec<MetadataRecord>]| {
             let records: Vec<_> = brokers.iter().cloned().chain(topics.concat()).collect();

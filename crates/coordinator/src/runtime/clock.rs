@@ -92,7 +92,7 @@ pub(super) mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_stopped_clock_shows_one_time_and_goes_on_from_there() {
+    async fn a_paused_clock_resumes_where_it_stopped() {
         let mut clock = PausableClock::start(Arc::new(UnknownWallClock));
         let shows = |clock: &PausableClock| clock.now().instant_ms;
         tokio::time::advance(Duration::from_millis(100)).await;

@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_holds_what_fits_and_one_record_at_least() {
+    fn a_batch_holds_the_records_that_fit_and_at_least_one() {
         let small = vec![100; 20_000];
         let first = ends(&[&small])[0];
         let size = outcome(&[&[100]]).records[0].framed_size();
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn what_follows_from_one_event_is_not_cut_in_two_where_it_fits_a_batch() {
+    fn one_events_records_stay_in_one_batch_if_they_fit() {
         // Events share a batch as long as they fit.
         assert_eq!(ends(&[&[100], &[200, 300], &[], &[400]]), [4]);
         // The second event starts a new batch instead of being split.

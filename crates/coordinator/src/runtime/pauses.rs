@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_grow_up_to_a_bound_and_begin_again() {
+    fn backoff_grows_up_to_a_limit_and_resets() {
         let mut backoff = Backoff::default();
         let waits: Vec<u128> = (0..9).map(|_| backoff.wait().as_millis()).collect();
         assert_eq!(waits, [100, 200, 400, 800, 1600, 3200, 6400, 10_000, 10_000]);
@@ -98,7 +98,7 @@ mod tests {
     /// A disk stays full for an hour, commits arrive constantly, and each load takes two seconds. The log must not be
     /// reloaded for every commit.
     #[test]
-    fn writes_rest_between_the_loads() {
+    fn writes_are_paused_between_reloads() {
         let start = Instant::now();
         let mut pause = AppendFailureBackoff::default();
         let (mut now, mut loads) = (start, 0);

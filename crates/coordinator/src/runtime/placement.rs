@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_goes_on_as_it_was_born() {
+    fn a_cluster_keeps_its_original_hash_mode() {
         let mut image = ClusterImage::default();
         assert_eq!(
             HashToPositiveMethod::of(&image, CONSUMER_OFFSETS),

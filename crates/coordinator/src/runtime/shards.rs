@@ -224,7 +224,7 @@ mod tests {
     use kafka_protocol::protocol::StrBytes;
 
     #[tokio::test]
-    async fn shards_that_load_are_among_the_answers() {
+    async fn loading_shards_appear_in_the_results() {
         let shards: ShardRegistry<GroupShard> = ShardRegistry::none(BrokerId(1));
         let call = GroupRequestWithCaller {
             caller: RequestingClientInfo {

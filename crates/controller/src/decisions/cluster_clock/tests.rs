@@ -24,7 +24,7 @@ fn apart(clocks: &[Option<i64>]) -> Option<i64> {
 }
 
 #[test]
-fn one_of_three_decides_nothing() {
+fn one_wrong_clock_of_three_has_no_effect() {
     for wrong in [0, T - 30 * DAY, T + 30 * DAY, i64::MAX] {
         let three = [Some(wrong), Some(T), Some(T)];
         assert_eq!(apart(&three), Some(T), "{wrong}");
@@ -34,21 +34,21 @@ fn one_of_three_decides_nothing() {
 }
 
 #[test]
-fn of_two_that_disagree_the_earlier_counts() {
+fn the_earlier_of_two_clocks_wins() {
     assert_eq!(apart(&[Some(T + 30 * DAY), Some(T)]), Some(T));
     assert_eq!(apart(&[Some(T), Some(T - DAY)]), Some(T - DAY));
     assert_eq!(apart(&[Some(T), Some(1000)]), Some(T), "one was reset");
 }
 
 #[test]
-fn a_machine_has_one_voice_however_many_brokers_run_on_it() {
+fn brokers_on_one_machine_have_one_vote() {
     let wrong = T + 30 * DAY;
     let two_machines = [("a", Some(wrong)), ("a", Some(wrong + 300)), ("b", Some(T))];
     assert_eq!(agreed(&two_machines), Some(T));
 }
 
 #[test]
-fn a_single_clock_is_compared_with_the_controller_s() {
+fn a_single_broker_clock_is_compared_with_the_controller_clock() {
     assert_eq!(apart(&[Some(T + 30 * DAY)]), Some(T));
     let alone = [("a", Some(T))];
     assert_eq!(
@@ -60,7 +60,7 @@ fn a_single_clock_is_compared_with_the_controller_s() {
 }
 
 #[test]
-fn while_half_of_the_brokers_are_silent_nobody_knows() {
+fn cluster_time_is_unknown_if_half_of_the_brokers_have_not_reported() {
     assert_eq!(apart(&[]), None);
     assert_eq!(apart(&[None]), None);
     assert_eq!(apart(&[Some(T), None]), None);
@@ -90,7 +90,7 @@ fn image(brokers: i32) -> ClusterImage {
 }
 
 #[test]
-fn clocks_go_on_after_their_brokers_have_gone() {
+fn clocks_of_down_brokers_are_extrapolated() {
     let image = image(3);
     let mut clocks = ClusterClock::default();
     clocks.told(BrokerId(1), T + 30 * DAY, MonotonicTime(0));
@@ -111,7 +111,7 @@ fn clocks_go_on_after_their_brokers_have_gone() {
 }
 
 #[test]
-fn a_broker_that_was_unregistered_is_not_waited_for() {
+fn unregistered_brokers_are_not_waited_for() {
     let mut clocks = ClusterClock::default();
     clocks.told(BrokerId(1), T, MonotonicTime(0));
     assert_eq!(clocks.agreed_ms(&image(2), T, MonotonicTime(0)), None);
@@ -131,7 +131,7 @@ proptest! {
     /// One machine's clock cannot advance the cluster time, for any number of brokers, any placement on machines and
     /// any set of brokers that do not report.
     #[test]
-    fn one_machine_ahead_deletes_nothing(
+    fn one_clock_ahead_does_not_advance_cluster_time(
         wrong in any::<i64>(),
         of_wrong in 1..4_usize,
         others in prop::collection::vec((1..HOSTS.len(), prop::option::of(right())), 1..9),
@@ -143,7 +143,7 @@ proptest! {
 
     /// If at least three machines report their clocks, one wrong clock cannot hold the cluster time back either.
     #[test]
-    fn one_machine_behind_stops_nothing(
+    fn one_clock_behind_does_not_hold_back_cluster_time(
         wrong in any::<i64>(),
         others in prop::collection::vec(right(), 2..HOSTS.len()),
     ) {
@@ -154,7 +154,7 @@ proptest! {
 
     /// A broker that stops reporting never makes the others delete earlier.
     #[test]
-    fn silence_brings_nothing_forward(
+    fn missing_reports_never_advance_cluster_time(
         clocks in prop::collection::vec(prop::option::of(EARLIEST_MS..T + 90 * DAY), 1..HOSTS.len()),
         silent in any::<prop::sample::Index>(),
     ) {

@@ -74,7 +74,7 @@ fn only_probe(actions: Vec<SessionAction>) -> SessionId {
 }
 
 #[test]
-fn a_broker_that_does_not_come_to_a_new_controller_is_probed_and_fenced_where_it_is_dead() {
+fn a_new_controller_probes_and_fences_a_dead_broker() {
     for dead in [ProbeResult::Refused, ProbeResult::OtherIncarnation] {
         let mut tracker = SessionTracker::new(TIMEOUT, &image(false), MonotonicTime(100));
         assert_eq!(tracker.next_deadline(), Some(MonotonicTime(100 + GRACE_MS)));
@@ -94,7 +94,7 @@ fn a_broker_that_does_not_come_to_a_new_controller_is_probed_and_fenced_where_it
 }
 
 #[test]
-fn a_broker_that_is_silent_to_a_new_controller_has_its_full_session_timeout() {
+fn a_new_controller_gives_an_unresponsive_broker_a_full_session_timeout() {
     for undecided in [ProbeResult::Silent, ProbeResult::Alive] {
         let mut tracker = SessionTracker::new(TIMEOUT, &image(false), MonotonicTime(100));
         let id = only_probe(tracker.tick(MonotonicTime(600)));
@@ -108,7 +108,7 @@ fn a_broker_that_is_silent_to_a_new_controller_has_its_full_session_timeout() {
 }
 
 #[test]
-fn a_broker_that_came_meanwhile_is_not_fenced_by_an_old_probe() {
+fn a_stale_probe_does_not_fence_a_reconnected_broker() {
     let mut tracker = SessionTracker::new(TIMEOUT, &image(false), MonotonicTime(0));
     let expected = only_probe(tracker.tick(MonotonicTime(500)));
     // The broker connects as a new incarnation. The probed incarnation is dead, but this one is alive.
@@ -141,7 +141,7 @@ fn a_broker_that_came_meanwhile_is_not_fenced_by_an_old_probe() {
 }
 
 #[test]
-fn what_an_earlier_epoch_of_this_controller_asked_for_means_nothing() {
+fn probe_results_from_an_earlier_controller_epoch_are_ignored() {
     let claimed_in = |epoch: i32| {
         let mut image = image(false);
         image.epoch = LeaderEpoch(epoch);
@@ -158,7 +158,7 @@ fn what_an_earlier_epoch_of_this_controller_asked_for_means_nothing() {
 }
 
 #[test]
-fn no_more_probes_at_once_than_bounded_and_who_waits_longest_is_next() {
+fn concurrent_probes_are_limited_and_the_longest_overdue_goes_first() {
     let many = 3 * PROBES_AT_ONCE as i32;
     let records: Vec<_> = (1..=many)
         .flat_map(|id| {
@@ -232,7 +232,7 @@ fn a_dead_process_is_fenced_by_the_probe() {
 }
 
 #[test]
-fn a_silent_broker_is_probed_until_the_session_timeout() {
+fn an_unresponsive_broker_is_probed_until_the_session_timeout() {
     let mut tracker = SessionTracker::new(TIMEOUT, &image(false), MonotonicTime(0));
     let id = connect(&mut tracker, MonotonicTime(0));
     assert_eq!(tracker.disconnected(B, id, MonotonicTime(0)), [probe(id)]);
@@ -254,7 +254,7 @@ fn a_silent_broker_is_probed_until_the_session_timeout() {
 }
 
 #[test]
-fn news_of_an_old_session_means_nothing() {
+fn events_from_an_old_session_are_ignored() {
     let mut tracker = SessionTracker::new(TIMEOUT, &image(false), MonotonicTime(0));
     let old = connect(&mut tracker, MonotonicTime(0));
     assert_eq!(tracker.disconnected(B, old, MonotonicTime(0)), [probe(old)]);
@@ -275,7 +275,7 @@ fn news_of_an_old_session_means_nothing() {
 }
 
 #[test]
-fn a_connected_broker_that_falls_silent_is_fenced_and_its_session_is_over() {
+fn a_broker_that_stops_heartbeating_is_fenced_and_its_session_ends() {
     let mut tracker = SessionTracker::new(TIMEOUT, &image(false), MonotonicTime(0));
     let id = connect(&mut tracker, MonotonicTime(0));
     assert_eq!(tracker.tick(MonotonicTime(3000)), [SessionAction::Fence(B)]);

@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newborn_log_gets_everything_at_once() {
+    fn a_new_log_gets_all_bootstrap_records_at_once() {
         let lineage = LineageId::random();
         let image = founded(&ClusterImage::default(), lineage);
         assert_eq!(image.cluster_id, Some(cluster()));
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_log_gets_its_lineage_when_its_level_is_raised_and_no_users() {
+    fn an_upgraded_log_gets_a_lineage_id_but_no_initial_users() {
         let named = records::cluster_record(&cluster(), None);
         let mut image = ClusterImage::default().speculate(&[named]).expect("fits");
         assert!(is_complete(&image));

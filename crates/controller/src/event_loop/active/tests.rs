@@ -56,7 +56,7 @@ fn proposed(next: Next) -> Option<MetadataEntry> {
 }
 
 #[test]
-fn a_newborn_log_is_numbered_from_its_first_entry() {
+fn a_new_log_has_sequence_numbers_from_its_first_entry() {
     let image = claimed(vec![]);
     let mut active = active(&image);
     let first = proposed(active.next(&image, true)).expect("the founding");
@@ -78,7 +78,7 @@ fn a_newborn_log_is_numbered_from_its_first_entry() {
 }
 
 #[test]
-fn beside_older_nodes_each_entry_waits_for_the_one_before() {
+fn entries_are_not_pipelined_with_older_nodes() {
     let image = claimed(vec![records::cluster_record(&cluster(), None)]);
     let mut active = active(&image);
     let _first = set(&mut active, "a");
@@ -93,7 +93,7 @@ fn beside_older_nodes_each_entry_waits_for_the_one_before() {
 }
 
 #[test]
-fn nothing_that_was_decided_on_a_dropped_speculation_is_proposed() {
+fn discarded_uncommitted_records_are_never_proposed() {
     let live = [
         Record::RegisterBroker(RegisterBrokerRecord {
             broker_id: 1,

@@ -197,7 +197,7 @@ proptest! {
     }
 
     #[test]
-    fn the_order_of_the_members_has_no_influence(
+    fn member_order_does_not_affect_the_assignment(
         group in prop_oneof![any_group(true), any_group(false)],
     ) {
         let mut reversed = group.clone();
@@ -208,14 +208,14 @@ proptest! {
     }
 
     #[test]
-    fn uniform_is_even_to_one_partition_where_all_subscribe_to_the_same(group in any_group(true)) {
+    fn uniform_balances_identical_subscriptions_to_within_one_partition(group in any_group(true)) {
         let assignments = group.assign(AssignorKind::Uniform);
         let sizes: Vec<usize> = assignments.values().map(size).collect();
         prop_assert!(sizes.iter().max() <= sizes.iter().min().map(|least| least + 1).as_ref());
     }
 
     #[test]
-    fn uniform_takes_no_more_than_evenness_asks_for(
+    fn uniform_moves_only_as_many_partitions_as_balance_needs(
         before in any_group(true),
         joined in 0_usize..4,
         left in 0_usize..4,
@@ -241,13 +241,13 @@ proptest! {
     }
 
     #[test]
-    fn uniform_changes_nothing_where_nothing_changed(group in any_group(true)) {
+    fn uniform_keeps_an_unchanged_assignment(group in any_group(true)) {
         let once = group.assign(AssignorKind::Uniform);
         prop_assert_eq!(&group.with(&once).assign(AssignorKind::Uniform), &once);
     }
 
     #[test]
-    fn no_single_move_makes_different_subscriptions_more_even(group in any_group(false)) {
+    fn no_single_move_improves_the_balance_of_different_subscriptions(group in any_group(false)) {
         let assignments = group.assign_to_the_end();
         group.check_complete(&assignments)?;
         for owner in &group.members {
@@ -261,7 +261,7 @@ proptest! {
     }
 
     #[test]
-    fn range_cuts_each_topic_into_ranges_of_about_a_size(
+    fn range_splits_each_topic_into_ranges_of_similar_size(
         group in prop_oneof![any_group(true), any_group(false)],
     ) {
         let assignments = group.assign(AssignorKind::Range);
@@ -281,7 +281,7 @@ proptest! {
     }
 
     #[test]
-    fn range_cuts_topics_of_a_size_alike(mut group in any_group(true), count in 1_usize..12) {
+    fn range_splits_topics_of_equal_size_identically(mut group in any_group(true), count in 1_usize..12) {
         group.topics = Group::new(&[count; 3], &[]).topics;
         for assignment in group.assign(AssignorKind::Range).values() {
             for partitions in assignment.values() {
@@ -322,7 +322,7 @@ fn a_new_group_is_assigned_as_kafka_assigns_it() {
 }
 
 #[test]
-fn partitions_are_evened_out_by_who_can_take_others() {
+fn load_is_balanced_using_members_with_other_subscriptions() {
     // Only m2 can have topic 1, so topic 0 is for the others.
     let group = Group::new(&[4, 2], &[&[0], &[0], &[0, 1]]);
     let sizes: Vec<usize> = group.assign(AssignorKind::Uniform).values().map(size).collect();
@@ -330,7 +330,7 @@ fn partitions_are_evened_out_by_who_can_take_others() {
 }
 
 #[test]
-fn a_static_member_under_another_id_has_the_same_range() {
+fn a_static_member_keeps_its_range_with_a_new_member_id() {
     let mut group = Group::new(&[5], &[&[0], &[0], &[0]]);
     for (number, member) in group.members.iter_mut().enumerate() {
         member.instance = Some(InstanceId::from(format!("i{number}")));
@@ -344,7 +344,7 @@ fn a_static_member_under_another_id_has_the_same_range() {
 }
 
 #[test]
-fn assignors_are_known_by_kafka_s_names() {
+fn assignors_have_the_kafka_names() {
     for kind in AssignorKind::ALL {
         assert_eq!(AssignorKind::by_name(kind.name()), Some(kind));
     }

@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_heartbeat_that_leaves_everything_out_says_nothing_new() {
+    fn a_heartbeat_that_omits_all_fields_changes_nothing() {
         let caller = |client_id| RequestingClientInfo {
             client_id: StrBytes::from_static_str(client_id),
             client_host: StrBytes::from_static_str("/127.0.0.1"),

@@ -191,12 +191,12 @@ mod tests {
     use MemberState::{Stable, Unknown, UnreleasedPartitions, UnrevokedPartitions};
 
     #[test]
-    fn a_member_at_its_target_stays_as_it_is() {
+    fn a_member_at_its_target_is_unchanged() {
         assert_eq!(step(&at(10, Stable, &[1], &[]), &[1], None, &[]), Ok(None));
     }
 
     #[test]
-    fn a_new_member_gets_what_is_free() {
+    fn a_new_member_gets_the_unowned_partitions() {
         let new = CurrentAssignment::default();
         assert_eq!(
             step(&new, &[1, 2], Some(&[]), &[]),
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_taken_away_is_given_up_first() {
+    fn revocation_comes_before_assignment() {
         let stable = at(8, Stable, &[1, 2], &[]);
         // The member stays in its epoch and receives nothing yet.
         let revoking = after(8, 8, UnrevokedPartitions, &[1], &[2]);
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_target_that_changed_meanwhile_is_the_one_that_counts() {
+    fn reconciliation_follows_the_latest_target() {
         let revoking = at(7, UnrevokedPartitions, &[1], &[2]);
         // It must revoke more partitions, so it has left epoch 7 but is not in epoch 10 yet.
         assert_eq!(
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_waits_for_others_gets_what_they_release() {
+    fn a_waiting_member_gets_partitions_once_others_release_them() {
         let waiting = at(10, UnreleasedPartitions, &[1], &[]);
         assert_eq!(
             step(&waiting, &[1, 2, 3], None, &[2]),
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_in_an_unknown_state_begins_with_empty_hands() {
+    fn a_member_in_an_unknown_state_rejoins_without_partitions() {
         let unknown = at(8, Unknown, &[1], &[]);
         assert_eq!(step(&unknown, &[1], None, &[]), Err(MemberMustRejoinError));
         assert_eq!(step(&unknown, &[1], Some(&[1]), &[]), Err(MemberMustRejoinError));

@@ -217,7 +217,7 @@ fn every_version_of_a_group_is_read() {
 }
 
 #[test]
-fn what_cannot_be_read_is_rejected_by_name() {
+fn unreadable_records_get_specific_errors() {
     let value = GroupStateChange::Offset(offset_key(), Some(offset_value()))
         .encode()
         .value
@@ -277,7 +277,7 @@ fn what_cannot_be_read_is_rejected_by_name() {
 
 proptest! {
     #[test]
-    fn foreign_bytes_never_panic(key in prop::collection::vec(any::<u8>(), 0..60),
+    fn arbitrary_bytes_never_panic(key in prop::collection::vec(any::<u8>(), 0..60),
                                  value in prop::collection::vec(any::<u8>(), 0..120),
                                  key_version in 0u8..18, value_version in 0u8..6) {
         let key = bytes![[0, key_version], key];
@@ -288,7 +288,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_written_is_read_as_it_was(offset: i64, epoch in prop::option::of(0i32..),
+    fn records_round_trip(offset: i64, epoch in prop::option::of(0i32..),
                                          metadata in ".{0,40}", at: i64,
                                          expire in prop::option::of(0i64..)) {
         let value = OffsetValue {

@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn whole_names_match_and_parts_of_names_do_not() {
+    fn patterns_match_only_whole_names() {
         assert!(pattern("a|ab").matches("ab"));
         assert!(!pattern("a").matches("ab"));
         assert!(!pattern("b").matches("ab"));
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_expression_of_re2_is_rejected_with_a_reason() {
+    fn invalid_re2_syntax_is_rejected_with_a_reason() {
         for bad in [
             "(", "a)|(b", "[a", "*", r"(a)\1", "(?=a)b", "(?<!a)b", r"a{2,1}", r"\",
         ] {
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn usual_expressions_are_small_enough() {
+    fn common_expressions_fit_the_size_limit() {
         for usual in [
             r".*",
             r"(?i)orders-[a-z0-9_-]+\.(eu|us|asia)\.v[0-9]+",
@@ -215,14 +215,14 @@ mod tests {
     }
 
     #[test]
-    fn a_comment_cannot_swallow_what_binds_the_pattern_to_whole_names() {
+    fn a_regex_comment_cannot_remove_the_anchors() {
         if let Ok(pattern) = TopicPattern::compile("(?x)a#b") {
             assert!(!pattern.matches("ab") && !pattern.matches("xa"));
         }
     }
 
     #[test]
-    fn a_pattern_resolves_to_the_names_of_a_view() {
+    fn a_pattern_resolves_to_the_matching_topics() {
         let topic = |id, name| {
             let name = TopicName::new(name).expect("a topic's name");
             TopicView::new(TopicId(Uuid::from_u128(id)), name, vec![BTreeSet::new()])

@@ -459,7 +459,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 100, max_shrink_iters: 5_000, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_clients_were_told_stays_true(steps in prop::collection::vec(step(), 1..160)) {
+    fn responses_stay_valid_across_failovers(steps in prop::collection::vec(step(), 1..160)) {
         let mut world = World::new();
         for step in &steps {
             world.run(step);

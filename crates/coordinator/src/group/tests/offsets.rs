@@ -31,7 +31,7 @@ fn pass_with(bench: &mut Bench, id: &str, ms: u64) {
 }
 
 #[test]
-fn members_commit_for_partitions_of_others_too() {
+fn members_may_commit_for_partitions_of_other_members() {
     let mut bench = Bench::new();
     for (member, offset) in bench.stable(2).iter().zip(1..) {
         for topic in ["t", "u"] {
@@ -43,7 +43,7 @@ fn members_commit_for_partitions_of_others_too() {
 }
 
 #[test]
-fn what_is_committed_is_fetched() {
+fn committed_offsets_can_be_fetched() {
     let mut bench = Bench::new();
     assert_eq!(bench.committed("t"), -1);
     assert_eq!(commits(&mut bench, commit("", -1, "t", 42)), ErrorCode::None);
@@ -72,7 +72,7 @@ fn what_is_committed_is_fetched() {
 }
 
 #[test]
-fn metadata_has_a_limit() {
+fn offset_metadata_size_is_limited() {
     let mut bench = Bench::with(GroupConfig {
         offset_metadata_max_bytes: 10,
         ..GroupConfig::default()
@@ -117,7 +117,7 @@ fn metadata_has_a_limit() {
 }
 
 #[test]
-fn a_commit_that_no_batch_holds_changes_nothing() {
+fn a_commit_too_large_for_a_batch_changes_nothing() {
     let mut bench = Bench::with(GroupConfig {
         max_records_bytes: 100,
         ..GroupConfig::default()
@@ -133,7 +133,7 @@ fn a_commit_that_no_batch_holds_changes_nothing() {
 }
 
 #[test]
-fn offsets_of_a_group_without_members_expire_by_their_commit() {
+fn offsets_of_a_group_without_members_expire_by_commit_time() {
     let mut bench = bench();
     commits(&mut bench, commit("", -1, "t", 1));
     bench.pass(HOUR / 2);
@@ -147,7 +147,7 @@ fn offsets_of_a_group_without_members_expire_by_their_commit() {
 }
 
 #[test]
-fn a_clock_that_the_cluster_does_not_share_expires_nothing() {
+fn offsets_do_not_expire_by_a_wrong_local_clock() {
     let mut bench = bench();
     commits(&mut bench, commit("", -1, "t", 1));
     // This node's clock jumps forward, but the cluster time does not.
@@ -164,7 +164,7 @@ fn a_clock_that_the_cluster_does_not_share_expires_nothing() {
 }
 
 #[test]
-fn an_expiry_of_its_own_counts_alone() {
+fn an_explicit_expiry_time_overrides_retention() {
     let mut bench = bench();
     let brief = commit("", -1, "t", 1).with_retention_time_ms(60_000);
     let lasting = commit("", -1, "u", 1).with_retention_time_ms(2 * HOUR as i64);
@@ -181,7 +181,7 @@ fn an_expiry_of_its_own_counts_alone() {
 }
 
 #[test]
-fn offsets_of_a_group_with_members_stay_while_it_consumes_the_topic() {
+fn offsets_of_subscribed_topics_do_not_expire() {
     let mut bench = bench();
     let ids = bench.stable(1);
     for topic in ["t", "other"] {
@@ -240,7 +240,7 @@ fn deleting_a_group_or_a_topic_leaves_tombstones() {
 }
 
 #[test]
-fn a_record_that_cannot_be_read_leaves_the_rest() {
+fn an_unreadable_record_does_not_affect_the_others() {
     let mut bench = Bench::new();
     commits(&mut bench, commit("", -1, "t", 42));
     let record = bench.log[0].clone();

@@ -18,7 +18,7 @@ fn send_sync(bench: &mut Bench, id: &str, generation: i32) -> RequestCorrelation
 }
 
 #[test]
-fn a_member_is_given_its_id_and_joins_with_it() {
+fn a_new_member_gets_an_id_and_rejoins_with_it() {
     let mut bench = Bench::new();
     let first = bench.send_join(4, join("", &["range"]));
     let reply = bench.joined(first);
@@ -36,7 +36,7 @@ fn a_member_is_given_its_id_and_joins_with_it() {
 }
 
 #[test]
-fn an_id_that_is_not_used_is_forgotten_and_so_is_the_group() {
+fn an_unused_member_id_expires_together_with_its_group() {
     let mut bench = Bench::new();
     let token = bench.send_join(4, join("", &["range"]));
     let id = bench.joined(token).member_id;
@@ -64,7 +64,7 @@ fn a_pending_member_is_waited_for_until_it_leaves() {
 }
 
 #[test]
-fn the_first_rebalance_waits_for_more_members_but_not_for_ever() {
+fn the_initial_rebalance_delay_is_extended_up_to_a_limit() {
     let mut bench = Bench::new();
     let body = || -> JoinGroupRequest { join("", &["range"]).with_rebalance_timeout_ms(10_000) };
     let first = bench.send_join(3, body());
@@ -119,7 +119,7 @@ fn members_beyond_the_limit_are_rejected() {
 }
 
 #[test]
-fn a_generation_is_handed_out_when_its_leader_has_assigned() {
+fn a_generation_completes_when_the_leader_sends_the_assignment() {
     let mut bench = Bench::new();
     let ids = bench.completing(3);
     let follower = send_sync(&mut bench, &ids[1], 1);
@@ -145,7 +145,7 @@ fn a_generation_is_handed_out_when_its_leader_has_assigned() {
 }
 
 #[test]
-fn who_does_not_sync_in_time_is_given_up() {
+fn a_member_that_does_not_sync_in_time_is_removed() {
     for leader_syncs in [false, true] {
         let mut bench = Bench::new();
         let ids = bench.completing(2);
@@ -179,7 +179,7 @@ fn who_does_not_sync_in_time_is_given_up() {
 }
 
 #[test]
-fn who_does_not_join_again_in_time_is_left_behind() {
+fn a_member_that_does_not_rejoin_in_time_is_removed() {
     let mut bench = Bench::new();
     let ids = bench.stable(3);
     let again = bench.send_join(5, join(&ids[1], &["new", "range"]));
@@ -203,7 +203,7 @@ fn who_does_not_join_again_in_time_is_left_behind() {
 }
 
 #[test]
-fn a_silent_member_is_given_up() {
+fn a_member_without_heartbeats_is_removed() {
     // Stable: the others rebalance.
     let mut bench = Bench::new();
     let ids = bench.stable(2);
@@ -249,7 +249,7 @@ fn commits_keep_a_session_alive() {
 }
 
 #[test]
-fn a_new_member_that_waits_too_long_is_to_come_again() {
+fn a_new_member_that_waits_too_long_must_rejoin() {
     let mut bench = Bench::with(GroupConfig {
         new_member_join_timeout_ms: 20_000,
         ..GroupConfig::default()
@@ -267,7 +267,7 @@ fn a_new_member_that_waits_too_long_is_to_come_again() {
 }
 
 #[test]
-fn a_second_try_takes_the_place_of_the_first() {
+fn a_retried_request_replaces_the_waiting_one() {
     let mut bench = Bench::new();
     let ids = bench.completing(2);
     let first = send_sync(&mut bench, &ids[1], 1);
@@ -282,7 +282,7 @@ fn a_second_try_takes_the_place_of_the_first() {
 }
 
 #[test]
-fn leaving_answers_whatever_the_member_waits_for() {
+fn leaving_completes_the_members_waiting_requests() {
     let mut bench = Bench::new();
     let ids = bench.completing(2);
     let waits = send_sync(&mut bench, &ids[1], 1);
@@ -294,7 +294,7 @@ fn leaving_answers_whatever_the_member_waits_for() {
 }
 
 #[test]
-fn several_leave_in_one_request() {
+fn several_members_leave_in_one_request() {
     let mut bench = Bench::new();
     let ids = bench.stable(3);
     let mut body = leave(&ids[0], None);
@@ -313,7 +313,7 @@ fn several_leave_in_one_request() {
 }
 
 #[test]
-fn the_protocol_is_what_most_prefer_of_what_all_support() {
+fn the_most_preferred_common_protocol_is_selected() {
     let mut bench = Bench::new();
     let tokens = [
         bench.send_join(3, join("", &["range", "sticky", "coop"])),
@@ -329,7 +329,7 @@ fn the_protocol_is_what_most_prefer_of_what_all_support() {
 }
 
 #[test]
-fn an_assignment_that_no_batch_holds_is_rejected() {
+fn an_assignment_too_large_for_a_batch_is_rejected() {
     let mut bench = Bench::with(GroupConfig {
         max_records_bytes: 1_000,
         ..GroupConfig::default()
@@ -345,7 +345,7 @@ fn an_assignment_that_no_batch_holds_is_rejected() {
 }
 
 #[test]
-fn a_member_that_no_batch_holds_is_not_let_in() {
+fn a_member_too_large_for_a_batch_is_rejected() {
     let mut bench = Bench::with(GroupConfig {
         max_records_bytes: 1_000,
         ..GroupConfig::default()
@@ -373,7 +373,7 @@ fn a_member_that_no_batch_holds_is_not_let_in() {
 }
 
 #[test]
-fn groups_of_other_kinds_assign_what_they_like() {
+fn other_protocol_types_have_opaque_assignments() {
     let mut bench = Bench::new();
     let body = join("", &["v1"]).with_protocol_type("connect".into());
     let token = bench.send_join(3, body);
@@ -386,7 +386,7 @@ fn groups_of_other_kinds_assign_what_they_like() {
 }
 
 #[test]
-fn old_clients_have_the_session_timeout_to_join_again() {
+fn old_clients_use_the_session_timeout_as_rebalance_timeout() {
     let mut bench = Bench::new();
     let token = bench.send_join(0, join("", &["range"]).with_rebalance_timeout_ms(-1));
     bench.pass(3_000);
@@ -403,7 +403,7 @@ fn old_clients_have_the_session_timeout_to_join_again() {
 }
 
 #[test]
-fn whoever_waits_at_a_coordinator_that_ends_is_sent_away() {
+fn unloading_rejects_waiting_requests() {
     let mut bench = Bench::new();
     let ids = bench.completing(2);
     let sync = send_sync(&mut bench, &ids[1], 1);
@@ -418,7 +418,7 @@ fn whoever_waits_at_a_coordinator_that_ends_is_sent_away() {
 }
 
 #[test]
-fn members_go_on_after_a_failover() {
+fn members_continue_after_a_failover() {
     let mut bench = Bench::new();
     let ids = bench.stable(2);
     bench.pass(SESSION - 1);

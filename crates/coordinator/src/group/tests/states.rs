@@ -91,7 +91,7 @@ fn always(code: ErrorCode) -> [Option<ErrorCode>; 5] {
 }
 
 #[test]
-fn join_group() {
+fn join_group_in_each_state() {
     expect("a new member", 3, |_| request_join("", &["range"]), [None; 5]);
     expect(
         "a new member that can be told its id",
@@ -181,7 +181,7 @@ fn join_group() {
 }
 
 #[test]
-fn sync_group() {
+fn sync_group_in_each_state() {
     let request = |id: &str, generation| GroupRequest::Sync(sync(id, generation, &[]));
     let gone = [Some(UnknownMemberId); 2];
     let five = |rest: [Option<ErrorCode>; 3]| [gone[0], gone[1], rest[0], rest[1], rest[2]];
@@ -227,7 +227,7 @@ fn sync_group() {
 }
 
 #[test]
-fn heartbeats() {
+fn heartbeat_in_each_state() {
     let gone = Some(UnknownMemberId);
     let request = |id: &str, generation| GroupRequest::Heartbeat(heartbeat(id, generation));
     expect(
@@ -252,7 +252,7 @@ fn heartbeats() {
 }
 
 #[test]
-fn leave_group() {
+fn leave_group_in_each_state() {
     let gone = Some(UnknownMemberId);
     let left = [gone, gone, Some(OK), Some(OK), Some(OK)];
     for version in [3, 4, 5] {
@@ -289,7 +289,7 @@ fn leave_group() {
 }
 
 #[test]
-fn offset_commit() {
+fn offset_commit_in_each_state() {
     let request = |id: &str, generation| GroupRequest::CommitOffsets(commit(id, generation, "t", 9));
     for (version, no_group) in [(8, IllegalGeneration), (9, GroupIdNotFound)] {
         expect(
@@ -341,7 +341,7 @@ fn offset_commit() {
 }
 
 #[test]
-fn administration() {
+fn admin_requests_in_each_state() {
     let not_there = Some(GroupIdNotFound);
     let busy = Some(NonEmptyGroup);
     let id = || text("g").into();
@@ -429,7 +429,7 @@ fn groups_are_described_and_listed_in_their_state() {
 }
 
 #[test]
-fn group_ids_that_no_record_holds_are_rejected() {
+fn group_ids_too_long_for_a_record_are_rejected() {
     let long = "g".repeat(40_000);
     for (group_id, of_members, others) in [("", InvalidGroupId, OK), (&*long, InvalidGroupId, InvalidGroupId)]
     {
@@ -458,7 +458,7 @@ fn group_ids_that_no_record_holds_are_rejected() {
 }
 
 #[test]
-fn names_that_no_record_holds_are_rejected() {
+fn names_too_long_for_a_record_are_rejected() {
     let long = "n".repeat(40_000);
     let mut bench = Bench::new();
     let bodies = [
@@ -495,7 +495,7 @@ fn a_member_supports_a_bounded_number_of_protocols() {
 
 /// A rejected request gets an error code that clients handle for that API.
 #[test]
-fn what_cannot_be_responded_now_is_rejected_in_the_clients_terms() {
+fn coordinator_errors_map_to_codes_that_clients_handle() {
     let refused = |request: GroupRequest, error| error_of(&request.refused(5, error));
     let loading = ErrorCode::CoordinatorLoadInProgress;
     let later = ErrorCode::CoordinatorNotAvailable;
@@ -510,7 +510,7 @@ fn what_cannot_be_responded_now_is_rejected_in_the_clients_terms() {
 }
 
 #[test]
-fn a_group_without_its_last_offset_is_there_to_be_deleted() {
+fn a_group_still_exists_after_its_last_offset_is_deleted() {
     let mut bench = Bench::new();
     let delete = |bench: &mut Bench| error_of(&bench.ask(2, GroupRequest::Delete(text("g").into())));
     let commit = GroupRequest::CommitOffsets(commit("", -1, "t", 1));

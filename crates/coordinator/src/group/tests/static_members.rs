@@ -29,7 +29,7 @@ fn stable(bench: &mut Bench) -> [String; 2] {
 }
 
 #[test]
-fn a_restarted_member_goes_on_without_a_rebalance() {
+fn a_restarted_member_resumes_without_a_rebalance() {
     let mut bench = Bench::new();
     let ids = stable(&mut bench);
     assert!(ids[1].starts_with("b-"), "{}", ids[1]);
@@ -61,7 +61,7 @@ fn a_restarted_member_goes_on_without_a_rebalance() {
 }
 
 #[test]
-fn a_restarted_leader_is_told_not_to_assign_again() {
+fn a_restarted_leader_is_told_to_skip_assignment() {
     let mut bench = Bench::new();
     let ids = stable(&mut bench);
     let token = bench.send_join(9, static_join("", "a", &["range"]));
@@ -80,7 +80,7 @@ fn a_restarted_leader_is_told_not_to_assign_again() {
 }
 
 #[test]
-fn a_restart_that_changes_the_protocol_is_a_rebalance() {
+fn a_restart_that_changes_the_protocol_triggers_a_rebalance() {
     let mut bench = Bench::new();
     let both = ["range", "sticky"];
     let tokens = ["a", "b"].map(|name| bench.send_join(9, static_join("", name, &both)));
@@ -98,7 +98,7 @@ fn a_restart_that_changes_the_protocol_is_a_rebalance() {
 }
 
 #[test]
-fn a_restart_while_members_wait_fences_the_one_that_waits() {
+fn a_restart_during_a_rebalance_fences_the_waiting_member() {
     // While it waits for the others to join.
     let mut bench = Bench::new();
     let ids = stable(&mut bench);
@@ -121,7 +121,7 @@ fn a_restart_while_members_wait_fences_the_one_that_waits() {
 }
 
 #[test]
-fn an_operator_removes_a_member_by_its_instance() {
+fn an_operator_removes_a_member_by_instance_id() {
     let mut bench = Bench::new();
     let ids = stable(&mut bench);
     let reply = bench.ask(5, GroupRequest::Leave(leave("", Some("b"))));
@@ -131,7 +131,7 @@ fn an_operator_removes_a_member_by_its_instance() {
 }
 
 #[test]
-fn a_static_member_keeps_its_place_through_a_rebalance_it_missed() {
+fn a_static_member_stays_in_the_group_through_a_missed_rebalance() {
     let mut bench = Bench::new();
     let body = static_join("", "b", &["range"]).with_session_timeout_ms(200_000);
     let tokens: [RequestCorrelationToken; 2] = [bench.send_join(3, join("", &["range"])), bench.send_join(9, body)];
@@ -171,7 +171,7 @@ fn a_rebalance_that_nobody_joins_waits_for_sessions_to_end() {
 }
 
 #[test]
-fn a_member_that_takes_no_time_does_not_stop_the_clock() {
+fn a_zero_rebalance_timeout_does_not_cause_a_busy_loop() {
     let mut bench = Bench::new();
     let body = |timeout_ms| {
         static_join("", "a", &["range"])

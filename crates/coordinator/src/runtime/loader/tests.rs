@@ -155,7 +155,7 @@ async fn a_damaged_batch_is_skipped_and_all_others_load() {
 
 /// The checksum does not cover the base offset. If damage increases it, the following batches must not be skipped.
 #[tokio::test]
-async fn a_base_offset_that_leads_past_sound_batches_costs_its_own() {
+async fn a_corrupt_base_offset_skips_only_its_own_batch() {
     const GROUPS: usize = 60;
     for damaged in [0, 15, GROUPS - 2] {
         let (broker, partition) = sole_leader(GROUPS).await;
@@ -168,7 +168,7 @@ async fn a_base_offset_that_leads_past_sound_batches_costs_its_own() {
 }
 
 #[tokio::test]
-async fn batches_of_several_records_that_contradict_each_other_do_not_hold_a_load() {
+async fn overlapping_multi_record_batches_do_not_block_loading() {
     let (broker, partition) = sole_leader(0).await;
     for batch in 0..5 {
         let records: Vec<_> = (5 * batch..5 * (batch + 1)).map(commit).collect();
@@ -185,7 +185,7 @@ async fn batches_of_several_records_that_contradict_each_other_do_not_hold_a_loa
 }
 
 #[test]
-fn a_batch_that_is_found_and_never_read_is_left_behind() {
+fn a_batch_that_stays_unreadable_is_skipped() {
     // The search always finds the batch with these offsets, which looks intact on its own.
     let batch = 10..1000;
     let (mut from, mut tries, mut turns) = (Offset(batch.start), FailedReadCount::default(), 0);
@@ -203,7 +203,7 @@ fn a_batch_that_is_found_and_never_read_is_left_behind() {
 }
 
 #[tokio::test]
-async fn a_record_that_says_nothing_is_skipped_and_all_others_load() {
+async fn an_undecodable_record_is_skipped_and_all_others_load() {
     let (broker, partition) = sole_leader(3).await;
     let cut_off = CoordinatorRecord {
         value: Some(Bytes::from_static(&[0, 3, 1])),
@@ -219,7 +219,7 @@ async fn a_record_that_says_nothing_is_skipped_and_all_others_load() {
 }
 
 #[tokio::test]
-async fn nothing_is_skipped_that_another_replica_has() {
+async fn damage_is_not_skipped_if_another_replica_exists() {
     let cluster = Cluster::with_brokers(&[ONE, TWO]);
     let tp = cluster.create_topic(CONSUMER_OFFSETS, &[ONE, TWO]);
     let (one, two) = (Broker::start(&cluster, ONE), Broker::start(&cluster, TWO));
@@ -242,7 +242,7 @@ async fn nothing_is_skipped_that_another_replica_has() {
 }
 
 #[tokio::test]
-async fn what_is_not_committed_is_told_and_not_waited_for_without_end() {
+async fn loading_times_out_on_uncommitted_records() {
     let cluster = Cluster::with_brokers(&[ONE, TWO]);
     let tp = cluster.create_topic(CONSUMER_OFFSETS, &[ONE, TWO]);
     cluster.set_config(CONSUMER_OFFSETS, "min.insync.replicas", "2");

@@ -88,7 +88,7 @@ impl CoordinatorShard for CommandTestShard {
 }
 
 #[tokio::test]
-async fn an_order_leaves_once_its_records_are_committed() {
+async fn a_command_is_sent_once_its_records_are_committed() {
     let cluster = Cluster::with_brokers(&[ONE, TWO]);
     let tp = cluster.create_topic(CONSUMER_OFFSETS, &[ONE, TWO]);
     let (one, two) = (Broker::start(&cluster, ONE), Broker::start(&cluster, TWO));

@@ -92,7 +92,7 @@ async fn outcome_of<T>(task: ShardTask<GroupShard>, outcome: oneshot::Receiver<T
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_committed_is_responded_between_two_rounds_of_the_same_jobs() {
+async fn committed_responses_are_sent_between_request_batches() {
     let (broker, partition) = sole_leader(0).await;
     let (commit, mut response) = commit();
     let (notify, told) = oneshot::channel();
@@ -124,7 +124,7 @@ async fn what_is_committed_is_responded_between_two_rounds_of_the_same_jobs() {
 }
 
 #[tokio::test]
-async fn rounds_that_write_nothing_let_others_run() {
+async fn read_only_request_batches_yield_to_other_tasks() {
     const ROUNDS: usize = 5;
     let (broker, partition) = sole_leader(0).await;
     let (notify, told) = oneshot::channel();

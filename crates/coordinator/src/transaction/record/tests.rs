@@ -46,7 +46,7 @@ fn full_bytes() -> Vec<u8> {
 }
 
 #[test]
-fn a_status_is_read_alone_as_with_all_else() {
+fn decoding_only_the_status_matches_full_decoding() {
     let id = TransactionalId::from("id");
     for level in [
         TransactionFeatureLevel::Plain,
@@ -64,7 +64,7 @@ fn a_status_is_read_alone_as_with_all_else() {
 }
 
 #[test]
-fn records_are_kafkas_byte_for_byte() {
+fn records_match_the_kafka_encoding() {
     let id = TransactionalId::from("id");
     let plain = TransactionMetadata {
         previous_producer_id: None,
@@ -122,7 +122,7 @@ fn records_are_kafkas_byte_for_byte() {
 }
 
 #[test]
-fn tags_that_are_not_known_are_passed_over() {
+fn unknown_tags_are_skipped() {
     let mut bytes = full_bytes();
     let tags = bytes.len() - 25;
     bytes[tags] = 4;
@@ -131,7 +131,7 @@ fn tags_that_are_not_known_are_passed_over() {
 }
 
 #[test]
-fn what_cannot_be_read_is_named() {
+fn unreadable_records_get_specific_errors() {
     let broken = |at: usize, byte: u8| {
         let mut bytes = full_bytes();
         bytes[at] = byte;
@@ -164,7 +164,7 @@ fn what_cannot_be_read_is_named() {
 
 proptest! {
     #[test]
-    fn no_bytes_take_more_than_they_have(version in 0..2_u8, bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn arbitrary_bytes_decode_in_bounded_memory(version in 0..2_u8, bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         let value = [&[0, version], &bytes[..]].concat();
         if let Ok((id, Some(read))) = decode(KEY, Some(&value)) {
             let again = encode(&id, Some(&read), TransactionFeatureLevel::Tagged);

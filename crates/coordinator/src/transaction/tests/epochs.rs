@@ -13,7 +13,7 @@ fn in_epoch(epoch: i16) -> Bench {
 }
 
 #[test]
-fn a_commit_in_the_last_epoch_gives_a_fresh_producer() {
+fn a_commit_in_the_last_epoch_returns_a_new_producer_id() {
     let mut bench = in_epoch(32_766);
     let last = producer(1, 32_766);
     bench.ask(add(last, &[0])).expect("joins");
@@ -50,7 +50,7 @@ fn a_commit_in_the_last_epoch_gives_a_fresh_producer() {
 }
 
 #[test]
-fn a_next_producer_outlives_the_coordinator_that_had_it() {
+fn the_next_producer_id_survives_a_failover() {
     let mut bench = in_epoch(32_766);
     let last = producer(1, 32_766);
     bench.ask(add(last, &[0])).expect("joins");
@@ -61,7 +61,7 @@ fn a_next_producer_outlives_the_coordinator_that_had_it() {
 }
 
 #[test]
-fn without_a_fresh_producer_id_the_client_asks_again() {
+fn the_client_retries_if_no_producer_id_is_available() {
     let mut bench = in_epoch(32_766);
     let last = producer(1, 32_766);
     bench.ask(add(last, &[0])).expect("joins");
@@ -79,7 +79,7 @@ fn without_a_fresh_producer_id_the_client_asks_again() {
 }
 
 #[test]
-fn what_is_aborted_in_the_last_epoch_goes_on_with_a_fresh_producer() {
+fn an_abort_in_the_last_epoch_switches_to_a_new_producer_id() {
     let last = producer(1, 32_766);
     let asks = [end(last, Abort, V2), initialize(Some(last)), initialize(None)];
     for ask in asks {
@@ -109,7 +109,7 @@ fn what_is_aborted_in_the_last_epoch_goes_on_with_a_fresh_producer() {
 }
 
 #[test]
-fn who_asks_again_is_responded_the_same_by_the_next_coordinator() {
+fn a_retry_gets_the_same_response_from_the_next_coordinator() {
     let mut bench = in_epoch(5);
     let mine = producer(1, 5);
     assert_eq!(bench.producer(initialize(Some(mine))), Ok(producer(1, 6)));
@@ -124,7 +124,7 @@ fn who_asks_again_is_responded_the_same_by_the_next_coordinator() {
 }
 
 #[test]
-fn another_instance_raises_the_epoch_once_for_what_is_open_and_once_for_itself() {
+fn fencing_an_open_transaction_bumps_the_epoch_twice() {
     let mut bench = in_epoch(5);
     bench.ask(add(producer(1, 5), &[0])).expect("joins");
     let wait = Err(ErrorCode::ConcurrentTransactions);
@@ -142,7 +142,7 @@ fn another_instance_raises_the_epoch_once_for_what_is_open_and_once_for_itself()
 }
 
 #[test]
-fn a_log_in_which_a_client_has_the_very_last_epoch_is_led_out_of_it() {
+fn a_logged_maximum_epoch_is_recovered_from() {
     let mut known = TransactionMetadata::new(producer(1, i16::MAX), 60_000, 1_000);
     known.status = TransactionStatus::Ongoing;
     known.partitions = partitions(&[0]);

@@ -10,7 +10,7 @@ use crate::transaction::{
 };
 
 #[test]
-fn every_marker_is_ordered_again_by_the_next_coordinator() {
+fn the_next_coordinator_resends_all_markers() {
     let mut bench = Bench::new();
     let mine = bench.producer(initialize(None)).expect("begins");
     bench.ask(add(mine, &[0, 1])).expect("joins");
@@ -55,7 +55,7 @@ fn a_late_report_does_not_complete_the_next_transaction() {
 }
 
 #[test]
-fn rejected_markers_are_ordered_again_after_a_while() {
+fn rejected_markers_are_retried_after_a_delay() {
     let mut bench = Bench::new();
     let mine = bench.producer(initialize(None)).expect("begins");
     bench.ask(add(mine, &[0, 1])).expect("joins");
@@ -72,7 +72,7 @@ fn rejected_markers_are_ordered_again_after_a_while() {
 }
 
 #[test]
-fn a_leader_is_told_which_partitions_do_not_belong_to_the_transaction() {
+fn verification_reports_partitions_missing_from_the_transaction() {
     let mut bench = Bench::new();
     let mine = bench.producer(initialize(None)).expect("begins");
     let verify = TransactionRequest::Verify(VerifyPartitions {

@@ -20,7 +20,7 @@ fn begin(name: &str, timeout_ms: i32) -> TransactionRequest {
 }
 
 #[test]
-fn names_and_times_are_checked() {
+fn transactional_ids_and_timeouts_are_validated() {
     let mut bench = Bench::new();
     let longest = "x".repeat(TransactionalId::LONGEST);
     for (name, timeout_ms, response) in [
@@ -43,7 +43,7 @@ fn names_and_times_are_checked() {
 }
 
 #[test]
-fn a_transaction_stays_as_small_as_its_record_may_be() {
+fn a_transaction_is_limited_by_the_record_size() {
     let mut bench = Bench::new();
     bench.shard.config.max_record_bytes = 1_000;
     let mine = bench.producer(initialize(None)).expect("begins");
@@ -58,7 +58,7 @@ fn a_transaction_stays_as_small_as_its_record_may_be() {
 }
 
 #[test]
-fn epochs_that_nobody_was_given_are_rejected() {
+fn epochs_that_were_never_issued_are_rejected() {
     for epoch in [-1, i16::MIN, i16::MAX] {
         let mut bench = Bench::new();
         let mine = bench.producer(initialize(None)).expect("begins");
@@ -77,7 +77,7 @@ fn epochs_that_nobody_was_given_are_rejected() {
 }
 
 #[test]
-fn lists_show_what_passes_every_filter() {
+fn list_returns_transactions_that_match_all_filters() {
     let mut bench = Bench::new();
     for name in ["a-1", "a-2", "b"] {
         bench.ask(begin(name, 1_000)).expect("begins");

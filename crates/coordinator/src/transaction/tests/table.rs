@@ -423,7 +423,7 @@ fn says(bench: &mut Bench, asks: ClientRequest) -> ExpectedResponse {
 }
 
 #[test]
-fn every_cell() {
+fn every_request_in_every_state() {
     for &(before, asks, response, after, records) in TABLE {
         let mut bench = Bench::holding(&known(before));
         let cell = format!("{before:?}, {asks:?}");
@@ -437,7 +437,7 @@ fn every_cell() {
 }
 
 #[test]
-fn an_id_that_is_not_known_begins_with_a_fresh_producer() {
+fn an_unknown_transactional_id_gets_a_new_producer_id() {
     for current in [None, Some(producer(1, 5))] {
         let mut bench = Bench::new();
         assert_eq!(

@@ -22,7 +22,7 @@ fn open(level: TransactionFeatureLevel) -> (Bench, ProducerIdAndEpoch) {
 }
 
 #[test]
-fn what_takes_too_long_is_aborted_by_the_finalized_protocol() {
+fn timed_out_transactions_abort_with_the_finalized_protocol() {
     for level in [
         TransactionFeatureLevel::Tagged,
         TransactionFeatureLevel::EpochPerTransaction,
@@ -56,7 +56,7 @@ fn what_takes_too_long_is_aborted_by_the_finalized_protocol() {
 }
 
 #[test]
-fn a_transaction_s_time_counts_from_its_beginning_over_failovers() {
+fn the_timeout_counts_from_the_start_across_failovers() {
     let (mut bench, _) = open(TransactionFeatureLevel::Plain);
     bench.pass(50_000);
     bench.fail_over();
@@ -67,7 +67,7 @@ fn a_transaction_s_time_counts_from_its_beginning_over_failovers() {
 }
 
 #[test]
-fn without_a_date_a_transaction_gets_all_its_time_again() {
+fn the_timeout_restarts_if_cluster_time_is_unknown() {
     let (mut bench, _) = open(TransactionFeatureLevel::Plain);
     bench.pass(50_000);
     bench.now.deletion_ms = None;
@@ -80,7 +80,7 @@ fn without_a_date_a_transaction_gets_all_its_time_again() {
 }
 
 #[test]
-fn an_id_that_nobody_uses_is_forgotten_and_an_open_one_is_not() {
+fn unused_ids_expire_but_open_transactions_do_not() {
     let (mut bench, mine) = open(TransactionFeatureLevel::Plain);
     bench.now.deletion_ms = None;
     bench.ask(end(mine, Commit, V1)).expect("ends");

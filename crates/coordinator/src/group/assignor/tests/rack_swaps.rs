@@ -58,7 +58,7 @@ fn any_unit(racks: usize) -> impl Strategy<Value = TestUnit> {
 
 proptest! {
     #[test]
-    fn no_other_exchange_is_better(units in prop::collection::vec(any_unit(4), 0..=6)) {
+    fn rack_swaps_reach_optimal_locality(units in prop::collection::vec(any_unit(4), 0..=6)) {
         let (after, _) = settle(4, &units);
         let mut before: Vec<RackIndex> = units.iter().map(|unit| unit.rack).collect();
         let (value_before, value_after) = (value(&units, &before), value(&units, &after));
@@ -104,7 +104,7 @@ fn scattered(count: usize, racks: usize, namesakes: usize) -> Vec<TestUnit> {
 }
 
 #[test]
-fn many_racks_and_many_lots_that_all_lie_differently_are_little_work() {
+fn many_racks_and_distinct_replica_sets_need_little_work() {
     for (racks, namesakes) in [(3, 1), (3, 5), (60, 1), (60, 5)] {
         let looks = [500, 4_000].map(|count| {
             let units = scattered(count, racks, namesakes);

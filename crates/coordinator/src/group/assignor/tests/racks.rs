@@ -139,7 +139,7 @@ fn sizes(assignments: &Assignments) -> Vec<usize> {
 
 proptest! {
     #[test]
-    fn every_partition_is_assigned_once_and_everyone_has_as_many_as_without_racks(
+    fn racks_do_not_change_partition_counts(
         group in prop_oneof![any_group_in_racks(true), any_group_in_racks(false)],
     ) {
         for kind in AssignorKind::ALL {
@@ -158,7 +158,7 @@ proptest! {
     }
 
     #[test]
-    fn more_is_near_or_nothing_is_different(
+    fn racks_change_an_assignment_only_to_improve_locality(
         group in prop_oneof![any_group_in_racks(true), any_group_in_racks(false)],
     ) {
         for kind in AssignorKind::ALL {
@@ -172,14 +172,14 @@ proptest! {
     }
 
     #[test]
-    fn as_much_is_near_as_the_shares_allow(group in any_group_in_racks(true)) {
+    fn uniform_reaches_the_best_locality_for_its_partition_counts(group in any_group_in_racks(true)) {
         let assignments = group.assign(AssignorKind::Uniform);
         let all: Vec<_> = group.subscribed().into_iter().collect();
         prop_assert_eq!(group.near(&assignments), group.max_near(&assignments, &all));
     }
 
     #[test]
-    fn as_much_of_a_lonely_topic_is_near_as_the_ranges_allow(mut group in any_group_in_racks(true)) {
+    fn range_reaches_the_best_locality_for_a_single_topic(mut group in any_group_in_racks(true)) {
         let only = BTreeSet::from([topic(0)]);
         for member in &mut group.members {
             member.topics.clone_from(&only);
@@ -190,7 +190,7 @@ proptest! {
     }
 
     #[test]
-    fn topics_of_a_size_stay_together(
+    fn copartitioned_topics_stay_together(
         group in any_group(true),
         count in 1_usize..12,
         racks in prop::collection::vec(prop::option::of(prop::sample::select(&RACKS[..])), 6),
@@ -208,7 +208,7 @@ proptest! {
     }
 
     #[test]
-    fn the_order_of_the_members_has_no_influence_on_racks_either(
+    fn member_order_does_not_affect_rack_aware_assignment(
         group in prop_oneof![any_group_in_racks(true), any_group_in_racks(false)],
     ) {
         let mut reversed = group.clone();
@@ -219,7 +219,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_computed_again_from_its_own_result_stays(
+    fn reassigning_from_the_result_changes_nothing(
         same in any_group_in_racks(true),
         different in any_group_in_racks(false),
     ) {
@@ -230,7 +230,7 @@ proptest! {
     }
 
     #[test]
-    fn partitions_move_only_where_something_comes_near(
+    fn partitions_move_only_to_improve_locality(
         before in any_group_in_racks(true),
         racks in prop::collection::vec(prop::option::of(prop::sample::select(&RACKS[..])), 6),
     ) {
@@ -245,7 +245,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_near_the_same_members_is_assigned_as_without_racks(
+    fn equal_locality_gives_the_same_assignment_as_no_racks(
         group in prop_oneof![any_group_in_racks(true), any_group_in_racks(false)],
         replicas in prop::sample::subsequence(&RACKS[..], 0..=4),
     ) {
@@ -274,14 +274,14 @@ fn shares(assignments: &Assignments) -> Vec<BTreeSet<PartitionIndex>> {
 }
 
 #[test]
-fn range_is_no_range_any_more_where_racks_are_otherwise() {
+fn range_gives_up_contiguous_ranges_for_locality() {
     let group = group(&["b", "a", "b", "a", "b"], &["a", "b"]);
     let assignments = group.assign(AssignorKind::Range);
     assert_eq!(shares(&assignments), [partitions([0, 1, 3]), partitions([2, 4])]);
 }
 
 #[test]
-fn a_partition_goes_where_most_of_its_namesakes_are_near() {
+fn copartitioned_partitions_go_where_most_of_them_are_local() {
     // Two of three topics have partition 0 in b, and partition 1 in a.
     let group = Group::new(&[2; 3], &[&[0, 1, 2], &[0, 1, 2]])
         .with_replicas(|id, partition| match (id == topic(0), partition.get()) {
@@ -303,7 +303,7 @@ fn a_partition_goes_where_most_of_its_namesakes_are_near() {
 }
 
 #[test]
-fn rings_of_any_length_are_found() {
+fn swap_cycles_of_any_length_are_found() {
     for kind in AssignorKind::ALL {
         let assignments = group(&["b", "c", "d", "a"], &["a", "b", "c", "d"]).assign(kind);
         let expected = [3, 0, 1, 2].map(|partition| partitions([partition]));
@@ -312,7 +312,7 @@ fn rings_of_any_length_are_found() {
 }
 
 #[test]
-fn a_newcomer_gets_what_is_near_it_and_far_from_its_owners() {
+fn a_new_member_gets_partitions_that_are_local_only_to_it() {
     let mut group = group(&["a", "b", "a", "a", "b", "a"], &["a", "a", "b"]);
     let had = [partitions(0..3), partitions(3..6)];
     for (member, had) in group.members.iter_mut().zip(had) {
@@ -325,7 +325,7 @@ fn a_newcomer_gets_what_is_near_it_and_far_from_its_owners() {
 }
 
 #[test]
-fn what_comes_back_to_a_rack_goes_to_who_had_it() {
+fn a_partition_that_returns_to_a_rack_goes_to_its_previous_owner() {
     // m0 owned partition 3, and partition 2 was unowned. Both went to m2, where they are not local.
     let mut group = group(&["a", "b", "a", "a", "b", "a"], &["a", "a", "b"]);
     for (member, had) in group.members.iter_mut().zip([vec![0, 1, 3], vec![4, 5]]) {
@@ -337,7 +337,7 @@ fn what_comes_back_to_a_rack_goes_to_who_had_it() {
 }
 
 #[test]
-fn a_partition_that_is_near_nobody_stays_where_it_was() {
+fn a_partition_that_is_local_to_no_member_stays() {
     let mut group = group(&["c", "a", "c", "b"], &["b", "a"]);
     let had = [partitions([0, 1]), partitions([2, 3])];
     for (member, had) in group.members.iter_mut().zip(had) {
@@ -348,7 +348,7 @@ fn a_partition_that_is_near_nobody_stays_where_it_was() {
 }
 
 #[test]
-fn members_of_different_subscriptions_exchange_what_both_may_have() {
+fn members_swap_only_partitions_that_both_subscribe_to() {
     // Only m2 subscribes to topic 1, so it gets that topic regardless of locality.
     let group = Group::new(&[2, 2], &[&[0], &[0], &[1]])
         .with_replicas(|id, partition| match (id == topic(0), partition.get()) {

@@ -229,7 +229,7 @@ fn tombstones_have_the_key_alone() {
 }
 
 #[test]
-fn a_record_that_is_cut_or_goes_on_is_rejected() {
+fn truncated_or_overlong_records_are_rejected() {
     for (key, value, change) in golden() {
         for end in 0..value.len() {
             let error = GroupStateChange::decode(key, Some(&value[..end])).expect_err("cut");
@@ -259,7 +259,7 @@ fn a_record_that_is_cut_or_goes_on_is_rejected() {
 }
 
 #[test]
-fn what_later_versions_of_kafka_add_is_passed_over() {
+fn unknown_tagged_fields_are_skipped() {
     // Kafka 4.3 adds per-partition epochs to each topic, and the time at which the target was computed.
     let value = bytes![
         b"\0\0\x02",
@@ -288,7 +288,7 @@ fn what_later_versions_of_kafka_add_is_passed_over() {
 }
 
 #[test]
-fn impossible_numbers_are_rejected() {
+fn invalid_numbers_are_rejected() {
     let group = |value: &[u8]| GroupStateChange::decode(b"\0\x03\0\x01g", Some(value));
     assert_eq!(group(b"\0\0\xff\xff\xff\xff\0"), Err(RecordError::Epoch(-1)));
     let current = |value: &[u8]| GroupStateChange::decode(b"\0\x08\0\x01g\0\x02m1", Some(value));
@@ -319,7 +319,7 @@ fn impossible_numbers_are_rejected() {
 
 proptest! {
     #[test]
-    fn foreign_bytes_never_panic(value in prop::collection::vec(any::<u8>(), 0..120), key in 3u8..17) {
+    fn arbitrary_bytes_never_panic(value in prop::collection::vec(any::<u8>(), 0..120), key in 3u8..17) {
         let value = bytes![[0, 0], value];
         for key in [bytes![[0, key], b"\0\x01g"], bytes![[0, key], b"\0\x01g\0\x02m1"]] {
             if let Ok(change) = GroupStateChange::decode(&key, Some(&value)) {

@@ -17,7 +17,7 @@ fn describe(bench: &mut Bench, group: &str) -> DescribedGroup {
 }
 
 #[test]
-fn a_group_is_described_with_its_members_and_what_they_have() {
+fn describe_shows_members_and_their_assignments() {
     let mut bench = bench();
     bench.beat(joins("a", &["t"]).with_rack_id(Some(text("r"))));
     bench.beat(joins("b", &["t"]).with_instance_id(Some(text("i"))));
@@ -64,7 +64,7 @@ fn a_group_is_described_with_its_members_and_what_they_have() {
 }
 
 #[test]
-fn what_is_no_consumer_group_is_not_described_as_one() {
+fn other_group_types_are_not_described_as_consumer_groups() {
     let mut bench = bench();
     let group = describe(&mut bench, "g");
     assert_eq!(group.error_code, ErrorCode::GroupIdNotFound.code());

@@ -11,7 +11,7 @@ use crate::group::{
 };
 
 #[test]
-fn the_first_member_gets_everything_at_once() {
+fn the_first_member_gets_all_partitions_at_once() {
     let mut bench = bench();
     let reply = bench.beat(joins("a", &["t"]));
     assert_eq!(told(&bench, &reply), (1, Some(t(&[0, 1, 2, 3, 4, 5]))));
@@ -26,7 +26,7 @@ fn the_first_member_gets_everything_at_once() {
 }
 
 #[test]
-fn a_partition_is_given_only_when_its_owner_has_given_it_up() {
+fn a_partition_is_reassigned_only_after_its_owner_revokes_it() {
     let mut bench = bench();
     bench.beat(joins("a", &["t"]));
     let reply = bench.beat(joins("b", &["t"]));
@@ -57,7 +57,7 @@ fn a_partition_is_given_only_when_its_owner_has_given_it_up() {
 }
 
 #[test]
-fn a_member_that_gives_nothing_up_in_time_is_removed() {
+fn a_member_that_does_not_revoke_in_time_is_removed() {
     let mut bench = bench();
     bench.beat(joins("a", &["t"]).with_rebalance_timeout_ms(20_000));
     bench.beat(joins("b", &["t"]));
@@ -74,7 +74,7 @@ fn a_member_that_gives_nothing_up_in_time_is_removed() {
 }
 
 #[test]
-fn a_silent_member_is_removed_and_its_share_goes_to_others() {
+fn an_expired_member_is_removed_and_its_partitions_are_reassigned() {
     let mut bench = bench();
     let (_, _, epoch) = two_members(&mut bench);
     bench.pass(44_000);
@@ -93,7 +93,7 @@ fn a_silent_member_is_removed_and_its_share_goes_to_others() {
 }
 
 #[test]
-fn groups_may_have_times_of_their_own() {
+fn groups_can_override_timeouts() {
     let mut bench = bench();
     let own = ConsumerGroupOverrides {
         session_timeout_ms: Some(60_000),
@@ -112,7 +112,7 @@ fn groups_may_have_times_of_their_own() {
 }
 
 #[test]
-fn a_member_that_leaves_is_gone_at_once() {
+fn a_leaving_member_is_removed_immediately() {
     let mut bench = bench();
     let (_, _, epoch) = two_members(&mut bench);
     let reply = bench.beat(beats("a", -1));
@@ -129,7 +129,7 @@ fn a_member_that_leaves_is_gone_at_once() {
 }
 
 #[test]
-fn an_epoch_that_is_not_the_members_is_fenced() {
+fn a_wrong_member_epoch_is_fenced() {
     let mut bench = bench();
     let (a, _, epoch) = two_members(&mut bench);
     for wrong in [epoch + 1, epoch - 1] {
@@ -154,7 +154,7 @@ fn an_epoch_that_is_not_the_members_is_fenced() {
 }
 
 #[test]
-fn whoever_says_everything_is_told_everything() {
+fn a_full_heartbeat_gets_a_full_response() {
     let mut bench = bench();
     let (a, _, epoch) = two_members(&mut bench);
     let full = owns("a", epoch, &a)
@@ -165,7 +165,7 @@ fn whoever_says_everything_is_told_everything() {
 }
 
 #[test]
-fn a_subscription_that_changes_is_followed() {
+fn a_subscription_change_updates_the_assignment() {
     let mut bench = bench();
     bench.beat(joins("a", &["t"]));
     let more = beats("a", 1).with_subscribed_topic_names(Some(vec![text("t").into(), text("u").into()]));
@@ -189,7 +189,7 @@ fn a_subscription_that_changes_is_followed() {
 }
 
 #[test]
-fn topics_that_come_grow_and_go_are_followed() {
+fn created_expanded_and_deleted_topics_update_the_assignment() {
     let mut bench = Bench::new();
     let reply = bench.beat(joins("a", &["t"]));
     assert_eq!(told(&bench, &reply), (1, Some(Places::new())));
@@ -217,7 +217,7 @@ fn topics_that_come_grow_and_go_are_followed() {
 }
 
 #[test]
-fn a_group_has_as_many_members_as_it_may() {
+fn group_size_is_limited() {
     let mut bench = Bench::with(GroupConfig {
         consumer_group_max_size: 1,
         ..GroupConfig::default()
@@ -232,7 +232,7 @@ fn a_group_has_as_many_members_as_it_may() {
 }
 
 #[test]
-fn what_makes_no_sense_is_rejected_before_anything_is_done() {
+fn invalid_heartbeats_are_rejected_without_side_effects() {
     let mut bench = bench();
     let cases = [
         joins("", &["t"]),
@@ -273,7 +273,7 @@ fn what_makes_no_sense_is_rejected_before_anything_is_done() {
 }
 
 #[test]
-fn what_no_record_could_hold_is_rejected() {
+fn heartbeats_too_large_for_a_record_are_rejected() {
     let mut bench = Bench::with(GroupConfig {
         max_records_bytes: 200,
         ..GroupConfig::default()
@@ -301,7 +301,7 @@ fn what_no_record_could_hold_is_rejected() {
 }
 
 #[test]
-fn a_member_that_cannot_be_assigned_anything_is_no_ghost() {
+fn a_member_whose_assignment_fails_is_not_left_in_the_group() {
     let mut bench = Bench::with(GroupConfig {
         max_records_bytes: 400,
         ..GroupConfig::default()
@@ -318,7 +318,7 @@ fn a_member_that_cannot_be_assigned_anything_is_no_ghost() {
 }
 
 #[test]
-fn the_assignor_that_most_members_ask_for_assigns() {
+fn the_most_requested_assignor_is_used() {
     let mut bench = bench();
     let describe = |bench: &mut Bench| {
         let reply = bench.ask(1, GroupRequest::DescribeConsumer(text("g").into()));
@@ -342,7 +342,7 @@ fn the_assignor_that_most_members_ask_for_assigns() {
 }
 
 #[test]
-fn a_coordinator_that_takes_over_goes_on() {
+fn a_new_coordinator_resumes_the_group() {
     let mut bench = bench();
     bench.beat(joins("a", &["t"]).with_rebalance_timeout_ms(30_000));
     bench.beat(joins("b", &["t"]));
@@ -369,7 +369,7 @@ fn a_coordinator_that_takes_over_goes_on() {
 }
 
 #[test]
-fn who_joins_a_large_group_with_many_others_shares_a_target_with_them() {
+fn concurrent_joins_to_a_large_group_share_one_target_assignment() {
     let mut bench = Bench::new();
     bench.replays_every_outcome = false;
     bench.set_topics(&[("t", 10_000)]);

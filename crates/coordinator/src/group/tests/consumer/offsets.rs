@@ -30,7 +30,7 @@ fn fetches(bench: &mut Bench, member: Option<&str>, epoch: i32) -> ErrorCode {
 }
 
 #[test]
-fn members_commit_for_partitions_of_others_too() {
+fn members_may_commit_for_partitions_of_other_members() {
     let mut bench = bench();
     let (a, b, epoch) = two_members(&mut bench);
     assert!(
@@ -72,7 +72,7 @@ fn members_commit_and_fetch_in_their_epoch() {
 }
 
 #[test]
-fn anyone_commits_while_there_are_no_members() {
+fn any_client_may_commit_to_a_group_without_members() {
     let mut bench = bench();
     bench.beat(joins("a", &["t"]));
     bench.beat(beats("a", -1));
@@ -84,7 +84,7 @@ fn anyone_commits_while_there_are_no_members() {
 }
 
 #[test]
-fn a_group_that_only_has_offsets_takes_them_along() {
+fn an_offsets_only_group_keeps_its_offsets_as_a_consumer_group() {
     let mut bench = bench();
     assert_eq!(commits(&mut bench, 9, "", -1, "t"), ErrorCode::None);
     bench.beat(joins("a", &["t"]));
@@ -116,7 +116,7 @@ fn offsets_of_topics_that_are_subscribed_are_not_deleted() {
 }
 
 #[test]
-fn offsets_expire_when_nobody_subscribes_and_the_group_goes_with_the_last() {
+fn unsubscribed_offsets_expire_and_the_group_is_deleted_with_the_last() {
     const WEEK_MS: u64 = 7 * 24 * 60 * 60 * 1_000;
     let mut bench = bench();
     bench.replays_every_outcome = false;
@@ -142,7 +142,7 @@ fn offsets_expire_when_nobody_subscribes_and_the_group_goes_with_the_last() {
 }
 
 #[test]
-fn an_empty_group_is_deleted_with_everything() {
+fn deleting_an_empty_group_removes_all_its_records() {
     let mut bench = bench();
     let delete = |bench: &mut Bench| error_of(&bench.ask(2, GroupRequest::Delete(text("g").into())));
     bench.beat(joins("a", &["t"]));

@@ -40,7 +40,7 @@ fn resolved(bench: &Bench) -> Vec<String> {
 }
 
 #[test]
-fn an_expression_stands_for_the_topics_that_it_matches() {
+fn a_regex_subscribes_to_the_matching_topics() {
     let mut bench = bench();
     let reply = bench.beat(joins_with("a", "t+"));
     let (epoch, share) = told(&bench, &reply);
@@ -60,7 +60,7 @@ fn an_expression_stands_for_the_topics_that_it_matches() {
 }
 
 #[test]
-fn what_is_no_expression_is_rejected_and_changes_nothing() {
+fn an_invalid_regex_is_rejected_and_changes_nothing() {
     let mut bench = bench();
     let reply = bench.beat(joins_with("a", "(t"));
     assert_eq!(error(&reply), ErrorCode::InvalidRegularExpression);
@@ -73,7 +73,7 @@ fn what_is_no_expression_is_rejected_and_changes_nothing() {
 }
 
 #[test]
-fn new_topics_are_found_but_not_all_the_time() {
+fn regex_refreshes_are_rate_limited() {
     let mut bench = bench();
     bench.beat(joins_with("a", "t+"));
     bench.set_topics(&[("t", 2), ("tt", 1), ("u", 1), ("ttt", 1)]);
@@ -99,7 +99,7 @@ fn new_topics_are_found_but_not_all_the_time() {
 }
 
 #[test]
-fn an_expression_is_forgotten_with_the_last_member_that_uses_it() {
+fn a_regex_is_removed_with_its_last_member() {
     let mut bench = bench();
     bench.beat(joins_with("a", "t+"));
     bench.beat(joins_with("b", "t+"));
@@ -115,7 +115,7 @@ fn an_expression_is_forgotten_with_the_last_member_that_uses_it() {
 }
 
 #[test]
-fn an_expression_that_matches_more_than_can_be_written_down_is_rejected() {
+fn a_regex_whose_matches_exceed_the_record_size_is_rejected() {
     let mut bench = Bench::with(GroupConfig {
         max_records_bytes: 100,
         ..GroupConfig::default()
@@ -129,7 +129,7 @@ fn an_expression_that_matches_more_than_can_be_written_down_is_rejected() {
 }
 
 #[test]
-fn only_a_members_expression_is_looked_at() {
+fn a_rejected_members_regex_is_not_compiled() {
     let mut bench = bench();
     bench.beat(joins_with("a", "t"));
     // These expressions are invalid, but the requests are rejected before they are compiled.

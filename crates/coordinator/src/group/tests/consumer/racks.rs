@@ -58,7 +58,7 @@ fn shares(members: &[Member]) -> Vec<Places> {
 }
 
 #[test]
-fn members_get_what_is_near_them() {
+fn members_get_rack_local_partitions() {
     let mut bench = bench(&[&["b"], &["a"], &["b"], &["a"]]);
     let mut members = vec![Member::joins(&mut bench, "m", Some("a"))];
     settle(&mut bench, &mut members);
@@ -75,7 +75,7 @@ fn members_get_what_is_near_them() {
 }
 
 #[test]
-fn brokers_in_other_racks_begin_an_epoch_where_members_have_racks() {
+fn broker_rack_changes_bump_the_epoch_if_members_have_racks() {
     let (before, after): ([&[&str]; 2], [&[&str]; 2]) = ([&["a"], &["b"]], [&["b"], &["a"]]);
     for (racks, epochs, then) in [
         ([Some("a"), Some("b")], 1, [t(&[1]), t(&[0])]),
@@ -105,7 +105,7 @@ fn brokers_in_other_racks_begin_an_epoch_where_members_have_racks() {
 }
 
 #[test]
-fn a_member_in_another_rack_begins_an_epoch() {
+fn a_member_rack_change_bumps_the_epoch() {
     let mut bench = bench(&[&["a"], &["b"]]);
     let mut members = vec![
         Member::joins(&mut bench, "m", Some("a")),
@@ -125,7 +125,7 @@ fn a_member_in_another_rack_begins_an_epoch() {
 }
 
 #[test]
-fn racks_concern_nobody_any_more_when_the_last_member_with_one_has_left() {
+fn racks_are_ignored_after_the_last_member_with_a_rack_leaves() {
     let mut bench = bench(&[&["a"], &["b"]]);
     let mut members = vec![
         Member::joins(&mut bench, "m", None),

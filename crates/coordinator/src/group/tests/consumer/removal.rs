@@ -95,7 +95,7 @@ fn a_static_member_that_died_is_removed_by_its_instance_id() {
 }
 
 #[test]
-fn a_group_whose_last_member_of_the_kip_848_protocol_is_removed_is_classic() {
+fn removing_the_last_kip_848_member_downgrades_the_group() {
     let mut bench = bench();
     bench.beat(joins("c", &["t"]));
     let mut body = join("", &["range"]);

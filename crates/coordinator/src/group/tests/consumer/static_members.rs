@@ -24,7 +24,7 @@ fn with_static(bench: &mut Bench) -> Places {
 }
 
 #[test]
-fn an_instance_that_comes_back_goes_on_with_what_it_had() {
+fn a_returning_static_member_keeps_its_assignment() {
     let mut bench = bench();
     let share = with_static(&mut bench);
     let reply = bench.beat(as_i(beats("a", -2)));
@@ -45,7 +45,7 @@ fn an_instance_that_comes_back_goes_on_with_what_it_had() {
 }
 
 #[test]
-fn an_instance_that_wants_something_else_when_it_comes_back_is_assigned_again() {
+fn a_static_member_that_returns_with_a_new_subscription_is_reassigned() {
     let mut bench = bench();
     with_static(&mut bench);
     bench.beat(as_i(beats("a", -2)));
@@ -58,7 +58,7 @@ fn an_instance_that_wants_something_else_when_it_comes_back_is_assigned_again() 
 }
 
 #[test]
-fn an_instance_that_is_there_is_not_replaced() {
+fn an_active_static_member_is_not_replaced() {
     let mut bench = bench();
     with_static(&mut bench);
     let reply = bench.beat(as_i(joins("a2", &["t"])));
@@ -67,7 +67,7 @@ fn an_instance_that_is_there_is_not_replaced() {
 }
 
 #[test]
-fn an_instance_whose_join_was_not_responded_says_it_again() {
+fn a_static_member_may_retry_a_join_whose_response_was_lost() {
     let mut bench = bench();
     let share = with_static(&mut bench);
     let reply = bench.beat(as_i(joins("a", &["t"])));
@@ -76,7 +76,7 @@ fn an_instance_whose_join_was_not_responded_says_it_again() {
 }
 
 #[test]
-fn one_member_does_not_take_the_place_of_another() {
+fn an_existing_member_cannot_take_another_instance_id() {
     let mut bench = bench();
     let share = with_static(&mut bench);
     for away in [false, true] {
@@ -92,7 +92,7 @@ fn one_member_does_not_take_the_place_of_another() {
 }
 
 #[test]
-fn one_that_is_away_has_its_session_and_not_its_time_to_give_up() {
+fn a_temporary_leave_keeps_the_session_timer_but_not_the_revocation_timer() {
     for fails_over in [false, true] {
         let mut bench = bench();
         bench.beat(as_i(joins("a", &["t"]).with_rebalance_timeout_ms(10_000)));
@@ -112,7 +112,7 @@ fn one_that_is_away_has_its_session_and_not_its_time_to_give_up() {
 }
 
 #[test]
-fn an_instance_that_does_not_come_back_is_removed_when_its_session_ends() {
+fn a_static_member_that_does_not_return_expires() {
     let mut bench = bench();
     with_static(&mut bench);
     bench.beat(as_i(beats("a", -2)));
@@ -126,7 +126,7 @@ fn an_instance_that_does_not_come_back_is_removed_when_its_session_ends() {
 }
 
 #[test]
-fn an_instance_can_leave_for_good() {
+fn a_static_member_can_leave_permanently() {
     let mut bench = bench();
     with_static(&mut bench);
     for (body, refused) in [
@@ -149,7 +149,7 @@ fn an_instance_can_leave_for_good() {
 }
 
 #[test]
-fn one_that_goes_away_while_it_gives_up_has_given_up() {
+fn a_temporary_leave_completes_a_pending_revocation() {
     let mut bench = bench();
     bench.beat(as_i(joins("a", &["t"])));
     bench.beat(joins("b", &["t"]));
@@ -168,7 +168,7 @@ fn one_that_goes_away_while_it_gives_up_has_given_up() {
 }
 
 #[test]
-fn a_member_in_epoch_minus_two_cannot_go_on_without_joining() {
+fn a_member_in_epoch_minus_two_must_rejoin() {
     let mut bench = bench();
     let share = with_static(&mut bench);
     bench.beat(as_i(beats("a", -2)));

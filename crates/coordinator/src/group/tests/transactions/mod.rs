@@ -40,14 +40,14 @@ enum DisabledRule {
 }
 
 #[test]
-fn offsets_are_what_the_log_says() {
+fn offsets_match_the_log() {
     for seed in 0..300 {
         assert_eq!(lives::live(seed, None), Ok(()), "seed {seed}");
     }
 }
 
 #[test]
-fn what_is_consumed_once_is_produced_once() {
+fn consumed_records_are_produced_exactly_once() {
     for seed in 0..400 {
         assert_eq!(pipeline::run(seed, None), Ok(()), "seed {seed}");
     }
@@ -55,7 +55,7 @@ fn what_is_consumed_once_is_produced_once() {
 
 /// `--nocapture` prints the seeds that detect each missing rule. They change whenever the models change.
 #[test]
-fn each_rule_is_missed() {
+fn the_model_detects_each_disabled_rule() {
     type ModelRun = fn(u64, Option<DisabledRule>) -> Result<(), Violation>;
     let rules: [(ModelRun, DisabledRule, Violation); 4] = [
         (lives::live, DisabledRule::MarkersInLoad, Violation::ReplayDiffers),

@@ -41,7 +41,7 @@ fn body(member: &str, generation: i32, instance_id: Option<&str>) -> TxnOffsetCo
 
 /// KIP-447. A request without member information may always commit.
 #[test]
-fn a_classic_group_knows_its_members() {
+fn a_classic_group_validates_the_committing_member() {
     let mut fixture = fixture();
     let commits = |fixture: &mut TransactionalFixture, body| fixture.commit_as(PRODUCER, body);
     assert_eq!(commits(&mut fixture, body("", -1, None)), ErrorCode::None);
@@ -75,7 +75,7 @@ fn a_classic_group_knows_its_members() {
 }
 
 #[test]
-fn a_group_that_is_not_there_has_no_generation() {
+fn a_missing_group_rejects_a_commit_with_a_generation() {
     let mut fixture = fixture();
     assert_eq!(
         fixture.commit_as(PRODUCER, body("m", 1, None)),
@@ -88,7 +88,7 @@ fn a_group_that_is_not_there_has_no_generation() {
 
 /// KIP-848.
 #[test]
-fn a_consumer_group_knows_its_members_by_their_epochs() {
+fn a_consumer_group_validates_the_member_epoch() {
     let mut fixture = fixture();
     let joins = GroupRequest::ConsumerHeartbeat {
         body: joins("m", &["t"]),
@@ -111,7 +111,7 @@ fn a_consumer_group_knows_its_members_by_their_epochs() {
 }
 
 #[test]
-fn each_partition_is_validated_by_itself_and_nothing_counts_before_the_end() {
+fn partitions_are_validated_separately_and_offsets_wait_for_the_marker() {
     let mut fixture = TransactionalFixture::with(GroupConfig {
         offset_metadata_max_bytes: 3,
         ..GroupConfig::default()
@@ -145,7 +145,7 @@ fn each_partition_is_validated_by_itself_and_nothing_counts_before_the_end() {
 }
 
 #[test]
-fn a_commit_that_no_batch_holds_is_rejected() {
+fn a_commit_too_large_for_a_batch_is_rejected() {
     let mut fixture = TransactionalFixture::with(GroupConfig {
         max_records_bytes: 60,
         ..GroupConfig::default()

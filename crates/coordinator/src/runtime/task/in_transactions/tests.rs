@@ -250,7 +250,7 @@ impl Bench {
 }
 
 #[tokio::test]
-async fn offsets_count_from_the_marker_on() {
+async fn transactional_offsets_take_effect_with_the_marker() {
     let bench = Bench::new().await;
     assert!(bench.commit(3).await.is_ok());
     // Two commits of the same size. The second must not be treated as a duplicate.
@@ -286,7 +286,7 @@ async fn offsets_count_from_the_marker_on() {
 }
 
 #[tokio::test]
-async fn what_the_log_rejects_changes_nothing_and_nobody_else() {
+async fn a_rejected_append_changes_nothing_and_affects_no_other_request() {
     let bench = Bench::new().await;
     let late = bench.permit(0, V1);
     // The transaction ends while it is being verified.
@@ -309,7 +309,7 @@ async fn what_the_log_rejects_changes_nothing_and_nobody_else() {
 
 /// Plain and transactional commits that are dequeued together are written in arrival order.
 #[tokio::test]
-async fn the_later_record_counts_whichever_way_it_was_committed() {
+async fn the_later_offset_record_wins_transactional_or_not() {
     let bench = Bench::new().await;
     let permit = bench.permit(0, V2);
     let (first, second, third) = tokio::join!(
@@ -328,7 +328,7 @@ async fn the_later_record_counts_whichever_way_it_was_committed() {
 }
 
 #[tokio::test]
-async fn a_partition_that_is_not_served_here_takes_no_marker() {
+async fn a_marker_for_a_partition_not_served_here_is_rejected() {
     let bench = Bench::new().await;
     bench.stop.cancel();
     while !bench.running.is_finished() {

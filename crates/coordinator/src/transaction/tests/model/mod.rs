@@ -2,7 +2,7 @@
 //! twice, and failovers lose uncommitted records. [`Violation`] lists the invariants, and [`DisabledRule`] disables a rule to
 //! show that the model detects its absence.
 //!
-//! A seed determines each run. If a run fails, add its seed to [`every_life_keeps_what_was_promised`] with a note on
+//! A seed determines each run. If a run fails, add its seed to [`random_histories_keep_all_guarantees`] with a note on
 //! what it found.
 
 mod client;
@@ -48,7 +48,7 @@ pub(super) enum DisabledRule {
 }
 
 #[test]
-fn every_life_keeps_what_was_promised() {
+fn random_histories_keep_all_guarantees() {
     for seed in 0..1_000 {
         assert_eq!(World::live(seed, None), Ok(()), "seed {seed}");
     }
@@ -56,7 +56,7 @@ fn every_life_keeps_what_was_promised() {
 
 /// `--nocapture` prints the seeds that detect each missing rule. They change whenever the model changes.
 #[test]
-fn each_rule_is_missed() {
+fn the_model_detects_each_disabled_rule() {
     for (without, broken) in [
         (DisabledRule::NextProducerInRecord, Violation::ReplayDiffers),
         (DisabledRule::MarkersAfterFailover, Violation::Hangs),

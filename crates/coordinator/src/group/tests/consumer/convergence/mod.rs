@@ -370,7 +370,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 100, max_shrink_iters: 5_000, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_partition_has_two_owners_and_in_the_end_all_have_one(
+    fn partitions_never_have_two_owners_and_all_are_eventually_assigned(
         steps in prop::collection::vec(step(), 1..160)
     ) {
         let mut world = World::new();

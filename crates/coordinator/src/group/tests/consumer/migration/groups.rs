@@ -12,7 +12,7 @@ use crate::group::{
 };
 
 #[test]
-fn a_classic_group_is_upgraded_and_its_members_go_on() {
+fn a_classic_group_is_upgraded_and_keeps_its_members() {
     let mut bench = bench();
     let [a, b] = classic_group(&mut bench);
     bench.ask(8, GroupRequest::CommitOffsets(commit(&a, 1, "t", 5)));
@@ -56,7 +56,7 @@ fn a_classic_group_is_upgraded_and_its_members_go_on() {
 }
 
 #[test]
-fn a_consumer_group_is_downgraded_when_its_last_member_leaves_the_classic_ones_alone() {
+fn a_group_is_downgraded_when_only_classic_members_remain() {
     let mut bench = bench();
     let [a, b] = classic_group(&mut bench);
     bench.beat(joins("c", &["t"]));
@@ -78,7 +78,7 @@ fn a_consumer_group_is_downgraded_when_its_last_member_leaves_the_classic_ones_a
 }
 
 #[test]
-fn a_downgrade_that_the_coordinator_does_not_live_to_end_goes_on() {
+fn a_downgrade_continues_after_a_coordinator_failover() {
     let mut bench = bench();
     let [a, b] = classic_group(&mut bench);
     bench.beat(joins("c", &["t"]));
@@ -106,7 +106,7 @@ fn a_downgrade_that_the_coordinator_does_not_live_to_end_goes_on() {
 }
 
 #[test]
-fn a_rebalance_that_is_under_way_ends_with_the_upgrade() {
+fn an_upgrade_ends_a_running_rebalance() {
     let mut bench = bench();
     let [a, b] = classic_group(&mut bench);
     let waiting = bench.send_join(9, joins_classic(&a, &[0, 1, 2]));
@@ -122,7 +122,7 @@ fn a_rebalance_that_is_under_way_ends_with_the_upgrade() {
 }
 
 #[test]
-fn what_members_own_while_they_share_again_is_given_up_before_others_get_it() {
+fn partitions_owned_during_a_rebalance_are_revoked_before_reassignment() {
     let mut bench = bench();
     let [a, b] = classic_group(&mut bench);
     let begins_generation = |bench: &mut Bench| {
@@ -185,7 +185,7 @@ fn limit(bench: &mut Bench, max_records_bytes: usize) {
 }
 
 #[test]
-fn what_changes_the_protocol_fits_one_batch_with_its_framing() {
+fn migration_records_fit_one_batch_including_framing() {
     // Measure the size first.
     let mut bench = bench();
     classic_group(&mut bench);
@@ -219,7 +219,7 @@ fn what_changes_the_protocol_fits_one_batch_with_its_framing() {
 }
 
 #[test]
-fn what_follows_from_each_timer_is_an_event_of_its_own() {
+fn each_timer_produces_a_separate_event() {
     let mut bench = bench();
     classic_group(&mut bench);
     bench.beat(joins("c", &["t"]));
@@ -234,7 +234,7 @@ fn what_follows_from_each_timer_is_an_event_of_its_own() {
 }
 
 #[test]
-fn members_that_joined_and_know_nothing_yet_are_told_to_join_again() {
+fn members_without_a_generation_are_told_to_rejoin() {
     let mut bench = bench();
     let first = bench.send_join(3, joins_classic("", &[]));
     let second = bench.send_join(9, joins_classic("", &[]));
@@ -252,7 +252,7 @@ fn members_that_joined_and_know_nothing_yet_are_told_to_join_again() {
 }
 
 #[test]
-fn an_empty_group_is_of_whatever_protocol_the_next_member_speaks() {
+fn an_empty_group_takes_the_protocol_of_the_next_member() {
     let mut bench = bench();
     let ids = classic_group(&mut bench);
     for id in &ids {
@@ -278,7 +278,7 @@ fn an_empty_group_is_of_whatever_protocol_the_next_member_speaks() {
 }
 
 #[test]
-fn the_policy_says_which_way_a_group_may_go() {
+fn the_migration_policy_limits_the_direction() {
     for (policy, upgrades, downgrades) in [
         (MigrationPolicy::Disabled, false, false),
         (MigrationPolicy::Upgrade, true, false),
@@ -320,7 +320,7 @@ fn the_policy_says_which_way_a_group_may_go() {
 }
 
 #[test]
-fn what_cannot_be_a_consumer_group_stays_classic() {
+fn a_group_that_cannot_be_upgraded_stays_classic() {
     // The members are not consumers.
     let mut bench = bench();
     bench.send_join(3, join("", &["range"]).with_protocol_type(text("connect")));
@@ -362,7 +362,7 @@ fn what_cannot_be_a_consumer_group_stays_classic() {
 }
 
 #[test]
-fn a_group_whose_assignor_says_more_than_partitions_stays_classic() {
+fn a_group_whose_assignor_uses_user_data_stays_classic() {
     let mut bench = bench();
     let ids = classic_group(&mut bench);
     // The next generation has assignor user data, as in Kafka Streams.
@@ -392,7 +392,7 @@ fn a_group_whose_assignor_says_more_than_partitions_stays_classic() {
 }
 
 #[test]
-fn static_members_change_their_protocol_and_keep_their_place() {
+fn static_members_change_protocol_and_keep_their_assignment() {
     let mut bench = bench();
     let as_i = |body: JoinGroupRequest| body.with_group_instance_id(Some(text("i")));
     bench.beat(joins("c", &["t"]));
@@ -419,7 +419,7 @@ fn static_members_change_their_protocol_and_keep_their_place() {
 }
 
 #[test]
-fn the_last_member_may_be_replaced_by_one_of_the_classic_protocol() {
+fn a_classic_member_may_replace_the_last_member() {
     for others in [false, true] {
         let mut bench = bench();
         let as_i = |body: JoinGroupRequest| body.with_group_instance_id(Some(text("i")));
@@ -449,7 +449,7 @@ fn the_last_member_may_be_replaced_by_one_of_the_classic_protocol() {
 }
 
 #[test]
-fn a_group_does_not_become_a_classic_one_that_has_no_room() {
+fn no_downgrade_if_the_classic_group_would_be_too_large() {
     let mut bench = Bench::with(GroupConfig {
         group_max_size: 1,
         ..GroupConfig::default()

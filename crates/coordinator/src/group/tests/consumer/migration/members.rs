@@ -40,7 +40,7 @@ fn classic_members_join_a_consumer_group() {
 }
 
 #[test]
-fn what_a_classic_member_may_not_do_in_a_consumer_group_is_rejected() {
+fn invalid_classic_requests_to_a_consumer_group_are_rejected() {
     let mut bench = bench();
     bench.beat(joins("c", &["t"]));
     let id = joined(&mut bench, 3, joins_classic("", &[]))
@@ -98,7 +98,7 @@ fn wait(bench: &mut Bench, id: &str, generation: i32) {
 }
 
 #[test]
-fn a_classic_member_that_does_not_join_again_in_time_is_removed() {
+fn a_classic_member_that_does_not_rejoin_in_time_is_removed() {
     let mut bench = bench();
     let (id, generation) = with_classic_member(&mut bench);
     synced(&mut bench, &id, generation);
@@ -120,7 +120,7 @@ fn a_classic_member_that_does_not_join_again_in_time_is_removed() {
 }
 
 #[test]
-fn a_removed_member_that_still_owns_something_is_told_to_begin_again() {
+fn a_removed_member_that_still_owns_partitions_must_reset() {
     let mut bench = bench();
     let (id, generation) = with_classic_member(&mut bench);
     synced(&mut bench, &id, generation);
@@ -134,7 +134,7 @@ fn a_removed_member_that_still_owns_something_is_told_to_begin_again() {
 }
 
 #[test]
-fn a_removed_member_that_keeps_saying_what_it_owned_gets_in_with_a_new_id_once() {
+fn a_removed_member_that_keeps_reporting_partitions_rejoins_once_with_a_new_id() {
     let mut bench = bench();
     let (removed, generation) = with_classic_member(&mut bench);
     synced(&mut bench, &removed, generation);
@@ -174,7 +174,7 @@ fn a_classic_member_that_does_not_sync_in_time_is_removed() {
 }
 
 #[test]
-fn a_classic_member_that_is_not_heard_of_is_removed() {
+fn a_classic_member_without_heartbeats_is_removed() {
     let mut bench = bench();
     let (id, generation) = with_classic_member(&mut bench);
     synced(&mut bench, &id, generation);
@@ -188,7 +188,7 @@ fn a_classic_member_that_is_not_heard_of_is_removed() {
 }
 
 #[test]
-fn eager_members_give_everything_up_when_they_join() {
+fn eager_members_revoke_all_partitions_when_they_join() {
     let mut bench = bench();
     let ids = {
         let tokens = [(); 2].map(|()| bench.send_join(3, join("", &["range"])));
@@ -222,7 +222,7 @@ fn eager_members_give_everything_up_when_they_join() {
 }
 
 #[test]
-fn a_member_of_each_protocol_is_described_as_such() {
+fn describe_shows_each_members_protocol() {
     let mut bench = bench();
     classic_group(&mut bench);
     bench.beat(joins("zz", &["t"]));
@@ -237,7 +237,7 @@ fn a_member_of_each_protocol_is_described_as_such() {
 }
 
 #[test]
-fn an_id_that_no_record_holds_is_no_members() {
+fn a_member_id_too_long_for_a_record_is_unknown() {
     let mut bench = bench();
     bench.beat(joins("a", &["t"]));
     let token = bench.send_join(9, joins_classic(&"x".repeat(40_000), &[]));

@@ -35,7 +35,7 @@ impl Bench {
 }
 
 #[tokio::test]
-async fn a_compacted_log_loads_the_same() {
+async fn a_compacted_log_loads_the_same_state() {
     for seed in 0..4 {
         let bench = Bench::with(&SETTINGS).await;
         let mut random = SplitMix64(seed);
