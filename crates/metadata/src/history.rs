@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_position_is_only_in_its_own_log() {
+    fn a_position_belongs_only_to_its_own_log() {
         let (ours, theirs) = (LineageId::random(), LineageId::random());
         for (known, found, fits) in [
             (at(None, 7), image(None, 7), true),
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restored_log_differs_in_its_claims_even_after_a_snapshot() {
+    fn a_restored_log_has_different_claim_ids_even_after_a_snapshot() {
         let claimed = |image: &ClusterImage, offset, epoch| {
             let entry = crate::records::claim_entry(protocol::ClaimId::random());
             image
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_longer_log_that_went_back_in_content_is_no_continuation() {
+    fn a_longer_log_with_older_content_is_not_a_continuation() {
         let mut applied = image(None, 50);
         applied.next_producer_id = ProducerId(2_000);
         let mut restored = image(None, 60);

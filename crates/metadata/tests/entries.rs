@@ -72,7 +72,7 @@ fn rebuilt(image: &ClusterImage) -> ClusterImage {
 }
 
 #[test]
-fn what_follows_a_gap_is_void_until_the_next_claim() {
+fn entries_after_a_sequence_gap_are_ignored_until_the_next_claim() {
     let image = next(&claimed(), &numbered(1, vec![topic("a")])).image;
     // "Create b" (2) was refused; "delete b" was decided on it.
     let image = next(&image, &numbered(3, vec![remove("b"), topic("c")])).image;
@@ -89,7 +89,7 @@ fn what_follows_a_gap_is_void_until_the_next_claim() {
 }
 
 #[test]
-fn entries_may_begin_to_be_numbered_and_cannot_stop() {
+fn sequence_numbers_are_required_once_they_have_started() {
     let image = next(&claimed(), &numbered(0, vec![topic("a")])).image;
     let image = next(&image, &numbered(0, vec![topic("b")])).image;
     let image = next(&image, &numbered(1, vec![topic("c")])).image;
@@ -100,7 +100,7 @@ fn entries_may_begin_to_be_numbered_and_cannot_stop() {
 proptest! {
     /// Whichever proposals of a claim are refused, the image is that of the ones before the first of them.
     #[test]
-    fn only_a_prefix_of_a_claim_has_an_effect(refused in prop::collection::vec(any::<bool>(), 1..20)) {
+    fn only_a_gapless_prefix_of_entries_takes_effect(refused in prop::collection::vec(any::<bool>(), 1..20)) {
         let whole = refused.iter().take_while(|refused| !**refused).count();
         let mut image = claimed();
         for (i, _) in refused.iter().enumerate().filter(|(_, refused)| !**refused) {
@@ -112,7 +112,7 @@ proptest! {
 }
 
 #[test]
-fn a_contradiction_is_skipped_alone_and_told() {
+fn only_the_contradictory_record_is_skipped_and_reported() {
     let entry = records::entry(claim(1), vec![topic("a"), remove("lost"), topic("a"), topic("b")]);
     let AppliedEntry {
         image,
@@ -130,7 +130,7 @@ fn a_contradiction_is_skipped_alone_and_told() {
 }
 
 #[test]
-fn a_transaction_is_skipped_record_by_record_too() {
+fn contradictions_in_a_transaction_are_skipped_individually() {
     let open = next(
         &claimed(),
         &records::entry(claim(1), vec![begin(), topic("a"), remove("lost")]),
@@ -151,7 +151,7 @@ fn a_transaction_is_skipped_record_by_record_too() {
 }
 
 #[test]
-fn what_cannot_be_read_still_stops_the_node() {
+fn an_undecodable_record_stops_the_node() {
     let refused = |entry: &MetadataEntry| {
         claimed()
             .apply(Offset(7), EPOCH, Some(entry))
@@ -173,7 +173,7 @@ fn what_cannot_be_read_still_stops_the_node() {
 }
 
 #[test]
-fn a_level_that_this_version_does_not_know_stops_the_node_and_names_the_way_out() {
+fn an_unknown_feature_level_stops_the_node_and_names_the_remedy() {
     let finalize = |name: &str, level: i16| {
         let record = Record::Feature(FeatureRecord {
             name: name.to_owned(),
@@ -208,7 +208,7 @@ fn a_level_that_this_version_does_not_know_stops_the_node_and_names_the_way_out(
 }
 
 #[test]
-fn a_log_has_one_lineage_for_good() {
+fn the_lineage_id_never_changes() {
     let cluster = ClusterId::new("c").expect("valid");
     let record = |lineage| records::cluster_record(&cluster, lineage);
     let entry = |lineage| records::entry(claim(1), vec![record(lineage)]);

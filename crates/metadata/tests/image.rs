@@ -435,7 +435,7 @@ fn assert_delta(older: &ClusterImage, newer: &ClusterImage) {
 
 proptest! {
     #[test]
-    fn random_histories_keep_every_promise(steps in prop::collection::vec(step(), 1..80)) {
+    fn random_histories_keep_all_invariants(steps in prop::collection::vec(step(), 1..80)) {
         let mut image = ClusterImage::default();
         let mut history = vec![image.clone()];
         for (offset, step) in steps.iter().enumerate() {
@@ -460,7 +460,7 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_make_apply_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn arbitrary_bytes_never_make_apply_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         if let Ok(mut entry) = <MetadataEntry as prost::Message>::decode(&*bytes) {
             entry.format_version = 1;
             entry.claim_id = vec![0; 16].into();
@@ -474,7 +474,7 @@ fn setting(key: &str) -> MetadataRecord {
 }
 
 #[test]
-fn an_entry_of_another_claim_only_moves_the_offset() {
+fn an_entry_with_another_claim_id_only_advances_the_offset() {
     let image = ClusterImage::default();
     let image = image
         .apply(Offset(0), LeaderEpoch(1), Some(&records::claim_entry(claim(1))))
@@ -539,7 +539,7 @@ fn a_newer_format_is_rejected_by_name() {
 }
 
 #[test]
-fn an_image_does_not_go_back() {
+fn the_image_offset_never_decreases() {
     let image = ClusterImage::default()
         .apply(Offset(5), LeaderEpoch(1), None)
         .expect("fits");

@@ -443,7 +443,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn placing_a_batch_leaves_its_checksum_valid() {
+    fn assigning_offsets_keeps_the_checksum_valid() {
         let mut batch = BatchBuilder::default().build_records(&[(None, Some(b"v")), (Some(b"k"), None)]);
         let prefix = placed_prefix(&batch, Offset(77), LeaderEpoch(5));
         batch[..16].copy_from_slice(&prefix);
@@ -457,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn log_append_time_renews_the_checksum() {
+    fn log_append_time_recomputes_the_checksum() {
         let mut batch = BatchBuilder::default().build_records(&[(None, Some(b"v"))]);
         set_log_append_time(&mut batch, 1234);
         verify_crc(&batch).expect("renewed");
@@ -469,7 +469,7 @@ mod tests {
     }
 
     #[test]
-    fn a_thinned_batch_keeps_what_it_once_was() {
+    fn a_compacted_batch_keeps_its_offsets_and_sequences() {
         let builder = BatchBuilder {
             base_offset: Offset(7),
             attributes: 0x14,
@@ -514,7 +514,7 @@ mod tests {
     }
 
     #[test]
-    fn sequences_wrap_after_the_largest() {
+    fn sequences_wrap_after_the_maximum() {
         let builder = BatchBuilder {
             base_sequence: i32::MAX,
             producer_id: 1,
@@ -526,7 +526,7 @@ mod tests {
     }
 
     #[test]
-    fn a_walk_ends_at_the_first_damage() {
+    fn iteration_ends_at_the_first_corrupt_batch() {
         let one = BatchBuilder::default().build_records(&[(None, Some(b"v"))]);
         let mut bytes = one.clone();
         bytes.extend_from_slice(&one[..one.len() - 1]);
@@ -546,7 +546,7 @@ mod tests {
         }
 
         #[test]
-        fn foreign_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn arbitrary_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             let _ = BatchHeader::parse(&bytes);
             let _ = verify_crc(&bytes);
             let _ = get_varint(&bytes);

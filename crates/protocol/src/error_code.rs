@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_those_of_the_codec_crate() {
+    fn codes_match_the_kafka_protocol_crate() {
         for &code in ErrorCode::ALL.iter().filter(|code| !code.is_none()) {
             let theirs = kafka_protocol::ResponseError::try_from_code(code.code()).expect("not 0");
             assert_eq!(format!("{code:?}"), theirs.to_string(), "{}", code.code());

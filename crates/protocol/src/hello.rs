@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_of_the_cluster_fits() {
+    fn a_peer_of_the_same_cluster_is_accepted() {
         let ours = cluster("ours");
         let me = node(1, Some(&ours));
         let peer = node(2, Some(&ours));
@@ -193,14 +193,14 @@ mod tests {
     }
 
     #[test]
-    fn who_has_no_cluster_yet_fits_any() {
+    fn a_node_without_a_cluster_id_matches_any_cluster() {
         let ours = cluster("ours");
         assert_eq!(node(1, Some(&ours)).check(&node(2, None).hello(None)), Ok(()));
         assert_eq!(node(1, None).check(&node(2, Some(&ours)).hello(None)), Ok(()));
     }
 
     #[test]
-    fn a_stranger_is_rejected_by_name() {
+    fn a_peer_of_another_cluster_is_rejected() {
         let (ours, theirs) = (cluster("ours"), cluster("theirs"));
         let refused = node(1, Some(&ours)).check(&node(2, Some(&theirs)).hello(None));
         assert_eq!(
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_that_looks_for_another_node_is_told_who_this_is() {
+    fn a_wrong_node_id_is_reported_with_the_actual_id() {
         let ours = cluster("ours");
         let refused = node(1, Some(&ours)).check(&node(2, Some(&ours)).hello(Some(BrokerId(7))));
         assert_eq!(
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_that_knows_this_node_by_another_directory_is_told_so() {
+    fn a_wrong_directory_id_is_reported() {
         let ours = cluster("ours");
         let me = node(102, Some(&ours));
         let mut hello = node(101, Some(&ours)).hello(Some(BrokerId(102)));
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn another_version_is_rejected_before_anything_else() {
+    fn a_version_mismatch_is_rejected_first() {
         let (ours, theirs) = (cluster("ours"), cluster("theirs"));
         let mut hello = node(2, Some(&theirs)).hello(None);
         hello.protocol_version = HIGHEST_INTERNAL_VERSION + 1;
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn neighbours_speak_the_highest_version_that_both_know() {
+    fn peers_use_the_highest_common_version() {
         let mut hello = node(2, None).hello(None);
         assert_eq!(common_version(&hello), Some(HIGHEST_INTERNAL_VERSION));
         hello.max_protocol_version = HIGHEST_INTERNAL_VERSION + 7;
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn foreign_text_is_shortened_and_escaped() {
+    fn peer_text_is_truncated_and_escaped() {
         let ours = cluster("ours");
         let mut hello = node(2, None).hello(None);
         hello.cluster_id = format!("\u{1b}[2J{}", "x".repeat(10_000));

@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn random_ids_are_no_options() {
+    fn random_ids_never_start_with_a_dash() {
         assert!((0..1_000).all(|_| !DirectoryId::random().to_string().starts_with('-')));
     }
 
@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn offsets_know_their_distance() {
+    fn offset_distance_is_computed() {
         assert_eq!(Offset(7).distance_from(Offset(3)), Some(4));
         assert_eq!(Offset(3).distance_from(Offset(7)), None);
         assert_eq!(Offset(i64::MAX).checked_add(1), None);

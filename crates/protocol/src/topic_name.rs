@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kafka_s_rules_hold() {
+    fn names_follow_the_kafka_rules() {
         for good in ["a", "a.b_c-D9", "__cluster_metadata", "...", &"x".repeat(249)] {
             assert!(TopicName::new(good).is_ok(), "{good}");
         }

@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_small_step_overtakes_hundreds_of_large_ones_which_keep_their_order() {
+    async fn a_small_copy_overtakes_large_ones_which_stay_in_order() {
         let (queue, taken) = (
             ReplicaCopyConcurrencyLimiter::default(),
             Arc::new(Mutex::new(Vec::new())),
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_waiter_that_is_not_polled_holds_up_nobody() {
+    async fn an_unpolled_waiter_blocks_no_other() {
         let queue = ReplicaCopyConcurrencyLimiter::default();
         let mut forgotten = Box::pin(queue.turn(BULK_BYTES));
         assert!(poll!(&mut forgotten).is_pending());

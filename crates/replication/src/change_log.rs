@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_burst_is_counted_and_the_next_change_has_a_line_again() {
+    fn a_burst_is_suppressed_and_the_next_change_is_logged_again() {
         let (mut burst, began) = (LogRateWindow::default(), Instant::now());
         let told = (0..1000).filter(|_| burst.take(PartitionChange::Leads, began));
         assert_eq!(told.count(), LINES as usize);

@@ -348,7 +348,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_strand_keeps_order_and_never_overlaps() {
+    async fn a_serial_executor_runs_jobs_in_order_without_overlap() {
         let pool = DiskThreadPool::new("test-disk", 4, 16).unwrap();
         let strand = pool.strand();
         let seen = Arc::new(Mutex::new(Vec::new()));
@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn epilogues_that_block_leave_their_strand_and_half_of_the_pool_to_others() {
+    async fn blocking_follow_ups_leave_the_executor_and_half_of_the_pool_free() {
         let pool = DiskThreadPool::new("test-disk", 4, 16).unwrap();
         let (strand, mut blocked) = (pool.strand(), Vec::new());
         for expected in [
@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_held_strand_runs_nothing_and_then_everything_in_order() {
+    async fn a_paused_executor_runs_its_jobs_in_order_after_resuming() {
         let pool = DiskThreadPool::new("test-disk", 2, 16).unwrap();
         let (strand, other) = (pool.strand(), pool.strand());
         let seen = Arc::new(Mutex::new(Vec::new()));
@@ -423,7 +423,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_waits_is_bounded_and_a_panic_ends_nothing() {
+    async fn queues_are_bounded_and_survive_a_panic() {
         let pool = DiskThreadPool::new("test-disk", 1, 2).unwrap();
         let gate = Arc::new(Mutex::new(()));
         let held = gate.lock();

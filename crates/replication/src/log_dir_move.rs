@@ -349,7 +349,7 @@ mod tests {
 
     /// The log is truncated and gets another leader's records between the comparison and the read.
     #[test]
-    fn what_is_copied_is_of_the_history_that_was_compared() {
+    fn a_chunk_is_discarded_if_the_log_was_truncated_after_the_comparison() {
         let directory = TempDir::new().expect("a temporary directory");
         let (current, future) = (log(&directory, "t-0"), log(&directory, "t-0-future"));
         write(&current, 0, "kept");
@@ -371,7 +371,7 @@ mod tests {
     /// An older release may have left such a copy: the last epochs match, but the copy has an earlier batch that the
     /// log does not have.
     #[test]
-    fn a_copy_that_was_mixed_of_two_histories_is_repaired() {
+    fn a_future_log_with_mixed_histories_is_repaired() {
         let directory = TempDir::new().expect("a temporary directory");
         let (current, future) = (log(&directory, "t-0"), log(&directory, "t-0-future"));
         write(&current, 0, "kept");
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_is_taken_on_until_it_is_the_same() {
+    fn a_future_log_is_copied_until_it_is_equal() {
         let current: (i64, &[(i32, i64)], i64) = (0, &[(0, 0), (2, 50)], 100);
         assert_eq!(step(current, (0, &[], 0)), FutureLogCopyStep::Copy(Offset(0)));
         assert_eq!(
@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_truncated_is_cut_from_the_copy_too() {
+    fn a_truncation_is_applied_to_the_future_log() {
         let copy: (i64, &[(i32, i64)], i64) = (0, &[(0, 0), (1, 50)], 80);
         // Epoch 1 ended at offset 60, where epoch 3 started.
         let current: (i64, &[(i32, i64)], i64) = (0, &[(0, 0), (1, 50), (3, 60)], 100);
@@ -421,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_does_not_reach_the_log_begins_again() {
+    fn a_future_log_below_the_log_start_is_restarted() {
         let current: (i64, &[(i32, i64)], i64) = (60, &[(1, 60)], 100);
         assert_eq!(
             step(current, (0, &[(0, 0)], 40)),

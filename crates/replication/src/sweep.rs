@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_round_is_short_beside_the_allowed_lag() {
+    fn a_full_pass_is_short_compared_with_the_allowed_lag() {
         for partitions in [1, SHARE_MIN, SHARE_MIN + 1, 33_333, 1_000_000] {
             for lag_max in [1, 1_000, 7_999, 8_000, 30_000, u64::MAX].map(Duration::from_millis) {
                 let round = TICK * partitions.div_ceil(share(partitions, lag_max)) as u32;

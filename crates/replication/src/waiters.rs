@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn progress_releases_in_order_and_no_further() {
+    fn progress_completes_only_the_covered_waiters_in_order() {
         let mut waiters = ProduceWaiters::default();
         let mut answers = Vec::new();
         for until in [3, 1, 2, 2] {
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn those_that_gave_up_do_not_pile_up() {
+    fn abandoned_waiters_are_pruned() {
         let mut waiters = ProduceWaiters::default();
         for until in 0..100_000 {
             let (reply, _) = oneshot::channel();

@@ -182,7 +182,7 @@ async fn a_replica_moves_while_it_is_written_to() {
 }
 
 #[tokio::test]
-async fn a_move_goes_on_after_a_restart() {
+async fn a_move_resumes_after_a_restart() {
     let cluster = Cluster::with_brokers(&[ONE]);
     let tp = cluster.create_topic("events", &[ONE]);
     // The controller never responds, so the broker stops while it waits.
@@ -224,7 +224,7 @@ async fn a_move_goes_on_after_a_restart() {
 }
 
 #[tokio::test]
-async fn the_metadata_goes_on_naming_the_copy_when_the_old_disk_fails_in_the_swap() {
+async fn the_new_directory_stays_assigned_if_the_old_disk_fails_during_the_swap() {
     let cluster = Cluster::with_brokers(&[ONE]);
     let tp = cluster.create_topic("events", &[ONE]);
     let broker = Broker::with_disks(&cluster, ONE, 2);
@@ -267,7 +267,7 @@ async fn the_metadata_goes_on_naming_the_copy_when_the_old_disk_fails_in_the_swa
 }
 
 #[tokio::test]
-async fn a_replica_stays_where_it_is_when_the_new_disk_fails_in_the_swap() {
+async fn a_replica_stays_in_place_if_the_new_disk_fails_during_the_swap() {
     let cluster = Cluster::with_brokers(&[ONE]);
     let tp = cluster.create_topic("events", &[ONE]);
     let broker = Broker::with_disks(&cluster, ONE, 2);
@@ -287,7 +287,7 @@ async fn a_replica_stays_where_it_is_when_the_new_disk_fails_in_the_swap() {
 }
 
 #[tokio::test]
-async fn a_copy_without_its_log_is_not_taken_for_a_replica_that_nobody_counts_on() {
+async fn a_future_log_without_a_current_log_is_not_treated_as_expendable() {
     let cluster = Cluster::with_brokers(&[ONE, TWO]);
     let tp = cluster.create_topic("events", &[TWO, ONE]);
     cluster.elect(tp, TWO, &[TWO]);
@@ -320,7 +320,7 @@ async fn a_copy_without_its_log_is_not_taken_for_a_replica_that_nobody_counts_on
 }
 
 #[tokio::test]
-async fn nobody_else_waits_for_a_replica_that_waits_for_the_controller() {
+async fn a_move_that_waits_for_the_controller_blocks_no_other_replica() {
     let cluster = Cluster::with_brokers(&[ONE]);
     let tp = cluster.create_topic("events", &[ONE]);
     let broker = two_disks(&cluster, usize::MAX);
@@ -364,7 +364,7 @@ async fn nobody_else_waits_for_a_replica_that_waits_for_the_controller() {
 }
 
 #[tokio::test]
-async fn wishes_are_rejected_by_name_and_remembered() {
+async fn invalid_move_requests_are_rejected_and_preferences_are_remembered() {
     let cluster = Cluster::with_brokers(&[ONE]);
     let tp = cluster.create_topic("events", &[ONE]);
     let broker = two_disks(&cluster, 0);
@@ -387,7 +387,7 @@ async fn wishes_are_rejected_by_name_and_remembered() {
 }
 
 #[tokio::test]
-async fn replicas_go_with_their_directory() {
+async fn replicas_go_offline_with_their_directory() {
     let cluster = Cluster::with_brokers(&[ONE]);
     let (stays, goes) = (
         cluster.create_topic("stays", &[ONE]),
@@ -460,7 +460,7 @@ async fn replicas_go_with_their_directory() {
 }
 
 #[tokio::test]
-async fn a_move_keeps_to_its_rate_and_nobody_else_does() {
+async fn the_move_throttle_limits_only_moves() {
     const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
     // A few chunks: the first is free, and at a byte a second the second comes after twelve days.
     const RECORDS: usize = 12;

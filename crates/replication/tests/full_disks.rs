@@ -41,7 +41,7 @@ async fn start(cluster: &Cluster) -> Vec<Node> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_are_rejected_by_name_and_everything_else_goes_on() {
+async fn a_full_disk_rejects_produce_requests_but_nothing_else() {
     let cluster = Cluster::with_brokers(&[ONE]);
     let tp = cluster.create_topic("events", &[ONE]);
     let broker = Broker::start(&cluster, ONE);
@@ -74,7 +74,7 @@ async fn clients_are_rejected_by_name_and_everything_else_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_on_a_full_disk_leaves_and_comes_back_by_itself() {
+async fn a_follower_on_a_full_disk_leaves_the_isr_and_rejoins_automatically() {
     let (cluster, tp) = two_replicas("1");
     let nodes = start(&cluster).await;
     let (leader, follower) = (nodes[0].broker.partition(tp), nodes[1].broker.partition(tp));
@@ -107,7 +107,7 @@ async fn a_follower_on_a_full_disk_leaves_and_comes_back_by_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_is_needed_stays_and_clients_are_rejected() {
+async fn a_required_follower_stays_in_the_isr_and_producers_are_rejected() {
     let (cluster, tp) = two_replicas("2");
     let nodes = start(&cluster).await;
     let leader = nodes[0].broker.partition(tp);

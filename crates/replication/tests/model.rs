@@ -85,7 +85,7 @@ fn first_seed_that_shows(fault: Fault) -> Option<(u64, String)> {
 /// Each safeguard is necessary: without it, the same model finds a loss.
 #[test]
 #[cfg(not(feature = "unsafe-no-isr-check"))]
-fn each_fault_is_found() {
+fn each_injected_fault_is_detected() {
     for (fault, by) in [
         (Fault::ReadsAnotherHistory, "one record, two histories"),
         (Fault::AdoptsResponses, "may be elected without"),

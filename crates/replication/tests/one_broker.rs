@@ -53,7 +53,7 @@ async fn acknowledged_records_are_durable_and_read_back() {
 }
 
 #[tokio::test]
-async fn the_order_of_calls_is_the_order_of_appends() {
+async fn appends_run_in_call_order() {
     let (broker, tp) = with_topic().await;
     let partition = broker.partition(tp);
     let tickets: Vec<_> = (0..200)
@@ -67,7 +67,7 @@ async fn the_order_of_calls_is_the_order_of_appends() {
 }
 
 #[tokio::test]
-async fn a_duplicate_is_responded_with_its_first_offset() {
+async fn a_duplicate_gets_its_original_offset() {
     let (broker, tp) = with_topic().await;
     let partition = broker.partition(tp);
     append(&partition, &["before"], Acks::All).await.unwrap();
@@ -120,7 +120,7 @@ async fn a_waiting_reader_is_woken_by_the_high_watermark() {
 }
 
 #[tokio::test]
-async fn positions_by_time_and_by_name() {
+async fn list_offsets_by_timestamp_earliest_and_latest() {
     let (broker, tp) = with_topic().await;
     let partition = broker.partition(tp);
     for timestamp in [1_000, 3_000, 2_000] {
@@ -178,7 +178,7 @@ async fn positions_by_time_and_by_name() {
 }
 
 #[tokio::test]
-async fn a_topic_created_again_under_its_name_is_another_topic() {
+async fn a_recreated_topic_is_a_different_topic() {
     let (broker, tp) = with_topic().await;
     append(&broker.partition(tp), &["old"], Acks::All).await.unwrap();
     let held = broker.partition(tp);
@@ -235,7 +235,7 @@ async fn a_restarted_broker_leads_only_under_its_new_registration() {
 }
 
 #[tokio::test]
-async fn logs_that_the_metadata_does_not_know_are_put_aside() {
+async fn logs_unknown_to_the_metadata_become_strays() {
     let (broker, tp) = with_topic().await;
     append(&broker.partition(tp), &["a"], Acks::All).await.unwrap();
     broker.cluster.delete_topic(tp);
@@ -248,7 +248,7 @@ async fn logs_that_the_metadata_does_not_know_are_put_aside() {
 }
 
 #[tokio::test]
-async fn giving_up_fails_the_waiting_and_coming_back_serves_again() {
+async fn resigning_fails_waiting_requests_and_leadership_can_resume() {
     let cluster = Cluster::with_brokers(&[ONE, TWO]);
     let tp = cluster.create_topic("events", &[ONE, TWO]);
     let broker = Broker::start(&cluster, ONE);
@@ -272,7 +272,7 @@ async fn giving_up_fails_the_waiting_and_coming_back_serves_again() {
 
 /// The controller session timed out while an earlier image was waiting for the disk.
 #[tokio::test]
-async fn nobody_leads_by_an_image_from_before_giving_up() {
+async fn an_image_from_before_the_resignation_makes_no_leader() {
     let cluster = Cluster::with_brokers(&[ONE]);
     let tp = cluster.create_topic("events", &[ONE]);
     let broker = Broker::start(&cluster, ONE);
@@ -350,7 +350,7 @@ async fn acks_all_needs_min_insync_replicas() {
 }
 
 #[tokio::test]
-async fn a_replica_that_is_taken_away_is_deleted() {
+async fn an_unassigned_replica_is_deleted() {
     let cluster = Cluster::with_brokers(&[ONE, TWO]);
     let tp = cluster.create_topic("events", &[ONE, TWO]);
     let broker = Broker::start(&cluster, TWO);

@@ -101,7 +101,7 @@ async fn wait_for_member(nodes: &[Node], tp: TopicPartition, member: BrokerId) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_leader_s_replica_moves_to_another_broker_while_producers_go_on() {
+async fn the_leader_replica_is_reassigned_during_production() {
     let cluster = Cluster::with_brokers(&ALL);
     let tp = cluster.create_topic("events", &[ONE, TWO]);
     let nodes = start(&cluster).await;
@@ -146,7 +146,7 @@ async fn the_leader_s_replica_moves_to_another_broker_while_producers_go_on() {
 
 /// A replica whose removal the broker did not see is kept until the other replicas are in sync.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_whose_broker_was_down_when_it_was_taken_away_is_put_aside() {
+async fn a_replica_reassigned_while_its_broker_was_down_becomes_a_stray() {
     let cluster = Cluster::with_brokers(&ALL);
     let tp = cluster.create_topic("events", &[ONE, TWO]);
     let mut nodes = start(&cluster).await;
@@ -232,7 +232,7 @@ async fn a_copy_from_before_a_recovery_with_an_empty_log_is_never_deleted_or_tru
 /// Two replicas catch up on the same stream. One is throttled, on the leader or on the follower, and the other does not
 /// wait for it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_listed_copy_keeps_to_its_rate_and_holds_nothing_else_up() {
+async fn a_throttled_replica_keeps_to_its_rate_and_blocks_no_others() {
     for (end, broker) in [("leader", ONE), ("follower", TWO)] {
         let (replicas, rate) = (
             format!("{end}.replication.throttled.replicas"),

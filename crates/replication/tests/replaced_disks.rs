@@ -68,7 +68,7 @@ async fn plugged_in_again(cluster: &Cluster, tp: TopicPartition) -> Broker {
 }
 
 #[tokio::test]
-async fn the_broker_serves_what_the_metadata_names_and_keeps_the_other() {
+async fn the_copy_that_the_metadata_names_is_served_and_the_other_is_kept() {
     for (disk, records) in [(1, 2), (2, 1)] {
         let cluster = Cluster::with_brokers(&[ONE]);
         let tp = cluster.create_topic("events", &[ONE]);
@@ -88,7 +88,7 @@ async fn the_broker_serves_what_the_metadata_names_and_keeps_the_other() {
 }
 
 #[tokio::test]
-async fn a_replica_that_the_metadata_has_nowhere_is_offline_alone_until_nobody_counts_on_it() {
+async fn an_unlocated_duplicate_replica_is_offline_until_it_is_expendable() {
     let cluster = Cluster::with_brokers(&[ONE, TWO]);
     let tp = cluster.create_topic("events", &[ONE, TWO]);
     let other = cluster.create_topic("other", &[ONE]);

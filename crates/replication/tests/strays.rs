@@ -18,7 +18,7 @@ async fn next_run(cluster: &Cluster, dir: Arc<TempDir>, epoch: i64) -> Broker {
 }
 
 #[tokio::test]
-async fn what_a_wrong_quorum_does_not_know_is_there_for_the_right_one() {
+async fn replicas_unknown_to_a_wrong_quorum_are_restored_for_the_right_one() {
     let (right, wrong) = (Cluster::with_brokers(&[ONE]), Cluster::with_brokers(&[ONE]));
     let tp = right.create_topic("events", &[ONE]);
     let broker = Broker::start(&right, ONE);
@@ -42,7 +42,7 @@ async fn what_a_wrong_quorum_does_not_know_is_there_for_the_right_one() {
 }
 
 #[tokio::test]
-async fn what_lies_aside_goes_with_its_topic() {
+async fn strays_are_deleted_with_their_topic() {
     let cluster = Cluster::with_brokers(&[ONE, TWO]);
     let topics = ["events", "other"].map(|name| cluster.create_topic(name, &[ONE]));
     let broker = Broker::start(&cluster, ONE);

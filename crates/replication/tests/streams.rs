@@ -41,7 +41,7 @@ async fn acks_all_over_three_brokers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restarted_follower_catches_up_and_joins_while_producers_go_on() {
+async fn a_restarted_follower_rejoins_the_isr_during_production() {
     let cluster = Cluster::with_brokers(&ALL);
     let tp = cluster.create_topic("events", &ALL);
     let mut nodes = start(&cluster).await;
@@ -73,7 +73,7 @@ async fn a_restarted_follower_catches_up_and_joins_while_producers_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_wiped_follower_is_rebuilt_while_producers_go_on() {
+async fn a_wiped_follower_is_rebuilt_during_production() {
     let cluster = Cluster::with_brokers(&ALL);
     let tp = cluster.create_topic("events", &ALL);
     let mut nodes = start(&cluster).await;
@@ -97,7 +97,7 @@ async fn a_wiped_follower_is_rebuilt_while_producers_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_wiped_follower_joins_where_the_log_start_lies_inside_a_batch() {
+async fn a_wiped_follower_joins_if_the_log_start_is_inside_a_batch() {
     let cluster = Cluster::with_brokers(&ALL);
     let tp = cluster.create_topic("events", &ALL);
     let mut nodes = start(&cluster).await;
@@ -156,7 +156,7 @@ async fn records_are_deleted_once_every_live_replica_has_deleted_them() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_only_the_old_leader_had_is_cut_after_a_failover() {
+async fn the_old_leaders_uncommitted_records_are_truncated_after_a_failover() {
     let cluster = Cluster::with_brokers(&ALL);
     let tp = cluster.create_topic("events", &ALL);
     let mut nodes = start(&cluster).await;

@@ -93,7 +93,7 @@ fn latest(partition: &Partition) -> Offset {
 }
 
 #[tokio::test]
-async fn consumers_of_committed_records_wait_for_the_end_of_a_transaction() {
+async fn read_committed_waits_for_the_end_of_a_transaction() {
     let (brokers, tp) = brokers(&[ONE]).await;
     let partition = brokers[0].partition(tp);
     append(&partition, &["before"], Acks::All).await.unwrap();
@@ -144,7 +144,7 @@ async fn consumers_of_committed_records_wait_for_the_end_of_a_transaction() {
 }
 
 #[tokio::test]
-async fn rejections_have_kafkas_codes() {
+async fn rejections_have_kafka_error_codes() {
     let (brokers, tp) = brokers(&[ONE]).await;
     let partition = brokers[0].partition(tp);
     let code = async |ticket| done(ticket).await.map_err(PartitionAppendError::code);
@@ -179,7 +179,7 @@ async fn rejections_have_kafkas_codes() {
 
 /// An uncommitted marker could still be truncated, so its result is not final.
 #[tokio::test]
-async fn a_transaction_counts_once_its_marker_is_committed() {
+async fn a_transaction_is_visible_once_its_marker_is_committed() {
     let (brokers, tp) = brokers(&[ONE, TWO]).await;
     let [one, two] = &brokers[..] else { panic!() };
     let partition = one.partition(tp);
@@ -214,7 +214,7 @@ async fn a_transaction_counts_once_its_marker_is_committed() {
 
 /// A verification under the previous leader must be repeated, because markers may have been written since.
 #[tokio::test]
-async fn a_guard_ends_with_the_leadership() {
+async fn a_verification_guard_ends_with_the_leader_epoch() {
     let (brokers, tp) = brokers(&[ONE, TWO]).await;
     let [one, two] = &brokers[..] else { panic!() };
     let partition = one.partition(tp);

@@ -89,7 +89,7 @@ impl ProgressListener for CountingListener {
 /// A metadata change arrives between a flush and its callback. The follower must still report its durable offset,
 /// because the leader has nothing more to send and its producers wait for that acknowledgement.
 #[tokio::test]
-async fn news_from_the_metadata_does_not_swallow_a_flush() {
+async fn a_metadata_update_does_not_lose_a_flush_notification() {
     let (one, two, tp) = pair(&[ONE, TWO]).await;
     let flush_threads = LogManagerConfig::new(Vec::new(), TWO).flush_threads;
     let (release, closed) = mpsc::channel();
@@ -137,7 +137,7 @@ async fn a_follower_that_has_caught_up_joins() {
 }
 
 #[tokio::test]
-async fn what_was_not_committed_is_cut_after_a_failover() {
+async fn uncommitted_records_are_truncated_after_a_failover() {
     let (one, two, tp) = pair(&[ONE, TWO]).await;
     append(&one.partition(tp), &["kept"], Acks::Leader).await.unwrap();
     replicate(&one, &two, tp).await;
@@ -174,7 +174,7 @@ async fn what_was_not_committed_is_cut_after_a_failover() {
 }
 
 #[tokio::test]
-async fn a_new_leader_says_nothing_of_the_end_before_it_knows_it() {
+async fn a_new_leader_withholds_the_latest_offset_until_it_is_known() {
     let (one, two, tp) = pair(&[ONE, TWO]).await;
     let partition = one.partition(tp);
     append(&partition, &["a", "b"], Acks::Leader).await.unwrap();
@@ -218,7 +218,7 @@ async fn an_epoch_without_records_does_not_reject_older_batches() {
 }
 
 #[tokio::test]
-async fn a_follower_behind_the_leaders_log_start_begins_again() {
+async fn a_follower_behind_the_leader_log_start_restarts_its_log() {
     let (one, two, tp) = pair(&[ONE]).await;
     for _ in 0..5 {
         append(&one.partition(tp), &["x"], Acks::All).await.unwrap();
@@ -237,7 +237,7 @@ async fn a_follower_behind_the_leaders_log_start_begins_again() {
 }
 
 #[tokio::test]
-async fn a_follower_begins_again_where_the_leaders_log_starts_inside_a_batch() {
+async fn a_follower_restarts_where_the_leader_log_starts_inside_a_batch() {
     let (one, two, tp) = pair(&[ONE]).await;
     append(&one.partition(tp), &["a", "b", "c", "d"], Acks::All)
         .await
@@ -259,7 +259,7 @@ async fn a_follower_begins_again_where_the_leaders_log_starts_inside_a_batch() {
 }
 
 #[tokio::test]
-async fn data_of_an_older_leader_or_out_of_place_is_rejected() {
+async fn batches_from_an_old_leader_or_at_a_wrong_offset_are_rejected() {
     let (one, two, tp) = pair(&[ONE, TWO]).await;
     append(&one.partition(tp), &["a"], Acks::Leader).await.unwrap();
     let read = one
@@ -334,7 +334,7 @@ async fn a_leader_cannot_pass_on_records_of_a_later_epoch() {
 }
 
 #[tokio::test]
-async fn a_restarted_follower_goes_on_where_it_was() {
+async fn a_restarted_follower_resumes_at_its_log_end() {
     let (one, two, tp) = pair(&[ONE, TWO]).await;
     append(&one.partition(tp), &["a"], Acks::Leader).await.unwrap();
     replicate(&one, &two, tp).await;
@@ -350,7 +350,7 @@ async fn a_restarted_follower_goes_on_where_it_was() {
 }
 
 #[tokio::test]
-async fn what_is_sent_from_memory_is_what_the_log_has() {
+async fn cached_batches_equal_those_in_the_log() {
     let (one, two, tp) = pair(&[ONE, TWO]).await;
     let leader = one.partition(tp);
     for values in [&["a", "b"][..], &["c"], &["d", "e", "f"]] {
@@ -380,7 +380,7 @@ async fn what_is_sent_from_memory_is_what_the_log_has() {
 }
 
 #[tokio::test]
-async fn a_damaged_replica_is_never_served_and_is_built_again() {
+async fn a_damaged_replica_is_never_served_and_is_rebuilt() {
     let (one, two, tp) = pair(&[ONE, TWO]).await;
     append(&one.partition(tp), &["a", "b"], Acks::Leader)
         .await

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mark_stays_until_it_is_taken_away() {
+    fn the_drained_marker_stays_until_it_is_removed() {
         let image = ClusterImage::default();
         let (one, two) = (BrokerId(1), BrokerId(2));
         let drained = image.speculate(&[drained_record(one, Some(()))]).expect("fits");
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn a_negative_delay_is_none() {
+    fn a_negative_delay_disables_rebuilding() {
         let settings = |delay: &str| {
             let values = [("ottla.replica.recovery.delay.ms".to_owned(), delay.to_owned())];
             BalancerSettings::resolve(&ClusterImage::default(), &NodeDefaults::new(values.into()))

@@ -65,7 +65,7 @@ mod tests {
     use crate::{ConfigResource, records};
 
     #[test]
-    fn defaults_are_kafkas_and_live_values_count_first() {
+    fn defaults_match_kafka_and_dynamic_values_take_precedence() {
         let node = NodeDefaults::new([("log.cleaner.threads".to_owned(), "3".to_owned())].into());
         let settings = CleanerSettings::resolve(&ClusterImage::default(), &node);
         let expected = CleanerSettings {

@@ -156,7 +156,7 @@ mod tests {
     use crate::records;
 
     #[test]
-    fn a_topic_is_described_with_the_reasons() {
+    fn a_topic_is_described_with_value_sources() {
         let topic = ConfigResource::Topic("t".parse().expect("valid"));
         let set = [
             records::config_record(&topic, "retention.ms", Some("5")),
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_is_described_from_its_file() {
+    fn a_broker_is_described_with_its_static_config() {
         let file = BTreeMap::from([("node.id".to_owned(), "1".to_owned())]);
         let node = NodeDefaults::of_broker(BrokerId(1), file);
         let image = ClusterImage::default();

@@ -18,7 +18,7 @@ mod tests {
     use crate::{ConfigResource, records};
 
     #[test]
-    fn without_a_number_it_goes_by_the_disk() {
+    fn the_default_reserve_depends_on_the_disk_size() {
         let node = NodeDefaults::of_broker(BrokerId(1), [].into());
         let with = |value| {
             let resource = ConfigResource::Broker(BrokerId(1));

@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_set_for_the_group_and_fits_counts() {
+    fn only_valid_group_overrides_apply() {
         let image = image(&[(SESSION, "50000"), (HEARTBEAT, "often")]);
         let expected = SessionAndHeartbeatOverrides {
             session_timeout_ms: Some(50_000),
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn values_lie_within_the_node_s_limits_and_fit_together() {
+    fn overrides_must_be_within_the_node_limits_and_consistent() {
         let check = |set: &[(&str, &str)], node: &NodeDefaults| {
             let image = image(set);
             let checked = SessionAndHeartbeatOverrides::set_for(&image, "g").check(&image, node);

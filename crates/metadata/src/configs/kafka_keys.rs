@@ -70,7 +70,7 @@ fn find(key: &KafkaConfigKey) -> Option<&'static ConfigDef> {
 }
 
 #[test]
-fn every_key_of_kafka_s_is_known() {
+fn every_kafka_key_is_known() {
     let keys = keys();
     assert!(keys.len() > 300);
     for key in keys.iter().filter(|key| key.name != OF_KAFKAS_TESTS) {
@@ -80,7 +80,7 @@ fn every_key_of_kafka_s_is_known() {
 }
 
 #[test]
-fn types_and_defaults_are_kafka_s() {
+fn types_and_defaults_match_kafka() {
     for key in keys() {
         let Some(def) = find(&key) else { continue };
         // Lists that Kafka reads as texts.
@@ -117,7 +117,7 @@ fn reported_defaults_match_both_tables() {
 
 /// Setting a key to Kafka's default value is always accepted.
 #[test]
-fn kafka_s_defaults_are_taken() {
+fn kafka_default_values_are_accepted() {
     for key in keys() {
         let Some(def) = find(&key) else { continue };
         if !["null", "-"].contains(&key.default) {

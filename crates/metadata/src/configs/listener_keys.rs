@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_listener_s_key_is_known_by_its_end() {
+    fn a_listener_key_is_recognized_by_its_suffix() {
         let name = |key: &str| listener_def(key).map(|def| def.name);
         for key in [
             "listener.name.external.ssl.client.auth",
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistyped_key_is_no_plugin_s() {
+    fn a_mistyped_key_is_not_mistaken_for_a_plugin_key() {
         assert!(is_without_effect("listener.name.x.ssl.provider"));
         assert!(is_without_effect("listener.name.x.num.network.threads"));
         assert!(is_without_effect("listener.name.x.our.own.builder.zone"));
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_stand_for_keys_of_listeners_too() {
+    fn environment_variables_map_to_listener_keys() {
         for (variable, key) in [
             ("NODE_ID", "node.id"),
             (

@@ -19,7 +19,7 @@ mod tests {
     const KEY: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 
     #[test]
-    fn moves_are_not_bounded_until_somebody_says_so() {
+    fn log_dir_moves_are_unthrottled_by_default() {
         let node = NodeDefaults::of_broker(BrokerId(1), [].into());
         let mut image = ClusterImage::default();
         assert_eq!(move_bytes_per_second(&image, &node), i64::MAX as u64);

@@ -17,7 +17,7 @@ mod tests {
     use crate::{ConfigResource, records};
 
     #[test]
-    fn an_administrator_may_turn_it_off_for_one_broker() {
+    fn verification_can_be_disabled_for_one_broker() {
         let live = records::config_record(
             &ConfigResource::Broker(BrokerId(1)),
             "transaction.partition.verification.enable",

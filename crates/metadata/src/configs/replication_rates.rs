@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn only_listed_replicas_are_throttled_and_each_end_has_its_list() {
+    fn only_listed_replicas_are_throttled_on_each_side() {
         let topic: TopicName = "t".parse().expect("valid");
         let listing = |value: &str| {
             let resource = ConfigResource::Topic(topic.clone());

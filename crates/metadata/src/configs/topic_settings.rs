@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn the_nearest_place_counts() {
+    fn the_most_specific_source_wins() {
         use crate::ConfigResource::{Broker, ClusterDefault, Topic};
         let name: TopicName = "t".parse().expect("valid");
         let retention = |image: &ClusterImage, node: &NodeDefaults| {
@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn the_level_is_that_of_the_topic_s_codec() {
+    fn the_compression_level_follows_the_topic_codec() {
         use crate::ConfigResource::{ClusterDefault, Topic};
         let name: TopicName = "t".parse().expect("valid");
         let level = |codec: &str| {
@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_a_cleanup_policy_once_every_broker_understands_it() {
+    fn an_empty_cleanup_policy_needs_support_on_every_broker() {
         use crate::ConfigResource::Topic;
         let name: TopicName = "t".parse().expect("valid");
         let old = image(&[(Topic(name.clone()), "cleanup.policy", "")]);
@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn compaction_lags_go_together_where_a_topic_has_one() {
+    fn compaction_lags_must_be_consistent_if_the_topic_sets_one() {
         use crate::ConfigResource::{ClusterDefault, Topic};
         let name: TopicName = "t".parse().expect("valid");
         let check = |of_topic: &[(&str, &str)], of_cluster: &[(&str, &str)]| {

@@ -141,7 +141,7 @@ mod tests {
     use crate::configs::IGNORED_CONFIGS;
 
     #[test]
-    fn every_default_fits_its_own_key() {
+    fn every_default_is_valid_for_its_key() {
         let tables = [TOPIC_CONFIGS, GROUP_CONFIGS, NODE_CONFIGS, IGNORED_CONFIGS];
         for def in tables.into_iter().flatten() {
             assert_eq!(
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_s_synonyms_are_node_keys_that_fit() {
+    fn topic_synonyms_are_compatible_node_keys() {
         for def in TOPIC_CONFIGS {
             for synonym in def.synonyms {
                 let node = node_def(synonym.key).expect("a node key");
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_s_synonyms_are_node_keys_with_its_defaults() {
+    fn group_synonyms_are_node_keys_with_the_same_defaults() {
         for def in GROUP_CONFIGS {
             for synonym in def.synonyms {
                 let node = node_def(synonym.key).expect("a node key");

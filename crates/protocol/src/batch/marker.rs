@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn what_ends_no_transaction_is_no_marker() {
+    fn other_batches_are_not_parsed_as_markers() {
         let whole = marker(TransactionOutcome::Commit).batch(ProducerId(7), ProducerEpoch(3), 99);
         let emptied = super::super::emptied(&whole);
         let builder = |attributes| BatchBuilder {
@@ -159,7 +159,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn foreign_records_never_panic(records in proptest::collection::vec(any::<u8>(), 0..40)) {
+        fn arbitrary_records_never_panic(records in proptest::collection::vec(any::<u8>(), 0..40)) {
             let builder = BatchBuilder { attributes: 0x30, producer_id: 1, producer_epoch: 0, ..BatchBuilder::default() };
             let batch = builder.build(&records, 1);
             let header = BatchHeader::parse(&batch).expect("whole");

@@ -222,12 +222,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn nothing_takes_more_than_was_told(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+        fn decoded_size_never_exceeds_the_estimate(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
             holds_for_all(&bytes)?;
         }
 
         #[test]
-        fn nor_do_fields_in_any_order(bytes in pieces()) {
+        fn the_estimate_holds_for_any_field_order(bytes in pieces()) {
             holds_for_all(&bytes)?;
             // Nest the same bytes in fields 2 and 3, and in an unknown group.
             for prefix in [&[0x12][..], &[0x1a]] {
@@ -240,7 +240,7 @@ mod tests {
         }
 
         #[test]
-        fn what_is_told_of_records_is_exact(shape in prop::collection::vec((0..20_u8, 0..9_u16), 0..12)) {
+        fn the_estimate_for_records_is_exact(shape in prop::collection::vec((0..20_u8, 0..9_u16), 0..12)) {
             let bytes = produced(&shape).encode_to_vec();
             let decoded = ProduceRequest::decode(&bytes[..]).expect("it was encoded");
             prop_assert_eq!(told::<ProduceRequest>(&bytes), decoded.taken());
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_small_on_the_wire_is_counted_as_what_it_becomes() {
+    fn small_wire_elements_count_with_their_decoded_size() {
         let empty_records = [0x12, 0].repeat(1 << 20);
         assert_eq!(
             told::<ProduceRequest>(&empty_records),
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn maps_and_numbers_count_as_well() {
+    fn maps_and_packed_numbers_are_counted() {
         let topic = |n: i32| AdminNewTopic {
             name: n.to_string(),
             assignments: (0..n)

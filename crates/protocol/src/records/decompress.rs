@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bounds_grow_with_what_is_compressed() {
+    fn limits_grow_with_the_compressed_size() {
         let bounds = DecompressionLimits::default();
         assert_eq!(bounds.limit(0), 16 << 20);
         assert_eq!(bounds.limit(100_000), 25_600_000);

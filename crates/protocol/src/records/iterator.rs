@@ -450,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn a_keeping_walk_hands_out_every_byte() {
+    fn a_retaining_iterator_returns_every_byte() {
         let (header, records) = batch();
         // A buffer of three bytes, so that fields straddle reads.
         let input = io::BufReader::with_capacity(3, &records[..]);
@@ -472,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_with_another_time_is_otherwise_the_same() {
+    fn changing_a_timestamp_keeps_the_rest_of_the_record() {
         let (header, records) = batch();
         for delta in [0, -1, 1 << 40, i64::MIN, i64::MAX] {
             let mut out = Vec::new();
@@ -495,7 +495,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn foreign_bytes_end_the_walk_without_a_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+        fn arbitrary_bytes_end_iteration_without_a_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
             let (header, _) = batch();
             let header = BatchHeader { record_count: i32::MAX, last_offset_delta: i32::MAX, ..header };
             let mut walk = RecordIterator::keeping(&bytes[..], &header, RequiredOffsetDeltaOrder::Ascending);

@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_sum_of_the_content_is_passed_over_and_one_of_a_block_is_not() {
+    fn a_wrong_content_checksum_is_ignored_but_a_wrong_block_checksum_is_not() {
         let mut frame = lz4(FrameInfo::new().content_checksum(true));
         *frame.last_mut().expect("a checksum") ^= 1;
         assert_eq!(odd(Compression::Lz4, &frame).as_deref(), Some(&sevens()[..]));
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn gzip_ends_where_no_member_begins() {
+    fn gzip_stops_at_bytes_that_start_no_member() {
         let member = |bytes: &[u8]| {
             let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
             encoder.write_all(bytes).expect("to memory");

@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn streams_one_after_the_other_are_one_as_for_snappy_java() {
+    fn concatenated_streams_are_read_as_one_like_snappy_java() {
         let one = &b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01\0\0\0\x05\x03\x08abc"[..];
         let open = |bytes: &[u8]| {
             let mut out = Vec::new();

@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_may_be_elected_is_not_thrown_away() {
+    fn an_electable_replica_is_not_discarded() {
         assert!(!expendable(Some(OTHER), &[OTHER, ME], &[]), "in sync");
         assert!(
             !expendable(Some(OTHER), &[OTHER], &[ME]),

@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn batches_are_placed_as_in_the_log() {
+    fn cached_batches_have_the_offsets_of_the_log() {
         let bytes = piece(40, b"v").bytes;
         let headers: Vec<_> = BatchIterator::new(bytes.clone())
             .map(|batch| batch.expect("whole").0)
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn appends_are_found_where_they_begin_and_only_whole() {
+    fn lookups_return_whole_appends_from_their_first_offset() {
         let mut tail = tail();
         for base in [0, 3, 6] {
             tail.push(piece(base, b"v"));
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_larger_than_asked_for_is_found() {
+    fn a_batch_larger_than_max_bytes_is_returned() {
         let mut tail = tail();
         let bytes = BatchBuilder::default().build_records(&[(None, Some(b"v"))]);
         tail.push(TailCacheEntry::placed(&bytes, Offset(5), Offset(6), EPOCH).expect("one offset"));
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_committed_or_not_followed_is_forgotten() {
+    fn committed_or_noncontiguous_batches_are_evicted() {
         let mut tail = tail();
         tail.push(piece(0, b"v"));
         tail.push(piece(3, b"v"));
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn room_is_bounded_and_given_back() {
+    fn memory_is_bounded_and_released() {
         let budget = Arc::new(TailCacheMemoryBudget::default());
         let large = vec![0; 700 << 10];
         let mut tails: Vec<_> = (0..5).map(|_| TailCache::new(&budget)).collect();

@@ -51,7 +51,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_that_waits_is_not_woken_before_the_end() {
+    fn a_waiting_task_is_not_woken_early() {
         let wakes = Arc::new(Wakes::default());
         let waker = Waker::from(Arc::clone(&wakes));
         let poll = |set: &mut InFlightFutures<_>| pin!(set.next()).poll(&mut Context::from_waker(&waker));

@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_leader_is_lost_for_a_moment_or_until_it_is_found() {
+    async fn a_leader_counts_as_lost_until_it_reconnects_or_the_period_ends() {
         let lost = DisconnectedLeaders::default();
         let (one, two) = (BrokerId(1), BrokerId(2));
         assert_eq!(lost.lost_until(one), None);

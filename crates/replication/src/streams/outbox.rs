@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn positions_go_with_the_next_batches_and_never_hold_them_up() {
+    fn offset_updates_are_sent_with_the_next_batches_without_delaying_them() {
         let (mut outbox, now) = (FollowerOutbox::default(), Instant::now());
         outbox.push(update(PartitionUpdateBody::Positions), now);
         assert!(!outbox.is_due());
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn positions_alone_go_when_the_first_of_them_has_waited() {
+    fn offset_only_updates_are_sent_after_the_linger_time() {
         let (mut outbox, now) = (FollowerOutbox::default(), Instant::now());
         outbox.push(update(PartitionUpdateBody::Positions), now);
         outbox.push(update(PartitionUpdateBody::Positions), now + LINGER / 2);

@@ -344,7 +344,7 @@ fn partitions(count: i32) -> Vec<TopicPartition> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn partitions_of_both_lanes_are_replicated_while_producers_go_on() {
+async fn both_streams_replicate_during_production() {
     let mut pair = Pair::new();
     pair.serve(None);
     let all = partitions(8);
@@ -365,7 +365,7 @@ async fn partitions_of_both_lanes_are_replicated_while_producers_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_comes_back_is_followed_again() {
+async fn a_follower_reconnects_to_a_restarted_leader() {
     let mut pair = Pair::new();
     pair.serve(None);
     let partition = partitions(1)[0];
@@ -379,7 +379,7 @@ async fn a_leader_that_comes_back_is_followed_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_address_where_nobody_answers_is_given_up() {
+async fn an_unresponsive_address_is_abandoned() {
     let mut pair = Pair::new();
     let hole = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = hole.local_addr().expect("bound").to_string();
@@ -454,7 +454,7 @@ async fn a_diverged_follower_truncates_to_where_the_logs_agree() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_below_the_leaders_log_start_begins_again() {
+async fn a_follower_below_the_leader_log_start_restarts_its_log() {
     let mut pair = Pair::new();
     pair.serve(None);
     let partition = partitions(1)[0];
@@ -488,7 +488,7 @@ async fn a_new_registration_opens_a_new_stream() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_not_followed_any_more_is_left_alone() {
+async fn an_unassigned_partition_is_no_longer_replicated() {
     let mut pair = Pair::new();
     pair.serve(None);
     let all = partitions(2);
@@ -509,7 +509,7 @@ async fn what_is_not_followed_any_more_is_left_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn strangers_and_nonsense_are_rejected_by_name() {
+async fn unknown_peers_and_invalid_messages_are_rejected() {
     let mut pair = Pair::new();
     pair.serve(None);
     pair.register(FOLLOWER, 5, "127.0.0.1:1");

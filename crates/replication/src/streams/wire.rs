@@ -321,7 +321,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn news_round_trip(
+        fn partition_updates_round_trip(
             partition in partition(), content in content(), generation: u64,
             epoch in 0..i32::MAX, high_watermark in 0..i64::MAX, log_start in 0..i64::MAX,
             removal in [0..i64::MAX, 0..i64::MAX, 0..i64::MAX],

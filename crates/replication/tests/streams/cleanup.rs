@@ -237,7 +237,7 @@ async fn followers_of_an_idle_partition_follow_the_leaders_retention() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn retention_is_told_when_a_follower_lacks_room() {
+async fn retention_is_notified_when_a_followers_disk_is_full() {
     let cluster = Cluster::with_brokers(&ALL);
     let tp = cluster.create_topic("events", &ALL);
     let nodes = vec![Node::start(&cluster, ONE)];

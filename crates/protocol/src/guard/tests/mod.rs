@@ -145,7 +145,7 @@ fn schemas_and_decoders_have_the_same_versions() {
 }
 
 #[test]
-fn what_has_no_schema_is_rejected_by_name() {
+fn apis_without_a_schema_are_rejected() {
     let refused = |api: ApiKey, version| {
         assert_eq!(
             check_body(api, version, &[]),
@@ -165,7 +165,7 @@ fn what_has_no_schema_is_rejected_by_name() {
 }
 
 #[test]
-fn default_requests_of_every_version_pass_whole() {
+fn default_requests_of_every_version_are_accepted() {
     for (api, version) in every_version() {
         let body = default_body(api.key, version);
         assert_eq!(
@@ -178,7 +178,7 @@ fn default_requests_of_every_version_pass_whole() {
 }
 
 #[test]
-fn filled_requests_of_every_version_pass_whole_and_only_whole() {
+fn filled_requests_are_accepted_only_if_complete() {
     // Primes, so that the cycle meets every field with every residue.
     let tapes: [&[u8]; 4] = [
         &[1, 2, 3, 5, 7, 11, 13, 17, 19, 23, 29, 31, 37],
@@ -206,7 +206,7 @@ fn filled_requests_of_every_version_pass_whole_and_only_whole() {
 }
 
 #[test]
-fn a_count_beyond_the_bytes_is_rejected_before_it_is_believed() {
+fn a_count_that_exceeds_the_input_is_rejected() {
     // Eight bytes for which the decoder alone reserves gigabytes.
     let body = [0x7f, 0xff, 0xff, 0xff, 0, 0, 0, 0];
     assert_eq!(
@@ -227,7 +227,7 @@ fn a_count_beyond_the_bytes_is_rejected_before_it_is_believed() {
 }
 
 #[test]
-fn elements_are_bounded_in_all() {
+fn the_total_element_count_is_limited() {
     let names = |count: usize| {
         let mut body = (count as i32).to_be_bytes().to_vec();
         body.resize(4 + 2 * count, 0);
@@ -249,7 +249,7 @@ fn elements_are_bounded_in_all() {
 }
 
 #[test]
-fn tagged_fields_take_what_they_say() {
+fn tagged_fields_must_match_their_declared_size() {
     // DescribeCluster 0: a flag, then the tagged section.
     let check = |tags: &[u8]| check_body(ApiKey::DescribeCluster, 0, &[&[0], tags].concat());
     assert_eq!(check(&[0]), Ok(()));
@@ -295,7 +295,7 @@ fn tagged_fields_take_what_they_say() {
 }
 
 #[test]
-fn nulls_negatives_and_other_bytes_are_named() {
+fn invalid_nulls_lengths_and_bytes_get_specific_errors() {
     let create = |body: &[u8]| check_body(ApiKey::CreateTopics, 2, body);
     assert_eq!(create(&[0xff; 4]), Err(RequestValidationError::Null { at: 0 }));
     assert_eq!(
@@ -346,7 +346,7 @@ fn headers_are_read_in_both_versions() {
 }
 
 #[test]
-fn any_key_and_version_make_a_header_or_an_error() {
+fn any_key_and_version_give_a_header_or_an_error() {
     for key in -2..200_i16 {
         for version in (-2..40).chain([i16::MIN, i16::MAX]) {
             let mut frame = [key.to_be_bytes(), version.to_be_bytes()].concat();
@@ -393,7 +393,7 @@ proptest! {
 
     /// The schema, the guard and the decoder agree on any request.
     #[test]
-    fn written_requests_decode((api, version) in any_version(),
+    fn generated_requests_decode((api, version) in any_version(),
                                tape in proptest::collection::vec(any::<u8>(), 1..100)) {
         let body = written(api, version, &tape);
         prop_assert_eq!(check_body(api.key, version, &body), Ok(()));

@@ -7,7 +7,7 @@ use crate::state::{EventContext, PartitionAssignment, PartitionState};
 use crate::{MonotonicTime, PartitionReadError, RoleError};
 
 #[test]
-fn a_sole_replica_commits_what_is_durable() {
+fn a_sole_replica_commits_durable_records() {
     let view = log(3, 3);
     let mut state = PartitionState::new(ME, LAG_MAX, view, None);
     let cluster = Cluster::default();
@@ -35,7 +35,7 @@ fn a_sole_replica_commits_what_is_durable() {
 }
 
 #[test]
-fn the_high_watermark_is_what_every_member_has_durable() {
+fn the_high_watermark_is_the_lowest_durable_offset_in_the_isr() {
     let mut replica = Replica::leading(10, &[1, 2, 3]);
     replica.appended(20, 20);
     assert_eq!(
@@ -69,7 +69,7 @@ fn a_lower_acknowledgement_never_moves_the_high_watermark_back() {
 }
 
 #[test]
-fn below_min_isr_the_high_watermark_stands_still() {
+fn below_min_isr_the_high_watermark_does_not_advance() {
     let mut replica = Replica::leading(10, &[1]);
     assert!(replica.state.is_under_min_isr());
     assert_eq!(replica.appended(20, 20).high_watermark, None);
@@ -77,7 +77,7 @@ fn below_min_isr_the_high_watermark_stands_still() {
 }
 
 #[test]
-fn a_new_leader_does_not_name_an_end_before_its_epoch_is_committed() {
+fn a_new_leader_reports_no_latest_offset_until_its_epoch_is_committed() {
     let mut replica = Replica::leading(10, &[1, 2]);
     assert_eq!(
         replica.state.settled_high_watermark(None),
@@ -102,7 +102,7 @@ fn an_acknowledgement_of_an_earlier_incarnation_does_not_count() {
 }
 
 #[test]
-fn falling_below_min_isr_is_told_once() {
+fn falling_below_min_isr_is_reported_once() {
     let mut replica = Replica::leading(10, &[1, 2]);
     let (_, effects) = replica.apply(&record(Some(ME), 5, 8, &[1]));
     assert!(effects.fell_under_min_isr);
@@ -111,7 +111,7 @@ fn falling_below_min_isr_is_told_once() {
 }
 
 #[test]
-fn a_follower_takes_the_leaders_high_watermark_as_far_as_it_has_the_records() {
+fn a_follower_caps_the_high_watermark_at_its_log_end() {
     let view = log(10, 10);
     let cluster = Cluster::default();
     let facts = |log| EventContext {

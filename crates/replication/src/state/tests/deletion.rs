@@ -38,7 +38,7 @@ impl Replica {
 }
 
 #[test]
-fn records_are_gone_once_no_live_replica_has_them() {
+fn deletion_completes_once_every_live_replica_has_deleted() {
     let mut replica = Replica::leading(10, &[1, 2]);
     replica.log.start = Offset(6);
     replica.deleted(TWO, 6);
@@ -68,7 +68,7 @@ fn records_are_gone_once_no_live_replica_has_them() {
 
 /// Such a follower may not fetch again until the next record is produced.
 #[test]
-fn a_follower_that_does_not_tell_is_not_waited_for() {
+fn a_follower_that_does_not_report_its_log_start_is_not_awaited() {
     let mut replica = Replica::leading(10, &[1, 2]);
     replica.log.start = Offset(6);
     replica.deleted(THREE, 6);

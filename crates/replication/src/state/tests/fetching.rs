@@ -24,7 +24,7 @@ fn fetches_of_another_epoch_are_rejected() {
 }
 
 #[test]
-fn a_diverged_log_is_told_where_and_acknowledges_nothing() {
+fn a_diverged_fetch_gets_the_divergence_point_and_acknowledges_nothing() {
     let mut replica = Replica::leading(10, &[1, 2]);
     let (verdict, effects) = replica.fetch_in(TWO, epoch_of(TWO), 5, Some(4), 14, 14).unwrap();
     assert_eq!(
@@ -50,7 +50,7 @@ fn a_diverged_log_is_told_where_and_acknowledges_nothing() {
 }
 
 #[test]
-fn a_log_that_ends_before_the_leaders_start_begins_again() {
+fn a_log_that_ends_before_the_leader_log_start_is_restarted() {
     let mut replica = Replica::leading(10, &[1, 2]);
     replica.log.start = Offset(6);
     replica.state.on_log_start(Offset(6));

@@ -20,7 +20,7 @@ fn a_follower_that_lacks_the_start_of_the_log_is_reset_and_does_not_join() {
 }
 
 #[test]
-fn an_isr_member_keeps_its_log_unless_it_is_of_another_history() {
+fn an_isr_member_keeps_its_log_unless_it_has_diverged() {
     let mut replica = Replica::leading(10, &[1, 2, 3]);
     let (verdict, _) = replica.fetch_holding(TWO, 10, 10);
     assert_eq!(verdict, FollowerFetchDecision::Continue { next: Offset(10) });
@@ -83,7 +83,7 @@ fn only_the_leader_moves_the_log_start_by_retention() {
 }
 
 #[test]
-fn a_follower_whose_records_the_leader_can_no_longer_compare_is_reset() {
+fn a_follower_whose_log_cannot_be_checked_for_divergence_is_reset() {
     let fetch = |epochs: Vec<(i32, i64)>| {
         let mut replica = Replica::leading(10, &[1, 2]);
         replica.log.start = Offset(10);

@@ -63,7 +63,7 @@ fn fenced_and_stale_brokers_do_not_join() {
 }
 
 #[test]
-fn a_member_that_lags_leaves_and_counts_until_the_metadata_says_so() {
+fn a_lagging_member_counts_until_the_metadata_removes_it() {
     let mut replica = Replica::leading(10, &[1, 2, 3]);
     replica.ack(TWO, 10);
     replica.ack(THREE, 10);
@@ -91,7 +91,7 @@ fn a_member_that_lags_leaves_and_counts_until_the_metadata_says_so() {
 /// The controller uses a higher `min.insync.replicas` that the leader has not seen yet. The removed follower stays in
 /// the ELR, and could be elected without the records that the leader acknowledged under the old minimum.
 #[test]
-fn a_smaller_set_comes_with_the_minimum_that_it_was_decided_by() {
+fn a_shrunk_isr_takes_effect_together_with_its_min_isr() {
     let mut replica = Replica::leading(10, &[1, 2, 3]);
     replica.ack(TWO, 10);
     replica.ack(THREE, 10);
@@ -110,7 +110,7 @@ fn a_smaller_set_comes_with_the_minimum_that_it_was_decided_by() {
 
 /// An attempt with an unknown outcome was applied after all, and its response arrives after the leader has dropped it.
 #[test]
-fn a_follower_that_has_joined_counts_whenever_that_is_heard() {
+fn a_joining_follower_counts_whenever_the_response_arrives() {
     let mut replica = Replica::leading(10, &[1, 2]);
     replica.ack(TWO, 10);
     let change = replica.ack(THREE, 10).propose_isr.unwrap();
@@ -122,7 +122,7 @@ fn a_follower_that_has_joined_counts_whenever_that_is_heard() {
 }
 
 #[test]
-fn a_member_whose_disk_is_full_leaves_at_once_where_enough_are_left() {
+fn a_member_with_a_full_disk_leaves_at_once_if_enough_remain() {
     let mut replica = Replica::leading(10, &[1, 2, 3]);
     replica.ack(TWO, 10);
     replica.ack(THREE, 10);
@@ -149,7 +149,7 @@ fn a_member_whose_disk_is_full_leaves_at_once_where_enough_are_left() {
 }
 
 #[test]
-fn a_full_disk_that_is_told_of_during_another_change_is_remembered() {
+fn a_full_disk_reported_during_a_pending_change_is_remembered() {
     let mut replica = Replica::leading(10, &[1, 2]);
     replica.ack(TWO, 10);
     assert!(replica.ack(THREE, 10).propose_isr.is_some());
@@ -160,7 +160,7 @@ fn a_full_disk_that_is_told_of_during_another_change_is_remembered() {
 }
 
 #[test]
-fn a_member_that_fetches_at_the_end_stays_and_a_silent_one_does_not() {
+fn a_caught_up_member_stays_and_one_that_stops_fetching_leaves() {
     let mut replica = Replica::leading(10, &[1, 2, 3]);
     let change = replica.pass(Duration::from_secs(40), &[TWO]).propose_isr.unwrap();
     assert_eq!(change.new_isr, vec![(ME, epoch_of(ME)), (TWO, epoch_of(TWO))]);
@@ -182,7 +182,7 @@ fn a_member_one_round_trip_behind_a_busy_leader_keeps_up() {
 }
 
 #[test]
-fn a_leader_that_stood_still_does_not_blame_its_followers() {
+fn a_paused_leader_does_not_remove_its_followers() {
     let mut replica = Replica::leading(10, &[1, 2, 3]);
     replica.ack(TWO, 10);
     replica.ack(THREE, 10);
@@ -192,7 +192,7 @@ fn a_leader_that_stood_still_does_not_blame_its_followers() {
 }
 
 #[test]
-fn an_unknown_outcome_keeps_the_maximal_set_and_asks_the_same_again() {
+fn an_unknown_outcome_keeps_the_maximal_isr_and_retries() {
     let mut replica = Replica::leading(10, &[1, 2]);
     replica.ack(TWO, 10);
     let change = replica.ack(THREE, 10).propose_isr.unwrap();
@@ -213,7 +213,7 @@ fn an_unknown_outcome_keeps_the_maximal_set_and_asks_the_same_again() {
 }
 
 #[test]
-fn a_rejected_change_is_given_up_where_nothing_else_is_under_way() {
+fn a_rejected_change_is_dropped_if_no_attempt_is_outstanding() {
     let mut replica = Replica::leading(10, &[1, 2]);
     replica.ack(TWO, 10);
     let change = replica.ack(THREE, 10).propose_isr.unwrap();

@@ -43,7 +43,7 @@ fn all_compacted_to(offset: i64) -> Replica {
 }
 
 #[test]
-fn a_replica_outside_the_isr_holds_removal_back_until_it_has_compacted() {
+fn a_replica_outside_the_isr_blocks_tombstone_removal_until_it_compacts() {
     let mut replica = Replica::leading(10, &[1, 2]);
     replica.compacted(ME, 9);
     replica.compacted(TWO, 8);
@@ -57,7 +57,7 @@ fn a_replica_outside_the_isr_holds_removal_back_until_it_has_compacted() {
 }
 
 #[test]
-fn a_report_about_a_diverged_log_does_not_count() {
+fn a_compaction_report_from_a_diverged_log_is_ignored() {
     let mut replica = Replica::leading(10, &[1, 2]);
     for id in [ME, TWO, THREE] {
         replica.compacted(id, 10);
@@ -71,7 +71,7 @@ fn a_report_about_a_diverged_log_does_not_count() {
 }
 
 #[test]
-fn an_added_or_rebuilt_replica_holds_removal_back_again() {
+fn an_added_or_rebuilt_replica_blocks_tombstone_removal_again() {
     let mut replica = all_compacted_to(8);
     let mut larger = record(Some(ME), 5, 8, &[1, 2, 3]);
     larger.replicas.push(BrokerId(4));
@@ -85,7 +85,7 @@ fn an_added_or_rebuilt_replica_holds_removal_back_again() {
 }
 
 #[test]
-fn bounds_do_not_outlive_a_role_or_a_truncation() {
+fn removal_bounds_are_cleared_by_a_role_change_or_truncation() {
     let mut replica = all_compacted_to(8);
     replica.apply(&record(Some(ME), 6, 8, &[1, 2, 3]));
     assert_eq!(replica.removable_below(), 0);

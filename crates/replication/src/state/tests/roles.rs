@@ -7,7 +7,7 @@ use crate::state::{EventContext, PartitionAssignment, PartitionState, Role, Role
 use crate::{MonotonicTime, RoleError};
 
 #[test]
-fn older_records_are_stale() {
+fn older_partition_registrations_are_ignored() {
     let mut replica = Replica::leading(10, &[1, 2]);
     let older = record(Some(TWO), 4, 6, &[1, 2]);
     assert_eq!(replica.apply(&older).0, RoleTransition::Stale);
@@ -15,7 +15,7 @@ fn older_records_are_stale() {
 }
 
 #[test]
-fn no_process_resumes_an_epoch_it_did_not_start() {
+fn a_restarted_broker_never_resumes_its_old_leader_epoch() {
     let view = log(10, 10);
     let cluster = Cluster::default();
     let facts = EventContext {

@@ -36,7 +36,7 @@ fn size() -> impl Strategy<Value = usize> {
 
 proptest! {
     #[test]
-    fn messages_are_protobuf_and_come_back_however_they_are_cut(
+    fn messages_round_trip_as_protobuf_with_any_frame_split(
         sizes in prop::collection::vec(prop::collection::vec(size(), 0..3), 1..4),
         cuts in prop::collection::vec(size(), 1..5),
     ) {
@@ -64,7 +64,7 @@ proptest! {
     }
 
     #[test]
-    fn foreign_bytes_are_validated_as_prost_does(bytes in prop::collection::vec(0..80_u8, 0..24)) {
+    fn arbitrary_bytes_are_validated_like_prost(bytes in prop::collection::vec(0..80_u8, 0..24)) {
         let mut decoder = GrpcMessageDecoder::default();
         decoder.push([&[0, 0, 0, 0, bytes.len() as u8], &bytes[..], &[0; 100]].concat().into());
         prop_assert_eq!(decoder.next().ok().flatten(), LeaderMessage::decode(&bytes[..]).ok());
@@ -86,7 +86,7 @@ fn large_batches_are_never_copied() {
 }
 
 #[test]
-fn a_prefix_that_cannot_be_is_rejected_at_once() {
+fn an_invalid_length_prefix_is_rejected_immediately() {
     for (prefix, code) in [
         ([0, 0xff, 0, 0, 0], Code::OutOfRange),
         ([1, 0, 0, 0, 9], Code::Internal),
@@ -158,7 +158,7 @@ async fn on_message(leader: &Channel, credits: &[u64]) -> [Result<Vec<LeaderMess
 }
 
 #[tokio::test]
-async fn either_end_may_be_the_generated_one() {
+async fn either_end_may_use_the_generated_tonic_code() {
     for routes in [
         Routes::new(replication_server(Echo)),
         Routes::new(GeneratedServer::new(Echo)),
@@ -182,7 +182,7 @@ async fn either_end_may_be_the_generated_one() {
 }
 
 #[test]
-fn the_largest_possible_batch_is_waited_for() {
+fn the_largest_possible_batch_is_accepted() {
     let mut decoder = GrpcMessageDecoder::default();
     decoder.push(Bytes::from_static(&[0, 0x80, 0, 0, 0x40]));
     assert!(matches!(decoder.next(), Ok(None)));

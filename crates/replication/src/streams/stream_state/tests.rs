@@ -50,7 +50,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
     #[test]
-    fn what_is_committed_is_durable_at_the_follower_and_the_logs_meet(
+    fn committed_records_are_durable_on_the_follower_and_logs_converge(
         lane in lane(),
         steps in prop::collection::vec(step(3), 1..600),
     ) {
@@ -105,7 +105,7 @@ fn deposed_while_reading(is_careless: bool) {
 }
 
 #[test]
-fn a_read_is_of_the_history_that_it_was_validated_by() {
+fn a_read_returns_the_history_that_it_was_validated_against() {
     deposed_while_reading(false);
     let careless = std::panic::catch_unwind(|| deposed_while_reading(true));
     assert!(careless.is_err(), "the model does not notice");
@@ -129,7 +129,7 @@ fn without_faults_no_append_is_rejected_and_no_time_is_lost() {
 /// The disk may have been full briefly. The same divergence at the same offset then does not prove that truncation is
 /// useless.
 #[test]
-fn a_log_that_could_not_be_cut_once_is_cut_later() {
+fn a_failed_truncation_is_retried() {
     let mut world = World::new(1, ReplicationStreamKind::InSync);
     world.step(&Step::Produce(0, 10));
     let received = |world: &World| world.with(0, |model| model.follower.len()) == 10;
@@ -156,7 +156,7 @@ fn a_log_that_could_not_be_cut_once_is_cut_later() {
 }
 
 #[test]
-fn an_idle_stream_is_kept_alive_and_a_silent_one_is_noticed() {
+fn an_idle_stream_is_kept_alive_and_an_unresponsive_one_is_detected() {
     let mut world = World::new(1, ReplicationStreamKind::InSync);
     world.on(ReplicationStreamKind::InSync, &[Act::Speak]);
     let (stream, models) = world.stream_and_models(ReplicationStreamKind::InSync);
@@ -173,7 +173,7 @@ fn an_idle_stream_is_kept_alive_and_a_silent_one_is_noticed() {
 }
 
 #[test]
-fn the_high_watermark_is_told_without_credit() {
+fn the_high_watermark_is_sent_without_flow_control_credit() {
     let lane = ReplicationStreamKind::InSync;
     let mut world = World::new(1, lane);
     world.on(lane, &[Act::Speak]);
@@ -200,7 +200,7 @@ fn the_high_watermark_is_told_without_credit() {
 /// One partition is throttled, by its leader or by its follower. The other partition continues, and the throttled one
 /// resumes after its delay without any other event.
 #[test]
-fn a_throttled_copy_holds_nothing_else_up() {
+fn a_throttled_partition_does_not_block_others() {
     let lane = ReplicationStreamKind::CatchingUp;
     for (leader, follower) in [(true, false), (false, true)] {
         let mut world = World::new(2, lane);
@@ -254,7 +254,7 @@ fn leaving_the_isr_does_not_discard_the_batch_in_transit() {
 }
 
 #[test]
-fn what_was_never_sent_cannot_be_acknowledged() {
+fn unsent_records_cannot_be_acknowledged() {
     let mut world = World::new(1, ReplicationStreamKind::InSync);
     world.step(&Step::Produce(0, 5));
     world.on(ReplicationStreamKind::InSync, &[Act::Speak]);
@@ -276,7 +276,7 @@ fn what_was_never_sent_cannot_be_acknowledged() {
 /// to the other lane when it reaches the high watermark, and its updates in flight are dropped. It must then stay on
 /// that lane. If it returned, the three could invalidate each other's updates forever.
 #[test]
-fn a_replica_at_the_high_watermark_changes_its_lane_once() {
+fn a_replica_at_the_high_watermark_switches_streams_once() {
     let lane = ReplicationStreamKind::CatchingUp;
     let mut world = World::new(3, lane);
     world.step(&Step::Produce(0, 6));
@@ -342,7 +342,7 @@ fn a_replica_at_the_high_watermark_changes_its_lane_once() {
 /// The replica leaves the ISR, and its old lane learns that late: the other lane has already repaired the log and
 /// replicated records that are now committed. The leader's earlier divergence response must not truncate them.
 #[test]
-fn a_log_is_not_cut_by_an_answer_from_before_it_was_repaired() {
+fn a_stale_divergence_response_does_not_truncate_the_log() {
     let mut world = World::new(1, ReplicationStreamKind::InSync);
     world.step(&Step::Produce(0, 10));
     while world.with(0, |model| model.follower.len()) < 10 {
@@ -418,7 +418,7 @@ impl LeaderPartitionLookup for RecordingView<'_> {
 }
 
 #[test]
-fn heartbeats_count_for_every_conversation_in_turn() {
+fn heartbeats_rotate_through_all_partitions() {
     let mut world = World::new(5, ReplicationStreamKind::InSync);
     world.settle();
     let mut leader = std::mem::take(&mut world.stream(ReplicationStreamKind::InSync).leader);
