@@ -129,7 +129,7 @@ def write_random_cleanings(folder):
     """Logs as random histories of appends, transactions, deletions, cleanings and crashes leave them: those of the
     storage crate's own property test, a folder for each."""
     root = Path(__file__).resolve().parents[2]
-    test = "log::compact::tests::model::a_compacted_log_says_what_the_whole_log_said"
+    test = "log::compact::tests::model::a_compacted_log_is_equivalent_to_the_full_log"
     command = ["cargo", "test", "--quiet", "--locked", "--workspace", "--lib", "--", "--exact", test]
     settings = {"OTTLA_CLEANED_SEGMENTS": str(folder), "PROPTEST_CASES": "20"}
     done = subprocess.run(

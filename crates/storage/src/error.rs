@@ -190,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn exhaustion_is_told_from_failure() {
+    fn exhaustion_is_distinguished_from_disk_failure() {
         let sorted = |errno: rustix::io::Errno| StorageError::io("write", Path::new("x"))(errno.into());
         assert!(matches!(
             sorted(rustix::io::Errno::NOSPC),
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_was_cut_short_says_nothing_of_its_disk() {
+    fn a_truncated_file_is_not_a_disk_failure() {
         let failing = |source: io::Error| StorageError::io("read", Path::new("x"))(source).is_failing_disk();
         assert!(failing(rustix::io::Errno::IO.into()) && failing(rustix::io::Errno::ROFS.into()));
         assert!(!failing(io::ErrorKind::UnexpectedEof.into()) && !failing(io::ErrorKind::NotFound.into()));

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn hints_are_there_after_a_restart() {
+    fn high_watermarks_survive_a_restart() {
         let dir = tempfile::tempdir().expect("temp dir");
         let path = dir.path().join("hints");
         let store = PersistentHighWatermarkCache::open(&path).expect("open");
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_store_is_begun_again() {
+    fn a_damaged_store_is_recreated() {
         let dir = tempfile::tempdir().expect("temp dir");
         let path = dir.path().join("hints");
         let store = PersistentHighWatermarkCache::open(&path).expect("open");
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_store_of_another_format_is_begun_again() {
+    fn a_store_of_another_format_is_recreated() {
         let dir = tempfile::tempdir().expect("temp dir");
         let path = dir.path().join("hints");
         let store = PersistentHighWatermarkCache::open(&path).expect("open");

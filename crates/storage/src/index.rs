@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_end_where_batches_do() {
+    fn reads_end_at_batch_boundaries() {
         let (indexes, size) = ten_batches();
         let batch = size / 10;
         let end = |position, limit, upper| indexes.read_end(position, limit, size, Offset(upper));
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn there_is_always_something_to_read() {
+    fn a_read_range_is_never_empty() {
         let (indexes, size) = ten_batches();
         let batch = size / 10;
         assert_eq!(

@@ -492,7 +492,7 @@ mod tests {
 
     /// A reader may hold on to a segment that was truncated away, while a new one of its name is written.
     #[test]
-    fn nobody_writes_the_index_files_of_a_segment_that_is_gone() {
+    fn indexes_of_a_removed_segment_are_never_written() {
         let dir = tempfile::tempdir().expect("a folder");
         let segment = sealed(&dir);
         segment.close();
@@ -502,7 +502,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_but_its_writer_writes_the_index_files_of_an_active_segment() {
+    fn only_the_writer_writes_the_indexes_of_an_active_segment() {
         let dir = tempfile::tempdir().expect("a folder");
         let segment = sealed(&dir);
         segment.set_indexes(SegmentIndexes::new(Offset(7), 4096));

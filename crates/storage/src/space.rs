@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_are_rejected_below_the_reserve_and_taken_again_well_above_it() {
+    fn produce_is_rejected_below_the_reserve_and_resumes_well_above_it() {
         let space = FreeSpaceMonitor::default();
         assert_eq!((space.room(), space.spare_bytes()), (SpaceLevel::Ample, u64::MAX));
         for (usable, changes, room) in [
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_disk_keeps_a_share_and_a_set_reserve_counts_at_once() {
+    fn a_small_disk_reserves_a_fraction_and_a_new_reserve_applies_at_once() {
         let space = FreeSpaceMonitor::default();
         let small = DirectorySpace {
             total_bytes: 1000,

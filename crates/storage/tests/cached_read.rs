@@ -80,7 +80,7 @@ fn filled() -> Option<TestLog> {
 }
 
 #[test]
-fn after_a_restart_bytes_are_verified_before_they_are_sent_unseen() {
+fn after_a_restart_bytes_are_verified_before_a_zero_copy_send() {
     let Some(test) = filled() else { return };
     test.close(true).expect("closed");
     let (test, _) = test.reopen(clean(0));
@@ -112,7 +112,7 @@ fn after_a_restart_bytes_are_verified_before_they_are_sent_unseen() {
 }
 
 #[test]
-fn what_was_truncated_meanwhile_is_neither_found_nor_sent() {
+fn concurrently_truncated_bytes_are_neither_found_nor_sent() {
     let Some(test) = filled() else { return };
     let log = Arc::new(test.log);
     let (prepared, mut range) = (log.cached_read(ALL).expect("prepared"), in_file(&log));
@@ -129,7 +129,7 @@ fn what_was_truncated_meanwhile_is_neither_found_nor_sent() {
 }
 
 #[test]
-fn a_range_keeps_no_file_open_and_goes_on_after_a_plain_read() {
+fn a_range_holds_no_file_open_and_continues_after_a_plain_read() {
     let Some(test) = filled() else { return };
     let log = Arc::new(test.log);
     let (expected, mut range) = (read(&log, 0).bytes, in_file(&log));

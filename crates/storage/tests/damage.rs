@@ -65,7 +65,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_tail_cut_anywhere_loses_the_cut_batches_only(cut: prop::sample::Index, garbage in 0..3_u8) {
+    fn a_truncated_tail_loses_only_the_truncated_batches(cut: prop::sample::Index, garbage in 0..3_u8) {
         let (log, path, bytes) = written();
         let cut = cut.index(bytes.len() + 1);
         let mut torn = bytes[..cut].to_vec();
@@ -100,7 +100,7 @@ proptest! {
     }
 
     #[test]
-    fn a_flipped_bit_above_the_recovery_point_is_cut_and_reported(at: prop::sample::Index, bit in 0..8_u8) {
+    fn a_flipped_bit_above_the_recovery_point_is_truncated_and_reported(at: prop::sample::Index, bit in 0..8_u8) {
         let (log, path, mut bytes) = written();
         let at = at.index(bytes.len());
         let layout = layout(&bytes);
@@ -132,7 +132,7 @@ proptest! {
     }
 
     #[test]
-    fn foreign_bytes_in_place_of_any_file_never_panic(
+    fn arbitrary_bytes_in_any_file_never_panic(
         kind in 0..4_usize, garbage in proptest::collection::vec(any::<u8>(), 0..300),
     ) {
         let (log, path, _) = written();
@@ -158,7 +158,7 @@ fn read_all_until_error(log: &TestLog, from: i64) -> i64 {
 }
 
 #[test]
-fn damage_below_the_recovery_point_is_an_error_not_a_cut() {
+fn corruption_below_the_recovery_point_is_an_error_not_a_truncation() {
     let (log, path, mut bytes) = written();
     let second = layout(&bytes)[1];
     // The length of a synced batch.
@@ -174,7 +174,7 @@ fn damage_below_the_recovery_point_is_an_error_not_a_cut() {
 }
 
 #[test]
-fn without_a_recovery_point_only_the_last_segment_is_cut() {
+fn without_a_recovery_point_only_the_last_segment_is_truncated() {
     let (log, _, _) = written();
     let (first, mut bytes) = segment_files(&log).swap_remove(0);
     bytes[70] ^= 1;
@@ -199,7 +199,7 @@ fn layout_base(path: &std::path::Path) -> i64 {
 }
 
 #[test]
-fn damage_before_later_segments_takes_them_along_and_is_a_loss() {
+fn corruption_drops_the_later_segments_and_is_reported_as_loss() {
     let (log, ..) = written();
     let files = segment_files(&log);
     let (path, mut bytes) = files[1].clone();
@@ -217,7 +217,7 @@ fn damage_before_later_segments_takes_them_along_and_is_a_loss() {
 }
 
 #[test]
-fn zeroes_behind_the_last_batch_were_never_written() {
+fn zeroes_after_the_last_batch_are_a_torn_write() {
     let (log, path, mut bytes) = written();
     bytes.extend([0; 5000]);
     fs::write(&path, &bytes).expect("damage");
@@ -248,7 +248,7 @@ fn a_log_without_its_files_is_a_loss() {
 }
 
 #[test]
-fn an_index_that_lies_leads_nobody_astray() {
+fn a_wrong_index_does_not_cause_wrong_reads() {
     let (log, ..) = written();
     for (path, bytes) in segment_files(&log) {
         let index = path.with_extension("index");
@@ -272,7 +272,7 @@ fn an_index_that_lies_leads_nobody_astray() {
 }
 
 #[test]
-fn missing_indexes_come_back() {
+fn missing_indexes_are_rebuilt() {
     let (log, ..) = written();
     log.close(true).expect("close");
     for (path, _) in segment_files(&log) {

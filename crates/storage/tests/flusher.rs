@@ -37,7 +37,7 @@ fn shared_log() -> (tempfile::TempDir, Arc<Log>) {
 }
 
 #[test]
-fn everybody_is_told_what_is_durable() {
+fn all_listeners_get_the_durable_offset() {
     let flusher = Flusher::new(2).expect("threads");
     let logs: Vec<_> = (0..5).map(|_| shared_log()).collect();
     let mut waiting = Vec::new();
@@ -76,7 +76,7 @@ impl FlushListener for Again {
 }
 
 #[test]
-fn a_listener_may_ask_again_and_own_the_flusher() {
+fn a_listener_may_request_again_and_own_the_flusher() {
     let (_dir, log) = shared_log();
     lead(&log, batch(1, 10), 0);
     let flusher = Arc::new(Flusher::new(1).expect("thread"));
@@ -92,7 +92,7 @@ fn a_listener_may_ask_again_and_own_the_flusher() {
 }
 
 #[test]
-fn a_shutdown_answers_what_waits_and_rejects_what_comes() {
+fn shutdown_completes_pending_requests_and_rejects_new_ones() {
     let (_dir, log) = shared_log();
     let flusher = Flusher::new(1).expect("thread");
     let (told, receiver) = listener();
@@ -105,7 +105,7 @@ fn a_shutdown_answers_what_waits_and_rejects_what_comes() {
 }
 
 #[test]
-fn a_closed_log_says_so() {
+fn flushing_a_closed_log_fails() {
     let (_dir, log) = shared_log();
     log.close(true).expect("close");
     let flusher = Flusher::new(1).expect("thread");

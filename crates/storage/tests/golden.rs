@@ -20,7 +20,7 @@ fn unhex(text: &str) -> Vec<u8> {
 }
 
 #[test]
-fn the_files_of_a_segment_are_kafkas() {
+fn segment_files_match_the_kafka_format() {
     let dir = tempfile::tempdir().expect("temp dir");
     let path = dir.path().join("letters-0");
     let config = LogConfig {
@@ -86,7 +86,7 @@ fn the_files_of_a_segment_are_kafkas() {
 }
 
 #[test]
-fn a_directory_of_kafkas_opens() {
+fn a_partition_directory_written_by_kafka_opens() {
     let dir = tempfile::tempdir().expect("temp dir");
     let bytes = unhex(&[FIRST_BATCH, SECOND_BATCH].concat());
     fs::write(dir.path().join("00000000000000000100.log"), bytes).expect("write");

@@ -13,7 +13,7 @@ use storage::{
 use support::*;
 
 #[test]
-fn a_leader_places_batches_and_readers_see_them_whole() {
+fn a_leader_assigns_offsets_and_readers_see_whole_batches() {
     let log = TestLog::new(LogConfig::default());
     let first = lead(&log, batch(3, 10), 5);
     assert_eq!(
@@ -53,7 +53,7 @@ fn a_leader_places_batches_and_readers_see_them_whole() {
 }
 
 #[test]
-fn durable_is_what_was_flushed() {
+fn the_durable_offset_advances_with_flushes() {
     let log = TestLog::new(LogConfig::default());
     lead(&log, batch(3, 10), 0);
     assert_eq!(
@@ -86,7 +86,7 @@ fn durable_is_what_was_flushed() {
 }
 
 #[test]
-fn a_log_in_the_page_cache_is_written_behind_its_end() {
+fn a_log_without_fsync_on_ack_is_flushed_in_the_background() {
     let log = TestLog::new(LogConfig {
         flush_messages: u64::MAX,
         ..LogConfig::default()
@@ -99,7 +99,7 @@ fn a_log_in_the_page_cache_is_written_behind_its_end() {
 }
 
 #[test]
-fn a_follower_takes_only_what_follows() {
+fn a_follower_accepts_only_batches_after_its_log_end() {
     let log = TestLog::new(LogConfig::default());
     log.append_as_follower(placed(0, 1, 3, 5)).expect("append");
     let info = log
@@ -157,7 +157,7 @@ fn segments_roll_and_reads_cross_them() {
 }
 
 #[test]
-fn truncation_takes_whole_batches_and_bumps_the_generation() {
+fn truncation_removes_whole_batches_and_bumps_the_generation() {
     let log = TestLog::new(small());
     for epoch in 0..20 {
         lead(&log, batch(3, 40), epoch);
@@ -222,7 +222,7 @@ fn epochs_end_where_the_next_begins() {
 }
 
 #[test]
-fn a_repeated_batch_is_responded_with_its_offsets() {
+fn a_duplicate_batch_gets_its_original_offsets() {
     let log = TestLog::new(LogConfig::default());
     for sequence in 0..3 {
         lead(&log, sequenced(9, 0, sequence), 1);
@@ -269,7 +269,7 @@ fn a_repeated_batch_is_responded_with_its_offsets() {
 }
 
 #[test]
-fn the_leaders_clock_renews_the_checksum() {
+fn log_append_time_recomputes_the_checksum() {
     let log = TestLog::new(LogConfig::default());
     let append = LeaderAppend {
         batches: batch(2, 10),
@@ -293,7 +293,7 @@ fn the_leaders_clock_renews_the_checksum() {
 }
 
 #[test]
-fn the_start_moves_and_whole_segments_go() {
+fn advancing_the_log_start_deletes_whole_segments() {
     let log = TestLog::new(small());
     for _ in 0..40 {
         lead(&log, batch(1, 100), 1);
@@ -346,7 +346,7 @@ fn a_clean_close_needs_no_scan() {
 }
 
 #[test]
-fn time_finds_the_first_record_at_or_after_it() {
+fn timestamp_lookup_finds_the_first_record_at_or_after_it() {
     let log = TestLog::new(small());
     for i in 0..60_i64 {
         lead(&log, valued("x", 1000 + 10 * (i ^ 1)), 7);
@@ -371,7 +371,7 @@ fn time_finds_the_first_record_at_or_after_it() {
 
 /// DeleteRecords may have taken the newest record, inside a segment, and inside a batch.
 #[test]
-fn the_newest_record_is_one_that_is_still_there() {
+fn max_timestamp_ignores_deleted_records() {
     let log = TestLog::new(LogConfig {
         index_interval_bytes: 1,
         ..LogConfig::default()

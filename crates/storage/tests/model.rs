@@ -342,7 +342,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 96, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_log_is_a_list_of_batches(steps in proptest::collection::vec(step(), 1..60)) {
+    fn the_log_matches_a_model_list_of_batches(steps in proptest::collection::vec(step(), 1..60)) {
         run(steps);
     }
 }

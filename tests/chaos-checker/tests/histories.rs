@@ -143,13 +143,13 @@ fn acknowledged(history: &[Entry]) -> Vec<u64> {
 
 proptest! {
     #[test]
-    fn a_log_that_behaves_is_never_accused(steps in prop::collection::vec(step(), 0..120)) {
+    fn a_correct_log_has_no_anomalies(steps in prop::collection::vec(step(), 0..120)) {
         let (history, _) = play(&steps);
         prop_assert_eq!(check(&history, Rules::IDEMPOTENT).anomalies, vec![]);
     }
 
     #[test]
-    fn one_acknowledged_value_taken_away_is_always_missed(
+    fn a_removed_acknowledged_value_is_always_detected(
         steps in prop::collection::vec(step(), 1..120),
         which in any::<Index>(),
     ) {
@@ -167,7 +167,7 @@ proptest! {
     }
 
     #[test]
-    fn a_value_exchanged_at_the_end_is_always_noticed(
+    fn a_value_replaced_at_the_end_is_always_detected(
         steps in prop::collection::vec(step(), 1..120),
         which in any::<Index>(),
     ) {
@@ -184,7 +184,7 @@ proptest! {
     }
 
     #[test]
-    fn a_history_survives_its_lines(steps in prop::collection::vec(step(), 0..60)) {
+    fn a_history_round_trips_through_json_lines(steps in prop::collection::vec(step(), 0..60)) {
         let (history, _) = play(&steps);
         let text: String = history.iter().map(|entry| entry.to_line() + "\n").collect();
         prop_assert_eq!(read_history(text.as_bytes()).expect("what was written is read"), history);

@@ -202,13 +202,13 @@ fn kinds(history: &[Entry]) -> Vec<&'static str> {
 
 proptest! {
     #[test]
-    fn a_log_that_behaves_is_never_accused(steps in prop::collection::vec(step(), 0..120)) {
+    fn a_correct_log_has_no_anomalies(steps in prop::collection::vec(step(), 0..120)) {
         let history = World::play(&steps).end();
         prop_assert_eq!(check(&history, Rules::IDEMPOTENT).anomalies, vec![]);
     }
 
     #[test]
-    fn a_key_that_one_holder_loses_is_always_missed(
+    fn a_key_lost_by_one_replica_is_always_detected(
         steps in prop::collection::vec(step(), 1..120),
         holder in 0..HOLDERS.len(),
         which in any::<Index>(),
@@ -224,7 +224,7 @@ proptest! {
     }
 
     #[test]
-    fn an_acknowledged_key_that_everybody_loses_is_always_missed(
+    fn an_acknowledged_key_lost_by_all_replicas_is_always_detected(
         steps in prop::collection::vec(step(), 1..120),
     ) {
         let mut world = World::play(&steps);
@@ -236,7 +236,7 @@ proptest! {
     }
 
     #[test]
-    fn a_version_exchanged_in_one_holder_is_always_noticed(
+    fn a_version_replaced_in_one_replica_is_always_detected(
         steps in prop::collection::vec(step(), 1..120),
         holder in 0..HOLDERS.len(),
         which in any::<Index>(),

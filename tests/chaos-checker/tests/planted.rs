@@ -89,7 +89,7 @@ fn finds(history: &[Entry], expected: &[&str]) {
 }
 
 #[test]
-fn a_sound_history_has_no_anomaly() {
+fn a_correct_history_has_no_anomalies() {
     let mut history = three();
     // Unknown and read: it was committed. Unknown and not read: it was not.
     history.extend(unknown(103));
@@ -112,7 +112,7 @@ fn a_sound_history_has_no_anomaly() {
 }
 
 #[test]
-fn offsets_that_nobody_ever_saw_are_no_skip() {
+fn offsets_that_no_reader_saw_are_not_skips() {
     let mut history: Vec<_> = acknowledged(100, 0).into_iter().collect();
     history.extend(acknowledged(101, 7));
     history.extend([polled(&[(0, 100), (7, 101)]), at_the_end(&[(0, 100), (7, 101)])]);
@@ -120,7 +120,7 @@ fn offsets_that_nobody_ever_saw_are_no_skip() {
 }
 
 #[test]
-fn an_acknowledged_value_that_readers_passed_is_a_lost_write() {
+fn an_acknowledged_value_that_readers_skipped_is_a_lost_write() {
     let mut history = three();
     history.push(at_the_end(&[THREE[0], THREE[2]]));
     // The reader who passed it saw the gap too.
@@ -128,7 +128,7 @@ fn an_acknowledged_value_that_readers_passed_is_a_lost_write() {
 }
 
 #[test]
-fn an_acknowledged_tail_that_is_gone_is_unseen() {
+fn a_missing_acknowledged_tail_is_reported_as_unseen() {
     let mut history = three();
     history.push(at_the_end(&THREE[..2]));
     finds(&history, &["unseen"]);
@@ -146,7 +146,7 @@ fn an_acknowledgement_without_an_offset_must_be_kept_too() {
 }
 
 #[test]
-fn what_was_shown_and_is_gone_has_vanished_whatever_its_sender_knew() {
+fn a_value_that_was_read_and_is_gone_is_reported_as_vanished() {
     let mut history = three();
     history.extend(unknown(103));
     history.extend([
@@ -168,7 +168,7 @@ fn an_overwritten_record_is_an_inconsistent_offset_and_a_loss() {
 }
 
 #[test]
-fn two_readers_that_see_different_values_at_an_offset_are_noticed() {
+fn different_values_at_one_offset_are_detected() {
     let mut history = three();
     history.extend(unknown(103));
     history.extend([polled(&[(2, 103)]), assigned(), at_the_end(&THREE)]);
@@ -185,7 +185,7 @@ fn a_value_at_two_offsets_is_a_duplicate_unless_retries_may_double() {
 }
 
 #[test]
-fn a_duplicate_of_a_producer_that_gave_something_up_is_counted() {
+fn a_duplicate_after_a_failed_send_is_counted() {
     let mut history = three();
     history.extend(refused(103));
     history.push(at_the_end(&[THREE[0], THREE[1], THREE[2], (3, 101)]));
@@ -209,7 +209,7 @@ fn a_value_that_nobody_sent_is_a_phantom() {
 }
 
 #[test]
-fn a_reader_that_is_not_given_a_record_was_made_to_skip() {
+fn a_record_withheld_from_a_reader_is_a_skip() {
     let mut history = three();
     history.extend([polled(&THREE[..1]), polled(&THREE[2..]), at_the_end(&THREE)]);
     finds(&history, &["poll-skip"]);
@@ -220,7 +220,7 @@ fn a_reader_that_is_not_given_a_record_was_made_to_skip() {
 }
 
 #[test]
-fn a_reader_that_is_thrown_back_is_noticed_and_one_that_goes_back_is_not() {
+fn an_unrequested_rewind_is_detected_but_a_seek_is_not() {
     let mut history = three();
     history.extend([polled(&THREE), polled(&THREE[1..]), at_the_end(&THREE)]);
     finds(&history, &["nonmonotonic-poll"]);
@@ -235,7 +235,7 @@ fn a_reader_that_is_thrown_back_is_noticed_and_one_that_goes_back_is_not() {
 }
 
 #[test]
-fn acknowledgements_out_of_the_order_of_sending_are_noticed() {
+fn acknowledgements_out_of_send_order_are_detected() {
     let mut history: Vec<_> = acknowledged(101, 1).into_iter().collect();
     history.extend(acknowledged(100, 0));
     history.push(at_the_end(&THREE[..2]));
@@ -244,14 +244,14 @@ fn acknowledgements_out_of_the_order_of_sending_are_noticed() {
 }
 
 #[test]
-fn a_history_without_its_end_proves_nothing() {
+fn a_history_without_final_reads_is_inconclusive() {
     let mut history = three();
     history.push(polled(&THREE));
     finds(&history, &["no-final-read"]);
 }
 
 #[test]
-fn a_malformed_line_is_named() {
+fn a_malformed_line_is_reported() {
     let history = three();
     let text = format!("{}\n\n{{\"at_ms\":1}}\n", history[0].to_line());
     let error = read_history(text.as_bytes()).expect_err("the third line is no entry");
@@ -269,7 +269,7 @@ fn together(outcome: &Outcome) -> Vec<Entry> {
 }
 
 #[test]
-fn a_transaction_is_there_as_a_whole_or_not_at_all() {
+fn a_transaction_is_atomic() {
     let unknown = Outcome::Unknown {
         error: "nobody answered".to_owned(),
     };
@@ -286,7 +286,7 @@ fn a_transaction_is_there_as_a_whole_or_not_at_all() {
 }
 
 #[test]
-fn nothing_of_an_aborted_transaction_is_read() {
+fn aborted_records_are_never_read() {
     let aborted = Outcome::Refused {
         error: ABORTED.to_owned(),
     };

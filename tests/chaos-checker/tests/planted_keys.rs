@@ -162,7 +162,7 @@ fn finds(history: &[Entry], expected: &[&str]) {
 }
 
 #[test]
-fn a_sound_history_has_no_anomaly() {
+fn a_correct_history_has_no_anomalies() {
     let mut history = six();
     // Unknown and read: it was committed. Unknown and not read: it was not.
     history.extend(sent(PRODUCER, 4, 1, false, unknown()));
@@ -192,7 +192,7 @@ fn a_deleted_key_may_be_gone_with_its_tombstone() {
 }
 
 #[test]
-fn a_key_that_is_gone_is_lost() {
+fn a_missing_key_is_reported_as_lost() {
     let lost = ["key-lost", "key-lost", "key-lost"];
     finds(&end_with(&[KEY_1, LAST]), &lost);
     assert!(validate(&end_with(&[KEY_1, LAST])).has_loss());
@@ -204,7 +204,7 @@ fn a_key_that_is_gone_is_lost() {
 }
 
 #[test]
-fn a_key_that_somebody_was_given_and_that_is_gone_is_lost_whatever_its_sender_knew() {
+fn a_key_that_was_read_and_is_gone_is_lost_even_if_unacknowledged() {
     let mut history = six();
     history.extend(sent(PRODUCER, 4, 1, false, unknown()));
     history.push(polled(&[value(6, 4, 1)]));
@@ -246,7 +246,7 @@ fn an_acknowledgement_without_an_offset_must_be_kept_too() {
 }
 
 #[test]
-fn a_deleted_key_that_is_there_again_is_noticed() {
+fn a_resurrected_key_is_detected() {
     let history = end_where_replica_2_has(&[KEY_2, KEY_1, value(3, 3, 1), LAST]);
     finds(&history, &["key-resurrected", "key-diverged"]);
     // Where a replica was away for longer than tombstones are kept, it never heard of it.
@@ -262,7 +262,7 @@ fn a_deleted_key_that_is_there_again_is_noticed() {
 }
 
 #[test]
-fn only_a_tombstone_that_may_have_come_last_excuses_that_a_key_is_gone() {
+fn a_missing_key_needs_a_tombstone_that_may_have_been_last() {
     let gone_with = |tombstone: [Entry; 2]| {
         let mut history = six();
         history.extend(tombstone);
@@ -291,7 +291,7 @@ fn only_a_tombstone_that_may_have_come_last_excuses_that_a_key_is_gone() {
 }
 
 #[test]
-fn a_key_that_goes_back_is_noticed() {
+fn a_key_version_regression_is_detected() {
     let mut history = six();
     end(&mut history, &[value(6, 1, 1)]);
     finds(&history, &["key-went-back"]);
@@ -313,7 +313,7 @@ fn a_key_that_goes_back_is_noticed() {
 }
 
 #[test]
-fn a_producer_that_gave_something_up_may_send_a_key_again() {
+fn a_producer_may_resend_a_key_after_a_failed_send() {
     let mut history = six();
     history.extend(sent(PRODUCER, 4, 1, false, timed_out()));
     end(&mut history, &[value(6, 1, 1)]);
@@ -322,7 +322,7 @@ fn a_producer_that_gave_something_up_may_send_a_key_again() {
 }
 
 #[test]
-fn what_a_process_that_has_ended_had_on_its_way_may_come_late_unless_it_was_told() {
+fn in_flight_writes_of_a_dead_process_may_arrive_late_unless_resolved() {
     let late = |outcome| {
         let mut history: Vec<_> = sent(ANOTHER, 1, 0, false, outcome).into();
         history.extend(six());
@@ -335,7 +335,7 @@ fn what_a_process_that_has_ended_had_on_its_way_may_come_late_unless_it_was_told
 }
 
 #[test]
-fn what_nobody_sent_so_is_a_phantom() {
+fn a_write_that_was_never_sent_is_a_phantom() {
     let with = |more: KeyRecord| {
         let mut history = six();
         history.extend(sent(PRODUCER, 4, 1, false, unknown()));
@@ -351,7 +351,7 @@ fn what_nobody_sent_so_is_a_phantom() {
 }
 
 #[test]
-fn an_offset_with_two_writes_is_noticed() {
+fn two_writes_at_one_offset_are_detected() {
     let mut history = end_where_replica_2_has(&[value(1, 4, 1), KEY_1, LAST]);
     history.extend(sent(PRODUCER, 4, 1, false, unknown()));
     // It stands where key 2 stood, which replica 2 has no more.
@@ -360,7 +360,7 @@ fn an_offset_with_two_writes_is_noticed() {
 }
 
 #[test]
-fn a_reader_that_is_not_given_a_last_value_was_made_to_skip() {
+fn a_last_value_withheld_from_a_reader_is_a_skip() {
     let with = |polls: &[Entry]| {
         let mut history = six();
         history.extend_from_slice(polls);
@@ -374,7 +374,7 @@ fn a_reader_that_is_not_given_a_last_value_was_made_to_skip() {
 }
 
 #[test]
-fn a_reader_that_is_thrown_back_is_noticed_and_one_that_goes_back_is_not() {
+fn an_unrequested_rewind_is_detected_but_a_seek_is_not() {
     let with = |polls: &[Entry]| {
         let mut history = six();
         history.extend_from_slice(polls);
@@ -393,7 +393,7 @@ fn a_reader_that_is_thrown_back_is_noticed_and_one_that_goes_back_is_not() {
 }
 
 #[test]
-fn replicas_that_do_not_agree_are_noticed_where_nobody_knows_who_is_right() {
+fn replica_disagreement_is_detected_even_if_both_are_plausible() {
     let mut history = end_where_replica_2_has(&[KEY_2, KEY_1, LAST, value(6, 2, 2)]);
     history.extend(sent(PRODUCER, 2, 2, false, unknown()));
     finds(&history, &["key-diverged"]);
@@ -403,7 +403,7 @@ fn replicas_that_do_not_agree_are_noticed_where_nobody_knows_who_is_right() {
 }
 
 #[test]
-fn a_log_that_was_never_cleaned_proves_nothing() {
+fn a_log_that_was_never_compacted_is_inconclusive() {
     let all = [value(0, 1, 1), KEY_2, KEY_1, value(3, 3, 1), KEY_3, LAST];
     finds(&end_where_replica_2_has(&all), &["not-compacted"]);
     // Nor does one in which there is nothing to clean.
@@ -414,7 +414,7 @@ fn a_log_that_was_never_cleaned_proves_nothing() {
 }
 
 #[test]
-fn a_history_without_its_end_proves_nothing() {
+fn a_history_without_final_reads_is_inconclusive() {
     let mut history = six();
     history.push(held(Holder::Clients, &[KEY_2, KEY_1, LAST]));
     finds(&history, &["key-no-final-read"]);

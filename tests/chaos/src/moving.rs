@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_wants_every_set_of_replicas_that_is_large_enough() {
+    fn a_seed_targets_every_large_enough_replica_set() {
         let requested_changes = |seed| -> Vec<_> {
             let mut random = Random::new(seed);
             (0..400).map(|_| replicas(&mut random, 4)).collect()

@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_sent_is_what_is_read() {
+    fn payloads_round_trip() {
         for value in [0, value(1, 0), value(u32::MAX, u32::MAX)] {
             for padding in [0, 1, 500] {
                 assert_eq!(decode(&encode(value, padding)), Some(value));
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_read_where_all_parts_of_its_record_agree() {
+    fn a_key_is_parsed_only_if_all_parts_of_its_record_agree() {
         let (key, value) = (encode_key(7), encode(3, 10));
         let header = |name, text| (name, Some(text));
         let version = || [header(VERSION_BYTES, &b"3"[..])].into_iter();
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_sent_is_no_value() {
+    fn unknown_payloads_are_not_parsed_as_values() {
         for bytes in [&b""[..], b"12", b" ", b"x .", b"12 .x", b"-1 "] {
             assert_eq!(decode(bytes), None);
         }

@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_changes_everything_there_is() {
+    fn seeds_vary_every_setting() {
         let changes = |seed| -> Vec<_> {
             let mut random = Random::new(seed);
             (0..200).map(|_| change(&mut random)).collect()

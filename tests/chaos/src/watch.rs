@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_is_away_until_it_is_seen_in_sync_again() {
+    fn a_replica_counts_as_out_until_it_is_seen_in_sync_again() {
         let (mut away, start) = (Away::default(), Instant::now());
         let after = |seconds| start + Duration::from_secs(seconds);
         away.look(after(0), &state(&[1, 2]), 2);
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn what_each_process_has_cleaned_is_added_up() {
+    fn compaction_counts_are_summed_over_processes() {
         let mut cleanings = Cleanings::default();
         for (count, total) in [(0, 0), (3, 3), (5, 5), (2, 7), (2, 7)] {
             cleanings.look(&format!("# TYPE x counter\n{CLEANER_RUNS_TOTAL} {count}\n"));

@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_stay_in_their_partition_and_their_versions_rise_over_all_lives() {
+    fn keys_keep_their_partition_and_versions_increase_across_restarts() {
         let (mut work, mut random) = (Keys::new(2, 100..140), Random::new(1));
         let mut last = std::collections::BTreeMap::new();
         let mut tombstones = 0;

@@ -160,7 +160,7 @@ fn request(tp: TopicPartition, change: &AlterIsr) -> AlterPartitionsRequest {
 }
 
 #[test]
-fn what_an_eligible_replica_lacks_is_not_acknowledged_by_the_old_minimum() {
+fn records_that_an_elr_member_lacks_are_not_acknowledged_under_the_old_min_isr() {
     let tp = TopicPartition::new(TopicId::random(), PartitionIndex(0));
     let before = cluster(tp);
     let log = LogView {

@@ -24,7 +24,7 @@ fn first_violation(
 /// With the ISR check disabled the same seeds must show a loss.
 #[test]
 #[cfg_attr(feature = "unsafe-no-isr-check", should_panic(expected = "again:"))]
-fn seeds_hold() {
+fn default_seeds_keep_all_invariants() {
     if let Some((_, what)) = first_violation(0..100, None) {
         panic!("{what}");
     }
@@ -32,7 +32,7 @@ fn seeds_hold() {
 
 /// From here on, half of the seeds exchange replicas too.
 #[test]
-fn seeds_that_reassign_partitions_hold() {
+fn seeds_with_reassignments_keep_all_invariants() {
     if let Some((_, what)) = first_violation(100..125, None) {
         panic!("{what}");
     }
@@ -40,7 +40,7 @@ fn seeds_that_reassign_partitions_hold() {
 
 /// From here on, a third of the seeds have the balancer, a broker that joins, and one that is lost for good.
 #[test]
-fn seeds_that_heal_by_themselves_hold() {
+fn seeds_with_automatic_rebuilding_keep_all_invariants() {
     let mut counts = Counts::default();
     // In 1210, the move of a replica ends just before the last look.
     for seed in (125..150).chain([1210]) {
@@ -57,7 +57,7 @@ fn seeds_that_heal_by_themselves_hold() {
 
 /// From 150 on, odd seeds add retention, lagging metadata, unregistering, voter changes and both recovery commands.
 #[test]
-fn seeds_with_operator_commands_hold() {
+fn seeds_with_operator_commands_keep_all_invariants() {
     let mut counts = Counts::default();
     // In 193, a returning follower has diverged records below the leader's log start.
     for seed in (151..=193).step_by(2) {
@@ -94,13 +94,13 @@ fn is_found_by_seed(seed: u64, mutation: Mutation, invariant: &str) {
 
 /// The quorum is recovered without the brokers that know of a new topic.
 #[test]
-fn removing_a_copy_that_the_metadata_does_not_know_is_found() {
+fn detects_removal_of_a_replica_unknown_to_the_metadata() {
     is_found_by_seed(213, Mutation::RemovesUnassignedCopies, "RemovalLosesNothing");
 }
 
 /// A stale replica is recovered as leader, and a replica that retention has emptied comes back.
 #[test]
-fn joining_the_isr_without_the_start_of_the_log_is_found() {
+fn detects_joining_the_isr_without_the_log_start() {
     is_found_by_seed(185, Mutation::IgnoresFollowerLogStart, "IsrHoldsWholeLog");
 }
 
@@ -121,12 +121,12 @@ fn is_found(mutation: Mutation, by: &[&str]) {
 }
 
 #[test]
-fn acknowledging_what_is_not_on_disk_is_found() {
+fn detects_acknowledging_unflushed_records() {
     is_found(Mutation::AcksUnsynced, &["LeaderCandidateCompleteness"]);
 }
 
 #[test]
-fn a_follower_that_does_not_truncate_is_found() {
+fn detects_a_follower_that_does_not_truncate() {
     is_found(
         Mutation::SkipsTruncation,
         &["LeaderCandidateCompleteness", "LogMatching"],
@@ -134,12 +134,12 @@ fn a_follower_that_does_not_truncate_is_found() {
 }
 
 #[test]
-fn a_wiped_disk_that_rejoins_as_if_it_had_its_data_is_found() {
+fn detects_a_wiped_disk_rejoining_as_in_sync() {
     is_found(Mutation::KeepsDirectory, &["LeaderCandidateCompleteness"]);
 }
 
 #[test]
-fn acknowledging_without_the_in_sync_replicas_is_found() {
+fn detects_acknowledging_without_the_isr() {
     is_found(
         Mutation::AcksAlone,
         &[
@@ -151,12 +151,12 @@ fn acknowledging_without_the_in_sync_replicas_is_found() {
 }
 
 #[test]
-fn appending_what_a_producer_repeats_is_found() {
+fn detects_appending_producer_duplicates() {
     is_found(Mutation::ForgetsSequences, &["Idempotence"]);
 }
 
 #[test]
-fn appending_while_a_copy_is_being_noted_is_found() {
+fn detects_appending_during_a_log_dir_swap() {
     is_found(
         Mutation::AppendsWhileAsking,
         &["LeaderCandidateCompleteness", "LeaderCompleteness", "LogMatching"],
@@ -164,7 +164,7 @@ fn appending_while_a_copy_is_being_noted_is_found() {
 }
 
 #[test]
-fn sending_what_another_leader_wrote_is_found() {
+fn detects_sending_another_leaders_records() {
     is_found(
         Mutation::ReadsAnotherHistory,
         &["LeaderCandidateCompleteness", "LeaderCompleteness", "LogMatching"],
@@ -172,7 +172,7 @@ fn sending_what_another_leader_wrote_is_found() {
 }
 
 #[test]
-fn a_smaller_isr_with_the_old_minimum_is_found() {
+fn detects_a_shrunk_isr_with_the_old_min_isr() {
     is_found(
         Mutation::AdoptsResponses,
         &["LeaderCandidateCompleteness", "ReplicationQuorumSuperset"],
@@ -180,12 +180,12 @@ fn a_smaller_isr_with_the_old_minimum_is_found() {
 }
 
 #[test]
-fn leading_by_an_image_from_before_the_resignation_is_found() {
+fn detects_leading_from_an_image_older_than_the_resignation() {
     is_found(Mutation::LeadsByOldImages, &["LeaderHasLease"]);
 }
 
 #[test]
-fn deciding_on_what_was_rejected_is_found() {
+fn detects_building_on_a_rejected_proposal() {
     is_found(Mutation::Unnumbered, &["NothingRefusedHasEffect"]);
 }
 
@@ -193,7 +193,7 @@ fn deciding_on_what_was_rejected_is_found() {
 /// and overtaken can never be written (KAFKA-14359, KAFKA-15591). Should this go unnoticed one day because that
 /// rule was tightened, simulated producers need their caution no more.
 #[test]
-fn a_first_batch_that_is_overtaken_is_found() {
+fn detects_a_reordered_first_batch() {
     is_found(
         Mutation::EagerProducers,
         &["Idempotence", "EventuallyWriteIsAcceptedOrRejected"],

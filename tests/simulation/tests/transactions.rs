@@ -13,7 +13,7 @@ fn first_violation(seeds: std::ops::Range<u64>, fault: Option<Fault>) -> Option<
 }
 
 #[test]
-fn seeds_hold() {
+fn default_seeds_keep_all_invariants() {
     if let Some((_, what)) = first_violation(0..30, None) {
         panic!("{what}");
     }
@@ -21,7 +21,7 @@ fn seeds_hold() {
 
 /// Seeds that have found something.
 #[test]
-fn what_was_repaired_holds() {
+fn regression_seeds_keep_all_invariants() {
     // A commit of offsets asked about its transaction, was held up, and entered the next one, which had the same epoch.
     assert_eq!(run(726, None).violation, None);
     // The same, while the partition was led by another broker in between.
@@ -29,7 +29,7 @@ fn what_was_repaired_holds() {
 }
 
 #[test]
-fn the_same_seed_is_the_same_run() {
+fn the_same_seed_gives_the_same_run() {
     for seed in 0..3 {
         assert_eq!(run(seed, None), run(seed, None), "seed {seed}");
     }
@@ -45,7 +45,7 @@ fn is_found(fault: Fault, by: &[&str]) {
 }
 
 #[test]
-fn beginning_a_transaction_without_its_coordinator_is_found() {
+fn detects_starting_a_transaction_without_verification() {
     is_found(
         Fault::NobodyAsks,
         &[
@@ -58,7 +58,7 @@ fn beginning_a_transaction_without_its_coordinator_is_found() {
 }
 
 #[test]
-fn markers_of_anybody_are_found() {
+fn detects_unfenced_markers() {
     is_found(
         Fault::MarkersUnfenced,
         &[
@@ -71,17 +71,17 @@ fn markers_of_anybody_are_found() {
 }
 
 #[test]
-fn reading_what_is_not_decided_is_found() {
+fn detects_reading_undecided_transactions() {
     is_found(Fault::ReadsUndecided, &["CommittedReadsAreFinal"]);
 }
 
 #[test]
-fn going_on_from_an_undecided_position_is_found() {
+fn detects_resuming_from_a_pending_offset() {
     is_found(Fault::UnstablePositions, &["CopiedOnce"]);
 }
 
 #[test]
-fn markers_that_a_new_coordinator_forgets_are_found() {
+fn detects_markers_that_a_new_coordinator_forgets() {
     is_found(
         Fault::MarkersForgotten,
         &["EventuallyCommits", "NoTransactionHangs"],
@@ -100,16 +100,16 @@ fn fails_only_without_the_rule(seed: u64, fault: Fault, invariant: &str) {
 }
 
 #[test]
-fn a_marker_that_a_lagging_coordinator_drops_is_found() {
+fn detects_a_marker_that_a_lagging_coordinator_drops() {
     fails_only_without_the_rule(4, Fault::UnknownMeansDeleted, "AllOrNothing");
 }
 
 #[test]
-fn a_marker_that_goes_to_the_predecessor_of_a_re_created_topic_is_found() {
+fn detects_a_marker_sent_to_the_predecessor_of_a_recreated_topic() {
     fails_only_without_the_rule(5, Fault::TopicIdsIgnored, "NoTransactionHangs");
 }
 
 #[test]
-fn a_marker_that_compaction_removes_while_a_replica_is_down_is_found() {
+fn detects_a_marker_compacted_away_while_a_replica_is_down() {
     fails_only_without_the_rule(0, Fault::RemovalIgnoresReplicas, "ReplicasAgree");
 }

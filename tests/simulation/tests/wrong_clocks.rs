@@ -7,12 +7,12 @@ fn first_violation(fault: Option<ClockFault>) -> Option<String> {
 }
 
 #[test]
-fn nothing_is_deleted_early_and_what_is_old_goes() {
+fn retention_deletes_old_records_and_never_deletes_early() {
     assert_eq!(first_violation(None), None);
 }
 
 #[test]
-fn deleting_by_wrong_clocks_is_found() {
+fn detects_deletion_by_wrong_clocks() {
     for fault in [ClockFault::DeletesByOwnClock, ClockFault::BelievesLeaps] {
         let found = first_violation(Some(fault)).unwrap_or_else(|| panic!("{fault:?} goes unnoticed"));
         println!("{fault:?}: {found}");

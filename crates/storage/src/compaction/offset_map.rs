@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn memory_is_bounded_and_the_bound_is_told() {
+    fn memory_is_bounded_and_a_full_map_says_so() {
         let mut map = OffsetMapBuilder::new(24 * 100, 0.9, u64::MAX, Offset(5));
         let mut put = 0;
         while !map.is_full() {
@@ -185,7 +185,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_is_a_map(puts in proptest::collection::vec((0..40_u8, 0..1000_i64), 0..200)) {
+        fn the_offset_map_behaves_like_a_map(puts in proptest::collection::vec((0..40_u8, 0..1000_i64), 0..200)) {
             let mut map = OffsetMapBuilder::new(24 * 50, 0.9, 1000, Offset(0));
             let mut model = HashMap::new();
             for (key, offset) in puts {

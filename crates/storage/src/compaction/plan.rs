@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn the_dirty_share_decides() {
+    fn the_dirty_ratio_triggers_compaction() {
         let sealed = segments(&[0, 10, 20, 30]);
         let config = LogConfig::default();
         let at = |dirty| assess(&sealed, &bounds(50, dirty), &config, 0);
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn young_segments_wait_and_old_ones_do_not() {
+    fn min_and_max_compaction_lag_are_respected() {
         let sealed = segments(&[0, 10, 20, 30]);
         let patient = LogConfig {
             min_compaction_lag: Duration::from_millis(80),
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_stay_within_every_bound() {
+    fn segment_groups_stay_within_all_limits() {
         let sealed = segments(&[0, 10, 20, 30]);
         let limits = |segment_bytes, segment_index_bytes| LogConfig {
             segment_bytes,

@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_known_and_has_no_survivor_is_passed_over() {
+    fn only_ranges_known_to_retain_nothing_are_skipped() {
         let survivors = RetainedOffsetSet::new(Offset(10)..Offset(20), [Offset(15)].into_iter());
         let none_in = |(start, end)| survivors.none_in(Offset(start)..Offset(end));
         assert_eq!([(10, 15), (16, 20)].map(none_in), [true; 2]);
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_range_loses_no_survivor() {
+    fn a_long_range_loses_no_retained_offset() {
         let offsets = [0, 1 << 40, i64::MAX - 1].map(Offset);
         let survivors = RetainedOffsetSet::new(Offset(0)..Offset(i64::MAX), offsets.into_iter());
         assert!(

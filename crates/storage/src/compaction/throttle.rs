@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_paid_off_at_the_rate() {
+    fn delays_follow_the_rate() {
         let throttle = IoThrottler::new(1000.0);
         let start = Instant::now();
         assert_eq!(throttle.take(300, start), Duration::ZERO, "a burst is free");
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_before_the_work_is_told_what_is_owed_and_another_rate_forgives_it() {
+    fn the_remaining_delay_is_reported_and_cleared_by_a_rate_change() {
         let throttle = IoThrottler::new(1.0);
         let now = Instant::now();
         assert_eq!(throttle.owed(now), Duration::ZERO);

@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn markers_are_known_by_their_keys() {
+    fn marker_types_are_parsed_from_their_keys() {
         assert_eq!(MarkerType::of_key(Some(&[0, 0, 0, 0])), MarkerType::Abort);
         assert_eq!(MarkerType::of_key(Some(&[0, 0, 0, 1])), MarkerType::Commit);
         assert_eq!(MarkerType::of_key(Some(&[0, 0, 0, 2])), MarkerType::Other);

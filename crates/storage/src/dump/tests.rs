@@ -166,7 +166,7 @@ fn index_entries_are_compared_with_the_log() {
 }
 
 #[test]
-fn an_empty_index_is_named_as_by_kafka() {
+fn an_empty_index_is_reported_like_kafka() {
     let dir = tempfile::tempdir().expect("temp dir");
     for kind in ["log", "index", "timeindex"] {
         fs::write(file(dir.path(), kind), b"").expect("write");
@@ -195,7 +195,7 @@ fn producers_are_printed_as_kafka_prints_them() {
 }
 
 #[test]
-fn compressed_records_are_opened() {
+fn compressed_records_are_decompressed() {
     let dir = tempfile::tempdir().expect("temp dir");
     let path = file(dir.path(), "log");
     let plain = BatchBuilder::default().build_records(&[(None, Some(b"hello"))]);
@@ -219,7 +219,7 @@ fn compressed_records_are_opened() {
 }
 
 #[test]
-fn the_end_of_a_transaction_is_named() {
+fn transaction_markers_are_described() {
     let dir = tempfile::tempdir().expect("temp dir");
     let path = file(dir.path(), "log");
     let marker = BatchBuilder {
@@ -300,7 +300,7 @@ fn a_missing_file_is_named() {
 }
 
 #[test]
-fn an_index_without_its_log_is_rejected() {
+fn an_index_without_its_log_is_an_error() {
     let dir = tempfile::tempdir().expect("temp dir");
     closed_log(dir.path());
     let log = file(dir.path(), "log");

@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn the_text_is_kafka_s() {
+    fn the_text_matches_the_kafka_format() {
         let dir = tempfile::tempdir().expect("temp dir");
         let path = dir.path().join(RECOVERY_POINTS);
         assert!(read_offsets(&path).expect("absent is no error").is_none());
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_but_the_whole_file_is_an_error() {
+    fn an_incomplete_or_malformed_file_is_an_error() {
         let dir = tempfile::tempdir().expect("temp dir");
         let path = dir.path().join(RECOVERY_POINTS);
         let bad: [&[u8]; 14] = [
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn topic_ids_are_told_by_partition() {
+    fn topic_ids_are_stored_by_partition() {
         let dir = tempfile::tempdir().expect("temp dir");
         let path = dir.path().join(TOPIC_IDS);
         let ids = BTreeMap::from([

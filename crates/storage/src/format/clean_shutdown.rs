@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_marker_is_taken_once() {
+    fn the_marker_is_consumed_when_read() {
         let dir = tempfile::tempdir().expect("temp dir");
         let dir = dir.path();
         assert_eq!(take_marker(dir).expect("take"), None);
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_marker_marks_nothing_and_is_gone() {
+    fn a_damaged_marker_is_ignored_and_removed() {
         let dir = tempfile::tempdir().expect("temp dir");
         let dir = dir.path();
         let path = dir.join(MARKER);
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_boot_is_remembered_and_an_unknown_one_is_never_the_same() {
+    fn the_boot_id_is_stored_and_an_unknown_one_never_matches() {
         let dir = tempfile::tempdir().expect("temp dir");
         assert_eq!(read_last_boot(dir.path()).expect("read"), None);
         write_last_boot(dir.path(), "b1").expect("write");

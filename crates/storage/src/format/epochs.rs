@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn an_assignment_drops_what_contradicts_it() {
+    fn assigning_an_epoch_drops_conflicting_entries() {
         let mut epochs = cache(&[(1, 0), (3, 20), (4, 30)]);
         assert!(!epochs.assign(LeaderEpoch(4), Offset(35)));
         assert!(epochs.assign(LeaderEpoch(6), Offset(20)));
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn the_text_is_kafkas() {
+    fn the_text_matches_the_kafka_format() {
         let epochs = cache(&[(0, 0), (7, 1234)]);
         assert_eq!(epochs.to_text(), "0\n2\n0 0\n7 1234\n");
         assert_eq!(EpochCache::from_text("0\n2\n0 0\n7 1234\n"), Ok(epochs));
@@ -233,7 +233,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_history_stays_in_order(steps in proptest::collection::vec((0..4_u8, 0..9_i32, 0..50_i64), 0..40)) {
+        fn epochs_stay_ordered_in_any_history(steps in proptest::collection::vec((0..4_u8, 0..9_i32, 0..50_i64), 0..40)) {
             let mut epochs = EpochCache::default();
             for (what, epoch, offset) in steps {
                 match what {
@@ -247,7 +247,7 @@ mod tests {
         }
 
         #[test]
-        fn foreign_text_never_panics(text in "[0-9 \n-]{0,60}") {
+        fn arbitrary_text_never_panics(text in "[0-9 \n-]{0,60}") {
             let _ = EpochCache::from_text(&text);
         }
     }

@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_formatted_directory_says_whose_it_is() {
+    fn a_formatted_directory_records_its_identity() {
         let dir = tempfile::tempdir().expect("temp dir");
         let dir = dir.path();
         assert_eq!(load(dir).expect("unformatted"), None);
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_foreign_directory_is_rejected_with_both_names() {
+    fn a_mismatched_directory_is_rejected_with_both_ids() {
         let dir = tempfile::tempdir().expect("temp dir");
         let dir = dir.path();
         let id = DirectoryId::random();
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn kafka_s_own_file_is_read_only_where_ottla_has_run() {
+    fn a_kafka_file_is_accepted_only_where_ottla_has_run() {
         let dir = tempfile::tempdir().expect("temp dir");
         let text = "#\n#Sat Nov 21 09:00:00 UTC 2026\ncluster.id=MkU3OEVBNTcwNTJENDM2Qg\n\
                     directory.id=AAAAAAAAAAAAAAAAAAAAAQ\nnode.id=1\nversion=1\n";
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_not_whole_is_an_error() {
+    fn an_incomplete_file_is_an_error() {
         let dir = tempfile::tempdir().expect("temp dir");
         let id = "directory.id=AAAAAAAAAAAAAAAAAAAAAQ";
         let bad = [

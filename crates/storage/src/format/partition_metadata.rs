@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_text_is_kafka_s() {
+    fn the_text_matches_the_kafka_format() {
         let dir = tempfile::tempdir().expect("temp dir");
         assert_eq!(load(dir.path()).expect("absent is no error"), None);
         let topic_id: TopicId = "AAAAAAAAAAAAAAAAAAAAAQ".parse().expect("valid");
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_malformed() {
+    fn other_contents_are_malformed() {
         let dir = tempfile::tempdir().expect("temp dir");
         let bad: [&[u8]; 5] = [
             b"",

@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_low_limit_is_named_with_what_is_wanted() {
+    fn the_low_limit_warning_names_the_recommended_limit() {
         let text = low_limit_warning(Some(1024), 10).expect("low");
         assert!(text.contains("1024") && text.contains("4024"), "{text}");
         assert!(low_limit_warning(Some(20_000), 10_000).is_some());
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn the_limit_is_in_force_after_it_was_raised() {
+    fn the_raised_limit_takes_effect() {
         assert_eq!(raise_limit(), getrlimit(Resource::Nofile).current);
     }
 }

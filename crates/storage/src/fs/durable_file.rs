@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_crash_left_behind_does_not_matter() {
+    fn a_leftover_temp_file_is_harmless() {
         let dir = tempfile::tempdir().expect("temp dir");
         let path = dir.path().join("state");
         write_atomically(&path, b"old").expect("write");
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_fails_says_so_and_keeps_the_old_file() {
+    fn a_failed_write_returns_an_error_and_keeps_the_old_file() {
         let dir = tempfile::tempdir().expect("temp dir");
         let path = dir.path().join("no such directory").join("state");
         assert!(write_atomically(&path, b"x").is_err());

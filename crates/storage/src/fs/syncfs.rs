@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_kernel_and_file_system_must_be_known() {
+    fn syncfs_needs_a_supported_kernel_and_file_system() {
         let (ext4, fuse) = (0xEF53, 0x6573_5546);
         for release in ["5.8", "5.15.0-91-generic", "6.1.0-rc1", "10.0.3"] {
             assert!(is_known_good(release, ext4), "{release}");

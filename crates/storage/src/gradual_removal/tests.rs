@@ -36,7 +36,7 @@ pub(crate) fn last_step_of(whole: u64) -> u64 {
 }
 
 #[test]
-fn a_file_shrinks_by_whole_steps_once_its_name_is_gone_for_good() {
+fn a_file_shrinks_in_steps_once_its_unlink_is_durable() {
     let (dir, path, file) = large_file();
     let seen = Rc::new(RefCell::new(Vec::new()));
     let (noted, watched) = (Rc::clone(&seen), file.try_clone().expect("another descriptor"));
@@ -62,7 +62,7 @@ fn a_file_shrinks_by_whole_steps_once_its_name_is_gone_for_good() {
 }
 
 #[test]
-fn a_file_that_may_come_back_stays_whole() {
+fn a_file_whose_unlink_is_not_durable_is_not_shrunk() {
     let (dir, path, file) = large_file();
     let no_sync = |operation, _: &Path| match operation {
         "sync" => Err(io::Error::other("a failing disk")),
@@ -73,7 +73,7 @@ fn a_file_that_may_come_back_stays_whole() {
 }
 
 #[test]
-fn a_file_with_another_name_stays_whole() {
+fn a_file_with_another_link_is_not_shrunk() {
     let (dir, path, file) = large_file();
     fs::hard_link(&path, dir.path().join("backup")).expect("linked");
     remove(dir.path(), &path).expect("removed");
@@ -81,7 +81,7 @@ fn a_file_with_another_name_stays_whole() {
 }
 
 #[test]
-fn retention_shrinks_a_segment_unless_somebody_has_it() {
+fn retention_shrinks_a_segment_only_without_readers() {
     for is_read in [false, true] {
         let TestLog { log, dir: _dir } = TestLog::new(LogConfig {
             segment_bytes: 1 << 30,

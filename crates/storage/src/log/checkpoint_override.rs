@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_checkpoint_counts_only_where_it_is_newer() {
+    fn a_directory_checkpoint_applies_only_if_it_is_newer() {
         let dir = tempfile::tempdir().expect("temp dir");
         let (own, given) = LogOffsetsCheckpoint::open(dir.path(), options(None, 7)).expect("opens");
         assert_eq!((given, own.is_unknown()), (options(None, 7), true));
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_whole_tells_nothing() {
+    fn an_incomplete_file_is_ignored() {
         let whole = RecoveryPointAndLogStart {
             recovery_point: told(60, 100),
             log_start: told(0, 0),

@@ -106,7 +106,7 @@ fn a_crash_anywhere_in_a_roll_loses_nothing() {
 }
 
 #[test]
-fn a_crash_anywhere_in_a_truncation_leaves_a_prefix_and_never_brings_batches_back() {
+fn a_crash_during_truncation_leaves_a_prefix_and_restores_no_batches() {
     let log = TestLog::new(small());
     for sequence in 0..40 {
         lead(&log, sequenced(1, 0, sequence), sequence / 10);
@@ -155,7 +155,7 @@ fn a_crash_anywhere_in_a_truncation_leaves_a_prefix_and_never_brings_batches_bac
 }
 
 #[test]
-fn a_crash_anywhere_in_a_new_beginning_leaves_the_old_log_or_the_new() {
+fn a_crash_during_a_full_reset_leaves_the_old_log_or_the_new() {
     let log = TestLog::new(small());
     for sequence in 0..40 {
         lead(&log, sequenced(1, 0, sequence), 0);
@@ -183,7 +183,7 @@ fn a_crash_anywhere_in_a_new_beginning_leaves_the_old_log_or_the_new() {
 }
 
 #[test]
-fn a_crash_anywhere_in_retention_loses_only_what_is_deleted() {
+fn a_crash_during_retention_loses_only_deleted_records() {
     let log = TestLog::new(small());
     for sequence in 0..40 {
         lead(&log, sequenced(1, 0, sequence), sequence / 10);
@@ -285,7 +285,7 @@ fn a_deletion_that_fails_half_way_is_finished_later() {
 
 /// Nor does it take a segment that begins where one of them began.
 #[test]
-fn a_deletion_that_failed_does_not_reach_a_log_that_begins_again() {
+fn a_failed_deletion_does_not_affect_a_reset_log() {
     let TestLog { dir: _dir, log } = TestLog::new(small());
     for sequence in 0..40 {
         lead(&log, sequenced(1, 0, sequence), 0);
@@ -311,7 +311,7 @@ fn a_deletion_that_failed_does_not_reach_a_log_that_begins_again() {
 /// Retention may have hundreds of files to rename and to unlink: whoever appends must not wait for one of
 /// them.
 #[test]
-fn retention_stops_no_append() {
+fn retention_does_not_block_appends() {
     let TestLog { dir: _dir, log } = TestLog::new(LogConfig {
         retention_bytes: Some(1500),
         ..small()
@@ -358,7 +358,7 @@ fn retention_stops_no_append() {
 }
 
 #[test]
-fn a_crash_anywhere_in_a_clean_close_is_an_unclean_stop() {
+fn a_crash_during_a_clean_close_is_an_unclean_shutdown() {
     let log = TestLog::new(small());
     for sequence in 0..12 {
         lead(&log, sequenced(1, 0, sequence), 4);
@@ -455,7 +455,7 @@ fn a_roll_that_finds_no_space_or_descriptor_rejects_the_append() {
 }
 
 #[test]
-fn a_flush_without_descriptors_is_tried_again() {
+fn a_flush_without_descriptors_is_retried() {
     let log = TestLog::new(small());
     for _ in 0..30 {
         lead(&log, batch(1, 50), 0);
@@ -480,7 +480,7 @@ fn a_flush_without_descriptors_is_tried_again() {
 }
 
 #[test]
-fn a_failed_fsync_is_for_good() {
+fn a_failed_fsync_permanently_fails_the_log() {
     let log = TestLog::new(small());
     lead(&log, batch(1, 50), 0);
     let failed = faults::with(failing("sync", ".log", 1, Errno::IO), || log.flush());
@@ -508,7 +508,7 @@ fn a_failed_fsync_is_for_good() {
 }
 
 #[test]
-fn a_truncation_that_fails_half_way_is_for_good_and_recovers() {
+fn a_half_done_truncation_fails_the_log_until_recovery() {
     for (kind, ending) in [
         ("remove", ".log"),
         ("truncate", ".log"),
@@ -553,7 +553,7 @@ fn a_truncation_that_cannot_begin_changes_nothing() {
 
 /// A flush of an older generation publishes nothing: the truncation comes while the flush is at the disk.
 #[test]
-fn a_flush_that_a_truncation_crosses_publishes_nothing() {
+fn a_flush_that_overlaps_a_truncation_advances_no_offset() {
     let TestLog { dir: _dir, log } = TestLog::new(small());
     let log = Arc::new(log);
     for _ in 0..4 {

@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_damaged_is_passed_over() {
+    fn only_corrupt_batches_are_skipped() {
         // In a record; the length, too small and too large; the magic; a base offset far beyond the end.
         for (at, with) in [(70, 0xff), (11, 1), (8, 0x7f), (16, 9), (0, 0x7f)] {
             for batch in [0, 4, 9] {
@@ -343,7 +343,7 @@ mod tests {
 
     /// Base offsets lie outside the checksum: which of two is wrong cannot be told.
     #[test]
-    fn two_batches_that_contradict_each_other_are_passed_over() {
+    fn two_overlapping_batches_are_skipped() {
         let log = one_segment();
         let size = ten_batches(&log);
         overwrite(&log, 4 * size + 7, 1);
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_in_several_places_and_up_to_the_end_of_a_segment() {
+    fn several_corrupt_ranges_are_skipped_up_to_the_segment_end() {
         let log = one_segment();
         let size = ten_batches(&log);
         for (batch, at) in [(2, 16), (3, 16), (5, 70), (9, 8)] {
@@ -367,7 +367,7 @@ mod tests {
 
     /// Its indexes cannot be made anew.
     #[test]
-    fn damage_in_a_segment_without_indexes() {
+    fn corruption_is_skipped_in_a_segment_without_indexes() {
         let log = one_segment();
         let size = ten_batches(&log);
         log.roll(0).expect("roll");
@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_inside_a_damaged_record_is_none() {
+    fn a_batch_embedded_in_a_corrupt_record_is_ignored() {
         let log = one_segment();
         let inner = BatchBuilder {
             base_offset: Offset(1),
@@ -402,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn a_base_offset_that_leads_past_sound_batches_is_not_followed() {
+    fn a_corrupt_base_offset_does_not_skip_valid_batches() {
         for damaged in [0, 4, 8] {
             let log = one_segment();
             let size = ten_batches(&log);
@@ -425,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn batches_of_several_records_that_contradict_each_other_are_passed_over() {
+    fn overlapping_multi_record_batches_are_skipped() {
         let log = one_segment();
         for i in 0..5_u8 {
             let value = [b'0' + i; 30];
@@ -453,7 +453,7 @@ mod tests {
 
     /// Nor may it lead back to where the reader was, or before the log's start.
     #[test]
-    fn an_offset_inside_a_sound_batch_stays_what_it_is() {
+    fn an_offset_inside_a_valid_batch_is_unchanged() {
         let log = one_segment();
         let record: (Option<&[u8]>, Option<&[u8]>) = (Some(b"k"), Some(b"v"));
         for _ in 0..2 {
@@ -474,7 +474,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_that_leads_into_a_value_is_not_followed() {
+    fn a_corrupt_length_that_points_into_a_value_is_not_followed() {
         let log = one_segment();
         let inner = BatchBuilder {
             base_offset: Offset(1),
@@ -503,7 +503,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_full_of_headers_costs_little() {
+    fn a_value_full_of_fake_headers_is_cheap_to_search() {
         const FAKES: usize = 3000;
         let header = |base: u8, size: usize| {
             let mut header = BatchBuilder::default().build_records(&[(Some(b"k"), Some(b"fake"))]);

@@ -83,7 +83,7 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     #[test]
-    fn each_step_goes_once_and_the_end_stays() {
+    fn each_range_is_evicted_once_and_the_tail_stays_cached() {
         let mut evicted = EvictionProgress::default();
         let mut advance = |segment, size| evicted.advance(Offset(segment), size * MIB, 8 * MIB);
         assert!(advance(0, 9).is_empty());

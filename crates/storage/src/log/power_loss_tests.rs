@@ -16,7 +16,7 @@ use crate::test_support::{
 /// Of the segments that retention deletes a power loss may bring back an old one, and none up to the log's end:
 /// there is nothing to read, as at the end, until something is appended.
 #[test]
-fn a_hole_up_to_the_end_is_read_over_once_there_is_something_behind_it() {
+fn a_trailing_gap_is_skipped_once_later_records_exist() {
     let log = TestLog::new(small());
     for sequence in 0..40 {
         lead(&log, sequenced(1, 0, sequence), 0);
@@ -82,7 +82,7 @@ fn cut(path: &Path, len: u64) {
 /// An empty segment is removed without a byte being cut: that it is gone must be durable before batches are
 /// appended across the offset where it began.
 #[test]
-fn a_segment_that_recovery_removes_is_gone_for_good_before_anything_is_appended() {
+fn recovery_durably_removes_segments_before_any_append() {
     let TestLog { dir: _dir, log } = with_a_segment_behind_a_gap();
     let dir = log.dir();
     drop(log);
@@ -98,7 +98,7 @@ fn a_segment_that_recovery_removes_is_gone_for_good_before_anything_is_appended(
 
 /// Where it came back nevertheless, it is removed once more: kept, it would begin within a batch.
 #[test]
-fn a_segment_that_begins_within_the_one_before_is_removed() {
+fn a_segment_that_overlaps_the_previous_one_is_removed() {
     let TestLog { dir: _dir, log } = with_a_segment_behind_a_gap();
     let dir = log.dir();
     drop(log);
@@ -126,7 +126,7 @@ fn a_segment_that_begins_within_the_one_before_is_removed() {
 
 /// The producer snapshot where a log begins tells of batches that are deleted. A clean close writes it again.
 #[test]
-fn a_producer_snapshot_is_not_lost_while_it_is_written_again() {
+fn a_producer_snapshot_survives_being_rewritten() {
     let log = TestLog::new(small());
     lead(&log, sequenced(1, 0, 0), 0);
     log.roll(0).expect("roll");
@@ -157,7 +157,7 @@ fn a_producer_snapshot_is_not_lost_while_it_is_written_again() {
 /// A start removes the producer snapshot of an end that was lost. Whoever starts after it finds nothing to remove,
 /// and must sync all the same what it was left.
 #[test]
-fn what_a_start_has_removed_is_gone_for_good_with_the_flush_of_a_later_one() {
+fn removals_by_one_startup_become_durable_with_a_later_flush() {
     let TestLog { dir: _dir, log } = TestLog::new(small());
     lead(&log, batch(1, 1), 0);
     log.flush().expect("flush");
@@ -182,7 +182,7 @@ fn what_a_start_has_removed_is_gone_for_good_with_the_flush_of_a_later_one() {
 
 /// Checkpoints are written every few seconds: one from before a truncation says that more is synced than there is.
 #[test]
-fn a_checkpoint_from_before_a_truncation_is_not_believed() {
+fn a_checkpoint_from_before_a_truncation_is_ignored() {
     let TestLog { dir: _dir, log } = TestLog::new(small());
     for sequence in 0..10 {
         lead(&log, sequenced(1, 0, sequence), 0);
@@ -230,7 +230,7 @@ fn a_checkpoint_from_before_a_truncation_is_not_believed() {
 /// Nobody knows a recovery point of a log that is younger than the last checkpoint. Its second segment
 /// may be on the disk, and the end of its first one not.
 #[test]
-fn a_young_log_that_lost_the_end_of_its_first_segment_ends_there() {
+fn a_new_log_that_lost_the_end_of_its_first_segment_ends_there() {
     for torn in [false, true] {
         let TestLog { dir: _dir, log } = with_a_segment_behind_a_gap();
         let dir = log.dir();
@@ -247,7 +247,7 @@ fn a_young_log_that_lost_the_end_of_its_first_segment_ends_there() {
 
 /// A log without checkpoints, such as a controller's, never has a hole: what lies before a segment is synced first.
 #[test]
-fn a_log_that_is_alone_is_synced_up_to_its_last_segment() {
+fn a_standalone_log_is_synced_up_to_its_last_segment() {
     let dir = tempfile::tempdir().expect("temp dir");
     let path = dir.path().join("t-0");
     let options = OpenOptions {
@@ -291,7 +291,7 @@ fn a_log_that_is_alone_is_synced_up_to_its_last_segment() {
 /// DeleteRecords took three segments, and the name of the oldest came back: it lies below the start, and what was
 /// acknowledged behind the hole stays.
 #[test]
-fn what_a_deletion_leaves_is_not_a_lost_end() {
+fn a_deletion_is_not_mistaken_for_data_loss() {
     let TestLog { dir: _dir, log } = TestLog::new(small());
     let mut bases = Vec::new();
     for sequence in 0..35 {
@@ -321,7 +321,7 @@ fn what_a_deletion_leaves_is_not_a_lost_end() {
 
 /// A controller that installs a snapshot begins its log anew beyond the old one. Stopped on the way, it has lost nothing.
 #[test]
-fn a_new_beginning_that_is_interrupted_is_no_loss() {
+fn an_interrupted_full_reset_is_not_data_loss() {
     let dir = tempfile::tempdir().expect("temp dir");
     let path = dir.path().join("t-0");
     let options = OpenOptions {
@@ -364,7 +364,7 @@ fn a_new_beginning_that_is_interrupted_is_no_loss() {
 
 /// Once a loss is told the log is what it is: the next start does not tell it again, and takes no damage for synced.
 #[test]
-fn a_log_that_lost_its_end_goes_by_what_is_left() {
+fn a_log_that_lost_its_end_recovers_from_the_remaining_data() {
     let TestLog { dir: _dir, log } = TestLog::new(small());
     lead(&log, batch(1, 1), 0);
     log.roll(0).expect("roll");
@@ -437,7 +437,7 @@ fn end_after_a_failed_sync(options: OpenOptions) -> Offset {
 /// The bytes of the second batch are there for the next process to read, and on no disk. It repeats what its producer
 /// sent before, and is told that the log has it.
 #[test]
-fn what_a_failed_sync_was_to_write_is_on_the_disk_before_it_is_promised() {
+fn data_of_a_failed_sync_is_rewritten_before_it_counts_as_durable() {
     // With a later recovery point, or a clean end, another process was there, which did not know either.
     for (clean_shutdown, recovery_point) in [(false, 1), (false, 2), (true, 2)] {
         let options = OpenOptions {
@@ -452,7 +452,7 @@ fn what_a_failed_sync_was_to_write_is_on_the_disk_before_it_is_promised() {
 
 /// The write-back of a process that was killed has failed, and the first sync of the next one hears of it.
 #[test]
-fn an_error_of_an_earlier_process_does_not_keep_a_log_closed() {
+fn an_error_of_an_earlier_process_does_not_prevent_opening() {
     let TestLog { dir: _dir, log } = TestLog::new(small());
     lead(&log, sequenced(1, 0, 0), 0);
     let dir = log.dir();
@@ -468,7 +468,7 @@ fn an_error_of_an_earlier_process_does_not_keep_a_log_closed() {
 
 /// Indexes and snapshots that could not be synced for want of space are not taken for synced by the next flush.
 #[test]
-fn small_files_are_written_again_where_their_sync_lacked_space() {
+fn small_files_are_rewritten_after_a_sync_ran_out_of_space() {
     let log = TestLog::new(small());
     lead(&log, sequenced(1, 0, 0), 0);
     log.roll(0).expect("roll");

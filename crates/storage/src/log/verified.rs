@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn runs_join_up_to_a_gap_and_expire_with_their_oldest_byte() {
+    fn adjacent_ranges_merge_and_expire_with_their_oldest_byte() {
         let (mut verified, of, began) = (ChecksumVerifiedRangeCache::default(), segment(), Instant::now());
         let later = began + GROWS_FOR;
         verified.note(of, 0..10, began);

@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn whole_batches_within_the_bounds() {
+    fn whole_batches_are_selected_within_the_limits() {
         let buffer = [batch(0, 2), batch(2, 2), batch(4, 2)].concat();
         let one = buffer.len() / 3;
         let batches = |range, first, next| BatchSelection::Batches {
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_that_lies_about_its_offsets_is_damage() {
+    fn a_header_with_wrong_offsets_is_corrupt() {
         // A last offset that became smaller would skip what the reader wants.
         let mut buffer = [batch(0, 2), batch(2, 2)].concat();
         buffer[26] = 0;

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_told_by_offsets() {
+    fn missing_segments_are_reported_as_offset_ranges() {
         let closed = segments(&[(0, 9), (10, 9), (20, 9), (30, 9)]);
         let missing = |found: &[(i64, u64)]| -> Vec<(i64, i64)> {
             let missing = missing(&closed, &segments(found)).into_iter();
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_file_that_the_marker_means_counts_and_once() {
+    fn the_segment_list_is_used_once_and_only_if_the_marker_matches() {
         let dir = tempfile::tempdir().expect("temp dir");
         let text = "0\n1\norders 3 0 17 10 5\n";
         let checksum = crc32c::crc32c(text.as_bytes());

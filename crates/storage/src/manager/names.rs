@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_told_apart() {
+    fn directory_names_are_classified() {
         for (topic, index) in [
             ("orders", 0),
             ("a.b-1_c", 12),
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn suffixed_names_fit_and_are_fresh() {
+    fn suffixed_names_fit_and_are_unique() {
         let longest = partition(&"x".repeat(249), 12345);
         for suffix in DirectorySuffix::ALL {
             let path = suffixed_dir(Path::new(""), &longest, suffix);
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_stray_keeps_its_partition_when_it_is_deleted() {
+    fn a_deleted_stray_keeps_its_partition_name() {
         let short = partition("a.b", 3);
         let path = suffixed_dir(Path::new(""), &short, DirectorySuffix::Stray);
         let name = path.to_str().expect("ASCII");
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_future_names_its_partition_or_is_not_made() {
+    fn a_future_directory_needs_a_name_that_can_be_parsed_back() {
         let dotted = partition("a.b-1", 7);
         let path = suffixed_dir(Path::new(""), &dotted, DirectorySuffix::Future);
         assert_eq!(parse_future(path.to_str().expect("ASCII")), Some(dotted));

@@ -47,7 +47,7 @@ fn producers_without_an_id_are_not_checked_or_kept() {
 }
 
 #[test]
-fn an_unknown_producer_may_continue_wherever_it_is() {
+fn an_unknown_producer_may_start_at_any_sequence() {
     assert_eq!(
         ProducerState::new().check(&batch(1, 4, 700, 2, 0)),
         Ok(SequenceCheck::New)
@@ -147,7 +147,7 @@ fn a_marker_ends_the_transaction_and_may_raise_the_epoch() {
 }
 
 #[test]
-fn idle_producers_expire_by_an_even_clock_and_not_by_their_own() {
+fn idle_producers_expire_by_the_monotonic_clock_not_their_timestamps() {
     let hour = Duration::from_secs(3600);
     let mut state = with(&[batch(1, 0, 0, 1, 0), batch(2, 0, 0, 1, 1)]);
     assert_eq!(state.expire(5_000_000, hour), 0);
@@ -251,7 +251,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 proptest! {
     #[test]
-    fn five_batches_answer_like_the_whole_history(steps in proptest::collection::vec(step(), 0..80)) {
+    fn five_batches_give_the_same_results_as_the_full_history(steps in proptest::collection::vec(step(), 0..80)) {
         let mut model = Model::default();
         let mut state = ProducerState::new();
         let mut next_offset = 0;

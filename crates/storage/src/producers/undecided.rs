@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_transaction_holds_until_its_marker_is_committed() {
+    fn a_transaction_is_unstable_until_its_marker_is_committed() {
         let mut undecided = UnstableTransactions::of([Offset(4)].into_iter());
         undecided.begin(Offset(6));
         undecided.begin(Offset(8));

@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn active_sealed_and_truncated_segments_tell_their_own() {
+    fn active_sealed_and_truncated_segments_report_their_max_timestamp() {
         let dir = tempfile::tempdir().expect("a folder");
         let segment = segment(&dir, &[10, 30, 20]);
         let largest = Some((30, Offset(8)));
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_index_without_a_summary_is_rebuilt_only_if_it_was_cut() {
+    fn a_time_index_without_a_summary_is_rebuilt_only_if_truncated() {
         for entries in 0..=3 {
             let dir = tempfile::tempdir().expect("a folder");
             let segment = segment(&dir, &[10, 20, 30, 40, 35]);
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn half_an_entry_is_none() {
+    fn a_partial_index_entry_is_ignored() {
         let dir = tempfile::tempdir().expect("a folder");
         let segment = segment(&dir, &[10, 20]);
         segment.write_indexes().expect("written");

@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn one_way_is_silent_and_then_nothing_is_missing() {
+    fn a_one_way_partition_delays_bytes_without_losing_them() {
         let (forwarder, mut caller, mut called) = connected();
         forwarder.silence(1, 2);
         caller.write_all(b"a").expect("connected");
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_is_handed_on() {
+    fn end_of_stream_is_forwarded() {
         let (_forwarder, caller, mut called) = connected();
         drop(caller);
         assert_eq!(called.read(&mut [0]).expect("an end"), 0);

@@ -243,7 +243,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wrong_list_is_wrong_and_has_its_own_node() {
+    fn a_wrong_voter_list_differs_and_includes_its_own_node() {
         let right = [(101, 1), (102, 2), (103, 3)];
         let wrong = |own, edit| wrong_voters(&right, 9, own, edit);
         assert_eq!(wrong(102, VotersEdit::One), [(102, 2)]);

@@ -21,7 +21,7 @@ fn first(deck: Deck, seed: u64, count: usize) -> Vec<Episode> {
 }
 
 #[test]
-fn a_seed_is_a_schedule() {
+fn a_seed_determines_the_schedule() {
     for deck in DECKS {
         assert_eq!(first(deck, 7, 50), first(deck, 7, 50));
         assert_eq!(first(deck, 7, 50)[..20], first(deck, 7, 20)[..]);
@@ -30,7 +30,7 @@ fn a_seed_is_a_schedule() {
 }
 
 #[test]
-fn a_seed_stays_the_schedule_it_was() {
+fn schedules_of_known_seeds_do_not_change() {
     let mut random = Random::new(0);
     // SplitMix64's own test vector.
     assert_eq!(random.next(), 0xE220_A839_7B1D_CDAF);
@@ -59,7 +59,7 @@ fn a_seed_stays_the_schedule_it_was() {
 }
 
 #[test]
-fn every_kind_comes_in_every_deal() {
+fn every_fault_kind_occurs_in_every_cycle() {
     let kinds = |deck: Deck, seed| -> BTreeSet<_> {
         let cards = deck.opening().len() + deck.cards().len();
         let episodes = first(deck, seed, cards);
@@ -91,7 +91,7 @@ fn all_exist<'a>(victims: impl IntoIterator<Item = &'a Victim>) -> bool {
 }
 
 #[test]
-fn victims_exist_and_pauses_are_noticed() {
+fn fault_targets_exist_and_pauses_are_long_enough_to_be_noticed() {
     for episode in first(Deck::Usual, 3, 500) {
         match episode.fault {
             Fault::Kill { victims, .. } => assert!(all_exist(&victims)),
@@ -109,7 +109,7 @@ fn victims_exist_and_pauses_are_noticed() {
 }
 
 #[test]
-fn what_is_slow_is_so_while_somebody_is_killed() {
+fn slow_faults_overlap_a_kill() {
     let mut delays = Vec::new();
     for episode in first(Deck::Slow, 3, 1000) {
         let Fault::Hinder {
@@ -147,7 +147,7 @@ fn what_is_slow_is_so_while_somebody_is_killed() {
 }
 
 #[test]
-fn every_operation_meets_every_kind_of_fault_and_none_of_these_takes_a_second_disk() {
+fn every_operation_meets_every_fault_kind_without_losing_a_second_disk() {
     let mut met = BTreeSet::new();
     for episode in first(Deck::Healing, 3, 1000) {
         let Fault::Amid { fault, .. } = &episode.fault else {
@@ -167,7 +167,7 @@ fn every_operation_meets_every_kind_of_fault_and_none_of_these_takes_a_second_di
 }
 
 #[test]
-fn what_is_restored_was_copied_before() {
+fn every_restore_follows_a_backup() {
     for seed in 0..50 {
         let mut copied = BTreeSet::new();
         for episode in first(Deck::Operator, seed, 100) {

@@ -378,7 +378,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_is_a_way_to_transact() {
+    fn a_seed_determines_the_transaction_mode() {
         let of = |seed| Habits::draw(&mut Random::new(seed));
         assert_eq!(of(1), of(1));
         let all: Vec<_> = (0..100).map(of).collect();

@@ -33,7 +33,7 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn the_bytes_are_kafka_s() {
+fn the_bytes_match_the_kafka_format() {
     // Header and entry by Kafka's ProducerSnapshot schema, version 1; the checksum is CRC-32C of what follows it.
     let expected = concat!(
         "0001",
@@ -64,7 +64,7 @@ fn the_last_five_batches_survive_oldest_first() {
 }
 
 #[test]
-fn a_newer_version_is_rejected_by_name() {
+fn a_newer_version_is_rejected() {
     let mut bytes = state(1).snapshot_bytes();
     bytes[1] = 2;
     assert_eq!(decode(&bytes), Err(SnapshotError::Version(2)));
@@ -95,19 +95,19 @@ fn a_damaged_file_is_removed_and_the_one_before_it_loaded() {
 
 proptest! {
     #[test]
-    fn foreign_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+    fn arbitrary_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
         let _ = ProducerState::from_snapshot(&bytes);
     }
 
     #[test]
-    fn any_changed_byte_is_noticed(at in 0..56_usize, change in 1..=255_u8) {
+    fn any_changed_byte_is_detected(at in 0..56_usize, change in 1..=255_u8) {
         let mut bytes = state(1).snapshot_bytes();
         bytes[at] ^= change;
         prop_assert!(ProducerState::from_snapshot(&bytes).is_err());
     }
 
     #[test]
-    fn well_summed_nonsense_never_panics(body in proptest::collection::vec(any::<u8>(), 46..=92)) {
+    fn garbage_with_a_valid_checksum_never_panics(body in proptest::collection::vec(any::<u8>(), 46..=92)) {
         let count = body.len() / ENTRY_LEN;
         let mut bytes = vec![0, 1, 0, 0, 0, 0];
         bytes.extend_from_slice(&(count as i32).to_be_bytes());

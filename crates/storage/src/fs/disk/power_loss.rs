@@ -487,7 +487,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_synced_stays_and_the_rest_may_not() {
+    fn synced_data_survives_and_unsynced_data_may_not() {
         let write = |path: &Path| {
             let path = path.join("new");
             let file = disk::create(&path).expect("create");
@@ -528,7 +528,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_failed_sync_was_to_write_is_lost_unless_it_is_written_again() {
+    fn data_of_a_failed_sync_is_lost_unless_it_is_rewritten() {
         let failed = |again: Option<Range<u64>>| {
             let dir = tempfile::tempdir().expect("temp dir");
             let path = dir.path().join("new");
@@ -559,7 +559,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_lost_in_order_of_the_directory_or_of_each_file() {
+    fn name_changes_are_lost_in_directory_order_or_per_file() {
         let change = |dir: &Path| {
             let _ = disk::create(&dir.join("a")).expect("create");
             assert!(disk::rename(&dir.join("a"), &dir.join("b")).expect("rename"));
@@ -576,7 +576,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_replaced_is_the_old_one_or_the_new_one_which_may_be_empty() {
+    fn a_replaced_file_is_the_old_or_the_possibly_empty_new_one() {
         let outcomes = left(DirectoryWriteOrdering::Files, |dir| {
             disk::replace(&dir.join("old"), b"new").expect("write");
         });

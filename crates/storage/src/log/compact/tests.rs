@@ -240,7 +240,7 @@ fn assert_sound_files(dir: &Path) {
 }
 
 #[test]
-fn the_last_record_of_each_key_stays_and_its_bytes_with_it() {
+fn the_last_record_of_each_key_is_retained_unchanged() {
     for codec in CODECS {
         let log = TestLog::new(config());
         let first: &[(&[u8], Option<&[u8]>)] = &[(b"a", Some(b"1")), (b"b", Some(b"1")), (b"c", Some(b"1"))];
@@ -273,7 +273,7 @@ fn the_last_record_of_each_key_stays_and_its_bytes_with_it() {
 }
 
 #[test]
-fn nothing_uncommitted_and_no_active_segment_is_cleaned() {
+fn uncommitted_records_and_the_active_segment_are_not_compacted() {
     let log = TestLog::new(config());
     for _ in 0..3 {
         put(&log, "a", Some("x"));
@@ -293,7 +293,7 @@ fn nothing_uncommitted_and_no_active_segment_is_cleaned() {
 }
 
 #[test]
-fn what_is_not_on_the_disk_is_not_replaced() {
+fn unsynced_records_are_not_compacted() {
     let log = TestLog::new(config());
     put(&log, "a", Some("x"));
     put(&log, "a", Some("y"));
@@ -305,7 +305,7 @@ fn what_is_not_on_the_disk_is_not_replaced() {
 }
 
 #[test]
-fn tombstones_go_a_delete_retention_after_they_were_first_met() {
+fn tombstones_are_removed_delete_retention_after_their_first_compaction() {
     let log = TestLog::new(config());
     put(&log, "a", Some("x"));
     put(&log, "a", None);
@@ -330,7 +330,7 @@ fn tombstones_go_a_delete_retention_after_they_were_first_met() {
 /// Else the tombstone goes as soon as the clock is put right, and a replica that was away for a moment keeps for ever
 /// what it had deleted.
 #[test]
-fn a_clock_that_is_behind_shortens_no_tombstone_s_life() {
+fn a_lagging_clock_does_not_shorten_tombstone_retention() {
     let log = TestLog::new(config());
     put(&log, "a", Some("x"));
     put(&log, "a", None);
@@ -345,7 +345,7 @@ fn a_clock_that_is_behind_shortens_no_tombstone_s_life() {
 }
 
 #[test]
-fn the_horizon_of_a_tombstone_begins_once_what_it_deletes_is_gone() {
+fn the_delete_horizon_starts_once_the_deleted_records_are_gone() {
     let log = TestLog::new(config());
     for i in 0..14 {
         put(&log, &format!("k{i}"), Some("x"));
@@ -368,7 +368,7 @@ fn the_horizon_of_a_tombstone_begins_once_what_it_deletes_is_gone() {
 }
 
 #[test]
-fn records_without_a_key_go() {
+fn records_without_a_key_are_removed() {
     let log = TestLog::new(config());
     lead(
         &log,
@@ -382,7 +382,7 @@ fn records_without_a_key_go() {
 }
 
 #[test]
-fn a_small_map_cleans_in_several_runs() {
+fn a_small_map_compacts_in_several_runs() {
     let log = TestLog::new(config());
     for i in 0..60 {
         put(&log, &format!("k{i}"), Some("x"));
@@ -405,7 +405,7 @@ fn a_small_map_cleans_in_several_runs() {
 }
 
 #[test]
-fn an_interrupted_cleaning_leaves_nothing_behind() {
+fn an_interrupted_compaction_leaves_no_files() {
     let log = TestLog::new(config());
     for _ in 0..8 {
         put(&log, "a", Some("x"));
@@ -436,7 +436,7 @@ fn an_interrupted_cleaning_leaves_nothing_behind() {
 }
 
 #[test]
-fn damage_is_never_cleaned_away() {
+fn compaction_never_hides_corruption() {
     // In a record, and in base offsets, which no checksum covers: what is before and behind them tells.
     for at in [65, 74, 222] {
         let log = TestLog::new(config());
@@ -465,7 +465,7 @@ fn damage_is_never_cleaned_away() {
 
 /// What lies between was never compacted here, though a checkpoint of a longer log says so.
 #[test]
-fn a_checkpoint_beyond_the_end_is_not_believed() {
+fn a_checkpoint_beyond_the_log_end_is_ignored() {
     let log = TestLog::new(small());
     put(&log, "k", Some("v"));
     log.restore_first_dirty_offset(Offset(2));
@@ -476,7 +476,7 @@ fn a_checkpoint_beyond_the_end_is_not_believed() {
 
 /// What was found out about a log says nothing about what is in it after a cut.
 #[test]
-fn dirtiness_from_before_a_cut_is_void() {
+fn dirty_stats_from_before_a_truncation_are_invalid() {
     let log = TestLog::new(small());
     for _ in 0..20 {
         put(&log, "k", Some("v"));

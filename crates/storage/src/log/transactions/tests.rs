@@ -100,7 +100,7 @@ fn assert_mixed(log: &Log) {
 }
 
 #[test]
-fn aborted_transactions_are_told_wherever_they_end() {
+fn aborted_transactions_are_reported_wherever_their_marker_is() {
     let log = mixed();
     assert_mixed(&log);
     let index = |base| fs::read(FileKind::TransactionIndex.path(&log.dir(), Offset(base))).ok();
@@ -118,7 +118,7 @@ fn aborted_transactions_are_told_wherever_they_end() {
 }
 
 #[test]
-fn they_are_known_after_every_kind_of_start() {
+fn aborted_transactions_survive_every_kind_of_restart() {
     let log = mixed();
     log.close(true).expect("close");
     let (log, _) = log.reopen(clean(0));
@@ -139,7 +139,7 @@ fn they_are_known_after_every_kind_of_start() {
 
 /// The marker went: whoever leads sends it again, or another one.
 #[test]
-fn a_transaction_whose_marker_is_cut_is_open_again() {
+fn truncating_a_marker_reopens_its_transaction() {
     let log = mixed();
     log.truncate_to(Offset(7)).expect("truncate");
     assert_eq!(log.last_stable_offset(Offset(7)), Offset(0));
@@ -161,7 +161,7 @@ fn a_transaction_whose_marker_is_cut_is_open_again() {
 
 /// A transaction holds nobody up who deletes records; the log's start is where consumers go on.
 #[test]
-fn records_are_deleted_through_open_transactions() {
+fn records_can_be_deleted_past_open_transactions() {
     let log = TestLog::new(small());
     lead(&log, within(1, 0), 0);
     log.roll(0).expect("roll");
@@ -181,7 +181,7 @@ fn records_are_deleted_through_open_transactions() {
 
 /// What released versions left has no transaction index, or an empty one.
 #[test]
-fn a_log_from_before_there_were_transactions_has_no_aborted_ones() {
+fn a_log_that_predates_transactions_has_no_aborted_ones() {
     let log = TestLog::new(small());
     for _ in 0..3 {
         lead(&log, batch(1, 1), 0);
@@ -264,7 +264,7 @@ fn committed_reads_survive_the_loss_of_any_set_of_derived_files() {
 }
 
 #[test]
-fn indexes_that_are_cut_at_the_end_of_an_entry_are_rebuilt() {
+fn indexes_truncated_at_an_entry_boundary_are_rebuilt() {
     let log = TestLog::new(crate::LogConfig {
         index_interval_bytes: 0,
         ..crate::LogConfig::default()
@@ -380,7 +380,7 @@ fn segments_without_summaries_are_read_from_the_page_cache() {
 
 /// The power fails anywhere while transactions are aborted, segments sealed, and the log cut and written anew.
 #[test]
-fn no_aborted_record_counts_after_a_power_loss() {
+fn aborted_records_stay_aborted_after_a_power_loss() {
     let log = TestLog::new(small());
     lead(&log, within(1, 0), 0);
     log.flush().expect("flush");

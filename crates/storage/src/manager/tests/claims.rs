@@ -119,7 +119,7 @@ fn assert_offline_for(refused: Result<Arc<Log>, StorageError>, words: &[&str]) {
 }
 
 #[test]
-fn the_directory_that_the_metadata_names_has_the_replica_be_it_the_shorter_one() {
+fn the_copy_that_the_metadata_names_wins_even_if_it_is_shorter() {
     for (named, rest, records) in [(0, "b", 2), (1, "a", 1)] {
         let ground = Ground::new();
         assert!(ground.manager.get(ground.partition).is_none(), "not yet known");
@@ -151,7 +151,7 @@ fn the_directory_that_the_metadata_names_has_the_replica_be_it_the_shorter_one()
 }
 
 #[test]
-fn without_a_word_of_the_metadata_both_are_held_over_restarts_and_checkpoints() {
+fn both_copies_are_kept_across_restarts_until_the_metadata_decides() {
     let mut ground = Ground::new();
     for _ in 0..2 {
         let named = ground.manager.names();
@@ -202,7 +202,7 @@ fn a_replica_in_directories_that_the_metadata_does_not_name_is_offline_and_nothi
 }
 
 #[test]
-fn what_the_operator_leaves_is_the_replica() {
+fn the_copy_that_the_operator_leaves_becomes_the_replica() {
     let ground = Ground::new();
     assert!(ground.create(None).is_err());
     ground.manager.close(None);
@@ -213,7 +213,7 @@ fn what_the_operator_leaves_is_the_replica() {
 }
 
 #[test]
-fn a_replica_that_nobody_counts_on_begins_again_and_one_that_is_deleted_goes_everywhere() {
+fn an_expendable_duplicate_is_rebuilt_and_deletion_removes_all_copies() {
     let ground = Ground::new();
     assert!(ground.create(Some(ground.ids[2])).is_err());
     ground.manager.mark_damaged(ground.partition).expect("put aside");
@@ -230,7 +230,7 @@ fn a_replica_that_nobody_counts_on_begins_again_and_one_that_is_deleted_goes_eve
 }
 
 #[test]
-fn another_topic_of_the_name_puts_both_aside() {
+fn another_topic_with_the_same_name_makes_both_copies_stray() {
     let ground = Ground::new();
     let log = create(&ground.manager, partition(0), "orders");
     assert_eq!(log.log_end_offset(), Offset::ZERO);
@@ -238,7 +238,7 @@ fn another_topic_of_the_name_puts_both_aside() {
 }
 
 #[test]
-fn where_the_named_one_is_damaged_the_other_stays_where_it_is() {
+fn the_other_copy_stays_in_place_if_the_named_one_is_damaged() {
     let ground = Ground::new();
     ground.manager.close(None);
     fs::remove_file(ground.at("a").join("clean-shutdown")).expect("as after a crash");
@@ -284,7 +284,7 @@ fn a_replica_whose_named_directory_goes_offline_is_not_taken_from_another() {
 }
 
 #[test]
-fn a_contest_goes_on_where_only_a_part_of_it_can_be_put_aside() {
+fn a_duplicate_stays_unresolved_if_only_some_copies_can_be_renamed() {
     let ground = Ground::new();
     let first = ground.at("a").join("orders-0");
     let full = move |operation: &str, path: &Path| {
@@ -307,7 +307,7 @@ fn a_contest_goes_on_where_only_a_part_of_it_can_be_put_aside() {
 }
 
 #[test]
-fn an_old_log_is_not_the_replica_where_the_metadata_names_a_directory_that_has_lost_it() {
+fn an_old_copy_is_not_used_if_the_named_directory_lost_the_replica() {
     type Loss = fn(&Path);
     let losses: [Loss; 3] = [
         |replica| fs::rename(replica, replica.with_file_name("#123")).expect("rename"),
@@ -346,7 +346,7 @@ fn an_old_log_is_not_the_replica_where_the_metadata_names_a_directory_that_has_l
 }
 
 #[test]
-fn what_the_operator_leaves_is_the_replica_be_it_the_shorter_one() {
+fn the_copy_that_the_operator_leaves_is_used_even_if_it_is_shorter() {
     let ground = Ground::new();
     assert!(ground.create(Some(ground.ids[2])).is_err());
     ground.manager.close(None);

@@ -67,7 +67,7 @@ fn records_in(log: &Log) -> i32 {
 }
 
 #[test]
-fn cleaners_compact_what_is_committed_and_note_how_far() {
+fn cleaners_compact_committed_records_and_checkpoint_their_progress() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, _) = LogManager::open(quick(dir.path()), BOOT).expect("new");
     let (committed, open_ended) = (partition(0), partition(1));
@@ -92,7 +92,7 @@ fn cleaners_compact_what_is_committed_and_note_how_far() {
 }
 
 #[test]
-fn a_log_that_cannot_be_cleaned_is_told_and_holds_no_other_up() {
+fn an_uncleanable_log_is_reported_and_blocks_no_other() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, _) = LogManager::open(quick(dir.path()), BOOT).expect("new");
     let (damaged, sound) = (partition(0), partition(1));
@@ -113,7 +113,7 @@ fn a_log_that_cannot_be_cleaned_is_told_and_holds_no_other_up() {
 }
 
 #[test]
-fn cleaners_come_and_go_with_their_settings() {
+fn cleaner_threads_start_and_stop_with_their_settings() {
     let dir = tempfile::tempdir().expect("temp dir");
     let mut config = quick(dir.path());
     config.cleaner.threads = 0;
@@ -162,7 +162,7 @@ fn uncleanable(manager: &LogManager) -> Vec<TopicPartition> {
 const ALL_COMMITTED: fn(TopicPartition) -> Option<CleanupBounds> = |_| Some(committed_below(4));
 
 #[test]
-fn a_log_that_was_built_again_or_cut_is_cleaned_again() {
+fn a_rebuilt_or_truncated_log_is_compacted_again() {
     let dir = tempfile::tempdir().expect("temp dir");
     let manager = without_threads(dir.path());
     let (rebuilt, cut) = (partition(0), partition(1));
@@ -197,7 +197,7 @@ fn a_log_that_was_built_again_or_cut_is_cleaned_again() {
 }
 
 #[test]
-fn deleting_a_log_ends_its_cleaning() {
+fn deleting_a_log_stops_its_compaction() {
     let dir = tempfile::tempdir().expect("temp dir");
     let mut config = quick(dir.path());
     // A batch takes a day.
@@ -214,7 +214,7 @@ fn deleting_a_log_ends_its_cleaning() {
 }
 
 #[test]
-fn a_cleaner_that_panics_costs_its_log_the_cleaning_and_no_other() {
+fn a_cleaner_panic_affects_only_its_own_log() {
     let dir = tempfile::tempdir().expect("temp dir");
     let manager = without_threads(dir.path());
     let unlucky = partition(0);
@@ -260,7 +260,7 @@ fn a_cleaner_that_panics_leaves_no_files_behind() {
 }
 
 #[test]
-fn a_log_that_cannot_say_how_dirty_it_is_is_told() {
+fn a_log_whose_dirty_stats_fail_is_reported() {
     let dir = tempfile::tempdir().expect("temp dir");
     let manager = without_threads(dir.path());
     let damaged = partition(0);

@@ -5,7 +5,7 @@ use crate::gradual_removal::tests::{LEN, last_step_of};
 use crate::log::AppendError;
 
 #[test]
-fn creating_is_idempotent_also_at_the_same_time() {
+fn concurrent_creation_is_idempotent() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, _) = open(dir.path());
     let partition = partition(0);
@@ -50,7 +50,7 @@ fn a_deleted_partition_is_closed_at_once_and_removed_later() {
 }
 
 #[test]
-fn a_deleted_partition_shrinks_unless_somebody_has_its_log() {
+fn a_deleted_partition_shrinks_only_without_readers() {
     for is_read in [false, true] {
         let dir = tempfile::tempdir().expect("temp dir");
         let (manager, _) = open(dir.path());
@@ -71,7 +71,7 @@ fn a_deleted_partition_shrinks_unless_somebody_has_its_log() {
 }
 
 #[test]
-fn what_a_crash_left_of_a_deletion_is_removed_after_the_start() {
+fn a_deletion_interrupted_by_a_crash_finishes_after_startup() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, _) = open(dir.path());
     let partition = partition(0);
@@ -87,7 +87,7 @@ fn what_a_crash_left_of_a_deletion_is_removed_after_the_start() {
 /// The new topic must not inherit the old one's log start or recovery point, whatever the crash left
 /// of the checkpoint files.
 #[test]
-fn a_topic_created_again_under_its_name_begins_at_zero() {
+fn a_recreated_topic_starts_at_offset_zero() {
     for crash_after_create in [false, true] {
         let dir = tempfile::tempdir().expect("temp dir");
         let (manager, _) = open(dir.path());
@@ -125,7 +125,7 @@ fn a_topic_created_again_under_its_name_begins_at_zero() {
 }
 
 #[test]
-fn a_name_that_another_topic_still_has_is_freed_and_nothing_is_lost() {
+fn a_name_held_by_another_topic_is_freed_without_data_loss() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, _) = open(dir.path());
     let (old, new) = (partition(0), partition(0));
@@ -137,7 +137,7 @@ fn a_name_that_another_topic_still_has_is_freed_and_nothing_is_lost() {
 }
 
 #[test]
-fn partitions_come_and_go_at_the_same_time() {
+fn partitions_are_created_and_deleted_concurrently() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, _) = open(dir.path());
     std::thread::scope(|scope| {

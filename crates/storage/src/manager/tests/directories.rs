@@ -85,7 +85,7 @@ impl Pair {
 }
 
 #[test]
-fn a_directory_that_is_gone_takes_its_logs_and_no_others() {
+fn a_lost_directory_affects_only_its_own_logs() {
     let pair = Pair::new();
     pair.probe();
     assert!(pair.manager.offline_directories().is_empty());
@@ -122,7 +122,7 @@ fn a_directory_that_is_gone_takes_its_logs_and_no_others() {
 }
 
 #[test]
-fn a_directory_that_is_back_is_used_again_after_a_restart() {
+fn a_restored_directory_is_used_again_after_a_restart() {
     let pair = Pair::new();
     pair.replace_second();
     pair.probe();
@@ -176,7 +176,7 @@ fn a_directory_that_is_back_is_used_again_after_a_restart() {
 }
 
 #[test]
-fn another_directory_in_its_place_is_not_taken_for_it() {
+fn a_different_directory_at_the_same_path_is_detected() {
     let pair = Pair::new();
     pair.replace_second();
     let [_, second] = paths(&pair.dir);
@@ -216,7 +216,7 @@ fn a_failed_fsync_or_write_takes_the_directory_offline() {
 }
 
 #[test]
-fn a_full_disk_is_not_a_failing_one() {
+fn a_full_disk_is_not_a_failed_disk() {
     let pair = Pair::new();
     let full = |step: &str, _: &Path| {
         if step == "write" {
@@ -234,7 +234,7 @@ fn a_full_disk_is_not_a_failing_one() {
 }
 
 #[test]
-fn nothing_is_left_where_every_directory_fails() {
+fn all_directories_can_go_offline() {
     let pair = Pair::new();
     let [first, _] = paths(&pair.dir);
     pair.replace_second();

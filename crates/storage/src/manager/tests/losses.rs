@@ -4,7 +4,7 @@ use super::*;
 use crate::format::FileKind;
 
 #[test]
-fn an_unclean_restart_says_so_and_keeps_everything() {
+fn an_unclean_shutdown_is_reported_and_keeps_all_records() {
     let dir = tempfile::tempdir().expect("temp dir");
     let partition = partition(0);
     let (manager, _) = open(dir.path());
@@ -37,7 +37,7 @@ fn an_unclean_restart_says_so_and_keeps_everything() {
 }
 
 #[test]
-fn a_loss_is_told_until_somebody_has_heard_of_it() {
+fn a_loss_is_reported_until_it_is_acknowledged() {
     let dir = tempfile::tempdir().expect("temp dir");
     let partition = partition(0);
     let (manager, _) = open(dir.path());
@@ -83,7 +83,7 @@ fn segment(dir: &Path, base: i64) -> PathBuf {
 
 /// The broker was closed properly, and nothing else would look at them.
 #[test]
-fn segments_that_were_removed_by_hand_are_missed_at_every_start() {
+fn manually_removed_segments_are_reported_at_every_startup() {
     for (gone, told) in [
         (&[0, 1][..], "0 to 2"),
         (&[1], "1 to 2"),
@@ -112,7 +112,7 @@ fn segments_that_were_removed_by_hand_are_missed_at_every_start() {
 }
 
 #[test]
-fn an_end_that_was_removed_by_hand_is_a_loss() {
+fn a_manually_removed_last_segment_is_data_loss() {
     for gone in [&[4][..], &[3, 4], &[0, 1, 2, 3, 4]] {
         let dir = tempfile::tempdir().expect("temp dir");
         let partition = five_segments(dir.path());

@@ -111,7 +111,7 @@ fn retention_stops_at_the_high_watermark() {
 }
 
 #[test]
-fn a_log_is_looked_at_for_as_long_as_time_can_bring_it_work() {
+fn a_log_is_checked_while_it_has_time_based_work_pending() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, _) = LogManager::open(config(dir.path()), BOOT).expect("new");
     let log = create(&manager, partition(0), "orders");
@@ -153,7 +153,7 @@ fn a_log_is_looked_at_for_as_long_as_time_can_bring_it_work() {
 }
 
 #[test]
-fn the_upkeep_thread_ends_with_its_manager() {
+fn the_maintenance_thread_ends_with_its_manager() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, _) = LogManager::open(quick(dir.path()), BOOT).expect("new");
     let held = Arc::new(());
@@ -170,7 +170,7 @@ fn the_upkeep_thread_ends_with_its_manager() {
 }
 
 #[test]
-fn retention_deletes_inside_a_segment_for_a_follower_that_lacks_room() {
+fn retention_deletes_inside_a_segment_if_a_followers_disk_is_full() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, _) = LogManager::open(config(dir.path()), BOOT).expect("new");
     let minute = Some(Duration::from_secs(60));

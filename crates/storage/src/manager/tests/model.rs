@@ -214,7 +214,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
-    fn what_was_written_is_there_under_its_own_topic(steps in proptest::collection::vec(step(), 1..40)) {
+    fn written_records_stay_with_their_own_topic(steps in proptest::collection::vec(step(), 1..40)) {
         let mut world = World::new();
         for step in &steps {
             world.apply(step);

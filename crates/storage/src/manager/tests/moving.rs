@@ -119,7 +119,7 @@ fn has_all(log: &Log) -> bool {
 }
 
 #[test]
-fn a_log_moves_and_works_on_and_can_move_back() {
+fn a_moved_log_stays_usable_and_can_move_back() {
     let ground = Ground::new();
     let before = ground.manager.get(ground.partition).expect("there");
     let future = ground.fill();
@@ -167,7 +167,7 @@ fn a_log_moves_and_works_on_and_can_move_back() {
 }
 
 #[test]
-fn a_move_survives_a_restart_and_can_be_given_up() {
+fn a_move_survives_a_restart_and_can_be_cancelled() {
     let ground = Ground::new();
     drop(ground.fill());
     let ground = ground.restart();
@@ -195,7 +195,7 @@ fn a_move_survives_a_restart_and_can_be_given_up() {
 }
 
 #[test]
-fn a_copy_that_lacks_something_does_not_become_the_replica() {
+fn an_incomplete_future_log_does_not_become_the_replica() {
     let ground = Ground::new();
     let future = ground.fill();
     let current = ground.manager.get(ground.partition).expect("there");
@@ -210,7 +210,7 @@ fn a_copy_that_lacks_something_does_not_become_the_replica() {
 }
 
 #[test]
-fn a_replica_that_goes_takes_its_future_along() {
+fn removing_a_replica_removes_its_future_log() {
     let ground = Ground::new();
     drop(ground.fill());
     ground.manager.delete(ground.partition).expect("delete");
@@ -234,7 +234,7 @@ fn stopped_at<T>(fatal: usize, body: impl FnOnce() -> T) -> (T, usize) {
 }
 
 #[test]
-fn a_swap_that_stops_anywhere_leaves_one_whole_replica() {
+fn a_swap_interrupted_at_any_step_leaves_one_complete_replica() {
     for fatal in 0.. {
         let ground = Ground::new();
         drop(ground.fill());
@@ -264,7 +264,7 @@ fn a_swap_that_stops_anywhere_leaves_one_whole_replica() {
 }
 
 #[test]
-fn a_move_that_stops_while_it_begins_costs_nothing() {
+fn a_move_interrupted_at_its_start_loses_nothing() {
     for fatal in 0.. {
         let ground = Ground::new();
         let (begun, steps) = stopped_at(fatal, || {
@@ -288,7 +288,7 @@ fn a_move_that_stops_while_it_begins_costs_nothing() {
 }
 
 #[test]
-fn a_future_is_not_the_replica_where_the_metadata_names_another_directory() {
+fn a_future_log_is_not_used_if_the_metadata_names_another_directory() {
     let ground = Ground::new();
     drop(ground.fill());
     let dir = ground.dir.path().to_owned();
@@ -371,7 +371,7 @@ fn the_log_start_does_not_go_back_when_a_log_moves() {
 
 /// DeleteRecords is answered while a log is about to move, and the process ends between the two renames.
 #[test]
-fn what_was_deleted_during_a_move_stays_deleted_wherever_it_stops() {
+fn records_deleted_during_a_move_stay_deleted_after_any_interruption() {
     for fatal in 0.. {
         let ground = Ground::new();
         drop(ground.fill());
@@ -390,7 +390,7 @@ fn what_was_deleted_during_a_move_stays_deleted_wherever_it_stops() {
 }
 
 #[test]
-fn a_copy_of_what_was_compacted_since_begins_again() {
+fn a_future_log_restarts_if_the_source_was_compacted_since() {
     for (filled, kept) in [(false, false), (true, true)] {
         let ground = Ground::new();
         if filled {
@@ -421,7 +421,7 @@ fn without_current(ground: Ground) -> Ground {
 }
 
 #[test]
-fn a_lone_copy_is_kept_as_stray_and_nothing_empty_takes_its_place_unasked() {
+fn an_unpaired_future_log_is_kept_and_not_replaced_by_an_empty_log() {
     let ground = Ground::new();
     drop(ground.fill());
     let ground = without_current(ground);
@@ -446,7 +446,7 @@ fn a_lone_copy_is_kept_as_stray_and_nothing_empty_takes_its_place_unasked() {
 }
 
 #[test]
-fn a_lone_copy_that_lacked_only_space_opens_when_it_is_asked_for_again() {
+fn an_unpaired_future_log_that_lacked_space_opens_on_retry() {
     let ground = Ground::new();
     drop(ground.fill());
     let ground = without_current(ground);
@@ -468,7 +468,7 @@ fn a_lone_copy_that_lacked_only_space_opens_when_it_is_asked_for_again() {
 }
 
 #[test]
-fn a_wish_does_not_build_again_what_may_come_back() {
+fn a_directory_preference_does_not_rebuild_a_replica_that_may_return() {
     let ground = Ground::new();
     let (name, wished) = (topic("later"), partition(4));
     ground
@@ -486,7 +486,7 @@ fn a_wish_does_not_build_again_what_may_come_back() {
 }
 
 #[test]
-fn a_wish_is_remembered_until_the_log_is_made() {
+fn a_directory_preference_is_kept_until_the_log_is_created() {
     let ground = Ground::new();
     let name = topic("later");
     let wished = partition(4);
@@ -512,7 +512,7 @@ fn a_wish_is_remembered_until_the_log_is_made() {
 }
 
 #[test]
-fn paths_name_directories() {
+fn paths_resolve_to_log_directories() {
     let ground = Ground::new();
     let at = |name: &str| ground.manager.directory_at(&ground.dir.path().join(name));
     assert_eq!(at("a"), LogDirLookup::Online(ground.from));
@@ -524,7 +524,7 @@ fn paths_name_directories() {
 }
 
 #[test]
-fn what_lies_in_the_way_of_a_move_is_put_aside_before_it() {
+fn a_directory_that_blocks_a_move_becomes_a_stray_first() {
     let ground = Ground::new();
     let in_the_way = ground.dir.path().join("b/orders-0");
     let hinder = || {
@@ -541,7 +541,7 @@ fn what_lies_in_the_way_of_a_move_is_put_aside_before_it() {
 }
 
 #[test]
-fn what_was_deleted_from_a_copy_is_removed_where_the_copy_has_moved_to() {
+fn deleted_segments_of_a_future_log_are_removed_after_the_move() {
     let ground = Ground::new();
     let current = ground.manager.get(ground.partition).expect("there");
     current.set_config(LogConfig {
@@ -577,7 +577,7 @@ fn what_was_deleted_from_a_copy_is_removed_where_the_copy_has_moved_to() {
 }
 
 #[test]
-fn what_is_deleted_from_a_copy_is_removed_while_the_move_lasts() {
+fn deleted_segments_of_a_future_log_are_removed_during_the_move() {
     let ground = Ground::new();
     let future = ground.fill();
     future.set_config(LogConfig {

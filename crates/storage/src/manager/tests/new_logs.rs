@@ -69,7 +69,7 @@ fn ids_are_durable_before_names_and_names_before_logs() {
 }
 
 #[test]
-fn whichever_step_lacks_space_all_are_created_afterwards() {
+fn all_logs_are_created_after_any_step_runs_out_of_space() {
     for failing in 0.. {
         let dir = tempfile::tempdir().expect("temp dir");
         let (manager, _) = open(dir.path());
@@ -109,7 +109,7 @@ fn no_log_is_opened_under_a_name_that_is_not_durable() {
 }
 
 #[test]
-fn what_is_here_or_lies_aside_is_not_made_again() {
+fn existing_and_stray_replicas_are_not_recreated() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, _) = open(dir.path());
     let logs = orders(3);
@@ -124,7 +124,7 @@ fn what_is_here_or_lies_aside_is_not_made_again() {
 }
 
 #[test]
-fn few_are_left_to_be_created_one_by_one() {
+fn small_batches_are_created_one_by_one() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, _) = open(dir.path());
     let (home, logs) = (manager.directories()[0], orders(MIN_BATCH_SIZE));

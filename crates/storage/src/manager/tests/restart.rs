@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_clean_restart_finds_everything_and_knows_its_epoch() {
+fn a_clean_restart_finds_all_logs_and_the_broker_epoch() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, first) = open(dir.path());
     assert!(first.clean && first.same_boot && first.previous_broker_epoch.is_none());
@@ -30,7 +30,7 @@ fn a_clean_restart_finds_everything_and_knows_its_epoch() {
 
 /// Retention must never go by the defaults that a log was found with.
 #[test]
-fn a_log_that_was_found_takes_its_settings_before_anybody_uses_it() {
+fn a_loaded_log_gets_its_config_before_it_is_used() {
     let dir = tempfile::tempdir().expect("temp dir");
     let partition = partition(0);
     let (manager, _) = open(dir.path());
@@ -52,7 +52,7 @@ fn a_log_that_was_found_takes_its_settings_before_anybody_uses_it() {
 }
 
 #[test]
-fn a_wiped_directory_is_another_directory() {
+fn a_wiped_directory_gets_a_new_id() {
     let dir = tempfile::tempdir().expect("temp dir");
     let dir = dir.path().join("data");
     let (manager, _) = open(&dir);
@@ -69,7 +69,7 @@ fn a_wiped_directory_is_another_directory() {
 }
 
 #[test]
-fn a_foreign_directory_is_rejected_and_left_as_it_is() {
+fn another_nodes_directory_is_rejected_and_left_unchanged() {
     let dir = tempfile::tempdir().expect("temp dir");
     let east = ClusterId::new("east").expect("valid");
     let (manager, _) = open(dir.path());
@@ -124,7 +124,7 @@ fn only_an_empty_directory_is_formatted() {
 }
 
 #[test]
-fn a_directory_has_one_user_at_a_time() {
+fn a_directory_is_locked_against_other_processes() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, _) = open(dir.path());
     assert!(matches!(
@@ -136,7 +136,7 @@ fn a_directory_has_one_user_at_a_time() {
 }
 
 #[test]
-fn a_damaged_replica_is_offline_until_it_is_rebuilt_and_costs_no_other() {
+fn only_a_damaged_replica_is_offline_until_it_is_rebuilt() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (good, bad) = (partition(0), partition(1));
     let (manager, _) = open(dir.path());
@@ -209,7 +209,7 @@ fn a_replica_that_lost_synced_records_is_reported() {
 }
 
 #[test]
-fn a_partition_without_identity_is_never_served() {
+fn a_partition_without_a_topic_id_is_never_served() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, _) = open(dir.path());
     for (index, name) in ["nameless", "garbled"].into_iter().enumerate() {
@@ -237,7 +237,7 @@ fn a_partition_without_identity_is_never_served() {
 }
 
 #[test]
-fn the_controllers_log_and_foreign_things_are_left_alone() {
+fn the_metadata_log_and_unknown_files_are_left_alone() {
     let dir = tempfile::tempdir().expect("temp dir");
     open(dir.path());
     for name in ["__cluster_metadata-0", "hints"] {
@@ -280,7 +280,7 @@ fn two_directories_share_the_partitions() {
 }
 
 #[test]
-fn a_directory_that_cannot_be_used_costs_its_replicas_and_not_the_broker() {
+fn an_unusable_directory_fails_its_replicas_but_not_the_broker() {
     let dir = tempfile::tempdir().expect("temp dir");
     let dirs = [dir.path().join("good"), dir.path().join("not a directory")];
     fs::write(&dirs[1], "").expect("write");
@@ -304,7 +304,7 @@ fn a_directory_that_cannot_be_used_costs_its_replicas_and_not_the_broker() {
 }
 
 #[test]
-fn one_foreign_directory_leaves_the_others_markers_alone() {
+fn a_rejected_directory_leaves_the_other_shutdown_markers_intact() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (ours, foreign) = (dir.path().join("ours"), dir.path().join("foreign"));
     open(&ours).0.close(Some(BrokerEpoch(7)));
@@ -322,7 +322,7 @@ fn one_foreign_directory_leaves_the_others_markers_alone() {
 }
 
 #[test]
-fn no_log_is_made_after_the_end() {
+fn no_log_is_created_after_close() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, _) = open(dir.path());
     manager.close(None);
@@ -347,7 +347,7 @@ pub(super) fn exhaust(manager: &LogManager, partition: TopicPartition) {
 }
 
 #[test]
-fn a_replica_that_lacked_only_space_opens_when_it_is_asked_for_again() {
+fn a_replica_that_lacked_space_opens_on_retry() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, _) = open(dir.path());
     let (whole, cut) = (partition(0), partition(1));
@@ -381,7 +381,7 @@ fn a_replica_that_lacked_only_space_opens_when_it_is_asked_for_again() {
 }
 
 #[test]
-fn a_name_that_an_unreadable_directory_has_is_freed() {
+fn a_name_held_by_an_unreadable_directory_is_freed() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, _) = open(dir.path());
     fs::create_dir(dir.path().join("orders-0")).expect("mkdir");
@@ -391,7 +391,7 @@ fn a_name_that_an_unreadable_directory_has_is_freed() {
 }
 
 #[test]
-fn a_partition_that_has_vanished_is_not_replaced_by_an_empty_one_while_it_counts() {
+fn a_missing_partition_is_not_replaced_by_an_empty_one_while_needed() {
     let remains = [None, Some(&[][..]), Some(&["00000000000000000000.log"][..])];
     for (remains, earlier) in remains
         .into_iter()
@@ -448,7 +448,7 @@ fn a_partition_that_has_vanished_is_not_replaced_by_an_empty_one_while_it_counts
 }
 
 #[test]
-fn a_partition_that_has_vanished_does_not_hold_up_another_topic_of_its_name() {
+fn a_missing_partition_does_not_block_another_topic_with_its_name() {
     for (remains, known) in [(false, true), (true, true), (false, false)] {
         let dir = tempfile::tempdir().expect("temp dir");
         let (manager, _) = open(dir.path());
@@ -504,7 +504,7 @@ fn two(dir: &tempfile::TempDir) -> (LogManagerConfig, [PathBuf; 2]) {
 }
 
 #[test]
-fn what_another_topic_of_the_name_has_elsewhere_is_not_what_is_missed() {
+fn another_topic_with_the_same_name_does_not_hide_a_missing_replica() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (config, dirs) = two(&dir);
     let aside = dir.path().join("aside");
@@ -557,7 +557,7 @@ fn a_log_directory_and_its_copy_are_not_used_together() {
 }
 
 #[test]
-fn a_partition_whose_identity_cannot_be_read_stays_where_it_is() {
+fn a_partition_with_an_unreadable_topic_id_stays_in_place() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, _) = open(dir.path());
     manager.close(None);
@@ -577,7 +577,7 @@ fn a_partition_whose_identity_cannot_be_read_stays_where_it_is() {
 }
 
 #[test]
-fn a_partition_that_was_deleted_is_not_missed() {
+fn a_deleted_partition_is_not_reported_missing() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, _) = open(dir.path());
     let old = partition(0);
@@ -592,7 +592,7 @@ fn a_partition_that_was_deleted_is_not_missed() {
 }
 
 #[test]
-fn a_partition_that_lies_in_another_directory_is_not_missed() {
+fn a_partition_in_another_directory_is_not_reported_missing() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (config, dirs) = two(&dir);
     let (manager, _) = LogManager::open(config.clone(), BOOT).expect("new");
@@ -612,7 +612,7 @@ fn a_partition_that_lies_in_another_directory_is_not_missed() {
 }
 
 #[test]
-fn a_directory_remembers_the_epoch_under_which_it_was_last_in_use() {
+fn a_directory_records_its_last_broker_epoch() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (config, dirs) = two(&dir);
     let epochs = || {

@@ -28,7 +28,7 @@ fn recovered(manager: &LogManager) -> Arc<Mutex<Vec<TopicPartition>>> {
 }
 
 #[test]
-fn what_could_not_be_had_for_a_moment_is_here_later_and_told() {
+fn a_transient_failure_is_retried_and_the_listener_is_notified() {
     for errno in [rustix::io::Errno::MFILE, rustix::io::Errno::NOSPC] {
         let dir = tempfile::tempdir().expect("temp dir");
         let (manager, _) = open(dir.path());
@@ -58,7 +58,7 @@ fn what_could_not_be_had_for_a_moment_is_here_later_and_told() {
 }
 
 #[test]
-fn what_did_not_open_at_the_start_is_whole_when_it_does() {
+fn a_log_that_failed_at_startup_is_complete_when_it_opens() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, _) = open(dir.path());
     let partition = partition(0);
@@ -73,7 +73,7 @@ fn what_did_not_open_at_the_start_is_whole_when_it_does() {
 }
 
 #[test]
-fn what_was_deleted_meanwhile_is_not_made() {
+fn a_replica_deleted_meanwhile_is_not_retried() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, _) = open(dir.path());
     let partition = partition(0);

@@ -26,7 +26,7 @@ fn assert_whole(log: &Log) {
 }
 
 #[test]
-fn what_the_metadata_does_not_know_is_never_removed_by_time() {
+fn strays_never_expire() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (mut manager, partition) = one_aside(dir.path());
     for _ in 0..2 {
@@ -52,7 +52,7 @@ fn what_the_metadata_does_not_know_is_never_removed_by_time() {
 
 /// The metadata that did not know it was wrong, for a moment or until after a restart.
 #[test]
-fn what_the_metadata_knows_again_is_taken_back_whole() {
+fn a_reassigned_stray_is_restored_completely() {
     for restart in [false, true] {
         let dir = tempfile::tempdir().expect("temp dir");
         let (mut manager, partition) = one_aside(dir.path());
@@ -82,7 +82,7 @@ fn what_the_metadata_knows_again_is_taken_back_whole() {
 }
 
 #[test]
-fn what_an_earlier_version_put_aside_is_treated_the_same() {
+fn strays_from_an_earlier_version_are_treated_the_same() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, partition) = one_aside(dir.path());
     let path = manager.aside()[0].path.clone();
@@ -95,7 +95,7 @@ fn what_an_earlier_version_put_aside_is_treated_the_same() {
 }
 
 #[test]
-fn what_was_damaged_is_kept_and_not_taken_back() {
+fn a_damaged_stray_is_kept_and_never_restored() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, _) = open(dir.path());
     let partition = partition(0);
@@ -110,7 +110,7 @@ fn what_was_damaged_is_kept_and_not_taken_back() {
 }
 
 #[test]
-fn a_committed_deletion_removes_what_lies_aside_of_that_topic_alone() {
+fn deleting_a_topic_removes_only_its_own_strays() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, partition) = one_aside(dir.path());
     manager.topic_deleted(topic_id()).expect("another topic");
@@ -128,7 +128,7 @@ fn a_committed_deletion_removes_what_lies_aside_of_that_topic_alone() {
 }
 
 #[test]
-fn one_of_them_is_removed_by_its_name() {
+fn a_stray_is_removed_by_name() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, partition) = one_aside(dir.path());
     assert!(matches!(
@@ -153,7 +153,7 @@ fn one_of_them_is_removed_by_its_name() {
 }
 
 #[test]
-fn a_lost_identity_is_restored_from_the_checkpoint_files() {
+fn a_lost_topic_id_is_restored_from_the_checkpoint_files() {
     for text in [None, Some("?")] {
         let dir = tempfile::tempdir().expect("temp dir");
         let (manager, _) = open(dir.path());
@@ -173,7 +173,7 @@ fn a_lost_identity_is_restored_from_the_checkpoint_files() {
 }
 
 #[test]
-fn what_had_no_identity_returns_once_it_has_one() {
+fn a_stray_without_a_topic_id_is_restored_once_it_has_one() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, _) = open(dir.path());
     let partition = partition(0);
@@ -196,7 +196,7 @@ fn what_had_no_identity_returns_once_it_has_one() {
 }
 
 #[test]
-fn of_several_copies_the_metadata_names_the_replica() {
+fn the_metadata_selects_among_several_stray_copies() {
     let dir = tempfile::tempdir().expect("temp dir");
     let dirs = [dir.path().join("a"), dir.path().join("b")];
     let config = LogManagerConfig {

@@ -107,7 +107,7 @@ fn fenced(current: i16, found: i16) -> ProducerError {
 const NEW: Result<SequenceCheck, ProducerError> = Ok(SequenceCheck::New);
 
 #[test]
-fn a_transaction_begins_with_a_guard_and_goes_on_without() {
+fn only_the_first_batch_of_a_transaction_needs_a_guard() {
     let (mut partition, inside) = (
         Partition::default(),
         AppendOrigin::Client(TransactionVerificationStatus::Inside),
@@ -148,7 +148,7 @@ fn a_transaction_begins_with_a_guard_and_goes_on_without() {
 
 /// A batch that was late: its coordinator was asked before the transaction ended, and answered that it was open.
 #[test]
-fn a_batch_never_lands_behind_the_end_of_its_transaction() {
+fn a_batch_is_never_appended_after_the_end_of_its_transaction() {
     for had_data in [false, true] {
         let mut partition = Partition::default();
         if had_data {
@@ -181,7 +181,7 @@ fn a_batch_never_lands_behind_the_end_of_its_transaction() {
 
 /// A producer of V2 goes on to its next transaction while the last one's markers are on their way.
 #[test]
-fn a_marker_leaves_the_guard_of_the_next_epoch_alone() {
+fn a_marker_does_not_invalidate_a_guard_of_the_next_epoch() {
     let mut partition = Partition::default();
     let first = AppendOrigin::Client(partition.guard(TransactionVersion::V2, 0));
     assert_eq!(partition.append(first, TRANSACTIONAL, 0, 0), NEW);
@@ -225,7 +225,7 @@ fn markers_of_older_epochs_are_rejected() {
 }
 
 #[test]
-fn a_guard_counts_for_its_producer_and_leadership_alone() {
+fn a_guard_is_valid_only_for_its_producer_and_leader_epoch() {
     let partition = Partition::default();
     let guard = partition.guard(TransactionVersion::V1, 0);
     let header = batch(TRANSACTIONAL, 1, 0, 0);
@@ -247,7 +247,7 @@ fn a_guard_counts_for_its_producer_and_leadership_alone() {
 }
 
 #[test]
-fn a_guard_of_another_leadership_does_not_enter_what_is_open() {
+fn a_guard_of_another_leader_epoch_cannot_join_an_open_transaction() {
     let mut partition = Partition::default();
     let origin = AppendOrigin::Coordinator(partition.guard(TransactionVersion::V1, 0));
     assert_eq!(partition.append(origin, TRANSACTIONAL, 0, 0), NEW);
@@ -261,7 +261,7 @@ fn a_guard_of_another_leadership_does_not_enter_what_is_open() {
 }
 
 #[test]
-fn an_unknown_producer_begins_at_zero_where_each_transaction_has_an_epoch() {
+fn an_unknown_v2_producer_must_start_at_sequence_zero() {
     let mut partition = Partition::default();
     let v2 = AppendOrigin::Client(partition.guard(TransactionVersion::V2, 0));
     let refused = partition.append(v2, TRANSACTIONAL, 0, 5);
@@ -276,7 +276,7 @@ fn an_unknown_producer_begins_at_zero_where_each_transaction_has_an_epoch() {
 }
 
 #[test]
-fn a_coordinators_batches_are_no_repetitions() {
+fn coordinator_batches_are_never_duplicates() {
     let mut partition = Partition::default();
     let guard = partition.guard(TransactionVersion::V2, 0);
     assert_eq!(
@@ -291,7 +291,7 @@ fn a_coordinators_batches_are_no_repetitions() {
 }
 
 #[test]
-fn only_markers_are_control_records() {
+fn only_markers_may_be_control_records() {
     let mut partition = Partition::default();
     let refused = Err(TransactionError::ControlRecords.into());
     for origin in [
@@ -334,7 +334,7 @@ struct Transaction {
 proptest! {
     /// The last stable offset by its definition; it never goes back, and a snapshot loses nothing.
     #[test]
-    fn what_is_stable_is_committed_and_decided(steps in proptest::collection::vec(any_step(), 0..80)) {
+    fn stable_offsets_are_committed_and_decided(steps in proptest::collection::vec(any_step(), 0..80)) {
         let mut state = ProducerState::new();
         let (mut end, mut committed, mut stable) = (0, 0, Offset::ZERO);
         let mut transactions: Vec<Transaction> = Vec::new();
@@ -388,7 +388,7 @@ proptest! {
 
 /// Offsets that a group commits in a transaction have no sequence of their own, which would tell that they come late.
 #[test]
-fn what_asked_about_the_last_transaction_does_not_enter_the_next() {
+fn verification_of_one_transaction_does_not_admit_a_batch_to_the_next() {
     let mut partition = Partition::default();
     let late = AppendOrigin::Coordinator(partition.guard(TransactionVersion::V1, 0));
     for admitted in [NEW, Err(not_begun())] {
@@ -400,7 +400,7 @@ fn what_asked_about_the_last_transaction_does_not_enter_the_next() {
 }
 
 #[test]
-fn a_guard_stays_void_after_its_producer_has_expired() {
+fn a_guard_stays_invalid_after_its_producer_has_expired() {
     for (version, marker_epoch) in [(TransactionVersion::V1, 0), (TransactionVersion::V2, 1)] {
         let mut partition = Partition::default();
         let ask = |partition: &Partition| match partition.state.join(PRODUCER, ProducerEpoch(0), version, LED)

@@ -55,7 +55,7 @@ fn readers_of_replaced_segments_are_not_disturbed() {
 }
 
 #[test]
-fn a_replaced_segment_shrinks_unless_somebody_has_it() {
+fn a_replaced_segment_shrinks_only_without_readers() {
     for is_read in [false, true] {
         let log = TestLog::new(LogConfig {
             segment_bytes: 1 << 30,
@@ -77,7 +77,7 @@ fn a_replaced_segment_shrinks_unless_somebody_has_it() {
 /// Old or new, never a mix: every walk from the beginning meets, of each key, ever larger values up to
 /// at least the one that was the last when the walk began.
 #[test]
-fn walks_beside_cleanings_miss_nothing() {
+fn reads_concurrent_with_compaction_miss_no_records() {
     const KEYS: i64 = 7;
     const RECORDS: i64 = 1500;
     let log = TestLog::new(LogConfig {
@@ -151,7 +151,7 @@ fn trimming<T>(log: &Arc<Log>, nth: usize, start: i64, body: impl FnOnce() -> T)
 /// What a cleaning finds gone because retention, or DeleteRecords, has taken it, says nothing about the log:
 /// it begins again at once.
 #[test]
-fn a_start_that_moves_interrupts_a_cleaning() {
+fn advancing_the_log_start_interrupts_a_compaction() {
     for nth in 1..=4 {
         let TestLog { dir: _dir, log } = TestLog::new(config());
         let log = Arc::new(log);
@@ -180,7 +180,7 @@ fn a_start_that_moves_interrupts_a_cleaning() {
 
 /// Nor does what is found out about it before.
 #[test]
-fn how_dirty_a_log_is_can_be_said_while_its_start_moves() {
+fn dirty_stats_can_be_computed_while_the_log_start_advances() {
     let TestLog { dir: _dir, log } = TestLog::new(LogConfig {
         max_compaction_lag: Some(std::time::Duration::from_secs(1)),
         ..config()

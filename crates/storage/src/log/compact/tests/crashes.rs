@@ -45,7 +45,7 @@ fn recovered(dir: &Path, recovery_point: Option<Offset>) -> Vec<Read> {
 }
 
 #[test]
-fn a_crash_anywhere_in_a_cleaning_leaves_the_log_before_or_after() {
+fn a_crash_during_compaction_leaves_the_old_or_the_new_segments() {
     let log = three_segments();
     let before = records(&log);
     let images = images(&log, || {
@@ -90,7 +90,7 @@ fn a_crash_anywhere_in_a_cleaning_leaves_the_log_before_or_after() {
 /// What was not synced may be gone, each file by itself: an fsync of files or of the directory that is missing
 /// shows here.
 #[test]
-fn a_power_loss_anywhere_in_a_cleaning_leaves_the_log_before_or_after() {
+fn a_power_loss_during_compaction_leaves_the_old_or_the_new_segments() {
     const SEEDS: u64 = 12;
     let log = three_segments();
     let before = records(&log);
@@ -117,7 +117,7 @@ fn a_power_loss_anywhere_in_a_cleaning_leaves_the_log_before_or_after() {
 }
 
 #[test]
-fn a_failure_anywhere_in_a_cleaning_is_one_of_the_cleaning_or_of_the_log() {
+fn an_io_error_during_compaction_fails_the_compaction_or_the_log() {
     let (mut nth, mut refused, mut failed) = (0, 0, 0);
     loop {
         nth += 1;
@@ -161,7 +161,7 @@ fn a_failure_anywhere_in_a_cleaning_is_one_of_the_cleaning_or_of_the_log() {
 
 /// The old segments must not go for a new one that is not there.
 #[test]
-fn a_new_segment_that_has_vanished_replaces_nothing() {
+fn a_vanished_output_segment_replaces_nothing() {
     for kind in [FileKind::Log, FileKind::OffsetIndex, FileKind::TimeIndex] {
         let log = three_segments();
         let before = records(&log);

@@ -4,7 +4,7 @@ use super::*;
 use crate::format::{CLEANER_CHECKPOINT_VOID_FILE, EPOCH_CHECKPOINT_FILE};
 
 #[test]
-fn a_follower_that_begins_again_takes_a_compacted_log_with_its_holes() {
+fn a_restarted_follower_accepts_the_gaps_of_a_compacted_log() {
     let log = TestLog::new(config());
     for i in 0..40 {
         put(&log, &format!("k{}", i % 7), Some("x"));
@@ -31,7 +31,7 @@ fn a_follower_that_begins_again_takes_a_compacted_log_with_its_holes() {
 }
 
 #[test]
-fn a_truncation_makes_what_it_left_dirty_again() {
+fn truncation_lowers_the_first_dirty_offset() {
     let log = TestLog::new(config());
     for _ in 0..6 {
         put(&log, "a", Some("x"));
@@ -51,7 +51,7 @@ fn a_truncation_makes_what_it_left_dirty_again() {
 
 /// What was truncated and written anew would pass for clean, by a checkpoint from before.
 #[test]
-fn a_checkpoint_from_before_a_truncation_is_not_believed() {
+fn a_checkpoint_from_before_a_truncation_is_ignored() {
     let log = TestLog::new(config());
     for i in 0..6 {
         put(&log, &format!("k{i}"), Some("x"));
@@ -80,7 +80,7 @@ fn a_checkpoint_from_before_a_truncation_is_not_believed() {
 
 /// By the epochs a follower is told what to truncate: they must not move with the records.
 #[test]
-fn where_epochs_begin_outlives_their_records() {
+fn epoch_start_offsets_outlive_their_records() {
     let log = TestLog::new(config());
     let one: &[(&[u8], Option<&[u8]>)] = &[(b"k", Some(b"v"))];
     for epoch in [1, 1, 4, 4, 4, 6, 6] {

@@ -144,14 +144,14 @@ proptest! {
 
     /// Show 3: whatever is written, cleaned, deleted, cut and crashed, each key says what it said last.
     #[test]
-    fn a_compacted_log_says_what_the_whole_log_said((deletes, history) in any_history()) {
+    fn a_compacted_log_is_equivalent_to_the_full_log((deletes, history) in any_history()) {
         live(deletes, history);
     }
 }
 
 /// The control: what a failed sync was to write is missed after a power loss, unless it is written again.
 #[test]
-fn the_histories_would_find_a_failed_sync_that_is_forgotten() {
+fn the_model_detects_an_ignored_sync_failure() {
     let config = ProptestConfig {
         cases: 400,
         max_shrink_iters: 0,
@@ -192,7 +192,7 @@ proptest! {
 
 /// The control: if the summary confirms that a lost index was empty, aborted records count, and that is noticed.
 #[test]
-fn the_histories_would_find_a_lost_transaction_index() {
+fn the_model_detects_a_lost_transaction_index() {
     let config = ProptestConfig {
         cases: 400,
         max_shrink_iters: 0,

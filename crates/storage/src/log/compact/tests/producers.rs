@@ -26,7 +26,7 @@ fn forget_snapshots(log: &Log) {
 }
 
 #[test]
-fn the_last_batch_of_a_producer_stays_without_records() {
+fn the_last_batch_of_a_producer_is_retained_even_if_empty() {
     let log = TestLog::new(config());
     for (producer, sequence) in [(1, 0), (1, 1), (2, 0), (2, 1)] {
         produce(&log, producer, 0, sequence);
@@ -51,7 +51,7 @@ fn the_last_batch_of_a_producer_stays_without_records() {
 /// A truncation may take what is not committed, and then the batch before it is the last: were it gone,
 /// its retry would be written a second time.
 #[test]
-fn the_last_committed_batch_of_a_producer_outlives_those_behind_it() {
+fn the_last_committed_batch_of_a_producer_is_retained_despite_later_ones() {
     // The same producer goes on, or a newer instance of it.
     for (epoch, sequence) in [(0, 1), (1, 0)] {
         let log = TestLog::new(config());
@@ -76,7 +76,7 @@ fn the_last_committed_batch_of_a_producer_outlives_those_behind_it() {
 
 /// Who is forgotten at the log's end is not kept alive by what an older snapshot says.
 #[test]
-fn batches_of_expired_producers_go() {
+fn batches_of_expired_producers_are_removed() {
     let log = TestLog::new(config());
     put(&log, "first", Some("of its leader epoch"));
     produce(&log, 7, 0, 0);

@@ -76,7 +76,7 @@ fn expired_markers_and_tombstones_stay_until_every_replica_has_compacted_past_th
 }
 
 #[test]
-fn an_idle_log_removes_them_too_and_a_restart_does_not_matter() {
+fn an_idle_log_removes_expired_tombstones_even_after_a_restart() {
     let log = with_marker_and_tombstone();
     assert_eq!(clean_while_due(&log, below(0), 0), 1);
     assert_eq!(clean_while_due(&log, below(5), DAY - 1), 0, "not expired");
@@ -118,7 +118,7 @@ fn a_replica_compacts_below_its_dirty_ratio_if_another_waits_for_it() {
 }
 
 #[test]
-fn a_cleaning_for_another_replica_asks_for_no_further_cleaning() {
+fn compacting_for_another_replica_triggers_no_further_compaction() {
     let log = TestLog::new(LogConfig {
         min_cleanable_dirty_ratio: 1.0,
         ..config()

@@ -6,7 +6,7 @@ use super::*;
 use crate::format::TransactionIndexEntry;
 
 #[test]
-fn a_marker_stays_as_long_as_its_transaction_and_a_delete_retention_longer() {
+fn a_marker_outlives_its_transaction_by_delete_retention() {
     let log = TestLog::new(config());
     put(&log, "first", Some("x"));
     let transactional = |attributes| BatchBuilder {
@@ -49,7 +49,7 @@ fn a_marker_stays_as_long_as_its_transaction_and_a_delete_retention_longer() {
 }
 
 #[test]
-fn an_aborted_record_replaces_nothing_wherever_its_transaction_ended() {
+fn an_aborted_record_never_supersedes_another() {
     let log = TestLog::new(config());
     put(&log, "k", Some("committed"));
     let of_transaction = |attributes, base_sequence| BatchBuilder {
