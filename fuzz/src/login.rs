@@ -118,7 +118,7 @@ fn step(
     now: Instant,
 ) -> Result<LoginAction, LoginFailureReason> {
     let mut step = login.on_message(message, now)?;
-    while let LoginAction::Ask(question) = step {
+    while let LoginAction::LookUp(question) = step {
         step = login.learn(resolve_lookup(question), now)?;
     }
     Ok(step)
@@ -146,7 +146,7 @@ pub fn run(data: &[u8]) {
         if let LoginAction::Done { principal, .. } = step {
             assert_eq!(principal, Principal::user(USER));
             now += Duration::from_secs(2);
-            assert!(login.may_begin_again(now), "every login here ends once");
+            assert!(login.try_begin_reauthentication(now), "every login here ends once");
         }
     }
 }

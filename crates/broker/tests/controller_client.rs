@@ -128,7 +128,7 @@ async fn a_result_that_this_broker_does_not_show_in_time_is_said_so() {
         let deadline = Instant::now() + Duration::from_secs(seconds);
         let response = client.create_topics(CreateTopicsRequest::default(), deadline);
         let error = response.await.unwrap_err();
-        if error == ControllerError::NotSeenYet {
+        if error == ControllerError::NotYetVisible {
             return;
         }
         assert!(Instant::now() >= deadline, "{error}");

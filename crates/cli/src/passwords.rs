@@ -19,8 +19,8 @@ pub fn read(file: Option<&Path>, user: &str) -> anyhow::Result<Secret> {
         let text = fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
         Secret::new(text.lines().next().unwrap_or_default())
     } else if io::stdin().is_terminal() {
-        let first = ask(&format!("Password for {user}: "))?;
-        let again = ask("Once more: ")?;
+        let first = prompt_without_echo(&format!("Password for {user}: "))?;
+        let again = prompt_without_echo("Once more: ")?;
         ensure!(first == again, "the passwords do not match");
         first
     } else {
@@ -31,7 +31,7 @@ pub fn read(file: Option<&Path>, user: &str) -> anyhow::Result<Secret> {
 }
 
 /// Prompts with terminal echo turned off.
-fn ask(question: &str) -> anyhow::Result<Secret> {
+fn prompt_without_echo(question: &str) -> anyhow::Result<Secret> {
     write!(io::stderr(), "{question}")?;
     io::stderr().flush()?;
     let terminal = io::stdin();

@@ -171,7 +171,7 @@ impl Controller {
             watches.active.clone(),
             node.images(),
             node.committed(),
-            node.voter_discovery().told(),
+            node.voter_discovery().advertised_voters(),
         );
         let requests = ControllerService::new(Arc::clone(&identity), node.clone(), events, &watches);
         routes
@@ -203,7 +203,7 @@ impl Controller {
             ),
             waits: node.voter_discovery().waits(),
             awaits_brokers: node.voter_discovery().awaits_brokers(),
-            voters: node.voter_discovery().told(),
+            voters: node.voter_discovery().advertised_voters(),
             identity,
             active: watches.active,
             images: node.images(),
@@ -284,7 +284,7 @@ impl ControllerHandle {
     }
 
     /// Like [`ControllerHandle::routes`] but without `Node`, for a combined process whose broker responds to probes.
-    pub fn routes_beside_broker(&self) -> Routes {
+    pub fn routes_for_combined_node(&self) -> Routes {
         self.routes.clone()
     }
 

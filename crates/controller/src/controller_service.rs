@@ -121,7 +121,7 @@ impl ControllerService {
     }
 
     /// Like [`Self::decide`], but also waits until every live broker has applied the request's metadata records.
-    async fn decide_visibly<R: Default + Send + 'static>(
+    async fn decide_and_await_brokers<R: Default + Send + 'static>(
         &self,
         timeout_ms: u32,
         decision: impl FnOnce(DecisionContext<'_>) -> ControllerResultOrError<R> + Send + 'static,
@@ -437,7 +437,7 @@ impl Controller for ControllerService {
         let request = request.into_inner();
         let timeout_ms = request.timeout_ms;
         let decision = move |view: DecisionContext<'_>| Ok(decisions::create_acls(view, &request));
-        let (header, results) = self.decide_visibly(timeout_ms, decision).await?;
+        let (header, results) = self.decide_and_await_brokers(timeout_ms, decision).await?;
         Ok(Response::new(CreateAclsReply {
             header: Some(header),
             results,
@@ -451,7 +451,7 @@ impl Controller for ControllerService {
         let request = request.into_inner();
         let timeout_ms = request.timeout_ms;
         let decision = move |view: DecisionContext<'_>| Ok(decisions::delete_acls(view, &request));
-        let (header, results) = self.decide_visibly(timeout_ms, decision).await?;
+        let (header, results) = self.decide_and_await_brokers(timeout_ms, decision).await?;
         Ok(Response::new(DeleteAclsReply {
             header: Some(header),
             results,
@@ -466,7 +466,7 @@ impl Controller for ControllerService {
         let timeout_ms = request.timeout_ms;
         let decision =
             move |view: DecisionContext<'_>| Ok(decisions::alter_scram_credentials(view, &request));
-        let (header, users) = self.decide_visibly(timeout_ms, decision).await?;
+        let (header, users) = self.decide_and_await_brokers(timeout_ms, decision).await?;
         Ok(Response::new(AlterScramCredentialsReply {
             header: Some(header),
             users,
@@ -480,7 +480,7 @@ impl Controller for ControllerService {
         let request = request.into_inner();
         let timeout_ms = request.timeout_ms;
         let decision = move |view: DecisionContext<'_>| Ok(decisions::alter_client_quotas(view, &request));
-        let (header, results) = self.decide_visibly(timeout_ms, decision).await?;
+        let (header, results) = self.decide_and_await_brokers(timeout_ms, decision).await?;
         Ok(Response::new(AlterClientQuotasReply {
             header: Some(header),
             results,

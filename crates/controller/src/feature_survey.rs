@@ -31,14 +31,14 @@ pub(crate) async fn query_all_brokers(
         .members
         .iter()
         .map(|member| (member.node_id, &member.address, identity.dialer.to_controllers()));
-    let answers = controllers.chain(brokers).map(async |(node, address, dialer)| {
-        let requested = timeout(TIMEOUT, ask(identity, &dialer, node, address)).await;
+    let responses = controllers.chain(brokers).map(async |(node, address, dialer)| {
+        let requested = timeout(TIMEOUT, query_node(identity, &dialer, node, address)).await;
         (node, requested.ok().flatten())
     });
-    join_all(answers).await.into_iter().collect()
+    join_all(responses).await.into_iter().collect()
 }
 
-async fn ask(
+async fn query_node(
     identity: &NodeIdentity,
     dialer: &Dialer,
     node: BrokerId,

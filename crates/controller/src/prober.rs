@@ -19,7 +19,7 @@ use crate::identity::NodeIdentity;
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The delay before a probe retries after an inconclusive result, such as a connection reset. A dying process loses its
 /// session a moment before its port starts to refuse connections.
-const ASK_AGAIN: Duration = Duration::from_millis(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Checks whether the process `incarnation` of `broker` is still running, by connecting to `address` and asking for its
 /// identity.
@@ -31,31 +31,31 @@ pub(crate) async fn probe(
 ) -> ProbeResult {
     let until_certain = async {
         loop {
-            match ask(identity, broker, address, incarnation).await {
-                ProbeResult::Silent => sleep(ASK_AGAIN).await,
+            match send_probe(identity, broker, address, incarnation).await {
+                ProbeResult::TimedOut => sleep(RETRY_INTERVAL).await,
                 certain => return certain,
             }
         }
     };
     timeout(PROBE_TIMEOUT, until_certain)
         .await
-        .unwrap_or(ProbeResult::Silent)
+        .unwrap_or(ProbeResult::TimedOut)
 }
 
-async fn ask(
+async fn send_probe(
     identity: &NodeIdentity,
     broker: BrokerId,
     address: &str,
     incarnation: IncarnationId,
 ) -> ProbeResult {
     let Ok(endpoint) = Dialer::endpoint(address) else {
-        return ProbeResult::Silent;
+        return ProbeResult::TimedOut;
     };
     let endpoint = endpoint.connect_timeout(PROBE_TIMEOUT);
     let channel = match identity.dialer.to_brokers().connect(&endpoint).await {
         Ok(channel) => channel,
         Err(error) if was_rejected(&error) => return ProbeResult::Refused,
-        Err(_) => return ProbeResult::Silent,
+        Err(_) => return ProbeResult::TimedOut,
     };
     let request = ProbeRequest {
         hello: Some(identity.hello(Some(broker))),
@@ -72,12 +72,12 @@ async fn ask(
         }
         // Another node, or a node of another cluster, listens where the broker did.
         Err(status) if status.code() == Code::FailedPrecondition => ProbeResult::OtherIncarnation,
-        Err(_) => ProbeResult::Silent,
+        Err(_) => ProbeResult::TimedOut,
     }
 }
 
 /// Asks the node at `address` for its identity and quorum status.
-pub(crate) async fn introduce(
+pub(crate) async fn identify_node(
     dialer: &Dialer,
     address: &str,
     hello: InternalHello,
@@ -135,7 +135,7 @@ mod tests {
         let address = listener.local_addr().unwrap().to_string();
         let wanted = IncarnationId::random();
         let probed = probe(&identity, BrokerId(1), &address, wanted).await;
-        assert_eq!(probed, ProbeResult::Silent);
+        assert_eq!(probed, ProbeResult::TimedOut);
         drop(listener);
         let probed = probe(&identity, BrokerId(1), &address, wanted).await;
         assert_eq!(probed, ProbeResult::Refused);
@@ -154,7 +154,7 @@ mod tests {
         let address = listener.local_addr().unwrap().to_string();
         let wanted = IncarnationId::random();
         let probed = probe(&identity, BrokerId(1), &address, wanted).await;
-        assert_eq!(probed, ProbeResult::Silent, "nobody shakes hands");
+        assert_eq!(probed, ProbeResult::TimedOut, "nobody shakes hands");
         drop(listener);
         let probed = probe(&identity, BrokerId(1), &address, wanted).await;
         assert_eq!(probed, ProbeResult::Refused);

@@ -31,9 +31,9 @@ use crate::raft::CommittedLog;
 const OUTBOUND: usize = 16;
 /// The interval of keepalives while a broker's registration is not committed yet. Without them the broker would time
 /// the session out.
-const SIGN_OF_LIFE: Duration = Duration::from_millis(500);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a broker has to send its registration after it opens a stream.
-const INTRODUCTION: Duration = Duration::from_secs(5);
+const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Serves `ottla.v1.BrokerSession`.
 #[derive(Clone)]
@@ -73,7 +73,7 @@ impl SessionService {
 
     /// Runs one broker's session from its first message to its end.
     async fn run_session(self, mut inbound: Streaming<BrokerMessage>, outbound: ControllerMessageSender) {
-        let register = match self.introduction(&mut inbound).await {
+        let register = match self.read_registration(&mut inbound).await {
             Ok(register) => register,
             Err(status) => {
                 let _ = outbound.send(Err(status)).await;
@@ -102,8 +102,8 @@ impl SessionService {
         let _ = self.events.send(disconnected).await;
     }
 
-    async fn introduction(&self, inbound: &mut Streaming<BrokerMessage>) -> Result<Register, Status> {
-        let first = timeout(INTRODUCTION, inbound.message())
+    async fn read_registration(&self, inbound: &mut Streaming<BrokerMessage>) -> Result<Register, Status> {
+        let first = timeout(REGISTRATION_TIMEOUT, inbound.message())
             .await
             .map_err(|_| Status::deadline_exceeded("timed out waiting for the broker's registration"))??;
         let Some(FromBroker::Register(register)) = first.and_then(|first| first.message) else {
@@ -135,7 +135,7 @@ impl SessionService {
             offset,
         };
         if offset >= Offset::ZERO && !position.is_in_log_of(&image) {
-            return Some(OpenSessionError::Refused(KafkaError {
+            return Some(OpenSessionError::Rejected(KafkaError {
                 code: ErrorCode::UnknownServerError.code().into(),
                 message: format!(
                     "the broker has applied metadata offset {offset} of controller epoch {}, which this quorum's \
@@ -146,7 +146,7 @@ impl SessionService {
         }
         match self.log.epoch_at(offset).await {
             Ok(Some(epoch)) if epoch.get() != register.metadata_epoch => {
-                Some(OpenSessionError::Refused(KafkaError {
+                Some(OpenSessionError::Rejected(KafkaError {
                     code: ErrorCode::UnknownServerError.code().into(),
                     message: format!(
                         "the broker has applied metadata offset {offset} of controller epoch {}, but the quorum \
@@ -178,12 +178,12 @@ impl SessionService {
             return Err(OpenSessionError::NotActive);
         }
         loop {
-            match timeout(SIGN_OF_LIFE, &mut opened).await {
+            match timeout(KEEPALIVE_INTERVAL, &mut opened).await {
                 Ok(opened) => return opened.unwrap_or(Err(OpenSessionError::NotActive)),
                 Err(_) => {
                     let epoch = self.active.borrow().epoch;
                     // If the broker has disconnected, abandon its registration.
-                    let sent = outbound.send(Ok(sign_of_life(epoch))).await;
+                    let sent = outbound.send(Ok(keepalive_message(epoch))).await;
                     sent.map_err(|_| OpenSessionError::NotActive)?;
                 }
             }
@@ -200,7 +200,7 @@ impl SessionService {
                     .filter(|active| active.node_id != self.identity.node_id)
                     .map(ActiveController::to_wire),
             }),
-            OpenSessionError::Refused(error) => {
+            OpenSessionError::Rejected(error) => {
                 tracing::warn!(reason = %error.message, "rejected a broker's registration");
                 ToBroker::Refused(error)
             }
@@ -326,7 +326,7 @@ impl MetadataSender<'_> {
         if state.fenced || self.active.borrow().is_sole() {
             return self.log_message(ToBroker::State(state)).await;
         }
-        let message = sign_of_life(self.epoch);
+        let message = keepalive_message(self.epoch);
         self.outbound.send(Ok(message)).await.map_err(|_| StreamClosed)
     }
 
@@ -381,7 +381,7 @@ impl MetadataSender<'_> {
 }
 
 /// An empty keepalive message.
-fn sign_of_life(epoch: LeaderEpoch) -> ControllerMessage {
+fn keepalive_message(epoch: LeaderEpoch) -> ControllerMessage {
     ControllerMessage {
         controller_epoch: epoch.get(),
         message: None,

@@ -20,7 +20,7 @@ use support::seats::{Running, Seat, founded, list};
 use support::{FakeBroker, TIMEOUT, channel};
 use tokio::time::{Instant, sleep, timeout};
 
-const ASK_AGAIN: std::time::Duration = std::time::Duration::from_millis(20);
+const RETRY_INTERVAL: std::time::Duration = std::time::Duration::from_millis(20);
 
 /// Asks whoever is active, and asks again while nobody is.
 async fn ask<T>(
@@ -40,7 +40,7 @@ async fn ask<T>(
             }
         }
         assert!(Instant::now() < deadline, "nobody stays active");
-        sleep(ASK_AGAIN).await;
+        sleep(RETRY_INTERVAL).await;
     }
 }
 
@@ -131,7 +131,7 @@ async fn commit(running: &[Running], id: i32) {
             break;
         }
         assert!(Instant::now() < deadline, "{joined:?}");
-        sleep(ASK_AGAIN).await;
+        sleep(RETRY_INTERVAL).await;
     }
     for controller in running {
         let mut images = controller.handle.images();
@@ -306,7 +306,7 @@ async fn the_next_leader_finishes_adding_a_voter() {
     let deadline = Instant::now() + TIMEOUT;
     while voters(&describe(&running).await) != [101, 102, 103, 104] {
         assert!(Instant::now() < deadline, "it never votes");
-        sleep(ASK_AGAIN).await;
+        sleep(RETRY_INTERVAL).await;
     }
     // What would be left needs the dead one.
     let mut others = seats.iter().filter(|seat| seat.id != leader);

@@ -297,9 +297,9 @@ impl ClusterImage {
             Record::PartitionChange(record) => self.change_partition(record),
             Record::RemoveTopic(record) => self.remove_topic(record),
             Record::Config(record) => self.set_config(record),
-            Record::ProducerIds(record) => self.give_producer_ids(record),
+            Record::ProducerIds(record) => self.allocate_producer_id_block(record),
             Record::Feature(record) => self.finalize_feature(record),
-            Record::Cluster(record) => self.name_cluster(record, source),
+            Record::Cluster(record) => self.set_cluster_id(record, source),
             Record::Acl(record) => self.change_acl(record),
             Record::ScramCredential(record) => self.set_credential(record),
             Record::ClientQuota(record) => self.set_quota(record),
@@ -481,7 +481,7 @@ impl ClusterImage {
         Ok(())
     }
 
-    fn give_producer_ids(&mut self, record: &ProducerIdsRecord) -> RecordApplyResult {
+    fn allocate_producer_id_block(&mut self, record: &ProducerIdsRecord) -> RecordApplyResult {
         let next = ProducerId(record.next_producer_id);
         if next < self.next_producer_id {
             return contradiction(format!(
@@ -560,7 +560,7 @@ impl ClusterImage {
         Ok(())
     }
 
-    fn name_cluster(&mut self, record: &ClusterRecord, source: LogEntryOrSnapshot) -> RecordApplyResult {
+    fn set_cluster_id(&mut self, record: &ClusterRecord, source: LogEntryOrSnapshot) -> RecordApplyResult {
         let id = ClusterId::new(&record.cluster_id).map_err(|error| error.to_string())?;
         let lineage = records::lineage_from_record(record, source)?;
         if let Some(known) = self.cluster_id.as_ref().filter(|known| **known != id) {

@@ -38,16 +38,16 @@ impl ReplicaCounts {
     /// Subtracts a partition's replicas from the counts, reversing [`Self::add`].
     pub(crate) fn remove(&mut self, partition: &PartitionRegistration) {
         if let Some(preferred) = partition.preferred_leader() {
-            one_less(&mut self.preferred, preferred);
+            decrement_or_remove(&mut self.preferred, preferred);
         }
         for &directory in &partition.directories {
-            one_less(&mut self.directories, directory);
+            decrement_or_remove(&mut self.directories, directory);
         }
     }
 }
 
 /// Decrements a count and removes it at zero, so that equal images have equal counts.
-fn one_less<K: Ord + Copy>(counts: &mut OrdMap<K, usize>, key: K) {
+fn decrement_or_remove<K: Ord + Copy>(counts: &mut OrdMap<K, usize>, key: K) {
     match counts.get_mut(&key) {
         Some(count) if *count > 1 => *count -= 1,
         _ => drop(counts.remove(&key)),

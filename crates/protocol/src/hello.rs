@@ -6,7 +6,7 @@ use crate::{
 };
 
 /// The maximum number of characters of peer-supplied text that are logged.
-const FOREIGN_TEXT: usize = 64;
+const MAX_LOGGED_PEER_CHARS: usize = 64;
 
 /// The identity that this process sends to its peers.
 #[derive(Clone, Copy, Debug)]
@@ -126,7 +126,7 @@ impl LocalNodeIdentity<'_> {
                 found: hello
                     .cluster_id
                     .chars()
-                    .take(FOREIGN_TEXT)
+                    .take(MAX_LOGGED_PEER_CHARS)
                     .flat_map(char::escape_default)
                     .collect(),
                 own: own.clone(),

@@ -205,7 +205,7 @@ impl InterNodeLoginVerifier {
     /// Whether this PLAIN user name and password belong to one of the listener's users.
     pub fn is_password(&self, cluster: &ScramCredentials, user: &str, password: &Secret) -> bool {
         self.is_enabled(NodeSaslMechanism::Plain)
-            && self.settings.check_password(cluster, user, password) == PasswordCheckResult::Right
+            && self.settings.check_password(cluster, user, password) == PasswordCheckResult::Correct
     }
 
     /// Responds to a SCRAM client-first message.

@@ -9,7 +9,7 @@ use security::quota::RateWindows;
 
 /// The maximum delay before responding to a failed login, however often the client's address has failed. Client
 /// timeouts are longer than this.
-const LONGEST: Duration = Duration::from_secs(5);
+const MAX_DELAY: Duration = Duration::from_secs(5);
 /// The maximum number of client addresses whose failed logins are tracked. At this limit, every failure is treated as a
 /// first failure.
 const ADDRESSES: usize = 10_000;
@@ -31,7 +31,7 @@ impl LoginFailures {
         }
         let failures = by_address.entry(address).or_default();
         failures.note(1.0, now);
-        delay.mul_f64(failures.used(now)).min(LONGEST.max(delay))
+        delay.mul_f64(failures.used(now)).min(MAX_DELAY.max(delay))
     }
 }
 
@@ -50,7 +50,7 @@ mod tests {
         for _ in 0..100 {
             fail(1, now);
         }
-        assert_eq!(fail(1, now), LONGEST);
+        assert_eq!(fail(1, now), MAX_DELAY);
         assert_eq!(fail(1, now + Duration::from_secs(11)), delay);
     }
 }

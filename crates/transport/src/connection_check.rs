@@ -66,20 +66,20 @@ async fn with_tls(
     let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
     let certificate = chain.first().and_then(|der| Certificate::read(der).ok());
     // With TLS 1.3, only the first read shows whether the server accepted the client's certificate.
-    log_in_and_greet(login, stream).await?;
+    log_in_and_exchange_prefaces(login, stream).await?;
     Ok(certificate)
 }
 
 async fn without_tls(login: Option<&OutgoingSaslLogin>, stream: TcpStream) -> Result<(), ConnectFailure> {
     let peer = stream.peer_addr()?;
-    match log_in_and_greet(login, stream).await {
+    match log_in_and_exchange_prefaces(login, stream).await {
         Err(failure @ ConnectFailure::Other(_)) if login.is_some() => Err(failure),
         Err(_) if speaks_tls(peer).await => Err(ConnectFailure::RequiresTls),
         result => result,
     }
 }
 
-async fn log_in_and_greet(
+async fn log_in_and_exchange_prefaces(
     login: Option<&OutgoingSaslLogin>,
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
 ) -> Result<(), ConnectFailure> {

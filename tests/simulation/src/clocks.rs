@@ -197,7 +197,7 @@ impl World {
         let clocks = &mut self.active.1;
         let here = |broker: &&mut Broker| broker.machine == machine;
         for broker in self.brokers.iter_mut().filter(here) {
-            clocks.told(broker.id, reported_ms, MonotonicTime(self.now));
+            clocks.record_clock(broker.id, reported_ms, MonotonicTime(self.now));
         }
         let agreed = clocks.agreed_ms(&self.image, controller_ms, MonotonicTime(self.now));
         self.now += back;

@@ -229,7 +229,7 @@ impl Active {
     }
 
     /// Ends every session, because another controller is active.
-    pub(crate) fn depose(mut self, context: &mut Context) {
+    pub(crate) fn resign(mut self, context: &mut Context) {
         for broker in self.links.keys().copied().collect::<Vec<_>>() {
             self.end(broker, Ended::NotActive, context);
         }

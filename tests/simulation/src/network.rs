@@ -55,7 +55,7 @@ impl World {
             .and_then(|b| b.process.as_ref());
         let cut = self.blocked.contains(&(from, broker)) || self.blocked.contains(&(broker, from));
         let found = match process {
-            _ if cut || self.paused.contains_key(&broker) => ProbeResult::Silent,
+            _ if cut || self.paused.contains_key(&broker) => ProbeResult::TimedOut,
             None => ProbeResult::Refused,
             Some(process) if process.incarnation == incarnation => ProbeResult::Alive,
             Some(_) => ProbeResult::OtherIncarnation,

@@ -155,12 +155,12 @@ impl World {
         !self.paused.contains_key(&node) && self.reaches_majority(node)
     }
 
-    pub(crate) fn depose(&mut self, node: Node, term: LeaderEpoch) {
+    pub(crate) fn resign(&mut self, node: Node, term: LeaderEpoch) {
         if !self.is_able(node) {
             return self.after(300, Event::Depose(node, term));
         }
         if let Some(at) = self.actives.iter().position(|a| a.node == node && a.term == term) {
-            self.actives.remove(at).depose(&mut self.context);
+            self.actives.remove(at).resign(&mut self.context);
         }
     }
 }

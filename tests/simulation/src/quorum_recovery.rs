@@ -225,7 +225,7 @@ impl World {
         };
         let mut states = self.probe_brokers();
         states.retain(|id, _| pending.brokers.contains_key(id));
-        match pending.brokers_to_ask(&image, &states, &[]) {
+        match pending.brokers_to_query(&image, &states, &[]) {
             Ok(_) => self.start_recovered_quorum(image),
             Err(
                 RecoveryActivationBlocked::WaitingForBrokers(_) | RecoveryActivationBlocked::Unresponsive(_),

@@ -355,7 +355,7 @@ impl World {
             Event::Hang(hang) => self.go_on_hanging(hang),
             Event::Fault => self.fault(),
             Event::Elect => self.elect(),
-            Event::Depose(node, term) => self.depose(node, term),
+            Event::Depose(node, term) => self.resign(node, term),
             Event::Start(node) => self.start(node),
             Event::Resume(node) => {
                 // Handles the queued events directly instead of rescheduling them. Other events are already scheduled

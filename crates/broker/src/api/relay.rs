@@ -28,7 +28,7 @@ use crate::service::CallerScopedBrokerService;
 /// The maximum request size. It holds one batch from a client request, whose limit is lower.
 const REQUEST_BYTES: usize = 8 << 20;
 /// The maximum timeout that a calling broker can request.
-const LONGEST: Duration = Duration::from_secs(300);
+const MAX_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The `Relay` gRPC service, through which other brokers forward requests to this broker as partition leader or
 /// coordinator.
@@ -64,7 +64,7 @@ impl InterBrokerForwardingService {
 }
 
 fn after(ms: u32) -> Instant {
-    Instant::now() + Duration::from_millis(ms.into()).min(LONGEST)
+    Instant::now() + Duration::from_millis(ms.into()).min(MAX_TIMEOUT)
 }
 
 #[tonic::async_trait]

@@ -30,10 +30,10 @@ pub(crate) struct Caller {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum QuotaViolationPolicy {
     /// Reject the mutations with `THROTTLING_QUOTA_EXCEEDED`.
-    Refused,
+    Reject,
     /// Apply the mutations and then throttle the client, because its request version predates
     /// `THROTTLING_QUOTA_EXCEEDED`.
-    Delayed,
+    Delay,
 }
 
 /// The connection on which requests arrive.
@@ -73,7 +73,7 @@ impl Caller {
                 ),
             }),
             client_id: StrBytes::from_string(program.to_owned()),
-            quota_policy: QuotaViolationPolicy::Refused,
+            quota_policy: QuotaViolationPolicy::Reject,
         }
     }
 
@@ -86,7 +86,7 @@ impl Caller {
                 identity: CallerIdentity::Broker(id),
             }),
             client_id: StrBytes::default(),
-            quota_policy: QuotaViolationPolicy::Refused,
+            quota_policy: QuotaViolationPolicy::Reject,
         }
     }
 }
@@ -145,7 +145,7 @@ mod tests {
         let caller = |client_id: &'static str| Caller {
             connection: Arc::new(connection.clone()),
             client_id: StrBytes::from_static_str(client_id),
-            quota_policy: QuotaViolationPolicy::Refused,
+            quota_policy: QuotaViolationPolicy::Reject,
         };
         assert_eq!(
             caller("").to_string(),

@@ -27,8 +27,8 @@ pub(crate) struct RequestQuotaUsage {
     /// The thread time spent on the request.
     pub(crate) busy: Duration,
     /// The throttle time that the caller already owed to its controller mutation quota when the request arrived. See
-    /// [`ClientQuotas::change_debt`].
-    pub(crate) change_debt: Duration,
+    /// [`ClientQuotas::mutation_throttle_time`].
+    pub(crate) mutation_throttle_time: Duration,
 }
 
 impl ClientQuotas {
@@ -70,8 +70,8 @@ impl ClientQuotas {
             }
             // A client whose excess mutations are rejected is throttled on rejection, not on the request that incurs
             // the debt.
-            _ if caller.quota_policy == QuotaViolationPolicy::Delayed || !used.change_debt.is_zero() => {
-                waits.push(self.change_debt(caller, used.api));
+            _ if caller.quota_policy == QuotaViolationPolicy::Delay || !used.mutation_throttle_time.is_zero() => {
+                waits.push(self.mutation_throttle_time(caller, used.api));
             }
             _ => {}
         }
@@ -110,7 +110,7 @@ impl ClientQuotas {
 
     /// The time until the caller's controller mutation quota allows it to create or delete partitions again. It is zero
     /// if `wants` is an API that does neither.
-    pub(crate) fn change_debt(&self, caller: &Caller, wants: ApiKey) -> Duration {
+    pub(crate) fn mutation_throttle_time(&self, caller: &Caller, wants: ApiKey) -> Duration {
         let counts = [
             ApiKey::CreateTopics,
             ApiKey::DeleteTopics,

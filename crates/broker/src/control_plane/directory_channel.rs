@@ -58,7 +58,7 @@ impl LogDirAssignmentChannel for AssignReplicasToDirsSender {
                     directory: directory.to_vec().into(),
                 }],
             };
-            verdict(
+            assignment_result(
                 controller
                     .assign_directories(request, Instant::now() + TIMEOUT)
                     .await,
@@ -69,7 +69,7 @@ impl LogDirAssignmentChannel for AssignReplicasToDirsSender {
 }
 
 /// Extracts the result from the reply to an `AssignDirectories` request that had a single assignment.
-fn verdict(reply: Result<AssignDirectoriesReply, ControllerError>) -> Result<(), DirectoryAssignmentError> {
+fn assignment_result(reply: Result<AssignDirectoriesReply, ControllerError>) -> Result<(), DirectoryAssignmentError> {
     let code = match reply {
         Ok(reply) => {
             let result = reply
@@ -83,15 +83,15 @@ fn verdict(reply: Result<AssignDirectoriesReply, ControllerError>) -> Result<(),
                 .unwrap_or(ErrorCode::UnknownServerError)
         }
         // The broker will register again, so the request can be retried with the new epoch.
-        Err(ControllerError::Refused {
+        Err(ControllerError::Rejected {
             code: ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered,
             ..
         }) => return Err(DirectoryAssignmentError::Unknown),
-        Err(ControllerError::Refused { code, .. }) => code,
+        Err(ControllerError::Rejected { code, .. }) => code,
         Err(
             ControllerError::Unreachable(_)
             | ControllerError::OutcomeUnknown(_)
-            | ControllerError::NotSeenYet
+            | ControllerError::NotYetVisible
             | ControllerError::Malformed(_),
         ) => return Err(DirectoryAssignmentError::Unknown),
     };
@@ -121,19 +121,19 @@ mod tests {
 
     #[test]
     fn what_may_have_happened_is_asked_again_and_what_was_rejected_is_not() {
-        assert_eq!(verdict(Ok(reply(&[0]))), Ok(()));
-        assert_eq!(verdict(Ok(reply(&[]))), Err(DirectoryAssignmentError::Unknown));
+        assert_eq!(assignment_result(Ok(reply(&[0]))), Ok(()));
+        assert_eq!(assignment_result(Ok(reply(&[]))), Err(DirectoryAssignmentError::Unknown));
         let refused = Err(DirectoryAssignmentError::Refused(
             ErrorCode::UnknownTopicOrPartition,
         ));
-        assert_eq!(verdict(Ok(reply(&[3]))), refused);
-        let stale = ControllerError::Refused {
+        assert_eq!(assignment_result(Ok(reply(&[3]))), refused);
+        let stale = ControllerError::Rejected {
             code: ErrorCode::StaleBrokerEpoch,
             message: String::new(),
         };
-        assert_eq!(verdict(Err(stale)), Err(DirectoryAssignmentError::Unknown));
+        assert_eq!(assignment_result(Err(stale)), Err(DirectoryAssignmentError::Unknown));
         assert_eq!(
-            verdict(Err(ControllerError::NotSeenYet)),
+            assignment_result(Err(ControllerError::NotYetVisible)),
             Err(DirectoryAssignmentError::Unknown)
         );
     }

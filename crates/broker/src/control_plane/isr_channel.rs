@@ -128,11 +128,11 @@ impl IsrChangeResults {
     fn of(reply: Result<AlterPartitionsReply, ControllerError>) -> Self {
         match reply {
             Ok(reply) => Self::Each(reply.partitions.into_iter().filter_map(from_wire).collect()),
-            Err(ControllerError::Refused { code, .. }) => Self::All(IsrError::Refused(code)),
+            Err(ControllerError::Rejected { code, .. }) => Self::All(IsrError::Refused(code)),
             Err(
                 ControllerError::Unreachable(_)
                 | ControllerError::OutcomeUnknown(_)
-                | ControllerError::NotSeenYet
+                | ControllerError::NotYetVisible
                 | ControllerError::Malformed(_),
             ) => Self::All(IsrError::Unknown),
         }

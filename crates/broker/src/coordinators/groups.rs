@@ -139,8 +139,8 @@ impl GroupCoordinator {
             caller: caller.clone(),
             request: request.clone(),
         };
-        let answers = self.shards.ask_all(&self.images.current(), &call).await;
-        let replies = answers
+        let responses = self.shards.call_all_shards(&self.images.current(), &call).await;
+        let replies = responses
             .into_iter()
             .map(|response| response.unwrap_or_else(|error| request.refused(caller.api_version, error)));
         replies.collect()
@@ -163,11 +163,11 @@ impl GroupCoordinator {
 
     /// Runs `look` on the group state of each `__consumer_offsets` partition that this broker leads, between the
     /// requests that the partition's coordinator handles.
-    pub(crate) async fn look_at_all<T: Send + 'static>(
+    pub(crate) async fn inspect_all<T: Send + 'static>(
         &self,
         look: impl Fn(&GroupShard) -> T + Clone + Send + 'static,
     ) -> Vec<T> {
-        self.shards.look_at_all(look).await
+        self.shards.inspect_all(look).await
     }
 }
 

@@ -12,7 +12,7 @@ use protocol::TopicId;
 
 /// Whether the transaction coordinator's metadata `image` contains all of `partitions`, and their topics have the same
 /// ids as on the partition leader (`topic_ids`). This detects a topic that was deleted and created again.
-pub(crate) fn knows_partitions(
+pub(crate) fn has_all_partitions(
     image: &ClusterImage,
     partitions: &TransactionPartitions,
     topic_ids: &BTreeSet<TopicId>,

@@ -53,7 +53,7 @@ impl LeadershipCheck {
     }
 
     fn leadership(&self, image: &ClusterImage, key: &str) -> Option<(BrokerId, LeaderEpoch)> {
-        let home = placement::home_of(image, self.topic, key)?;
+        let home = placement::partition_for_key(image, self.topic, key)?;
         let partition = image.topic(self.topic)?.partitions.get(&home)?;
         Some((partition.leader?, partition.leader_epoch))
     }

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::GroupCoordinator;
-use super::known_partitions::knows_partitions;
+use super::known_partitions::has_all_partitions;
 use super::leadership::{LeadershipCheck, StaleCoordinatorResponseSeverity};
 use crate::config::GroupSettings;
 use crate::control_plane::controller_client::{ControllerClient, ControllerLocator};
@@ -151,7 +151,7 @@ fn a_coordinator_accepts_only_partitions_of_the_topic_that_their_leader_knows() 
     let knows = |topic: &str, partition, ids: &[u128]| {
         let partitions = [(topic.parse().expect("a topic's name"), PartitionIndex(partition))];
         let ids = ids.iter().map(|&id| TopicId(Uuid::from_u128(id)));
-        knows_partitions(&image, &partitions.into_iter().collect(), &ids.collect())
+        has_all_partitions(&image, &partitions.into_iter().collect(), &ids.collect())
     };
     assert!(knows(CONSUMER_OFFSETS, 0, &[7]));
     assert!(knows(CONSUMER_OFFSETS, 0, &[]), "an older leader sends no ids");
@@ -177,7 +177,7 @@ async fn a_coordinator_that_may_have_been_deposed_gives_retriable_errors() {
     };
     let unconfirmed = Err(ErrorCode::CoordinatorNotAvailable);
 
-    images.note_contact(timings);
+    images.record_contact(timings);
     assert_eq!(confirm(StaleCoordinatorResponseSeverity::Ordinary).await, Ok(()));
     assert_eq!(
         confirm(StaleCoordinatorResponseSeverity::FinalError).await,

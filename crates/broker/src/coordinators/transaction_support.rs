@@ -8,7 +8,7 @@ use protocol::features::{METADATA_VERSION, NUMBERED_ENTRIES};
 
 /// Ensures that the warning about unavailable transactions is logged only once. The warning is needed because Java
 /// clients report the error as an authorization failure.
-static SAID: Once = Once::new();
+static WARNING_LOGGED: Once = Once::new();
 
 /// Rejects transactional requests while the cluster may have brokers without transaction support, which would show
 /// aborted records to `read_committed` consumers. The error is not retriable, so a producer fails immediately instead
@@ -18,7 +18,7 @@ pub(crate) fn transactions_served(image: &ClusterImage) -> Result<(), ErrorCode>
     if level >= NUMBERED_ENTRIES {
         return Ok(());
     }
-    SAID.call_once(|| {
+    WARNING_LOGGED.call_once(|| {
         tracing::warn!(
             "a client requested transactions, which are not available at {METADATA_VERSION} {level}. Once every \
              node runs this version, run `ottla features upgrade`"

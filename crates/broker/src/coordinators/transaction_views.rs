@@ -27,7 +27,7 @@ impl TransactionCoordinator {
     /// `__transaction_state` partitions is not ready.
     pub(crate) async fn list(&self, filter: ListFilter) -> Result<Vec<ListedTransaction>, ErrorCode> {
         let mut listed = Vec::new();
-        for response in self.ask_all(&TransactionRequest::List(filter)).await {
+        for response in self.call_all_shards(&TransactionRequest::List(filter)).await {
             match response {
                 Ok(TransactionReply::Listed(some)) => listed.extend(some),
                 Ok(other) => return Err(unexpected(&other)),

@@ -125,17 +125,17 @@ impl TransactionCoordinator {
 
     /// Sends a request about all transactional ids to the coordinator of each `__transaction_state` partition that this
     /// broker leads. A coordinator that is loading, for example, contributes an error.
-    pub(crate) async fn ask_all(
+    pub(crate) async fn call_all_shards(
         &self,
         request: &TransactionRequest,
     ) -> Vec<Result<TransactionReply, ErrorCode>> {
-        let answers = self.shards.ask_all(&self.images.current(), request).await;
-        answers.into_iter().map(|response| response?).collect()
+        let responses = self.shards.call_all_shards(&self.images.current(), request).await;
+        responses.into_iter().map(|response| response?).collect()
     }
 
     /// The transaction statistics of each `__transaction_state` partition that this broker leads, for metrics.
     pub(super) async fn counts(&self) -> Vec<TransactionStats> {
-        self.shards.look_at_all(TransactionShard::counts).await
+        self.shards.inspect_all(TransactionShard::counts).await
     }
 }
 

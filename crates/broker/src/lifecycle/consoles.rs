@@ -68,7 +68,7 @@ pub(super) fn host_names(config: &BrokerConfig) -> AllowedHostNames {
 }
 
 /// Routes that return UNAVAILABLE while the log directories are being opened.
-pub(super) fn not_yet() -> Routes {
+pub(super) fn unavailable_routes() -> Routes {
     let opening = || async {
         let why = "this broker is still opening its log directories";
         Status::unavailable(why).into_http::<axum::body::Body>()

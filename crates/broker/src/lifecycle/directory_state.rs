@@ -96,22 +96,22 @@ impl LogDirBrokerEpochStates {
     /// copies. Empty if this process could not write its incarnation id to all of them, since that check would then be
     /// unreliable.
     pub(super) fn epochs_of(&self, ids: &[DirectoryId]) -> Vec<Option<BrokerEpoch>> {
-        let told = self.of(ids);
-        let told = told.map(|found| found.iter().map(|directory| directory.epoch).collect());
-        told.unwrap_or_default()
+        let states = self.of(ids);
+        let states = states.map(|found| found.iter().map(|directory| directory.epoch).collect());
+        states.unwrap_or_default()
     }
 
     /// For each of these directories, the incarnations that may have registered the broker since its broker epoch was
     /// last stored there.
     pub(super) fn runs_of(&self, ids: &[DirectoryId]) -> Vec<DirectoryRuns> {
-        let told = self.of(ids);
-        let told = told.map(|found| {
+        let states = self.of(ids);
+        let states = states.map(|found| {
             found
                 .iter()
                 .filter_map(|directory| directory.runs.clone())
                 .collect()
         });
-        told.unwrap_or_default()
+        states.unwrap_or_default()
     }
 
     fn of(&self, ids: &[DirectoryId]) -> Option<Vec<&LogDirBrokerEpochState>> {
@@ -154,13 +154,13 @@ impl LogDirBrokerEpochStates {
             );
         }
         let memory = Arc::clone(self);
-        let noted = tokio::task::spawn_blocking(move || memory.note_epoch(epoch));
+        let noted = tokio::task::spawn_blocking(move || memory.store_broker_epoch(epoch));
         if let Err(error) = noted.await {
             error!(%error, "the task that writes the new broker epoch to the log directories failed");
         }
     }
 
-    fn note_epoch(&self, epoch: BrokerEpoch) {
+    fn store_broker_epoch(&self, epoch: BrokerEpoch) {
         match self.logs.note_broker_epoch(epoch) {
             Ok(()) => {
                 directory_runs::settle(&self.paths, epoch);

@@ -86,7 +86,7 @@ pub(super) async fn known_cluster(config: &Arc<BrokerConfig>) -> Result<Option<C
 
 /// Waits until the broker's registration is committed, then records in the log directories that the controller has been
 /// told about any possible data loss.
-pub(super) async fn note_registration(
+pub(super) async fn record_registration(
     logs: Arc<LogManager>,
     mut broker_epoch: watch::Receiver<Option<BrokerEpoch>>,
     stop: CancellationToken,

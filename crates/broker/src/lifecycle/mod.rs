@@ -52,7 +52,7 @@ pub use start::StartError;
 pub enum BrokerStopReason {
     /// The cluster rejected this broker when it opened a session with the controller.
     #[error(transparent)]
-    Refused(#[from] RegistrationRejected),
+    Rejected(#[from] RegistrationRejected),
     /// Every log directory has failed.
     #[error("every log directory has failed: repair or replace the disks, or change log.dirs")]
     NoDirectory,

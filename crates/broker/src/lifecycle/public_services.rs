@@ -16,7 +16,7 @@ use crate::control_plane::session::SessionStatus;
 /// The full names of the services that reflection lists.
 const PUBLIC: [&str; 3] = ["ottla.v1.Admin", "ottla.v1.Records", "grpc.health.v1.Health"];
 /// The services that report health. The empty name stands for the whole server.
-const WATCHED: [&str; 3] = ["", "ottla.v1.Admin", "ottla.v1.Records"];
+const HEALTH_CHECKED_SERVICES: [&str; 3] = ["", "ottla.v1.Admin", "ottla.v1.Records"];
 
 /// Builds the public gRPC routes: `admin`, `records`, health and reflection. Reflection is served as v1 and v1alpha,
 /// because older grpcurl knows only the latter.
@@ -55,7 +55,7 @@ async fn report(
         } else {
             ServingStatus::NotServing
         };
-        for service in WATCHED {
+        for service in HEALTH_CHECKED_SERVICES {
             reporter.set_service_status(service, serving).await;
         }
         tokio::select! {

@@ -19,9 +19,9 @@ use server::http::Readiness;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum StartupReplicaCatchUpState {
     /// The client listeners are not serving yet, so tracking has not started.
-    NotBegun,
+    NotStarted,
     /// This many replicas are catching up. They are not named, because `/readyz` is unauthenticated.
-    Behind(usize),
+    CatchingUp(usize),
     /// The replicas have caught up. This state is final.
     Done,
 }
@@ -39,8 +39,8 @@ pub(super) fn readiness(status: SessionStatus, sync: StartupReplicaCatchUpState)
         "fenced by the controller".to_owned()
     } else {
         match sync {
-            StartupReplicaCatchUpState::NotBegun => "opening the client ports".to_owned(),
-            StartupReplicaCatchUpState::Behind(count) => {
+            StartupReplicaCatchUpState::NotStarted => "opening the client ports".to_owned(),
+            StartupReplicaCatchUpState::CatchingUp(count) => {
                 format!("replicas that are not in sync yet: {count}")
             }
             StartupReplicaCatchUpState::Done => "ready".to_owned(),
@@ -79,7 +79,7 @@ pub(super) async fn follow_initial_sync(
             sync.send_replace(StartupReplicaCatchUpState::Done);
             return Ok(());
         }
-        sync.send_replace(StartupReplicaCatchUpState::Behind(behind));
+        sync.send_replace(StartupReplicaCatchUpState::CatchingUp(behind));
         tokio::select! {
             changed = images.changed() => changed?,
             changed = failures.changed() => changed?,
@@ -178,8 +178,8 @@ mod tests {
         status.caught_up = true;
         assert!(waits_for(status, StartupReplicaCatchUpState::Done).contains("fenced"));
         status.unfenced = true;
-        assert!(waits_for(status, StartupReplicaCatchUpState::NotBegun).contains("client ports"));
-        assert!(waits_for(status, StartupReplicaCatchUpState::Behind(7)).ends_with("not in sync yet: 7"));
+        assert!(waits_for(status, StartupReplicaCatchUpState::NotStarted).contains("client ports"));
+        assert!(waits_for(status, StartupReplicaCatchUpState::CatchingUp(7)).ends_with("not in sync yet: 7"));
         assert!(readiness(status, StartupReplicaCatchUpState::Done).ready);
     }
 

@@ -44,7 +44,7 @@ pub(super) struct ReplicaReconciler {
 
 impl ReplicaReconciler {
     /// Writes the cluster id to directories that this broker formatted before it first reached the quorum.
-    async fn name_directories(&self) {
+    async fn write_cluster_id(&self) {
         let Some(cluster_id) = self.identity.cluster_id().cloned() else {
             return;
         };
@@ -71,7 +71,7 @@ impl MetadataImageListener for ReplicaReconciler {
         let lease = self.replicas.lease();
         async move {
             if !self.directories_named.load(Ordering::Relaxed) {
-                self.name_directories().await;
+                self.write_cluster_id().await;
             }
             let me = self.identity.node_id();
             if let Some(replicas) = self.memory.metadata().earlier_assignment(me, &newer) {

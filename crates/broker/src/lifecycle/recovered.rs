@@ -10,7 +10,7 @@ use storage::LogManager;
 use tokio::sync::mpsc;
 
 /// Brings replicas back online when storage has reopened their logs. The task ends when the replica manager is dropped.
-pub(super) fn bring_back(logs: &LogManager, replicas: &Arc<ReplicaManager>) {
+pub(super) fn restore_reopened_replicas(logs: &LogManager, replicas: &Arc<ReplicaManager>) {
     let (opened, mut recovered) = mpsc::unbounded_channel();
     logs.on_replica_recovered(move |tp| {
         // The receiver is gone only during shutdown.

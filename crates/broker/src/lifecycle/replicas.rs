@@ -15,7 +15,7 @@ use crate::control_plane::directory_channel::AssignReplicasToDirsSender;
 use crate::control_plane::isr_channel::ControllerIsrChannel;
 
 /// The name of the store for high watermark checkpoints, in the first log directory.
-const HINTS: &str = "hints";
+const HIGH_WATERMARK_CACHE_NAME: &str = "hints";
 
 /// A broker's replication components. Replicas start to lead or follow when a metadata image assigns their roles.
 pub(super) struct ReplicationComponents {
@@ -30,7 +30,7 @@ impl ReplicationComponents {
         logs: &Arc<LogManager>,
     ) -> Result<Self, StartError> {
         let manager = open_manager(base, logs).await?;
-        recovered::bring_back(logs, &manager);
+        recovered::restore_reopened_replicas(logs, &manager);
         manager.set_directory_channel(Arc::new(AssignReplicasToDirsSender::new(
             base.config.node_id,
             base.broker_epoch.clone(),
@@ -57,7 +57,7 @@ async fn open_manager(
     logs: &Arc<LogManager>,
 ) -> Result<Arc<ReplicaManager>, StartError> {
     let config = &base.config;
-    let path = logs.first_dir().join(HINTS);
+    let path = logs.first_dir().join(HIGH_WATERMARK_CACHE_NAME);
     let hints = tokio::task::spawn_blocking(move || PersistentHighWatermarkCache::open(&path)).await?;
     let hints = hints
         .inspect_err(|error| {

@@ -34,7 +34,7 @@ use server::http;
 use server::http::{TopicAndGroupMetricsAuthorizer, MetricsPage};
 use server::listener;
 use server::listener::{
-    ClientServices, ConnectionLimiter, ListenerServices, InterNodeServices, TlsMode, keep_certificate,
+    ClientServices, ConnectionLimiter, ListenerServices, InterNodeServices, TlsMode, watch_certificate,
 };
 use server::log_limiter::LogRateLimiter;
 
@@ -166,7 +166,7 @@ impl ListenerContext {
         let gate = ConnectionLimiter::new(context.config.connections.clone())
             .following(context.images.clone(), context.config.node_defaults.clone());
         let gate = match storage::fs::descriptors::raise_limit() {
-            Some(limit) => gate.sparing_logs(context.config.node_id, limit),
+            Some(limit) => gate.reserving_log_descriptors(context.config.node_id, limit),
             None => gate,
         };
         let mut served = Vec::new();
@@ -194,7 +194,7 @@ impl ListenerContext {
             };
             if let TlsMode::Always(tls) = &port.tls {
                 let name = Arc::from(name.as_str());
-                tokio::spawn(keep_certificate(name, Arc::clone(tls), stop.clone()));
+                tokio::spawn(watch_certificate(name, Arc::clone(tls), stop.clone()));
             }
             let services = ClientServices {
                 web: match verifier {

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use transport::TlsError;
 
 use super::Broker;
-use super::disks::{OpenedLogDirs, known_cluster, note_registration};
+use super::disks::{OpenedLogDirs, known_cluster, record_registration};
 use super::monitors::{measure_lag, sample_disks};
 use super::ports::BoundPorts;
 use super::readiness::{StartupReplicaCatchUpState, follow_initial_sync};
@@ -188,7 +188,7 @@ impl CoreBrokerComponents {
     ) -> Self {
         let voters = Arc::clone(disks.memory.voters());
         let locator =
-            ControllerLocator::with_notes(Arc::clone(&identity), config.controllers.clone(), voters);
+            ControllerLocator::with_voter_cache(Arc::clone(&identity), config.controllers.clone(), voters);
         let images = MetadataImageStore::new();
         Self {
             controller: ControllerClient::new(locator.clone(), images.clone()),
@@ -223,7 +223,7 @@ impl CoreBrokerComponents {
         };
         let parts = SessionDependencies {
             identity: Arc::clone(&self.identity),
-            introduction: self.introduction(disks, ports),
+            registration_info: self.registration_info(disks, ports),
             timings: SessionTimings {
                 heartbeat: self.config.heartbeat_interval,
                 timeout: self.config.session_timeout,
@@ -238,7 +238,7 @@ impl CoreBrokerComponents {
     }
 
     /// The details that the broker sends when it registers.
-    fn introduction(&self, disks: &OpenedLogDirs, ports: &BoundPorts) -> BrokerRegistrationInfo {
+    fn registration_info(&self, disks: &OpenedLogDirs, ports: &BoundPorts) -> BrokerRegistrationInfo {
         let (config, report) = (&self.config, &disks.report);
         let log_dirs = disks.logs.online_directories();
         BrokerRegistrationInfo {
@@ -355,7 +355,7 @@ impl CoreBrokerComponents {
         context: &Arc<BrokerContext>,
         open: watch::Receiver<bool>,
     ) -> watch::Receiver<StartupReplicaCatchUpState> {
-        let (sync, watched) = watch::channel(StartupReplicaCatchUpState::NotBegun);
+        let (sync, watched) = watch::channel(StartupReplicaCatchUpState::NotStarted);
         let following = follow_initial_sync(Arc::clone(context), open, sync);
         tokio::spawn(self.stop.child_token().run_until_cancelled_owned(following));
         watched
@@ -364,7 +364,7 @@ impl CoreBrokerComponents {
     /// Starts the background tasks that keep the metadata and registration state in the log directories up to date.
     fn run_maintenance(&self, disks: &OpenedLogDirs) {
         let registered = self.broker_epoch.clone();
-        let noted = note_registration(Arc::clone(&disks.logs), registered, self.stop.child_token());
+        let noted = record_registration(Arc::clone(&disks.logs), registered, self.stop.child_token());
         tokio::spawn(noted);
         let memory = Arc::clone(&disks.memory);
         tokio::spawn(memory.run_maintenance(self.stop.child_token()));

@@ -60,7 +60,7 @@ impl StartupHealthServer {
         let web = self.pages(Routes::default()).merge(console);
         ClientServices {
             web: if listener.sasl.is_some() {
-                auth::before_logins_work(web)
+                auth::protect_during_startup(web)
             } else {
                 web
             },

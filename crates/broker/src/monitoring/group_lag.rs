@@ -67,7 +67,7 @@ pub(crate) async fn measure<F, R>(
             () = stop.cancelled() => return,
             _ = clock.tick() => {}
         }
-        let shards = sources.groups.look_at_all(GroupShard::lag_view).await;
+        let shards = sources.groups.inspect_all(GroupShard::lag_view).await;
         let found: Vec<GroupLag> = shards.into_iter().flat_map(|view| view.groups).collect();
         report_groups(&found);
         let places: BTreeSet<TopicNameAndPartition> =
@@ -138,10 +138,10 @@ async fn offsets_at<R: Future<Output = Vec<OffsetAnswer>>>(
     at: At,
 ) -> BTreeMap<TopicNameAndPartition, i64> {
     let queries = places.iter().map(|place| query(place, at)).collect();
-    let answers = find_offsets(queries).await;
+    let offset_results = find_offsets(queries).await;
     places
         .iter()
-        .zip(answers)
+        .zip(offset_results)
         .filter_map(|(place, response)| Some((place.clone(), response.offset?)))
         .collect()
 }
@@ -234,7 +234,7 @@ impl EndOffsetSamples {
                 samples.clear();
             }
             if samples.len() == SAMPLES {
-                thin_out(samples, now);
+                evict_one_sample(samples, now);
             }
             samples.push_back((now, end));
         }
@@ -273,7 +273,7 @@ impl EndOffsetSamples {
 
 /// Drops the least useful sample: the one whose neighbours are closest together relative to its age. The oldest and
 /// newest samples are always kept.
-fn thin_out(samples: &mut VecDeque<(Instant, i64)>, now: Instant) {
+fn evict_one_sample(samples: &mut VecDeque<(Instant, i64)>, now: Instant) {
     let missed = |at: usize| {
         let gap = samples[at + 1].0 - samples[at - 1].0;
         gap.as_secs_f64() / (now - samples[at].0).as_secs_f64()

@@ -283,7 +283,7 @@ impl<'a> FetchAccumulator<'a> {
             return little;
         }
         let some = max_bytes.min(SMALLEST_RESPONSE);
-        match self.memory.turn_to_read(some).await {
+        match self.memory.reserve_for_response(some).await {
             Some(held) => read(some, true, held).await,
             None => little,
         }

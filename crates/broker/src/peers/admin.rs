@@ -27,15 +27,15 @@ use crate::control_plane::identity::NodeIdentity;
 /// The gRPC metadata key with which brokers of Ottla's first release mark forwarded requests. Those brokers serve the
 /// admin API only on client ports. A client could forge the key, so it is ignored once the cluster's feature level
 /// excludes that release.
-const PASSED_ON: &str = "ottla-passed-on";
+const FORWARDED_HEADER: &str = "ottla-passed-on";
 
 /// The timeout for connecting to another broker.
-const CONNECT: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The keepalive interval of admin connections to other brokers. It detects a hung broker long before the request
 /// timeout, and lets a slow one finish.
-const LOOK_AT_PEER: Duration = Duration::from_secs(2);
+const PEER_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 /// The timeout for a keepalive response.
-const SILENT_PEER: Duration = Duration::from_secs(3);
+const PEER_KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The maximum response size, sized for a broker with many groups.
 const LARGEST_RESPONSE: usize = 64 << 20;
 
@@ -46,16 +46,16 @@ pub(crate) type PeerAdminClient = AdminClient<InterceptedService<Channel, Broker
 #[derive(Clone, Debug)]
 pub(crate) enum BrokerIdentityInterceptor {
     Hello(BinaryMetadataValue),
-    OfFirstRelease,
+    LegacyHeader,
 }
 
 impl Interceptor for BrokerIdentityInterceptor {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         match self {
             Self::Hello(hello) => drop(request.metadata_mut().insert_bin(HELLO_HEADER, hello.clone())),
-            Self::OfFirstRelease => {
+            Self::LegacyHeader => {
                 let marked = MetadataValue::from_static("1");
-                drop(request.metadata_mut().insert(PASSED_ON, marked));
+                drop(request.metadata_mut().insert(FORWARDED_HEADER, marked));
             }
         }
         Ok(request)
@@ -75,8 +75,8 @@ pub(crate) fn peer_of<T>(request: &Request<T>) -> Option<BrokerId> {
 }
 
 /// Whether another broker forwarded the request on behalf of a client. Such a request is never forwarded again.
-pub(crate) fn is_passed_on<T>(request: &Request<T>, image: &ClusterImage) -> bool {
-    peer_of(request).is_some() || (has_first_release(image) && request.metadata().contains_key(PASSED_ON))
+pub(crate) fn is_forwarded<T>(request: &Request<T>, image: &ClusterImage) -> bool {
+    peer_of(request).is_some() || (has_first_release(image) && request.metadata().contains_key(FORWARDED_HEADER))
 }
 
 /// Whether the cluster may still have brokers of Ottla's first release, which serve the admin API only on their client
@@ -121,7 +121,7 @@ impl PeerConnections {
         // First-release brokers do not support TLS, so calls to them are plaintext.
         let plain = Dialer::plain();
         let (address, introduction) = if of_first_release {
-            (client_address(broker)?, BrokerIdentityInterceptor::OfFirstRelease)
+            (client_address(broker)?, BrokerIdentityInterceptor::LegacyHeader)
         } else {
             let hello = BinaryMetadataValue::from_bytes(&self.hello(id).encode_to_vec());
             (
@@ -134,10 +134,10 @@ impl PeerConnections {
         };
         let endpoint = Dialer::endpoint(&address)
             .map_err(unreachable)?
-            .connect_timeout(CONNECT)
+            .connect_timeout(CONNECT_TIMEOUT)
             .timeout(timeout)
-            .http2_keep_alive_interval(LOOK_AT_PEER)
-            .keep_alive_timeout(SILENT_PEER);
+            .http2_keep_alive_interval(PEER_KEEPALIVE_INTERVAL)
+            .keep_alive_timeout(PEER_KEEPALIVE_TIMEOUT);
         let dialer = if of_first_release {
             &plain
         } else {
@@ -170,13 +170,13 @@ mod tests {
         drop(
             claimed
                 .metadata_mut()
-                .insert(PASSED_ON, MetadataValue::from_static("1")),
+                .insert(FORWARDED_HEADER, MetadataValue::from_static("1")),
         );
         let (old, mut new) = (ClusterImage::default(), ClusterImage::default());
         new.features.insert(METADATA_VERSION.to_owned(), NUMBERED_ENTRIES);
-        assert!(is_passed_on(&claimed, &old));
-        assert!(!is_passed_on(&claimed, &new));
+        assert!(is_forwarded(&claimed, &old));
+        assert!(!is_forwarded(&claimed, &new));
         claimed.extensions_mut().insert(CallingBroker(BrokerId(2)));
-        assert!(is_passed_on(&claimed, &new));
+        assert!(is_forwarded(&claimed, &new));
     }
 }

@@ -13,7 +13,7 @@ use protocol::{ErrorCode, TopicId};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::context::BrokerContext;
-use crate::coordinators::known_partitions::knows_partitions;
+use crate::coordinators::known_partitions::has_all_partitions;
 use crate::coordinators::transactions::coordinator_of;
 
 /// The timeout for the coordinator's response, slightly longer than its commit timeout.
@@ -50,12 +50,12 @@ pub(crate) async fn join(
     let backoff = &broker.config.transactions.join_backoff;
     let give_up = Instant::now() + backoff.limit;
     loop {
-        let response = match timeout(TIMEOUT, ask(broker, &requested)).await {
+        let response = match timeout(TIMEOUT, call_coordinator_once(broker, &requested)).await {
             Ok(response) => response,
             Err(_) => Err(ErrorCode::RequestTimedOut),
         };
         match response {
-            Err(error) if passes(error, requested.version) && Instant::now() + backoff.pause <= give_up => {
+            Err(error) if is_transient(error, requested.version) && Instant::now() + backoff.pause <= give_up => {
                 sleep(backoff.pause).await;
             }
             response => return response.map_err(|error| for_producer(error, requested.version)),
@@ -64,7 +64,7 @@ pub(crate) async fn join(
 }
 
 /// Sends the request once to the transaction's current coordinator, without retrying.
-async fn ask(
+async fn call_coordinator_once(
     broker: &BrokerContext,
     requested: &AddOrVerifyPartitions,
 ) -> Result<TransactionPartitions, ErrorCode> {
@@ -91,7 +91,7 @@ pub(crate) async fn add_or_verify_locally(
         version,
     } = requested;
     let mut images = broker.images.subscribe();
-    let known = images.wait_for(|image| knows_partitions(image, &partitions, &topic_ids));
+    let known = images.wait_for(|image| has_all_partitions(image, &partitions, &topic_ids));
     if !matches!(timeout(METADATA_WAIT, known).await, Ok(Ok(_))) {
         return Err(ErrorCode::UnknownTopicOrPartition);
     }
@@ -109,7 +109,7 @@ pub(crate) async fn add_or_verify_locally(
             version,
         }),
     };
-    match broker.transactions.ask(id.as_str(), request).await? {
+    match broker.transactions.call_coordinator_once(id.as_str(), request).await? {
         TransactionReply::Missing(missing) => Ok(missing),
         TransactionReply::Done => Ok(TransactionPartitions::default()),
         other => {
@@ -124,7 +124,7 @@ pub(crate) async fn add_or_verify_locally(
 
 /// Whether the coordinator's error is transient. Under transaction protocol V2 a producer begins its next transaction
 /// while the last markers are still in flight, and a dead coordinator is soon replaced.
-fn passes(error: ErrorCode, version: TransactionVersion) -> bool {
+fn is_transient(error: ErrorCode, version: TransactionVersion) -> bool {
     match error {
         ErrorCode::ConcurrentTransactions => version == TransactionVersion::V2,
         error => is_coordinator_error(error),

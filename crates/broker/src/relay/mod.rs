@@ -82,7 +82,7 @@ impl LeaderAndCoordinatorRouter {
             .broker
             .peers
             .client(leader)
-            .map_err(|why| unreached(leader, &why))?;
+            .map_err(|why| unreachable_error(leader, &why))?;
         let left = deadline.saturating_duration_since(Instant::now());
         let request = RelayAppendRequest {
             hello: Some(self.broker.peers.hello(leader)),
@@ -94,7 +94,7 @@ impl LeaderAndCoordinatorRouter {
         };
         match timeout_at(deadline + MARGIN, peer.append(request)).await {
             Ok(Ok(reply)) => wire::appended(reply.into_inner()),
-            Ok(Err(status)) => Err(unreached(leader, &status)),
+            Ok(Err(status)) => Err(unreachable_error(leader, &status)),
             Err(_) => Err(AppendError::new(
                 ErrorCode::RequestTimedOut,
                 format!("the request to broker {leader} timed out"),
@@ -143,7 +143,7 @@ impl LeaderAndCoordinatorRouter {
     }
 }
 
-fn unreached(broker: BrokerId, status: &Status) -> AppendError {
+fn unreachable_error(broker: BrokerId, status: &Status) -> AppendError {
     AppendError::new(
         ErrorCode::NetworkException,
         format!("broker {broker}: {}", status.message()),

@@ -36,7 +36,7 @@ impl PeerConnections {
         coordinator: BrokerId,
         requested: &AddOrVerifyPartitions,
     ) -> Result<TransactionPartitions, ErrorCode> {
-        let unreached = |status: Status| {
+        let unreachable_error = |status: Status| {
             tracing::debug!(%coordinator, %status, "the transaction coordinator is unreachable");
             // `Unimplemented` is temporary here. Every broker with transactions has this call, but not during startup.
             if is_permanent(&status) && status.code() != Code::Unimplemented {
@@ -45,7 +45,7 @@ impl PeerConnections {
                 ErrorCode::NetworkException
             }
         };
-        let mut peer = self.client(coordinator).map_err(unreached)?;
+        let mut peer = self.client(coordinator).map_err(unreachable_error)?;
         let request = RelayJoinTransactionRequest {
             hello: Some(self.hello(coordinator)),
             transactional_id: requested.transactional_id.as_str().to_owned(),
@@ -55,11 +55,11 @@ impl PeerConnections {
             protocol: protocol_to_wire(requested.version).into(),
             topic_ids: requested.topic_ids.iter().map(|id| id.to_vec().into()).collect(),
         };
-        let reply = peer.join_transaction(request).await.map_err(unreached)?;
+        let reply = peer.join_transaction(request).await.map_err(unreachable_error)?;
         let reply = reply.into_inner();
         match reply.error {
             Some(error) => Err(code_of(&error)),
-            None => partitions(&reply.missing).map_err(unreached),
+            None => partitions(&reply.missing).map_err(unreachable_error),
         }
     }
 
@@ -79,14 +79,14 @@ impl PeerConnections {
         };
         let peer = self.client(leader);
         let call = async move { Ok::<_, Status>(peer?.write_markers(request).await?.into_inner()) };
-        let answers = call.try_flatten_stream().take_while(move |reply| {
+        let marker_replies = call.try_flatten_stream().take_while(move |reply| {
             if let Err(status) = reply {
                 tracing::debug!(%leader, %status, "transaction markers may not have been written");
             }
             std::future::ready(reply.is_ok())
         });
-        let answers = answers.take_until(sleep_until(deadline + MARGIN));
-        answers.flat_map(|reply| {
+        let marker_replies = marker_replies.take_until(sleep_until(deadline + MARGIN));
+        marker_replies.flat_map(|reply| {
             let results = reply.unwrap_or_default().results;
             stream::iter(results).map(marker_result)
         })

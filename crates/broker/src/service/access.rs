@@ -36,7 +36,7 @@ struct CallerAuthorizer {
     authorizer: Option<Arc<Authorizer>>,
     caller: Caller,
     /// Where to record the permission that was denied, so that the error response can name it.
-    told: Option<MissingPermission>,
+    missing_permission: Option<MissingPermission>,
 }
 
 /// Proof that the caller is authorized for an operation.
@@ -77,14 +77,14 @@ impl CallerScopedBrokerService {
         let validate = CallerAuthorizer {
             authorizer,
             caller,
-            told: None,
+            missing_permission: None,
         };
         Self { broker, validate }
     }
 
     /// Reports denied permissions to the request's [`MissingPermission`] extension, if it has one.
     pub(crate) fn notifying<T>(mut self, request: &tonic::Request<T>) -> Self {
-        self.validate.told = request.extensions().get::<MissingPermission>().cloned();
+        self.validate.missing_permission = request.extensions().get::<MissingPermission>().cloned();
         self
     }
 
@@ -156,7 +156,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Writes a change to topics, configurations, users or ACLs to the audit log, before it is made.
-    pub(super) fn note_change<'a>(&self, operation: &'static str, of: impl IntoIterator<Item = &'a str>) {
+    pub(super) fn audit_change<'a>(&self, operation: &'static str, of: impl IntoIterator<Item = &'a str>) {
         if !tracing::enabled!(target: AUDIT, tracing::Level::INFO) {
             return;
         }
@@ -167,7 +167,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Logs a routine client operation at debug level.
-    pub(super) fn note_use<'a>(&self, operation: &'static str, of: impl IntoIterator<Item = &'a str>) {
+    pub(super) fn log_operation<'a>(&self, operation: &'static str, of: impl IntoIterator<Item = &'a str>) {
         if tracing::enabled!(tracing::Level::DEBUG) {
             let of: Vec<&str> = of.into_iter().collect();
             tracing::debug!(caller = %self.validate.caller, operation, ?of, "a client performed a routine administrative operation");
@@ -188,8 +188,8 @@ impl CallerAuthorizer {
         let caller = &self.caller;
         let AclResource { resource_type, name } = resource;
         tracing::info!(target: AUDIT, %caller, %operation, %resource_type, ?name, "refused");
-        if let Some(told) = &self.told {
-            told.notify(operation, resource);
+        if let Some(missing_permission) = &self.missing_permission {
+            missing_permission.notify(operation, resource);
         }
         Err(rejection(resource_type))
     }
@@ -392,12 +392,12 @@ impl AuthorizedMetadataView {
         let caller = Caller {
             connection: Arc::new(connection),
             client_id: kafka_protocol::protocol::StrBytes::default(),
-            quota_policy: crate::clients::caller::QuotaViolationPolicy::Refused,
+            quota_policy: crate::clients::caller::QuotaViolationPolicy::Reject,
         };
         let validate = CallerAuthorizer {
             authorizer: None,
             caller,
-            told: None,
+            missing_permission: None,
         };
         let image = Arc::new(image);
         Self { image, validate }

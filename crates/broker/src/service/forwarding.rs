@@ -7,5 +7,5 @@ pub(crate) enum ForwardingPolicy {
     /// This broker finds the responsible brokers and forwards the request to them.
     Cluster,
     /// The request was already forwarded. It is handled locally or fails, which prevents forwarding loops.
-    Here,
+    LocalOnly,
 }

@@ -7,11 +7,11 @@ use protocol::grpc::v1::{AdminDescribeBalanceRequest, Balance as Described, Stuc
 use serde_json::Value;
 
 use super::{
-    AuthenticatedAdminClient, ConnectionArgs, bootstrap::call, lacking_room, output::OutputTable, response_of,
+    AuthenticatedAdminClient, ConnectionArgs, bootstrap::call, describe_full_brokers, output::OutputTable, response_of,
 };
 
 /// The maximum number of partitions named in one line of output.
-const NAMED: usize = 5;
+const MAX_PARTITIONS_LISTED: usize = 5;
 
 /// Arguments of `ottla balance`.
 #[derive(Debug, clap::Args)]
@@ -82,7 +82,7 @@ fn rows(balance: Described) -> OutputTable {
     for moved in balance.moves {
         let why = match moved.lack_room.as_slice() {
             [] => moved.reason,
-            full => format!("{}; waiting for disk space: {}", moved.reason, lacking_room(full)),
+            full => format!("{}; waiting for disk space: {}", moved.reason, describe_full_brokers(full)),
         };
         rows.push([
             "moves".into(),
@@ -149,9 +149,9 @@ pub(super) fn by_reason<'a>(
         partitions.insert((replica.topic.as_str(), replica.partition));
     }
     let named = groups.into_values().map(|(replica, partitions)| {
-        let first = partitions.iter().take(NAMED);
+        let first = partitions.iter().take(MAX_PARTITIONS_LISTED);
         let names: Vec<_> = first.map(|(topic, index)| format!("{topic}-{index}")).collect();
-        let more = if partitions.len() > NAMED { " and more" } else { "" };
+        let more = if partitions.len() > MAX_PARTITIONS_LISTED { " and more" } else { "" };
         (replica, format!("{}{more}", names.join(", ")))
     });
     named.collect()

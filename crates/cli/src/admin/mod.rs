@@ -229,7 +229,7 @@ fn incomplete(unavailable: &[String]) -> ExitCode {
 }
 
 /// Names the brokers whose full disks block a replica move.
-fn lacking_room(brokers: &[i32]) -> String {
+fn describe_full_brokers(brokers: &[i32]) -> String {
     let full = brokers
         .iter()
         .map(|id| format!("the disk of broker {id} is full"));

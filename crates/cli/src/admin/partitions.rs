@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use super::balance::{explanation, stuck_lines, stuck_replicas};
 use super::{
-    AuthenticatedAdminClient, ConnectionArgs, OutputFormat, check, failure, lacking_room, or_none,
+    AuthenticatedAdminClient, ConnectionArgs, OutputFormat, check, failure, describe_full_brokers, or_none,
     output::OutputTable, response_of,
 };
 use crate::printable::eprint_line;
@@ -259,7 +259,7 @@ async fn status(
                 progress.of_bytes.into(),
                 progress.rate.into(),
                 progress.seconds_left.map_or(Value::Null, Value::from),
-                or_none(lacking_room(&moved.lack_room)),
+                or_none(describe_full_brokers(&moved.lack_room)),
                 blocking.map(explanation).into(),
             ]);
         }

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::KafkaClientArgs;
 use super::client_errors::ErrorRateLimiter;
 use super::lines::LineFormat;
-use super::printing::{OffsetCommitPolicy, PrintingConsumerContext, comes_too_early, is_broken_pipe};
+use super::printing::{OffsetCommitPolicy, PrintingConsumerContext, is_retriable_commit_error, is_broken_pipe};
 use crate::printable::eprint_line;
 use crate::signals;
 
@@ -27,7 +27,7 @@ const POLL_TIMEOUT: Duration = Duration::from_millis(200);
 const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long the consumer's final offset commit at exit is retried while the group is rebalancing.
-const LAST_COMMIT: Duration = Duration::from_secs(30);
+const FINAL_COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Print the records of topics as lines on standard output.
 #[derive(Debug, clap::Args)]
@@ -245,7 +245,7 @@ impl ConsumeArgs {
                 // The next commit covers the offsets of a failed one.
                 match printing.commit(consumer) {
                     Err(error) if is_broken_pipe(&error) => return Err(error),
-                    Err(error) if !comes_too_early(&error) => {
+                    Err(error) if !is_retriable_commit_error(&error) => {
                         eprint_line!("ottla: offsets were not committed: {error:#}");
                     }
                     Ok(()) | Err(_) => {}
@@ -277,7 +277,7 @@ impl ConsumeArgs {
                         break;
                     }
                 }
-                Some(Err(error)) if is_of_one_broker(&error) || self.group.is_some() && passes(&error) => {
+                Some(Err(error)) if is_of_one_broker(&error) || self.group.is_some() && is_transient(&error) => {
                     let sentence = error.to_string();
                     if log_limiter.is_due(&sentence, Instant::now()) {
                         eprint_line!("ottla: {sentence}");
@@ -285,12 +285,12 @@ impl ConsumeArgs {
                 }
                 Some(Err(error)) => {
                     // The records that were read so far are still printed and committed.
-                    commit_at_last(consumer)?;
+                    commit_before_exit(consumer)?;
                     return Err(error).context("reading failed");
                 }
             }
         }
-        commit_at_last(consumer).map(|()| printed)
+        commit_before_exit(consumer).map(|()| printed)
     }
 }
 
@@ -313,11 +313,11 @@ fn leave_group(consumer: BaseConsumer<PrintingConsumerContext>) {
 
 /// Commits the printed offsets before the member leaves. During a rebalance it waits for librdkafka to finish
 /// rejoining.
-fn commit_at_last(consumer: &BaseConsumer<PrintingConsumerContext>) -> anyhow::Result<()> {
-    let deadline = Instant::now() + LAST_COMMIT;
+fn commit_before_exit(consumer: &BaseConsumer<PrintingConsumerContext>) -> anyhow::Result<()> {
+    let deadline = Instant::now() + FINAL_COMMIT_TIMEOUT;
     loop {
         match consumer.context().commit(consumer) {
-            Err(error) if comes_too_early(&error) && Instant::now() < deadline => thread::sleep(POLL_TIMEOUT),
+            Err(error) if is_retriable_commit_error(&error) && Instant::now() < deadline => thread::sleep(POLL_TIMEOUT),
             committed => return committed.context("cannot commit the offsets of the printed records"),
         }
     }
@@ -334,7 +334,7 @@ fn is_of_one_broker(error: &KafkaError) -> bool {
 }
 
 /// Whether a group member continues after this error, because brokers may return and topics may be created.
-fn passes(error: &KafkaError) -> bool {
+fn is_transient(error: &KafkaError) -> bool {
     match error {
         KafkaError::MessageConsumptionFatal(_) => false,
         KafkaError::MessageConsumption(code) => !matches!(code, RDKafkaErrorCode::AutoOffsetReset),
@@ -363,7 +363,7 @@ fn commits(config: &ClientConfig) -> anyhow::Result<OffsetCommitPolicy> {
     };
     Ok(match interval {
         _ if !wanted => OffsetCommitPolicy::None,
-        Duration::ZERO => OffsetCommitPolicy::AtTheEnd,
+        Duration::ZERO => OffsetCommitPolicy::OnRevokeAndExit,
         interval => OffsetCommitPolicy::Every(interval),
     })
 }
@@ -404,7 +404,7 @@ mod tests {
         }
         for (value, expected) in [
             ("100", every(100)),
-            ("0", Some(OffsetCommitPolicy::AtTheEnd)),
+            ("0", Some(OffsetCommitPolicy::OnRevokeAndExit)),
             ("-1", None),
         ] {
             assert_eq!(

@@ -33,7 +33,7 @@ pub(super) enum OffsetCommitPolicy {
     /// Never commit offsets.
     None,
     /// Commit before partitions are revoked, and at exit.
-    AtTheEnd,
+    OnRevokeAndExit,
     /// Commit at this interval, before partitions are revoked, and at exit.
     Every(Duration),
 }
@@ -84,7 +84,7 @@ impl PrintingConsumerContext {
     /// The interval between periodic offset commits, or `None` if there are none.
     pub(super) fn interval(&self) -> Option<Duration> {
         match self.commits {
-            OffsetCommitPolicy::None | OffsetCommitPolicy::AtTheEnd => None,
+            OffsetCommitPolicy::None | OffsetCommitPolicy::OnRevokeAndExit => None,
             OffsetCommitPolicy::Every(interval) => Some(interval),
         }
     }
@@ -190,7 +190,7 @@ impl ConsumerPositions {
     }
 
     /// Forgets revoked partitions.
-    fn gave_up(&mut self, revoked: &TopicPartitionList) {
+    fn on_revoked(&mut self, revoked: &TopicPartitionList) {
         for partition in revoked.elements() {
             self.at_end.remove(&partition.partition());
             if let Some(partitions) = self.next.get_mut(partition.topic()) {
@@ -211,7 +211,7 @@ impl ConsumerPositions {
 }
 
 /// Whether a commit failed because of a rebalance or a coordinator change, and can be retried.
-pub(super) fn comes_too_early(error: &anyhow::Error) -> bool {
+pub(super) fn is_retriable_commit_error(error: &anyhow::Error) -> bool {
     let of_group = |cause: &KafkaError| {
         matches!(
             cause.rdkafka_error_code(),
@@ -259,7 +259,7 @@ impl ConsumerContext for PrintingConsumerContext {
             }
             // Revoked partitions must not be committed later, even if this commit failed. A cooperative rebalance keeps
             // the rest.
-            self.printed().reached.gave_up(revoked);
+            self.printed().reached.on_revoked(revoked);
         }
     }
 
@@ -296,9 +296,9 @@ mod tests {
     #[test]
     fn what_a_rebalance_rejects_is_tried_again() {
         let refused = |code| anyhow::Error::new(KafkaError::ConsumerCommit(code)).context("told");
-        assert!(comes_too_early(&refused(RDKafkaErrorCode::IllegalGeneration)));
-        assert!(!comes_too_early(&refused(RDKafkaErrorCode::UnknownMemberId)));
-        assert!(!comes_too_early(&io::Error::from(ErrorKind::BrokenPipe).into()));
+        assert!(is_retriable_commit_error(&refused(RDKafkaErrorCode::IllegalGeneration)));
+        assert!(!is_retriable_commit_error(&refused(RDKafkaErrorCode::UnknownMemberId)));
+        assert!(!is_retriable_commit_error(&io::Error::from(ErrorKind::BrokenPipe).into()));
     }
 
     #[test]
@@ -308,11 +308,11 @@ mod tests {
             reached.printed("orders", partition, 10);
             reached.at_end.insert(partition);
         }
-        reached.gave_up(&list(&[("orders", 1)]));
+        reached.on_revoked(&list(&[("orders", 1)]));
         assert_eq!(offsets(&reached), [(0, 10), (2, 10)]);
         // Without a record no end is told again: those that stay are still at theirs.
         assert_eq!(reached.at_end, BTreeSet::from([0, 2]));
-        reached.gave_up(&list(&[("orders", 0), ("orders", 2)]));
+        reached.on_revoked(&list(&[("orders", 0), ("orders", 2)]));
         assert_eq!((offsets(&reached), reached.at_end.len()), (vec![], 0));
     }
 }

@@ -37,7 +37,7 @@ pub(super) fn watch(
             "nothing was acknowledged for {} s; retrying",
             STALL_THRESHOLD.as_secs()
         );
-        let told: Vec<String> = [silence].into_iter().chain(full).collect();
-        eprint_line!("ottla: {}", told.join("; "));
+        let messages: Vec<String> = [silence].into_iter().chain(full).collect();
+        eprint_line!("ottla: {}", messages.join("; "));
     });
 }

@@ -32,7 +32,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long a controller that is being added to the quorum has to respond to the identity probe. It may still be
 /// starting.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
-const ASK_AGAIN: Duration = Duration::from_millis(200);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The error that rejects a request.
 type VoterRequestError = KafkaError;
@@ -51,7 +51,7 @@ impl ControllerService {
         let deadline = Instant::now() + timeout;
         let mut reply = AddVoterReply::default();
         let newcomer = match self.may_change() {
-            Ok(image) => self.introduce(&image, &request, deadline).await,
+            Ok(image) => self.identify_node(&image, &request, deadline).await,
             Err(header) => {
                 reply.header = Some(header);
                 return reply;
@@ -138,7 +138,7 @@ impl ControllerService {
     }
 
     /// Connects to the address in the add-voter request and validates the identity of the controller that responds.
-    async fn introduce(
+    async fn identify_node(
         &self,
         image: &ClusterImage,
         request: &AddVoterRequest,
@@ -148,15 +148,15 @@ impl ControllerService {
         let deadline = deadline.min(Instant::now() + START_TIMEOUT);
         let reply = loop {
             let hello = self.identity.hello(request.node_id.map(BrokerId));
-            let status = match prober::introduce(&self.identity.dialer, address, hello).await {
+            let status = match prober::identify_node(&self.identity.dialer, address, hello).await {
                 Ok(reply) => break reply,
                 Err(status) => status,
             };
             // A rejected handshake is permanent, so it is not retried.
             let code = match status.code() {
                 Code::FailedPrecondition | Code::InvalidArgument => ErrorCode::InvalidRequest,
-                _ if Instant::now() + ASK_AGAIN < deadline => {
-                    sleep(ASK_AGAIN).await;
+                _ if Instant::now() + RETRY_INTERVAL < deadline => {
+                    sleep(RETRY_INTERVAL).await;
                     continue;
                 }
                 _ => ErrorCode::RequestTimedOut,
@@ -170,13 +170,13 @@ impl ControllerService {
 
 fn rejection(error: &QuorumChangeError) -> KafkaError {
     let code = match error {
-        QuorumChangeError::Refused(VoterChangeError::Duplicate { .. }) => ErrorCode::DuplicateVoter,
-        QuorumChangeError::Refused(VoterChangeError::NotFound { .. }) => ErrorCode::VoterNotFound,
-        QuorumChangeError::Refused(VoterChangeError::Last(_)) | QuorumChangeError::NoMajority(_) => {
+        QuorumChangeError::Invalid(VoterChangeError::Duplicate { .. }) => ErrorCode::DuplicateVoter,
+        QuorumChangeError::Invalid(VoterChangeError::NotFound { .. }) => ErrorCode::VoterNotFound,
+        QuorumChangeError::Invalid(VoterChangeError::Last(_)) | QuorumChangeError::NoMajority(_) => {
             ErrorCode::InvalidRequest
         }
         QuorumChangeError::Busy
-        | QuorumChangeError::Behind { .. }
+        | QuorumChangeError::NotCaughtUp { .. }
         | QuorumChangeError::Unknown
         | QuorumChangeError::Leaving
         | QuorumChangeError::NotLeader => ErrorCode::RequestTimedOut,

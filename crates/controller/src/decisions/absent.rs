@@ -56,7 +56,7 @@ pub(super) fn is_to_be_replaced(id: DirectoryId) -> bool {
 
 /// Whether `id` is the placeholder that the metadata stores for the missing log `directory`, whatever broker epoch it
 /// contains.
-pub(super) fn stands_for(id: DirectoryId, directory: DirectoryId) -> bool {
+pub(super) fn is_placeholder_for(id: DirectoryId, directory: DirectoryId) -> bool {
     is_absent(id) && half(id) == half(directory)
 }
 
@@ -82,7 +82,7 @@ mod tests {
         for epoch in [None, Some(BrokerEpoch(0)), Some(BrokerEpoch(1 << 40))] {
             let (missing, broken) = (absent(directory, epoch), unusable(directory, epoch));
             for id in [missing, broken] {
-                assert!(is_absent(id) && stands_for(id, directory) && !stands_for(id, other));
+                assert!(is_absent(id) && is_placeholder_for(id, directory) && !is_placeholder_for(id, other));
                 assert_eq!(last_epoch(id), epoch);
             }
             assert!(is_to_be_replaced(missing) && !is_to_be_replaced(broken));

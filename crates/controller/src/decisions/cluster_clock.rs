@@ -42,7 +42,7 @@ pub struct ClusterClock {
 
 impl ClusterClock {
     /// Records a broker's clock, in milliseconds since the Unix epoch. 0 means that the broker does not report it.
-    pub fn told(&mut self, broker: BrokerId, wall_clock_ms: i64, now: MonotonicTime) {
+    pub fn record_clock(&mut self, broker: BrokerId, wall_clock_ms: i64, now: MonotonicTime) {
         let ahead_ms = wall_clock_ms.saturating_sub_unsigned(now.0);
         let before = if wall_clock_ms > 0 {
             self.ahead_ms.insert(broker, ahead_ms)
@@ -70,7 +70,7 @@ impl ClusterClock {
                     let clock = ahead_ms.map(|ahead_ms| ahead_ms.saturating_add_unsigned(now.0));
                     (host(broker), clock)
                 });
-                let agreed_ms = max_say(clocks, controller_ms);
+                let agreed_ms = majority_time(clocks, controller_ms);
                 let ahead_ms = agreed_ms.map(|agreed_ms| agreed_ms.saturating_sub_unsigned(now.0));
                 self.agreed = Some((now, ahead_ms));
                 ahead_ms
@@ -92,14 +92,14 @@ fn same(one_ms: i64, other_ms: i64) -> bool {
 
 /// Computes the cluster time: the latest time that more than half of `clocks` have reached. Each clock is paired with
 /// its broker's host, so that brokers on one machine count once.
-fn max_say<'a>(clocks: impl Iterator<Item = (&'a str, Option<i64>)>, controller_ms: i64) -> Option<i64> {
+fn majority_time<'a>(clocks: impl Iterator<Item = (&'a str, Option<i64>)>, controller_ms: i64) -> Option<i64> {
     let mut by_host: BTreeMap<&str, Vec<Option<i64>>> = BTreeMap::new();
     for (host, clock) in clocks {
         if clock.is_none_or(|clock| clock >= EARLIEST_MS) {
             by_host.entry(host).or_default().push(clock);
         }
     }
-    let mut voices: Vec<Option<i64>> = by_host.into_values().flat_map(voices_of_host).collect();
+    let mut voices: Vec<Option<i64>> = by_host.into_values().flat_map(votes_of_host).collect();
     if let [Some(alone)] = voices[..] {
         return Some(if controller_ms < EARLIEST_MS {
             alone
@@ -114,7 +114,7 @@ fn max_say<'a>(clocks: impl Iterator<Item = (&'a str, Option<i64>)>, controller_
 
 /// The votes of one host in computing the time that a majority of clocks have reached. The clocks that its brokers
 /// reported count as one vote if they agree, and each broker that has not reported adds a `None`.
-fn voices_of_host(mut clocks: Vec<Option<i64>>) -> Vec<Option<i64>> {
+fn votes_of_host(mut clocks: Vec<Option<i64>>) -> Vec<Option<i64>> {
     clocks.sort_unstable();
     let silent = clocks.iter().filter(|clock| clock.is_none()).count();
     if let (Some(&Some(first)), Some(&Some(last))) = (clocks.get(silent), clocks.last())

@@ -15,7 +15,7 @@ use super::{
 };
 
 /// The maximum number of topics that an error lists.
-const NAMED: usize = 5;
+const MAX_TOPICS_LISTED: usize = 5;
 
 /// Marks a broker as drained. Fails if too few other brokers remain for its partitions, because the drain could never
 /// finish.
@@ -42,8 +42,8 @@ pub fn drain(view: DecisionContext<'_>, broker: BrokerId) -> Result<ControllerRe
         .collect();
     too_large.dedup();
     if !too_large.is_empty() {
-        let more = too_large.len().saturating_sub(NAMED);
-        too_large.truncate(NAMED);
+        let more = too_large.len().saturating_sub(MAX_TOPICS_LISTED);
+        too_large.truncate(MAX_TOPICS_LISTED);
         let more = if more > 0 {
             format!(" and {more} more")
         } else {

@@ -329,7 +329,7 @@ pub enum TopicError {
     /// This is a bug.
     #[error("internal error: the metadata records that the controller generated for this request conflict with the \
         metadata: {0}")]
-    Unfit(#[from] ApplyError),
+    Apply(#[from] ApplyError),
 }
 
 /// Why a configuration change is rejected.
@@ -365,7 +365,7 @@ pub enum AlterConfigsError {
     /// This is a bug.
     #[error("internal error: the metadata records that the controller generated for this request conflict with the \
         metadata: {0}")]
-    Unfit(#[from] ApplyError),
+    Apply(#[from] ApplyError),
 }
 
 /// Why a change to an ACL, a credential or a quota is rejected.
@@ -518,7 +518,7 @@ impl ToKafkaErrorCode for TopicError {
             Self::Assignment(_) => ErrorCode::InvalidReplicaAssignment,
             Self::TooMany(_) | Self::TooManyReplicas(_) | Self::Internal { .. } => ErrorCode::PolicyViolation,
             Self::Config(_) | Self::NullValue(_) => ErrorCode::InvalidConfig,
-            Self::Unfit(_) => ErrorCode::UnknownServerError,
+            Self::Apply(_) => ErrorCode::UnknownServerError,
         }
     }
 }
@@ -531,7 +531,7 @@ impl ToKafkaErrorCode for AlterConfigsError {
             }
             Self::UnknownTopic(_) => ErrorCode::UnknownTopicOrPartition,
             Self::NotAList(_) | Self::Config(_) => ErrorCode::InvalidConfig,
-            Self::Unfit(_) => ErrorCode::UnknownServerError,
+            Self::Apply(_) => ErrorCode::UnknownServerError,
         }
     }
 }

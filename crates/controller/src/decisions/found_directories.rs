@@ -5,18 +5,18 @@
 //! registration is a stale copy, such as a backup or a machine snapshot. Three cases look stale but are not:
 //! - *The last process died before it recorded its epoch.* It had written its incarnation id before it registered.
 //! - *The last process ran a version that records no epochs* (commit b4c8e7f, after a rollback). A registration's
-//!   version shows whether its process records them: [`NOTES_EPOCHS`].
+//!   version shows whether its process records them: [`RECORDS_EPOCHS_SUFFIX`].
 //! - *The directory was missing at the last registration.* Its partitions' records then hold an [`absent`] placeholder,
 //!   which names the expected epoch.
 
 use metadata::BrokerRegistration;
 use protocol::{BrokerEpoch, DirectoryId, grpc::v1::Register};
 
-use super::absent::{absent, is_absent, last_epoch, stands_for, unusable};
+use super::absent::{absent, is_absent, last_epoch, is_placeholder_for, unusable};
 
 /// The suffix (semver build metadata) on the version string of a broker that records its broker epoch in every log
 /// directory.
-const NOTES_EPOCHS: &str = "+dir-epochs";
+const RECORDS_EPOCHS_SUFFIX: &str = "+dir-epochs";
 
 /// The log directory in which a replica's log may be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +65,7 @@ impl BrokerReportedLogDirs {
         registration: &BrokerRegistration,
         known: Option<&BrokerRegistration>,
     ) -> Self {
-        let known = known.filter(|known| notes_epochs(known));
+        let known = known.filter(|known| records_epochs(known));
         let found = registration.log_dirs.iter().enumerate().map(|(nth, &id)| {
             let epoch = request
                 .log_dir_epochs
@@ -101,9 +101,9 @@ impl BrokerReportedLogDirs {
                 ReplicaLogDirLocation::Unassigned
             };
         }
-        let is_meant = |dir: &&BrokerReportedLogDir| dir.id == assigned || stands_for(assigned, dir.id);
+        let is_meant = |dir: &&BrokerReportedLogDir| dir.id == assigned || is_placeholder_for(assigned, dir.id);
         match self.found.iter().find(is_meant) {
-            Some(dir) if dir.is_as_left(assigned) => ReplicaLogDirLocation::Known(dir.id),
+            Some(dir) if dir.is_up_to_date(assigned) => ReplicaLogDirLocation::Known(dir.id),
             None if self.some_are_unusable => ReplicaLogDirLocation::Unusable(unusable(assigned, self.last)),
             copy => ReplicaLogDirLocation::Absent {
                 kept_as: absent(assigned, self.last),
@@ -116,7 +116,7 @@ impl BrokerReportedLogDirs {
 impl BrokerReportedLogDir {
     /// Whether this log directory is the one that the metadata refers to as `assigned`, and is up to date rather than a
     /// stale copy such as a restored backup.
-    fn is_as_left(&self, assigned: DirectoryId) -> bool {
+    fn is_up_to_date(&self, assigned: DirectoryId) -> bool {
         if is_absent(assigned) {
             let wanted = last_epoch(assigned);
             wanted.is_none() || wanted == self.epoch || self.is_in_doubt
@@ -128,20 +128,20 @@ impl BrokerReportedLogDir {
 
 /// Returns the placeholder directory id that stands for `directory` as of the broker's current epoch. If the directory
 /// is reported again later, the placeholder shows whether it is up to date or a stale copy.
-pub(super) fn as_left(broker: &BrokerRegistration, directory: DirectoryId) -> DirectoryId {
+pub(super) fn placeholder_for(broker: &BrokerRegistration, directory: DirectoryId) -> DirectoryId {
     if directory.is_zero() {
         return directory;
     }
-    absent(directory, Some(broker.epoch).filter(|_| notes_epochs(broker)))
+    absent(directory, Some(broker.epoch).filter(|_| records_epochs(broker)))
 }
 
-fn notes_epochs(broker: &BrokerRegistration) -> bool {
-    broker.version.ends_with(NOTES_EPOCHS)
+fn records_epochs(broker: &BrokerRegistration) -> bool {
+    broker.version.ends_with(RECORDS_EPOCHS_SUFFIX)
 }
 
 /// The version string that is stored in the broker's registration.
 pub(super) fn version_of(request: &Register) -> String {
-    let suffix = if reports_epochs(request) { NOTES_EPOCHS } else { "" };
+    let suffix = if reports_epochs(request) { RECORDS_EPOCHS_SUFFIX } else { "" };
     format!("{}{suffix}", request.version)
 }
 

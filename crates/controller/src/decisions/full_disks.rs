@@ -39,21 +39,21 @@ impl FullLogDirs {
 /// Removes the broker's replicas in full directories from leadership and the ISR, if at least `min.insync.replicas`
 /// other replicas are in sync and have space. They keep their data and rejoin automatically. In other partitions they
 /// stay in the ISR and reject produce requests.
-pub fn relieve_full_directories(
+pub fn demote_replicas_on_full_disks(
     view: DecisionContext<'_>,
     broker: BrokerId,
     epoch: BrokerEpoch,
     full: &FullLogDirs,
 ) -> Result<ControllerResult<()>, BrokerError> {
     view.incarnation(broker, epoch)?;
-    let relieved = partitions_of(view, broker).filter_map(|tp| relieve(view, tp, broker, full));
+    let relieved = partitions_of(view, broker).filter_map(|tp| demote_replica(view, tp, broker, full));
     Ok(ControllerResult {
         records: relieved.collect(),
         reply: (),
     })
 }
 
-fn relieve(
+fn demote_replica(
     view: DecisionContext<'_>,
     tp: TopicPartition,
     broker: BrokerId,

@@ -67,7 +67,7 @@ pub use errors::{
 pub use features::{
     FeatureSupportByNode, SupportedFeatureLevels, check_levels, finalized_level, update_features,
 };
-pub use full_disks::{FullLogDirs, relieve_full_directories};
+pub use full_disks::{FullLogDirs, demote_replicas_on_full_disks};
 pub use placement::{NotEnoughBrokers, ReplicaPlacer};
 pub use producer_ids::{PRODUCER_ID_BLOCK, ProducerIdBlock, allocate_producer_ids};
 pub use quotas::alter_client_quotas;

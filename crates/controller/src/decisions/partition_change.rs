@@ -13,7 +13,7 @@ use protocol::{
 
 use super::{
     DecisionContext,
-    absent::{is_to_be_replaced, stands_for},
+    absent::{is_to_be_replaced, is_placeholder_for},
     directories::moved_to,
 };
 
@@ -174,19 +174,19 @@ impl<'a> PartitionChange<'a> {
         mut self,
         eligible: impl Fn(BrokerId) -> bool,
     ) -> Option<(PartitionRegistration, MetadataRecord)> {
-        let mut unclean = self.settle_leader(&eligible);
+        let mut unclean = self.elect_leader_and_update_isr(&eligible);
         if self.complete_reassignment(&eligible) {
-            unclean |= self.settle_leader(&eligible);
+            unclean |= self.elect_leader_and_update_isr(&eligible);
         }
         self.new.elr = self.eligible_leader_replicas();
         self.difference(unclean)
     }
 
     /// Elects the leader and updates the ISR and directories to match. Returns whether the election is unclean.
-    fn settle_leader(&mut self, eligible: &impl Fn(BrokerId) -> bool) -> bool {
+    fn elect_leader_and_update_isr(&mut self, eligible: &impl Fn(BrokerId) -> bool) -> bool {
         let (mut leader, mut unclean) = self.elect(|id| eligible(id) && self.is_directory_online(id));
         if leader.is_none() && matches!(self.election, ElectionMode::Unclean | ElectionMode::Chosen(_)) {
-            leader = self.give_up_directory(eligible);
+            leader = self.abandon_missing_directory(eligible);
             unclean = leader.is_some();
         }
         self.new.leader = leader;
@@ -199,7 +199,7 @@ impl<'a> PartitionChange<'a> {
             } else if !self.new.isr.contains(&leader) {
                 self.new.isr.push(leader);
             }
-            if self.is_waited_for_any() {
+            if self.awaits_any_directory() {
                 self.rebuild_replicas(leader, eligible);
             }
         }
@@ -256,7 +256,7 @@ impl<'a> PartitionChange<'a> {
     /// Elects a leader without waiting any longer for the replicas' missing log directories, at an operator's request.
     /// A live broker becomes the leader with whatever copy it has in another directory, or with an empty log. That
     /// broker chooses the log directory and reports it.
-    fn give_up_directory(&mut self, eligible: impl Fn(BrokerId) -> bool) -> Option<BrokerId> {
+    fn abandon_missing_directory(&mut self, eligible: impl Fn(BrokerId) -> bool) -> Option<BrokerId> {
         let may_be_meant = |id: BrokerId| match self.election {
             ElectionMode::Chosen(chosen) => id == chosen,
             _ => true,
@@ -268,7 +268,7 @@ impl<'a> PartitionChange<'a> {
     }
 
     /// Whether any replica is waiting for its missing log directory to return.
-    fn is_waited_for_any(&self) -> bool {
+    fn awaits_any_directory(&self) -> bool {
         self.new.directories.iter().copied().any(is_to_be_replaced)
     }
 
@@ -280,7 +280,7 @@ impl<'a> PartitionChange<'a> {
             let is_waiting = is_to_be_replaced(*directory) && id != leader && self.leaving != Some(id);
             let is_live = eligible(id) || self.view.is_eligible(id);
             let broker = self.view.image.brokers.get(&id).filter(|_| is_waiting && is_live);
-            if let Some(place) = broker.and_then(|broker| self.place_instead(broker, *directory)) {
+            if let Some(place) = broker.and_then(|broker| self.choose_replacement_directory(broker, *directory)) {
                 *directory = place;
                 self.new.isr.retain(|&member| member != id);
                 self.lost.push(id);
@@ -291,8 +291,8 @@ impl<'a> PartitionChange<'a> {
 
     /// Chooses the log directory in which to rebuild a replica whose own directory is missing. It prefers a stale copy
     /// of the missing directory, such as a restored backup, if the broker has one.
-    fn place_instead(&self, broker: &BrokerRegistration, waited_for: DirectoryId) -> Option<DirectoryId> {
-        let copy = broker.log_dirs.iter().find(|&&id| stands_for(waited_for, id));
+    fn choose_replacement_directory(&self, broker: &BrokerRegistration, waited_for: DirectoryId) -> Option<DirectoryId> {
+        let copy = broker.log_dirs.iter().find(|&&id| is_placeholder_for(waited_for, id));
         // Spread by partition index, which is roughly even without counting replicas.
         let nth = usize::try_from(self.tp.partition.get()).unwrap_or(0);
         let any = || broker.log_dirs.get(nth.checked_rem(broker.log_dirs.len())?);
@@ -300,7 +300,7 @@ impl<'a> PartitionChange<'a> {
     }
 
     /// Whether a member of the ISR or ELR other than `broker` can lead now.
-    pub(super) fn can_do_without(&self, broker: BrokerId) -> bool {
+    pub(super) fn has_other_leader_candidate(&self, broker: BrokerId) -> bool {
         let members = self.old.isr.iter().chain(&self.old.elr);
         members
             .copied()

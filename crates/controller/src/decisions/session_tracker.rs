@@ -12,7 +12,7 @@
 //!     └── silent: probed again and again; session timeout: Fence ───────────────► gone
 //! ```
 //!
-//! A new controller starts with every unfenced broker `Away`. Each has a short grace period to connect, and is then
+//! A new controller starts with every unfenced broker `Disconnected`. Each has a short grace period to connect, and is then
 //! probed (`docs/internals/design.md` explains why).
 
 use std::collections::BTreeMap;
@@ -68,7 +68,7 @@ pub enum ProbeResult {
     /// The expected broker process responded to the probe, so it is running and will open a session.
     Alive,
     /// The liveness probe timed out without a response.
-    Silent,
+    TimedOut,
 }
 
 /// The error for a heartbeat on a session that has ended. Its stream must be closed.
@@ -117,13 +117,13 @@ enum SessionConnectionState {
     },
     /// The broker's session stream ended without a clean shutdown, or the broker has not opened a session with this
     /// controller yet.
-    Away { probe: ProbeState },
+    Disconnected { probe: ProbeState },
 }
 
 #[derive(Clone, Copy, Debug)]
 enum ProbeState {
     Due(MonotonicTime),
-    UnderWay,
+    InFlight,
 }
 
 impl SessionTracker {
@@ -144,7 +144,7 @@ impl SessionTracker {
                 epoch: broker.epoch,
                 incarnation: broker.incarnation,
                 address: broker.internal_address.clone(),
-                state: SessionConnectionState::Away {
+                state: SessionConnectionState::Disconnected {
                     probe: ProbeState::Due(now.plus(GRACE_MS)),
                 },
             };
@@ -218,7 +218,7 @@ impl SessionTracker {
         };
         if let SessionConnectionState::Connected { .. } = entry.state {
             // The deadline stays: it counts from the last heartbeat.
-            entry.state = SessionConnectionState::Away {
+            entry.state = SessionConnectionState::Disconnected {
                 probe: ProbeState::Due(now),
             };
         }
@@ -235,7 +235,7 @@ impl SessionTracker {
         now: MonotonicTime,
     ) -> Option<SessionAction> {
         let entry = self.of_session(broker, id)?;
-        let SessionConnectionState::Away { probe } = &mut entry.state else {
+        let SessionConnectionState::Disconnected { probe } = &mut entry.state else {
             return None;
         };
         match result {
@@ -243,7 +243,7 @@ impl SessionTracker {
                 self.brokers.remove(&broker);
                 Some(SessionAction::Fence(broker))
             }
-            ProbeResult::Alive | ProbeResult::Silent => {
+            ProbeResult::Alive | ProbeResult::TimedOut => {
                 *probe = ProbeState::Due(now.plus(PROBE_INTERVAL_MS));
                 None
             }
@@ -267,14 +267,14 @@ impl SessionTracker {
     /// When [`Self::tick`] has something to do next.
     pub fn next_deadline(&self) -> Option<MonotonicTime> {
         // A probe that waits for a free slot becomes due when a running probe ends.
-        let probes_wait = self.probes_under_way() >= PROBES_AT_ONCE;
+        let probes_wait = self.probes_in_flight() >= PROBES_AT_ONCE;
         let entries = self.brokers.values();
         entries
             .map(|entry| match entry.state {
-                SessionConnectionState::Away {
+                SessionConnectionState::Disconnected {
                     probe: ProbeState::Due(at),
                 } if !probes_wait => entry.deadline.min(at),
-                SessionConnectionState::Away { .. } | SessionConnectionState::Connected { .. } => {
+                SessionConnectionState::Disconnected { .. } | SessionConnectionState::Connected { .. } => {
                     entry.deadline
                 }
             })
@@ -296,7 +296,7 @@ impl SessionTracker {
     pub fn applied(&self, broker: BrokerId) -> Option<Offset> {
         match self.brokers.get(&broker)?.state {
             SessionConnectionState::Connected { applied, .. } => applied,
-            SessionConnectionState::Away { .. } => None,
+            SessionConnectionState::Disconnected { .. } => None,
         }
     }
 
@@ -317,14 +317,14 @@ impl SessionTracker {
         self.brokers.get_mut(&broker).filter(|entry| entry.session == id)
     }
 
-    fn probes_under_way(&self) -> usize {
+    fn probes_in_flight(&self) -> usize {
         let states = self.brokers.values().map(|entry| entry.state);
         states
             .filter(|state| {
                 matches!(
                     state,
-                    SessionConnectionState::Away {
-                        probe: ProbeState::UnderWay
+                    SessionConnectionState::Disconnected {
+                        probe: ProbeState::InFlight
                     }
                 )
             })
@@ -333,23 +333,23 @@ impl SessionTracker {
 
     /// Starts the liveness probes that are due for brokers without a connected session.
     fn probe_due(&mut self, now: MonotonicTime) -> Vec<SessionAction> {
-        let free = PROBES_AT_ONCE.saturating_sub(self.probes_under_way());
+        let free = PROBES_AT_ONCE.saturating_sub(self.probes_in_flight());
         let mut due: Vec<_> = self
             .brokers
             .iter_mut()
             .filter_map(|(&broker, entry)| match entry.state {
-                SessionConnectionState::Away {
+                SessionConnectionState::Disconnected {
                     probe: ProbeState::Due(at),
                 } if at <= now => Some((at, broker, entry)),
-                SessionConnectionState::Away { .. } | SessionConnectionState::Connected { .. } => None,
+                SessionConnectionState::Disconnected { .. } | SessionConnectionState::Connected { .. } => None,
             })
             .collect();
         due.sort_by_key(|&(at, broker, _)| (at, broker));
         due.into_iter()
             .take(free)
             .map(|(_, broker, entry)| {
-                entry.state = SessionConnectionState::Away {
-                    probe: ProbeState::UnderWay,
+                entry.state = SessionConnectionState::Disconnected {
+                    probe: ProbeState::InFlight,
                 };
                 SessionAction::Probe {
                     broker,

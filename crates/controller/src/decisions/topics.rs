@@ -82,7 +82,7 @@ fn create_topic(
     };
     // The cluster cannot work without its internal topics, so they are exempt from the replica limit.
     if !INTERNAL_TOPICS.contains(&name.as_str()) {
-        working.check_room(&assignments)?;
+        working.check_replica_limits(&assignments)?;
     }
     let id = fresh_id();
     let mut made = vec![records::topic_record(id, &name)];
@@ -230,7 +230,7 @@ fn add_partitions(
         }
         assigned
     };
-    working.check_room(&assignments)?;
+    working.check_replica_limits(&assignments)?;
     let image = working.image.clone();
     let is_explicit = !requested_change.assignments.is_empty();
     let made = working.partition_records(&image, topic.id, present, &assignments, is_explicit);
@@ -345,7 +345,7 @@ impl<'a> TopicRequestWorkingState<'a> {
     }
 
     /// Rejects assignments that would exceed a broker's replica limit.
-    fn check_room(&self, assignments: &[Vec<BrokerId>]) -> Result<(), TopicError> {
+    fn check_replica_limits(&self, assignments: &[Vec<BrokerId>]) -> Result<(), TopicError> {
         Ok(self.view.replica_limits.check(&self.image, assignments)?)
     }
 

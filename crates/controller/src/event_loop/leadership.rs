@@ -25,7 +25,7 @@ use tokio::time::Instant;
 
 use super::active::{ActiveControllerState, CommittedLeadershipRecord};
 use super::view::{ActiveController, ActiveControllerView, known_active};
-use super::{CLAIM_PAUSE, EventLoop, EventLoopSettings};
+use super::{CLAIM_RETRY_BACKOFF, EventLoop, EventLoopSettings};
 use crate::metric;
 use crate::raft::{LogPosition, Proposal, ProposalError, RaftRole};
 
@@ -48,7 +48,7 @@ pub(super) enum LeadershipState {
     Active(Box<ActiveControllerState>),
     /// Raft rejected one of this controller's proposals, so no later proposal can take effect until the controller
     /// commits a new leadership claim, the log entry that makes it active. The broker sessions stay open.
-    Void(Box<ActiveControllerState>),
+    Invalidated(Box<ActiveControllerState>),
 }
 
 impl LeadershipState {
@@ -61,7 +61,7 @@ impl LeadershipState {
                 kept: Some(active), ..
             }
             | Self::Active(active)
-            | Self::Void(active) => Some(active),
+            | Self::Invalidated(active) => Some(active),
         }
     }
 
@@ -69,7 +69,7 @@ impl LeadershipState {
     pub(super) fn deciding(&mut self) -> Option<&mut ActiveControllerState> {
         match self {
             Self::Active(active) => Some(active),
-            Self::Standby | Self::Claiming { .. } | Self::Void(_) => None,
+            Self::Standby | Self::Claiming { .. } | Self::Invalidated(_) => None,
         }
     }
 
@@ -77,7 +77,7 @@ impl LeadershipState {
         match self {
             Self::Standby => None,
             Self::Claiming { epoch, .. } => Some(*epoch),
-            Self::Active(active) | Self::Void(active) => Some(active.epoch),
+            Self::Active(active) | Self::Invalidated(active) => Some(active.epoch),
         }
     }
 }
@@ -112,7 +112,7 @@ impl EventLoop {
     async fn claim(&mut self, epoch: LeaderEpoch) {
         let kept = match std::mem::replace(&mut self.leadership, LeadershipState::Standby) {
             LeadershipState::Standby => None,
-            LeadershipState::Void(active) => Some(active),
+            LeadershipState::Invalidated(active) => Some(active),
             other @ (LeadershipState::Claiming { .. } | LeadershipState::Active(_)) => {
                 self.leadership = other;
                 return;
@@ -143,7 +143,7 @@ impl EventLoop {
         }
         if let Some(active) = leadership.sessions() {
             let hint = known_active(&self.node.role()).map(|active| active.to_wire());
-            active.depose(hint.as_ref());
+            active.resign(hint.as_ref());
         }
         for event in std::mem::take(&mut self.held) {
             Self::reject(event);
@@ -153,14 +153,14 @@ impl EventLoop {
 
     /// Invalidates this controller's leadership claim (the log entry that made it active) after Raft rejected one of
     /// its proposals. The controller must commit a new claim entry before it handles further requests.
-    pub(super) fn claim_is_void(&mut self) {
+    pub(super) fn invalidate_claim(&mut self) {
         self.leadership = match std::mem::replace(&mut self.leadership, LeadershipState::Standby) {
             LeadershipState::Active(mut active) => {
                 tracing::warn!(epoch = %active.epoch, "a proposal was not appended to the metadata log; discarding \
                  the pending metadata changes that depend on it");
                 active.drop_speculation(&self.images.borrow());
-                self.claim_at = Instant::now() + CLAIM_PAUSE;
-                LeadershipState::Void(active)
+                self.claim_at = Instant::now() + CLAIM_RETRY_BACKOFF;
+                LeadershipState::Invalidated(active)
             }
             other => other,
         };
@@ -212,8 +212,8 @@ impl EventLoop {
             Ok(_) | Err(_) => {
                 tracing::warn!(%epoch, ?result, "the record that announces this controller's leadership was not \
                     committed to the metadata log; this controller is not active");
-                self.claim_at = Instant::now() + CLAIM_PAUSE;
-                self.leadership = kept.map_or(LeadershipState::Standby, LeadershipState::Void);
+                self.claim_at = Instant::now() + CLAIM_RETRY_BACKOFF;
+                self.leadership = kept.map_or(LeadershipState::Standby, LeadershipState::Invalidated);
             }
         }
     }
@@ -232,7 +232,7 @@ impl EventLoop {
         // A controller that is claiming the log again remains the destination for requests.
         let is_self = match &self.leadership {
             LeadershipState::Active(_)
-            | LeadershipState::Void(_)
+            | LeadershipState::Invalidated(_)
             | LeadershipState::Claiming { kept: Some(_), .. } => true,
             LeadershipState::Standby | LeadershipState::Claiming { kept: None, .. } => false,
         };
@@ -260,7 +260,7 @@ impl EventLoop {
 pub(super) async fn claimed(leadership: &mut LeadershipState) -> Result<LogPosition, ProposalError> {
     match leadership {
         LeadershipState::Claiming { proposal, .. } => proposal.await,
-        LeadershipState::Standby | LeadershipState::Active(_) | LeadershipState::Void(_) => {
+        LeadershipState::Standby | LeadershipState::Active(_) | LeadershipState::Invalidated(_) => {
             std::future::pending().await
         }
     }

@@ -63,16 +63,16 @@ pub(crate) const EVENT_QUEUE: usize = 1024;
 /// The maximum number of events that the loop handles before it proposes their metadata records to Raft.
 const EVENTS_PER_ROUND: usize = 512;
 /// The maximum number of requests that are held while the quorum does not respond. Further ones are rejected.
-const HELD: usize = 4096;
+const MAX_QUEUED_REQUESTS: usize = 4096;
 /// How often the loop wakes up when it is idle.
 const IDLE: Duration = Duration::from_millis(200);
 /// The backoff after a leadership claim (the log entry that makes a controller active) failed to commit. It gives Raft
 /// time to report the role change that caused the failure.
-const CLAIM_PAUSE: Duration = Duration::from_millis(10);
+const CLAIM_RETRY_BACKOFF: Duration = Duration::from_millis(10);
 /// How often the gauges are updated.
-const GAUGES: Duration = Duration::from_secs(1);
+const GAUGE_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the balancer runs.
-const BALANCE: Duration = Duration::from_secs(1);
+const BALANCER_INTERVAL: Duration = Duration::from_secs(1);
 
 /// An input to the event loop.
 pub(crate) enum ControllerEvent {
@@ -191,7 +191,7 @@ impl EventLoop {
         let mut role_changes = self.node.role_changes();
         loop {
             self.follow_role().await;
-            self.take_held();
+            self.handle_queued_requests();
             self.start_effects();
             self.propose().await;
             self.publish_applied();
@@ -225,7 +225,7 @@ impl EventLoop {
                 WakeReason::Role(false) => break,
                 WakeReason::Time => {}
             }
-            self.look_around();
+            self.run_periodic_tasks();
         }
         self.publish_view(&self.node.role());
         self.step_down();
@@ -266,7 +266,7 @@ impl EventLoop {
     }
 
     /// Handles the requests that were queued while the controller was briefly unable to handle them.
-    fn take_held(&mut self) {
+    fn handle_queued_requests(&mut self) {
         if self.can_decide() {
             for event in std::mem::take(&mut self.held) {
                 self.take(event);
@@ -286,7 +286,7 @@ impl EventLoop {
             return;
         };
         if asks && !can_decide {
-            if self.held.len() < HELD {
+            if self.held.len() < MAX_QUEUED_REQUESTS {
                 self.held.push_back(event);
             } else {
                 Self::reject(event);
@@ -336,13 +336,13 @@ impl EventLoop {
                 let now = self.now();
                 let image = self.images.borrow().clone();
                 for waiting in waiting {
-                    self.settle_one(waiting, offset, &image, now);
+                    self.on_proposal_outcome(waiting, offset, &image, now);
                 }
             }
             ProposalOutcome::Lost(error, waiting) => {
                 // Later decisions depend on an entry that may not exist. Drop the speculative image first, because it
                 // will never match the committed one.
-                self.claim_is_void();
+                self.invalidate_claim();
                 self.rebase();
                 let settled = match error {
                     ProposalError::NotLeader => CommitOutcome::NotController,
@@ -355,7 +355,7 @@ impl EventLoop {
         }
     }
 
-    fn settle_one(
+    fn on_proposal_outcome(
         &mut self,
         waiting: CommitWaiter,
         offset: Offset,
@@ -388,7 +388,7 @@ impl EventLoop {
 
     /// Runs the periodic work: broker session deadlines, leader rebalancing, the replica balancer and the metrics
     /// gauges.
-    fn look_around(&mut self) {
+    fn run_periodic_tasks(&mut self) {
         let now = self.now();
         let can_decide = self.can_decide();
         if let Some(active) = self.leadership.sessions() {
@@ -405,10 +405,10 @@ impl EventLoop {
             && self.balance_at <= Instant::now()
         {
             self.balance.send_replace(active.balance(now, rand::random()));
-            self.balance_at = Instant::now() + BALANCE;
+            self.balance_at = Instant::now() + BALANCER_INTERVAL;
         }
         if self.gauges_at <= Instant::now() {
-            self.gauges_at = Instant::now() + GAUGES;
+            self.gauges_at = Instant::now() + GAUGE_INTERVAL;
             let view = self.view.borrow();
             metric::gauges(&self.images.borrow(), &view);
         }
@@ -476,7 +476,7 @@ impl EventLoop {
                         let now = self.now();
                         let offset = committed.offset.unwrap_or(Offset(-1));
                         for waiting in undisputed {
-                            self.settle_one(waiting, offset, &committed, now);
+                            self.on_proposal_outcome(waiting, offset, &committed, now);
                         }
                     }
                 }

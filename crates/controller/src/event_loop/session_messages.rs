@@ -36,7 +36,7 @@ pub(crate) enum OpenSessionError {
     /// This controller is not active. Another one may be.
     NotActive,
     /// The broker's registration was rejected with this error.
-    Refused(KafkaError),
+    Rejected(KafkaError),
 }
 
 /// The latest status that the controller must send to a broker over its session stream. A newer value replaces one that

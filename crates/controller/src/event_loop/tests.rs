@@ -39,7 +39,7 @@ async fn active(dir: &std::path::Path) -> EventLoop {
         event_loop.follow_role().await;
         tokio::select! {
             result = claimed(&mut event_loop.leadership) => event_loop.claimed(result),
-            () = tokio::time::sleep(CLAIM_PAUSE) => {}
+            () = tokio::time::sleep(CLAIM_RETRY_BACKOFF) => {}
         }
     }
     event_loop.propose().await;
@@ -72,7 +72,7 @@ async fn a_single_rejected_proposal_invalidates_the_leadership_claim() {
     event_loop.in_flight.push(refused, waiting);
     let settlement = event_loop.in_flight.settled().await;
     event_loop.settle(settlement);
-    assert!(matches!(event_loop.leadership, LeadershipState::Void(_)));
+    assert!(matches!(event_loop.leadership, LeadershipState::Invalidated(_)));
     assert_eq!(result.await.expect("is answered"), Err(CallError::NotController));
     event_loop.node.shutdown().await;
 }

@@ -129,7 +129,7 @@ impl PendingQuorumRecovery {
 
     /// The brokers that must be asked to accept the recovered quorum, in an order that is the same for every quorum
     /// recovery. `image` is the recovered metadata image.
-    pub fn brokers_to_ask(
+    pub fn brokers_to_query(
         &self,
         image: &ClusterImage,
         brokers: &BTreeMap<BrokerId, ProbedNodeState>,
@@ -239,7 +239,7 @@ mod tests {
         };
         let image = recovered_image(&ClusterImage::default(), recovery, LeaderEpoch(9)).unwrap();
         let brokers = (1..).map(BrokerId).zip(brokers).collect();
-        let requested = pending.brokers_to_ask(&image, &brokers, &[(BrokerId(102), controller)]);
+        let requested = pending.brokers_to_query(&image, &brokers, &[(BrokerId(102), controller)]);
         requested.map(|requested| requested.len())
     }
 

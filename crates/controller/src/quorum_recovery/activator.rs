@@ -124,7 +124,7 @@ impl QuorumRecoveryActivator {
         let mut failure = None;
         // Ask sequentially, so that the first broker rejects one of two concurrent recoveries before they split the
         // other brokers.
-        for broker in pending.brokers_to_ask(image, &brokers, &controllers)? {
+        for broker in pending.brokers_to_query(image, &brokers, &controllers)? {
             let replaces = pending.replaces.iter().copied();
             match to_brokers
                 .accept_recovery(broker, &pending.brokers[&broker], start, replaces)

@@ -122,7 +122,7 @@ impl MetadataFoundOnNodes {
                 .filter(|broker| asked_brokers.insert(broker.clone()))
                 .collect();
             if !brokers.is_empty() {
-                survey.ask_brokers(&peers.brokers(), brokers).await;
+                survey.query_brokers(&peers.brokers(), brokers).await;
                 continue;
             }
             // Query the controllers after the brokers, so that a working quorum's metadata is at least as new as
@@ -137,11 +137,11 @@ impl MetadataFoundOnNodes {
                 return survey;
             }
             asked_controllers.extend(controllers.iter().cloned());
-            survey.ask_controllers(peers, controllers).await;
+            survey.query_controllers(peers, controllers).await;
         }
     }
 
-    async fn ask_brokers(&mut self, peers: &RecoveryPeerClient, brokers: Vec<(Option<BrokerId>, String)>) {
+    async fn query_brokers(&mut self, peers: &RecoveryPeerClient, brokers: Vec<(Option<BrokerId>, String)>) {
         let probes = stream::iter(brokers).map(async |(id, address)| {
             let reply = peers.probe(id, &address, PROBE_TIMEOUT).await;
             (id, address, reply.map_err(|status| status.message().to_owned()))
@@ -222,7 +222,7 @@ impl MetadataFoundOnNodes {
         }
     }
 
-    async fn ask_controllers(&mut self, peers: &RecoveryPeerClient, controllers: Vec<(BrokerId, String)>) {
+    async fn query_controllers(&mut self, peers: &RecoveryPeerClient, controllers: Vec<(BrokerId, String)>) {
         let requested = stream::iter(controllers).map(async |(id, address)| {
             let reply = peers.probe(Some(id), &address, PROBE_TIMEOUT).await.ok()?;
             let running = RunningController {
@@ -236,8 +236,8 @@ impl MetadataFoundOnNodes {
             };
             Some((id, running))
         });
-        let answers: Vec<_> = requested.buffer_unordered(CONCURRENT_CALLS).collect().await;
-        for (id, running) in answers.into_iter().flatten() {
+        let responses: Vec<_> = requested.buffer_unordered(CONCURRENT_CALLS).collect().await;
+        for (id, running) in responses.into_iter().flatten() {
             let voters = running.status.voters.iter();
             self.controllers
                 .extend(voters.map(|voter| (BrokerId(voter.node_id), voter.address.clone())));

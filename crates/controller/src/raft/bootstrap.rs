@@ -16,15 +16,15 @@ use super::recovery::ENTRIES_AHEAD;
 
 /// The minimum distance, in metadata log offsets, between a voter set written by a quorum recovery and any voter set
 /// from before that recovery.
-const RECOVERED_AHEAD: i64 = ENTRIES_AHEAD as i64 / 2;
+const RECOVERY_OFFSET_GAP: i64 = ENTRIES_AHEAD as i64 / 2;
 
 /// A voter's response to an identity probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum VoterProbeResponse {
     /// The voter did not respond.
-    Silent,
+    NoResponse,
     /// The voter rejected this node for this reason, or a different node responded at its address.
-    Refused(String),
+    Rejected(String),
     /// The voter's directory id and quorum status. The status is `None` for an older release, which does not report it
     /// and has a log from its first start.
     HelloReceived(DirectoryId, Option<QuorumStatus>),
@@ -80,7 +80,7 @@ pub(crate) enum BootstrapDecision {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum BootstrapWaitReason {
     #[error("joining the quorum of controller {0}")]
-    TakenIn(BrokerId),
+    JoiningExistingQuorum(BrokerId),
     #[error(
         "controller {0} was formatted with --no-initial-controllers, and waits to be added to a quorum: `ottla quorum add`"
     )]
@@ -106,7 +106,7 @@ pub(crate) enum BootstrapWaitReason {
         "waiting to see whether an existing quorum contacts this controller, before this controller bootstraps a new \
          single-voter quorum"
     )]
-    AwaitingCalls,
+    AwaitingQuorumContact,
     #[error(
         "the quorum of controller {0} has an earlier disk of this controller as a member (same node id, different \
          directory id), so this controller, whose metadata log is empty, has no vote and does not bootstrap a \
@@ -175,7 +175,7 @@ pub(crate) enum BootstrapWaitReason {
     )]
     Recovered { voter: BrokerId, own: BrokerId },
     #[error("controller {voter} rejects this controller: {reason}")]
-    Refused { voter: BrokerId, reason: String },
+    Rejected { voter: BrokerId, reason: String },
     #[error(
         "controller {voter} has the voters {theirs} in controller.quorum.voters, and this one has {own}: make the \
          lists equal",
@@ -192,7 +192,7 @@ pub(crate) enum BootstrapWaitReason {
          responds; no response from: {missing}. Start them, or correct controller.quorum.voters",
         missing = ids(.0)
     )]
-    Silent(BTreeSet<BrokerId>),
+    NoResponse(BTreeSet<BrokerId>),
 }
 
 /// Formats ids as a list, such as `101, 102`.
@@ -207,22 +207,22 @@ pub(crate) fn decide(
     own: BrokerId,
     directory: DirectoryId,
     list: &BTreeSet<BrokerId>,
-    answers: &BTreeMap<BrokerId, VoterProbeResponse>,
+    responses: &BTreeMap<BrokerId, VoterProbeResponse>,
 ) -> BootstrapDecision {
     // Evidence of an existing quorum takes precedence.
-    if let Some(waits) = existing_quorum(own, directory, answers) {
+    if let Some(waits) = existing_quorum(own, directory, responses) {
         return BootstrapDecision::Wait(waits);
     }
     let mut directories = BTreeMap::from([(own, directory)]);
     let mut silent = BTreeSet::new();
     for &voter in list.iter().filter(|voter| **voter != own) {
-        match answers.get(&voter).unwrap_or(&VoterProbeResponse::Silent) {
-            VoterProbeResponse::Silent => {
+        match responses.get(&voter).unwrap_or(&VoterProbeResponse::NoResponse) {
+            VoterProbeResponse::NoResponse => {
                 silent.insert(voter);
             }
-            VoterProbeResponse::Refused(reason) => {
+            VoterProbeResponse::Rejected(reason) => {
                 let reason = reason.clone();
-                return BootstrapDecision::Wait(BootstrapWaitReason::Refused { voter, reason });
+                return BootstrapDecision::Wait(BootstrapWaitReason::Rejected { voter, reason });
             }
             VoterProbeResponse::HelloReceived(_, None) => {
                 return BootstrapDecision::Wait(BootstrapWaitReason::OlderRelease(voter));
@@ -244,7 +244,7 @@ pub(crate) fn decide(
         }
     }
     if !silent.is_empty() {
-        return BootstrapDecision::Wait(BootstrapWaitReason::Silent(silent));
+        return BootstrapDecision::Wait(BootstrapWaitReason::NoResponse(silent));
     }
     match list.first() {
         Some(&first) if first != own => BootstrapDecision::Wait(BootstrapWaitReason::Bootstrapper(first)),
@@ -257,10 +257,10 @@ pub(crate) fn decide(
 pub(super) fn existing_quorum(
     own: BrokerId,
     directory: DirectoryId,
-    answers: &BTreeMap<BrokerId, VoterProbeResponse>,
+    responses: &BTreeMap<BrokerId, VoterProbeResponse>,
 ) -> Option<BootstrapWaitReason> {
     let mut waits = None;
-    for (&voter, response) in answers {
+    for (&voter, response) in responses {
         let VoterProbeResponse::HelloReceived(_, Some(status)) = response else {
             continue;
         };
@@ -269,7 +269,7 @@ pub(super) fn existing_quorum(
         }
         let found = match status.voters.get(&own) {
             Some(Some(expected)) if *expected == directory => {
-                return Some(BootstrapWaitReason::TakenIn(voter));
+                return Some(BootstrapWaitReason::JoiningExistingQuorum(voter));
             }
             Some(&Some(expected)) => BootstrapWaitReason::OtherDirectory {
                 voter,
@@ -324,9 +324,9 @@ pub(crate) enum QuorumMembershipStatus {
 /// Checks from the other voters' responses whether a controller that has a log is still in the quorum.
 pub(crate) fn check_membership(
     own: &LocalQuorumStatus,
-    answers: &BTreeMap<BrokerId, VoterProbeResponse>,
+    responses: &BTreeMap<BrokerId, VoterProbeResponse>,
 ) -> QuorumMembershipStatus {
-    let statuses = answers.iter().filter_map(|(voter, response)| match response {
+    let statuses = responses.iter().filter_map(|(voter, response)| match response {
         VoterProbeResponse::HelloReceived(_, Some(status)) if status.has_log => Some((*voter, status)),
         _ => None,
     });
@@ -348,7 +348,7 @@ pub(crate) fn check_membership(
         };
     }
     let id = own.id;
-    if newest.voters_offset - own.last > RECOVERED_AHEAD {
+    if newest.voters_offset - own.last > RECOVERY_OFFSET_GAP {
         return QuorumMembershipStatus::Removed(BootstrapWaitReason::Recovered { voter, own: id });
     }
     let is_newer = newest.voters_offset > own.voters_offset
@@ -369,17 +369,17 @@ pub(crate) fn check_membership(
 pub(crate) fn learn(
     mut pinned: BTreeMap<BrokerId, DirectoryId>,
     voters: &BTreeSet<BrokerId>,
-    answers: &BTreeMap<BrokerId, VoterProbeResponse>,
+    responses: &BTreeMap<BrokerId, VoterProbeResponse>,
 ) -> (BTreeMap<BrokerId, DirectoryId>, BTreeMap<BrokerId, DirectoryId>) {
-    let mut strangers = BTreeMap::new();
-    for (&voter, response) in answers {
+    let mut mismatched_directories = BTreeMap::new();
+    for (&voter, response) in responses {
         let VoterProbeResponse::HelloReceived(directory, status) = response else {
             continue;
         };
         let has_log = status.as_ref().is_none_or(|status| status.has_log);
         match pinned.get(&voter) {
             Some(expected) if expected != directory => {
-                strangers.insert(voter, *directory);
+                mismatched_directories.insert(voter, *directory);
             }
             Some(_) => {}
             // Do not pin a blank controller, which may be running on a voter's reformatted disk.
@@ -391,7 +391,7 @@ pub(crate) fn learn(
     }
     // Also adopt the directories that trusted voters have pinned. They may be the only source for a voter that is still
     // blank.
-    for (voter, response) in answers {
+    for (voter, response) in responses {
         let VoterProbeResponse::HelloReceived(directory, Some(status)) = response else {
             continue;
         };
@@ -406,7 +406,7 @@ pub(crate) fn learn(
             }
         }
     }
-    (pinned, strangers)
+    (pinned, mismatched_directories)
 }
 
 #[cfg(test)]
@@ -434,11 +434,11 @@ mod tests {
         stands(false, &IDS.map(|id| (id, None)))
     }
 
-    fn decision(own: i32, directory: DirectoryId, answers: &[(i32, VoterProbeResponse)]) -> BootstrapDecision {
-        let answers = answers
+    fn decision(own: i32, directory: DirectoryId, responses: &[(i32, VoterProbeResponse)]) -> BootstrapDecision {
+        let responses = responses
             .iter()
             .map(|(id, response)| (BrokerId(*id), response.clone()));
-        decide(BrokerId(own), directory, &list(), &answers.collect())
+        decide(BrokerId(own), directory, &list(), &responses.collect())
     }
 
     fn waits(decision: BootstrapDecision) -> BootstrapWaitReason {
@@ -465,12 +465,12 @@ mod tests {
 
         let other = waits(decision(102, own, &[(101, blank()), (103, blank())]));
         assert_eq!(other, BootstrapWaitReason::Bootstrapper(BrokerId(101)));
-        for answers in [
+        for responses in [
             &[(102, second.clone())][..],
-            &[(102, second), (103, VoterProbeResponse::Silent)],
+            &[(102, second), (103, VoterProbeResponse::NoResponse)],
         ] {
-            let missing = waits(decision(101, own, answers));
-            assert_eq!(missing, BootstrapWaitReason::Silent([BrokerId(103)].into()));
+            let missing = waits(decision(101, own, responses));
+            assert_eq!(missing, BootstrapWaitReason::NoResponse([BrokerId(103)].into()));
         }
     }
 
@@ -480,13 +480,13 @@ mod tests {
         let alone = stands(true, &[(BrokerId(101), Some(DirectoryId::random()))]);
         for own in [102, 103] {
             let other = if own == 102 { 103 } else { 102 };
-            let answers = [(101, alone.clone()), (other, blank())];
-            let waits = waits(decision(own, DirectoryId::random(), &answers));
+            let responses = [(101, alone.clone()), (other, blank())];
+            let waits = waits(decision(own, DirectoryId::random(), &responses));
             assert!(matches!(waits, BootstrapWaitReason::NotAVoter { .. }), "{waits}");
             // If the old controller's list was edited too, it does not start and so does not respond.
-            let answers = [(101, VoterProbeResponse::Silent), (other, blank())];
-            let silent = BootstrapDecision::Wait(BootstrapWaitReason::Silent([BrokerId(101)].into()));
-            assert_eq!(decision(own, DirectoryId::random(), &answers), silent);
+            let responses = [(101, VoterProbeResponse::NoResponse), (other, blank())];
+            let silent = BootstrapDecision::Wait(BootstrapWaitReason::NoResponse([BrokerId(101)].into()));
+            assert_eq!(decision(own, DirectoryId::random(), &responses), silent);
         }
     }
 
@@ -497,15 +497,15 @@ mod tests {
             let voters = IDS.map(|id| (id, directory));
             stands(true, &voters)
         };
-        let answers = |directory| [(101, knows(directory)), (102, VoterProbeResponse::Silent)];
+        let responses = |directory| [(101, knows(directory)), (102, VoterProbeResponse::NoResponse)];
         assert_eq!(
-            waits(decision(103, own, &answers(Some(own)))),
-            BootstrapWaitReason::TakenIn(BrokerId(101))
+            waits(decision(103, own, &responses(Some(own)))),
+            BootstrapWaitReason::JoiningExistingQuorum(BrokerId(101))
         );
-        let output = waits(decision(103, own, &answers(Some(earlier))));
+        let output = waits(decision(103, own, &responses(Some(earlier))));
         assert!(output.to_string().contains(&earlier.to_string()), "{output}");
         assert!(matches!(output, BootstrapWaitReason::OtherDirectory { .. }));
-        let output = waits(decision(103, own, &answers(None)));
+        let output = waits(decision(103, own, &responses(None)));
         assert!(matches!(output, BootstrapWaitReason::Unknown { .. }), "{output}");
         // A voter that knows the directory takes precedence over one that does not.
         let both = [(101, knows(Some(earlier))), (102, knows(None))];
@@ -524,7 +524,7 @@ mod tests {
             output.contains("101, 102 in") && output.contains("101, 102, 103"),
             "{output}"
         );
-        let refused = VoterProbeResponse::Refused("belongs to cluster x".to_owned());
+        let refused = VoterProbeResponse::Rejected("belongs to cluster x".to_owned());
         let output = waits(decision(101, own, &[(102, blank()), (103, refused)])).to_string();
         assert!(output.contains("cluster x"), "{output}");
         let older = VoterProbeResponse::HelloReceived(DirectoryId::random(), None);
@@ -542,18 +542,18 @@ mod tests {
             voters_offset: 0,
             removed: false,
         };
-        let answers = BTreeMap::from([
+        let responses = BTreeMap::from([
             (IDS[0], VoterProbeResponse::HelloReceived(first, Some(with_log))),
             (IDS[1], blank()),
         ]);
-        let (pinned, strangers) = learn(BTreeMap::new(), &list(), &answers);
+        let (pinned, mismatched_directories) = learn(BTreeMap::new(), &list(), &responses);
         assert_eq!(pinned, BTreeMap::from([(IDS[0], first), (IDS[2], third)]));
-        assert!(strangers.is_empty());
+        assert!(mismatched_directories.is_empty());
 
         let anew = DirectoryId::random();
-        let answers = BTreeMap::from([(IDS[0], VoterProbeResponse::HelloReceived(anew, None))]);
-        let (after, strangers) = learn(pinned.clone(), &list(), &answers);
-        assert_eq!((after, strangers), (pinned, BTreeMap::from([(IDS[0], anew)])));
+        let responses = BTreeMap::from([(IDS[0], VoterProbeResponse::HelloReceived(anew, None))]);
+        let (after, mismatched_directories) = learn(pinned.clone(), &list(), &responses);
+        assert_eq!((after, mismatched_directories), (pinned, BTreeMap::from([(IDS[0], anew)])));
     }
 
     #[test]
@@ -580,7 +580,7 @@ mod tests {
                     IDS[1],
                     VoterProbeResponse::HelloReceived(DirectoryId::random(), Some(status)),
                 ),
-                (IDS[2], VoterProbeResponse::Silent),
+                (IDS[2], VoterProbeResponse::NoResponse),
             ])
         };
         let removed = |verdict| match verdict {

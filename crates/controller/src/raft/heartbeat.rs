@@ -19,14 +19,14 @@ type AppendEntriesResult = Result<AppendEntriesResponse<TypeConfig>, RaftError<T
 
 /// Passes a leader's request to Raft and returns the response.
 pub(super) async fn append(raft: &Raft, request: AppendEntriesRequest<TypeConfig>) -> AppendEntriesResult {
-    let told = raft.extension::<AckedLogPosition>();
+    let acked = raft.extension::<AckedLogPosition>();
     let (vote, previous) = (request.vote, request.prev_log_id);
     let last = request
         .entries
         .last()
         .map(openraft::entry::RaftEntry::log_id)
         .or(previous);
-    let is_unchanged = request.entries.is_empty() && told.holds(vote, previous);
+    let is_unchanged = request.entries.is_empty() && acked.holds(vote, previous);
     let mut response = pin!(raft.append_entries(request));
     if is_unchanged {
         tokio::select! {
@@ -42,7 +42,7 @@ pub(super) async fn append(raft: &Raft, request: AppendEntriesRequest<TypeConfig
     }
     let response = response.await;
     if matches!(response, Ok(AppendEntriesResponse::Success)) {
-        told.note(vote, last);
+        acked.record_ack(vote, last);
     }
     response
 }
@@ -70,13 +70,13 @@ impl AckedLogPosition {
     /// Whether this follower has already acknowledged every entry up to `last` as durable to the leader that holds
     /// `vote`.
     fn holds(&self, vote: Vote, last: Option<LogId>) -> bool {
-        self.0.lock().is_some_and(|(of, told)| of == vote && last <= told)
+        self.0.lock().is_some_and(|(of, acked)| of == vote && last <= acked)
     }
 
-    fn note(&self, vote: Vote, last: Option<LogId>) {
+    fn record_ack(&self, vote: Vote, last: Option<LogId>) {
         let mut known = self.0.lock();
         match &mut *known {
-            Some((of, told)) if *of == vote => *told = last.max(*told),
+            Some((of, acked)) if *of == vote => *acked = last.max(*acked),
             // A late response must not replace the vote of a newer leader.
             Some((of, _)) if of.leader_id > vote.leader_id => {}
             _ => *known = Some((vote, last)),
@@ -92,16 +92,16 @@ mod tests {
     #[test]
     fn only_entries_acknowledged_to_the_same_leader_skip_the_disk() {
         let vote = |term| Vote::new_committed(term, 101);
-        let told = AckedLogPosition::default();
-        assert!(!told.holds(vote(1), None));
-        told.note(vote(1), Some(log_id(1, 5)));
-        told.note(vote(1), Some(log_id(1, 3)));
-        assert!(told.holds(vote(1), Some(log_id(1, 5))));
-        assert!(!told.holds(vote(1), Some(log_id(1, 6))));
-        assert!(!told.holds(vote(2), Some(log_id(1, 5))));
-        told.note(vote(2), Some(log_id(1, 2)));
-        told.note(vote(1), Some(log_id(1, 9)));
-        assert!(!told.holds(vote(2), Some(log_id(1, 5))));
-        assert!(told.holds(vote(2), Some(log_id(1, 2))));
+        let acked = AckedLogPosition::default();
+        assert!(!acked.holds(vote(1), None));
+        acked.record_ack(vote(1), Some(log_id(1, 5)));
+        acked.record_ack(vote(1), Some(log_id(1, 3)));
+        assert!(acked.holds(vote(1), Some(log_id(1, 5))));
+        assert!(!acked.holds(vote(1), Some(log_id(1, 6))));
+        assert!(!acked.holds(vote(2), Some(log_id(1, 5))));
+        acked.record_ack(vote(2), Some(log_id(1, 2)));
+        acked.record_ack(vote(1), Some(log_id(1, 9)));
+        assert!(!acked.holds(vote(2), Some(log_id(1, 5))));
+        assert!(acked.holds(vote(2), Some(log_id(1, 2))));
     }
 }

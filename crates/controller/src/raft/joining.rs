@@ -21,7 +21,7 @@ use super::voter_change::{self, VoterChangeError};
 /// one or two round trips.
 const MAX_LAG: u64 = 100;
 /// The polling interval while a membership change waits for the quorum.
-const ASK_AGAIN: Duration = Duration::from_millis(20);
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Formats the part of an error message that names the unresponsive controllers and says what to do.
 fn not_responding(controllers: &[BrokerId]) -> String {
@@ -45,7 +45,7 @@ pub(crate) enum QuorumChangeError {
     Leaving,
     /// The change is invalid.
     #[error(transparent)]
-    Refused(#[from] VoterChangeError),
+    Invalid(#[from] VoterChangeError),
     /// These voters do not respond, so the remaining quorum would have no majority.
     #[error(
         "the remaining controllers would have no majority, because {}",
@@ -60,7 +60,7 @@ pub(crate) enum QuorumChangeError {
         "controller {node_id} has replicated {has} of {of} entries of the metadata log; it becomes a voter once it \
          has caught up, unless it is removed from the quorum first"
     )]
-    Behind {
+    NotCaughtUp {
         /// The new controller.
         node_id: BrokerId,
         /// The new controller's log end offset.
@@ -109,7 +109,7 @@ impl RaftNode {
             if let Ok(Ok(())) = timeout_at(deadline, metrics.changed()).await {
                 continue;
             }
-            return Err(QuorumChangeError::Behind {
+            return Err(QuorumChangeError::NotCaughtUp {
                 node_id: voter.node_id(raft_id),
                 has: Offset(matched(&now, raft_id).map_or(0, |index| index as i64 + 1)),
                 of: Offset(now.last_log_index.map_or(0, |index| index as i64 + 1)),
@@ -140,7 +140,7 @@ impl RaftNode {
         };
         match self.change(&left, deadline).await {
             Err(QuorumChangeError::Leaving) => {
-                self.hand_over(deadline).await;
+                self.transfer_leadership(deadline).await;
                 Err(QuorumChangeError::NotLeader)
             }
             done => done,
@@ -148,7 +148,7 @@ impl RaftNode {
     }
 
     /// Transfers leadership to the most caught-up voter, and waits until this controller has stepped down.
-    async fn hand_over(&self, deadline: Instant) {
+    async fn transfer_leadership(&self, deadline: Instant) {
         let mut changes = self.raft.metrics();
         let metrics = changes.borrow_watched().clone();
         let responding = self.responding();
@@ -190,10 +190,10 @@ impl RaftNode {
                 Err(QuorumChangeError::NoMajority(_)) => started.elapsed() < self.quorum_timeout(),
                 _ => false,
             };
-            if !may_pass || Instant::now() + ASK_AGAIN >= deadline {
+            if !may_pass || Instant::now() + RETRY_INTERVAL >= deadline {
                 return changed;
             }
-            sleep(ASK_AGAIN).await;
+            sleep(RETRY_INTERVAL).await;
         }
     }
 
@@ -242,7 +242,7 @@ impl RaftNode {
     /// have caught up, including learners that an earlier leader added.
     pub(crate) async fn follow_members(self, stop: CancellationToken) {
         let mut metrics = self.raft.metrics();
-        let mut told = None;
+        let mut last_reported = None;
         loop {
             let (members, has_newcomers) = {
                 let now = metrics.borrow_watched();
@@ -250,13 +250,13 @@ impl RaftNode {
                 let has_newcomers = now.state == ServerState::Leader && newcomers.next().is_some();
                 (*now.membership_config.log_id(), has_newcomers)
             };
-            if told != Some(members) {
-                told = Some(members);
+            if last_reported != Some(members) {
+                last_reported = Some(members);
                 self.voter_discovery().notify_voters();
             }
             let wait = if has_newcomers {
                 self.promote_one().await;
-                ASK_AGAIN
+                RETRY_INTERVAL
             } else {
                 Duration::ZERO
             };

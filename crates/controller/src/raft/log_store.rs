@@ -38,7 +38,7 @@ const MESSAGE_BYTES: usize = 1 << 20;
 /// Bytes that are read from the log at a time.
 const READ_BYTES: usize = 4 << 20;
 /// The delay between attempts to read the metadata log while the process is out of file descriptors.
-const ASK_AGAIN: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Why the metadata log could not be opened.
 #[derive(Debug, thiserror::Error)]
@@ -356,7 +356,7 @@ impl LogStore {
             let read = tokio::task::spawn_blocking(move || read_disk(&log, from_disk, max_bytes));
             match read.await.map_err(io::Error::other)? {
                 // Retry here, because Raft treats any error as a disk failure.
-                Err(error) if is_exhaustion(&error) => tokio::time::sleep(ASK_AGAIN).await,
+                Err(error) if is_exhaustion(&error) => tokio::time::sleep(RETRY_INTERVAL).await,
                 read => break read?,
             }
         };

@@ -28,7 +28,7 @@ use crate::metric;
 /// The minimum interval between writes of the last known committed log id to the quorum state file.
 const COMMITTED_HINT_INTERVAL: Duration = Duration::from_secs(1);
 /// The retry delay while file descriptors or disk space are exhausted.
-const ASK_AGAIN: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The minimum interval between warnings that file descriptors or disk space are exhausted.
 const WARN_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -348,7 +348,7 @@ impl<F: Fn(u64)> LogWriterThread<F> {
                             "the metadata log cannot be written: out of file descriptors or disk space; retrying"
                         );
                     }
-                    thread::sleep(ASK_AGAIN);
+                    thread::sleep(RETRY_INTERVAL);
                 }
                 Err(error) => {
                     self.fail(&error);

@@ -142,7 +142,7 @@ impl RaftNode {
             images.clone(),
             (activator, supersession),
         );
-        voter_discovery.begin_alone().await?;
+        voter_discovery.start_if_sole_voter().await?;
         Ok(Self {
             raft,
             store,
@@ -179,7 +179,7 @@ impl RaftNode {
         // A controller that is not participating in the quorum only remembers a stale leader.
         let leader = metrics
             .current_leader
-            .filter(|_| leading || self.voter_discovery.takes_part())
+            .filter(|_| leading || self.voter_discovery.is_participating())
             .and_then(|id| self.name(&metrics, id))
             .map(|id| (id, self.voters.address(id)));
         let own = self.voters.own_raft_id();

@@ -31,7 +31,7 @@ const MAX_FRAME: u32 = 64 << 20;
 const EXTENSION: &str = "checkpoint";
 const INCOMING: &str = "incoming-snapshot";
 /// Snapshot files that are kept: the current one and the one before it.
-const KEPT: usize = 2;
+const SNAPSHOTS_RETAINED: usize = 2;
 
 /// Why a snapshot file could not be written or read.
 #[derive(Debug, thiserror::Error)]
@@ -256,7 +256,7 @@ impl SnapshotDirectory {
             return Err(SnapshotFileError::Io { path, source });
         }
         let snapshots = self.snapshots()?;
-        let old = snapshots.len().saturating_sub(KEPT);
+        let old = snapshots.len().saturating_sub(SNAPSHOTS_RETAINED);
         for path in &snapshots[..old] {
             let _ = std::fs::remove_file(path);
         }

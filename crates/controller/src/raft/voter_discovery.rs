@@ -40,11 +40,11 @@ use crate::removal;
 const PAUSE: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// The delay between probe rounds once every voter's directory id is known.
-const PAUSE_SETTLED: Duration = Duration::from_secs(2);
+const STEADY_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a controller with an empty metadata log waits to be contacted by an existing quorum, before it bootstraps a
 /// new one alone. Its former quorum may have grown since its bootstrap servers were configured. A leader or candidate
 /// calls every voter several times in this period.
-const CALL_WAIT: Duration = Duration::from_millis(1500);
+const QUORUM_CONTACT_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How often to log that a different node responds at a voter's address.
 const WARN_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -67,7 +67,7 @@ pub(crate) struct VoterDiscovery {
     images: watch::Receiver<Arc<ClusterImage>>,
     waits: watch::Sender<Option<String>>,
     /// The voter list that is sent to brokers.
-    told: watch::Sender<Vec<QuorumVoter>>,
+    advertised_voters: watch::Sender<Vec<QuorumVoter>>,
     activator: Arc<QuorumRecoveryActivator>,
     supersession: Arc<QuorumReplacementWatcher>,
     /// Whether a pending quorum recovery is blocked only by brokers that have not responded yet.
@@ -98,7 +98,7 @@ impl VoterDiscovery {
             waits: watch::Sender::new(voters.removed()),
             voters,
             images,
-            told: watch::Sender::default(),
+            advertised_voters: watch::Sender::default(),
         }
     }
 
@@ -110,7 +110,7 @@ impl VoterDiscovery {
 
     /// Whether this controller takes part in the quorum. It does not while it waits with an empty metadata log, or
     /// after it has been removed.
-    pub(super) fn takes_part(&self) -> bool {
+    pub(super) fn is_participating(&self) -> bool {
         self.waits.borrow().is_none()
     }
 
@@ -155,8 +155,8 @@ impl VoterDiscovery {
     }
 
     /// Watches the voter list that is sent to brokers.
-    pub(crate) fn told(&self) -> watch::Receiver<Vec<QuorumVoter>> {
-        self.told.subscribe()
+    pub(crate) fn advertised_voters(&self) -> watch::Receiver<Vec<QuorumVoter>> {
+        self.advertised_voters.subscribe()
     }
 
     /// Publishes the current voters and their addresses for the brokers.
@@ -170,9 +170,9 @@ impl VoterDiscovery {
             return;
         }
         let voters = self.to_wire(self.known_voters());
-        self.told.send_if_modified(|told| {
-            let changed = *told != voters;
-            *told = voters;
+        self.advertised_voters.send_if_modified(|advertised_voters| {
+            let changed = *advertised_voters != voters;
+            *advertised_voters = voters;
             changed
         });
     }
@@ -207,7 +207,7 @@ impl VoterDiscovery {
 
     /// Bootstraps the quorum or starts an election immediately if this controller is the sole voter. With several
     /// voters, that waits until the others have been probed once.
-    pub(super) async fn begin_alone(&self) -> Result<(), RaftStartError> {
+    pub(super) async fn start_if_sole_voter(&self) -> Result<(), RaftStartError> {
         let was_recovered = !self.images.borrow().recoveries.is_empty();
         if was_recovered || self.voters.is_removed() || !self.is_sole_voter() {
             if !self.store.is_blank() {
@@ -299,7 +299,7 @@ impl VoterDiscovery {
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = self.voters.first_call_for_predecessor() => {}
-                () = tokio::time::sleep(if settled { PAUSE_SETTLED } else { pause }) => {}
+                () = tokio::time::sleep(if settled { STEADY_PROBE_INTERVAL } else { pause }) => {}
             }
             pause = (pause * 2).min(PAUSE_MAX);
         }
@@ -335,7 +335,7 @@ impl VoterDiscovery {
     /// Asks nodes outside the quorum whether a quorum recovery has replaced it. Before its first election, a controller
     /// may ask any broker. Afterwards only the leader asks, and it asks only fenced brokers, because unfenced brokers
     /// follow this quorum.
-    async fn look_for_recovery(&self, voters: &BTreeSet<BrokerId>, is_first: bool) {
+    async fn check_for_quorum_recovery(&self, voters: &BTreeSet<BrokerId>, is_first: bool) {
         let leads = self.raft.metrics().borrow_watched().state == ServerState::Leader;
         if self.store.is_blank() || !(is_first || leads) {
             return;
@@ -365,21 +365,21 @@ impl VoterDiscovery {
         let voters = self.known_voters();
         let others = voters.iter().filter(|voter| **voter != self.identity.node_id);
         let requested = others.map(async |&voter| (voter, self.ask(voter).await));
-        let (answers, ()) = tokio::join!(join_all(requested), self.look_for_recovery(&voters, is_first));
-        let answers: BTreeMap<BrokerId, VoterProbeResponse> = answers.into_iter().collect();
+        let (responses, ()) = tokio::join!(join_all(requested), self.check_for_quorum_recovery(&voters, is_first));
+        let responses: BTreeMap<BrokerId, VoterProbeResponse> = responses.into_iter().collect();
         if !self.store.is_blank() {
-            self.note_removal(&answers).await;
+            self.check_removal(&responses).await;
             if is_first
                 && self.is_sole_voter()
-                && self.takes_part()
+                && self.is_participating()
                 && !self.images.borrow().recoveries.is_empty()
             {
-                // `begin_alone` left the election to this round.
+                // `start_if_sole_voter` left the election to this round.
                 let elected = self.raft.trigger().elect(false).await;
                 elected.map_err(|error| RaftStartError::Raft(error.to_string()))?;
             }
             self.notify_voters();
-            let (pinned, strangers) = learn(self.voters.directories(), &voters, &answers);
+            let (pinned, strangers) = learn(self.voters.directories(), &voters, &responses);
             if !strangers.is_empty() && *next_log_at <= Instant::now() {
                 *next_log_at = Instant::now() + WARN_INTERVAL;
                 for (voter, found) in &strangers {
@@ -398,7 +398,7 @@ impl VoterDiscovery {
             self.identity.node_id,
             self.identity.directory_id,
             &voters,
-            &answers,
+            &responses,
         );
         let decision = match decision {
             BootstrapDecision::Bootstrap(_) if self.bootstrap_mode == BootstrapMode::Joins => {
@@ -441,12 +441,12 @@ impl VoterDiscovery {
             .send_if_modified(|waits| std::mem::replace(waits, message.clone()) != message);
         !matches!(
             reason,
-            BootstrapWaitReason::Silent(_)
+            BootstrapWaitReason::NoResponse(_)
                 | BootstrapWaitReason::Bootstrapper(_)
-                | BootstrapWaitReason::TakenIn(_)
+                | BootstrapWaitReason::JoiningExistingQuorum(_)
                 | BootstrapWaitReason::BootstrapServer { .. }
                 | BootstrapWaitReason::NoVotersYet(_)
-                | BootstrapWaitReason::AwaitingCalls
+                | BootstrapWaitReason::AwaitingQuorumContact
         )
     }
 
@@ -455,7 +455,7 @@ impl VoterDiscovery {
         if self.checks.is_empty() || self.bootstrap_mode == BootstrapMode::Joins {
             return Ok(());
         }
-        let (own, has_waited) = (self.identity.node_id, self.started.elapsed() >= CALL_WAIT);
+        let (own, has_waited) = (self.identity.node_id, self.started.elapsed() >= QUORUM_CONTACT_TIMEOUT);
         let probes = join_all(
             self.checks
                 .servers
@@ -474,7 +474,7 @@ impl VoterDiscovery {
             self.discover_voters(&probes).await?;
         }
         if self.is_sole_voter() && !has_waited {
-            return Err(BootstrapWaitReason::AwaitingCalls);
+            return Err(BootstrapWaitReason::AwaitingQuorumContact);
         }
         Ok(())
     }
@@ -502,7 +502,7 @@ impl VoterDiscovery {
         let mut hello = self.identity.hello(None);
         // Without a Raft id, the caller is taken for a broker.
         hello.raft_id = Some(self.voters.own_raft_id());
-        let result = match prober::introduce(&self.identity.dialer, address, hello).await {
+        let result = match prober::identify_node(&self.identity.dialer, address, hello).await {
             Ok(reply) => match self.identity.check_other(reply.hello.as_ref()) {
                 Ok(peer) => {
                     let status = reply.quorum.as_ref().map(QuorumStatus::from);
@@ -536,7 +536,7 @@ impl VoterDiscovery {
 
     /// Checks whether this controller was removed, and disables its elections if so. The leader sends nothing to a
     /// removed controller, which would otherwise campaign forever.
-    async fn note_removal(&self, answers: &BTreeMap<BrokerId, VoterProbeResponse>) {
+    async fn check_removal(&self, responses: &BTreeMap<BrokerId, VoterProbeResponse>) {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let members = &metrics.membership_config;
         let own = LocalQuorumStatus {
@@ -552,7 +552,7 @@ impl VoterDiscovery {
         };
         let known = self.voters.removed();
         let is_superseded = self.supersession.is_superseded(&self.images.borrow());
-        let removed = match check_membership(&own, answers) {
+        let removed = match check_membership(&own, responses) {
             QuorumMembershipStatus::Removed(waits) => Some(waits.to_string()),
             _ if is_superseded => known.clone().or_else(|| Some(SUPERSEDED.to_owned())),
             QuorumMembershipStatus::Member => None,
@@ -587,14 +587,14 @@ impl VoterDiscovery {
         let mut hello = self.voters.hello(&self.identity, voter, None);
         // Clear the expected directory, so that a node on any directory identifies itself.
         hello.expected_directory_id.clear();
-        let reply = match prober::introduce(&self.identity.dialer, &address, hello).await {
+        let reply = match prober::identify_node(&self.identity.dialer, &address, hello).await {
             Ok(reply) => reply,
             Err(status) => {
                 let silence = status.code() == Code::DeadlineExceeded;
                 self.voters.missed(voter, &address, silence);
                 return match status.code() {
-                    Code::FailedPrecondition => VoterProbeResponse::Refused(status.message().to_owned()),
-                    _ => VoterProbeResponse::Silent,
+                    Code::FailedPrecondition => VoterProbeResponse::Rejected(status.message().to_owned()),
+                    _ => VoterProbeResponse::NoResponse,
                 };
             }
         };
@@ -609,7 +609,7 @@ impl VoterDiscovery {
             }
             other => {
                 self.voters.missed(voter, &address, false);
-                VoterProbeResponse::Refused(match other {
+                VoterProbeResponse::Rejected(match other {
                     Ok(peer) => format!("node {} responds at {address}", peer.node_id),
                     Err(refused) => refused.to_string(),
                 })

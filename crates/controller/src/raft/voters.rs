@@ -71,7 +71,7 @@ struct VoterAddresses {
     /// The address in the metadata log.
     member: String,
     /// The address that the member reports.
-    told: String,
+    advertised: String,
     /// The address in use; `None` means the first candidate.
     current: Option<String>,
     /// Whether the member has responded at the current address.
@@ -82,7 +82,7 @@ impl VoterAddresses {
     /// The addresses in the order in which they are tried.
     fn candidates(&self, configured: Option<&String>) -> Vec<String> {
         let mut all: Vec<String> = Vec::with_capacity(3);
-        for address in configured.into_iter().chain([&self.told, &self.member]) {
+        for address in configured.into_iter().chain([&self.advertised, &self.member]) {
             if !address.is_empty() && !all.contains(address) {
                 all.push(address.clone());
             }
@@ -279,8 +279,8 @@ impl VoterRegistry {
             }
             Some(_) => {
                 let place = known.places.entry(caller.node_id).or_default();
-                if place.told != hello.controller_address {
-                    place.told.clone_from(&hello.controller_address);
+                if place.advertised != hello.controller_address {
+                    place.advertised.clone_from(&hello.controller_address);
                 }
                 Ok(())
             }

@@ -22,7 +22,7 @@ pub(crate) enum WireError {
     Entry(#[from] CodecError),
     /// The payload is shorter than its length prefix.
     #[error("the Raft message is truncated")]
-    CutOff,
+    Truncated,
     /// The term is too large for the metadata log.
     #[error("the Raft message has term {0}, which is too large for the metadata log")]
     Term(u64),
@@ -72,11 +72,11 @@ pub(crate) fn append_from_payload(payload: &Bytes) -> Result<AppendEntriesReques
     let length: [u8; 4] = payload
         .get(..4)
         .and_then(|bytes| bytes.try_into().ok())
-        .ok_or(WireError::CutOff)?;
+        .ok_or(WireError::Truncated)?;
     let end = 4_usize
         .checked_add(u32::from_be_bytes(length) as usize)
         .filter(|&end| end <= payload.len())
-        .ok_or(WireError::CutOff)?;
+        .ok_or(WireError::Truncated)?;
     let head: AppendEntriesHeader = serde_json::from_slice(&payload[4..end])?;
     check_term(&head.vote)?;
     Ok(AppendEntriesRequest {

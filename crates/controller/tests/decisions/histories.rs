@@ -767,7 +767,7 @@ proptest! {
                     tracker.disconnected(b(1), id, now);
                 }
                 (5, Some(id)) => {
-                    prop_assert_eq!(tracker.probe_result(b(1), id, ProbeResult::Silent, now), None);
+                    prop_assert_eq!(tracker.probe_result(b(1), id, ProbeResult::TimedOut, now), None);
                 }
                 _ => {}
             }

@@ -42,7 +42,7 @@ use tonic::{Request, Response, Status, Streaming};
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 /// Nobody is taken for silent while a test runs, however busy the machine is.
 pub(crate) const SESSION_TIMEOUT: Duration = Duration::from_secs(60);
-const ASK_AGAIN: Duration = Duration::from_millis(10);
+const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(crate) fn cluster_id() -> ClusterId {
     ClusterId::new("test-cluster").unwrap()
@@ -211,7 +211,7 @@ impl Quorum {
                 Ok(()) => return active,
                 Err(why) => assert!(Instant::now() < deadline, "it may not join: {why}"),
             }
-            sleep(ASK_AGAIN).await;
+            sleep(RETRY_INTERVAL).await;
         }
     }
 

@@ -23,7 +23,7 @@ pub(super) const CONSUMER: &str = "consumer";
 const LATEST: i16 = 3;
 
 /// The maximum size of a subscription or assignment that is parsed, in bytes. It exceeds the maximum record size.
-const LARGEST: usize = 1 << 20;
+const MAX_PARSED_BYTES: usize = 1 << 20;
 
 /// Partitions by topic name.
 pub(super) type PartitionsByTopicName = BTreeMap<Arc<str>, BTreeSet<PartitionIndex>>;
@@ -75,7 +75,7 @@ impl Subscription {
 }
 
 fn open(bytes: &[u8]) -> Option<WireReader<'_>> {
-    (bytes.len() <= LARGEST).then(|| WireReader::new(bytes))
+    (bytes.len() <= MAX_PARSED_BYTES).then(|| WireReader::new(bytes))
 }
 
 /// Reads a version. A negative version is invalid, and a newer one is treated as the latest known version.
@@ -247,7 +247,7 @@ mod tests {
             Some(plain)
         );
         assert_eq!(Subscription::read(b"\xff\xff\0\0\0\0\xff\xff\xff\xff"), None);
-        assert_eq!(Subscription::read(&vec![0; LARGEST + 1]), None);
+        assert_eq!(Subscription::read(&vec![0; MAX_PARSED_BYTES + 1]), None);
     }
 
     #[test]

@@ -47,13 +47,13 @@ pub(super) fn validation_error(
         return Some(ErrorCode::UnknownMemberId);
     }
     // Kafka's coordinator returns this error when the log rejects a record as too large.
-    let fits_record = record_size_alone(body, caller) <= config.max_records_bytes;
+    let fits_record = record_size_with_only_member(body, caller) <= config.max_records_bytes;
     (!fits_record).then_some(ErrorCode::UnknownServerError)
 }
 
 /// Returns the size that the group's metadata record would have with only this joining member and no assignment, in
 /// bytes.
-fn record_size_alone(body: &JoinGroupRequest, caller: &RequestingClientInfo) -> usize {
+fn record_size_with_only_member(body: &JoinGroupRequest, caller: &RequestingClientInfo) -> usize {
     let says = body.protocols.iter().map(|it| it.name.len() + it.metadata.len());
     let instance_id = body.group_instance_id.as_deref().unwrap_or_default();
     // The member id occurs twice, because the member is also the leader.

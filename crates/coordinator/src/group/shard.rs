@@ -263,10 +263,10 @@ impl GroupShard {
                     self.on_classic(now, &id, &mut outcome, ClassicGroup::on_sync_timeout);
                 }
                 TimerKey::Revocation(id, member) => {
-                    self.on_late(now, &id, member, &mut outcome, ConsumerGroup::is_revoking);
+                    self.on_member_timeout(now, &id, member, &mut outcome, ConsumerGroup::is_revoking);
                 }
                 TimerKey::MemberJoin(id, member) | TimerKey::MemberSync(id, member) => {
-                    self.on_late(
+                    self.on_member_timeout(
                         now,
                         &id,
                         member,
@@ -313,7 +313,7 @@ impl GroupShard {
     }
 
     /// Removes a consumer group member whose timer has expired, if `is_late` confirms that the timer still applies.
-    fn on_late(
+    fn on_member_timeout(
         &mut self,
         now: EventTime,
         id: &GroupId,

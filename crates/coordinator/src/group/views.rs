@@ -111,7 +111,7 @@ impl Group {
         let mut assigned = PartitionsByTopicName::new();
         match self {
             Self::Classic(group) => {
-                let recorded = group.recorded().filter(|_| group.is_of_consumers());
+                let recorded = group.recorded().filter(|_| group.has_consumer_protocol());
                 let members = recorded.into_iter().flat_map(|recorded| &recorded.members);
                 let assignments = members.filter_map(|member| read_assignment(&member.assignment));
                 for (name, partitions) in assignments.flat_map(|assignment| assignment.partitions) {

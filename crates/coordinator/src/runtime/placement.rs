@@ -39,7 +39,7 @@ pub fn partition_of(key: &str, partitions: usize, hash: HashToPositiveMethod) ->
 }
 
 /// Returns the partition of `topic` that stores `key`, or `None` if the topic does not exist.
-pub fn home_of(image: &ClusterImage, topic: &str, key: &str) -> Option<PartitionIndex> {
+pub fn partition_for_key(image: &ClusterImage, topic: &str, key: &str) -> Option<PartitionIndex> {
     partition_of(
         key,
         image.topic(topic)?.partitions.len(),
@@ -49,7 +49,7 @@ pub fn home_of(image: &ClusterImage, topic: &str, key: &str) -> Option<Partition
 
 /// Returns the unfenced broker that coordinates `key`, or `None` if there is none at the moment.
 pub fn coordinator_of(image: &ClusterImage, topic: &str, key: &str) -> Option<BrokerId> {
-    let home = home_of(image, topic, key)?;
+    let home = partition_for_key(image, topic, key)?;
     let leader = image.topic(topic)?.partitions.get(&home)?.leader?;
     image.brokers.get(&leader).filter(|broker| !broker.fenced)?;
     Some(leader)

@@ -96,11 +96,11 @@ impl<S: CoordinatorShard> ShardRegistry<S> {
         let shard = self.running.read().get(&index).cloned();
         let shard = shard.filter(|shard| shard.serving.load(Ordering::Acquire));
         let shard = shard.ok_or(ErrorCode::NotLeaderOrFollower)?;
-        let (marked, told) = oneshot::channel();
+        let (marked, receipt) = oneshot::channel();
         submit(&shard, ShardJob::EndTransaction { end, marked })
             .map_err(|_| ErrorCode::NotLeaderOrFollower)?;
-        let told = timeout_at(deadline, told).await;
-        let ticket = match told {
+        let receipt = timeout_at(deadline, receipt).await;
+        let ticket = match receipt {
             Ok(Ok(marked)) => marked.map_err(PartitionAppendError::code)?,
             Ok(Err(_)) => return Err(ErrorCode::NotLeaderOrFollower),
             Err(_) => return Err(ErrorCode::RequestTimedOut),
@@ -114,7 +114,7 @@ impl<S: CoordinatorShard> ShardRegistry<S> {
 
     /// Sends the same request to every shard on this broker. Shards that are loading or have not started yet appear as
     /// errors in the result.
-    pub async fn ask_all(
+    pub async fn call_all_shards(
         &self,
         image: &ClusterImage,
         request: &S::Request,
@@ -145,7 +145,7 @@ impl<S: CoordinatorShard> ShardRegistry<S> {
     }
 
     /// Runs `look` on the coordinator state of every loaded partition, between two batches of requests.
-    pub async fn look_at_all<T: Send + 'static>(
+    pub async fn inspect_all<T: Send + 'static>(
         &self,
         look: impl Fn(&S) -> T + Clone + Send + 'static,
     ) -> Vec<T> {
@@ -153,7 +153,7 @@ impl<S: CoordinatorShard> ShardRegistry<S> {
         let looked = shards
             .iter()
             .filter(|shard| shard.serving.load(Ordering::Acquire))
-            .map(|shard| look_at(shard, look.clone()));
+            .map(|shard| inspect_shard(shard, look.clone()));
         let seen = futures::future::join_all(looked).await;
         seen.into_iter().flatten().collect()
     }
@@ -169,7 +169,7 @@ impl<S: CoordinatorShard> ShardRegistry<S> {
     }
 
     fn shard_of(&self, image: &ClusterImage, key: &str) -> Result<ShardHandle<S>, ErrorCode> {
-        let home = placement::home_of(image, S::TOPIC, key).ok_or(ErrorCode::NotCoordinator)?;
+        let home = placement::partition_for_key(image, S::TOPIC, key).ok_or(ErrorCode::NotCoordinator)?;
         let shard = self.running.read().get(&home).cloned();
         match shard {
             Some(shard) if shard.serving.load(Ordering::Acquire) => Ok(shard),
@@ -194,7 +194,7 @@ async fn ask<S: CoordinatorShard>(
     response.await.unwrap_or(Err(ErrorCode::NotCoordinator))
 }
 
-async fn look_at<S: CoordinatorShard, T: Send + 'static>(
+async fn inspect_shard<S: CoordinatorShard, T: Send + 'static>(
     shard: &ShardHandle<S>,
     look: impl FnOnce(&S) -> T + Send + 'static,
 ) -> Result<T, ErrorCode> {
@@ -236,9 +236,9 @@ mod tests {
             request: GroupRequest::List(ListGroupsRequest::default()),
         };
         let image = ClusterImage::default();
-        assert_eq!(shards.ask_all(&image, &call).await, []);
+        assert_eq!(shards.call_all_shards(&image, &call).await, []);
         shards.begin_loading(PartitionIndex(0));
         let loading = Err(ErrorCode::CoordinatorLoadInProgress);
-        assert_eq!(shards.ask_all(&image, &call).await, [loading]);
+        assert_eq!(shards.call_all_shards(&image, &call).await, [loading]);
     }
 }

@@ -219,8 +219,8 @@ where
         }
         for shard in self.running.values() {
             // A shard that has stopped replays the remaining offsets when it is loaded again.
-            let told = shard.queue.try_send(ShardJob::TopicsDeleted(gone.clone()));
-            if matches!(told, Err(mpsc::error::TrySendError::Full(_))) {
+            let queued = shard.queue.try_send(ShardJob::TopicsDeleted(gone.clone()));
+            if matches!(queued, Err(mpsc::error::TrySendError::Full(_))) {
                 tracing::warn!(
                     partition = %shard.tp.partition,
                     "the group coordinator's queue is full, so it was not told of a topic deletion; committed \

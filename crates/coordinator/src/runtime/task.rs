@@ -37,7 +37,7 @@ use super::{
 /// The capacity of the request queue for one coordinator partition. Further requests get a retriable error.
 pub(super) const QUEUE: usize = 8192;
 /// The maximum number of requests that the coordinator handles as one batch, whose records are appended together.
-const ROUND: usize = 512;
+const MAX_REQUESTS_PER_BATCH: usize = 512;
 /// The size of the accumulated records, in bytes, at which the shard stops adding requests to the current batch and
 /// appends the records.
 const ROUND_BYTES: usize = 512 << 10;
@@ -263,9 +263,9 @@ impl<'a, S: CoordinatorShard> ActiveShardEventLoop<'a, S> {
     }
 
     async fn serve(mut self, moved: &Notify) -> ShardStopReason {
-        let mut received = Vec::with_capacity(ROUND);
+        let mut received = Vec::with_capacity(MAX_REQUESTS_PER_BATCH);
         // Jobs that were taken from the queue but have not been processed yet.
-        let mut jobs: VecDeque<ShardJob<S>> = VecDeque::with_capacity(ROUND);
+        let mut jobs: VecDeque<ShardJob<S>> = VecDeque::with_capacity(MAX_REQUESTS_PER_BATCH);
         loop {
             if !self.release() {
                 return ShardStopReason::Lost;
@@ -282,7 +282,7 @@ impl<'a, S: CoordinatorShard> ActiveShardEventLoop<'a, S> {
                 }
                 // Yield between rounds, so that the worker thread can run other tasks.
                 () = yield_now(), if !jobs.is_empty() => {}
-                count = self.task.queue.recv_many(&mut received, ROUND), if jobs.is_empty() => {
+                count = self.task.queue.recv_many(&mut received, MAX_REQUESTS_PER_BATCH), if jobs.is_empty() => {
                     if count == 0 {
                         return ShardStopReason::Lost;
                     }
@@ -386,9 +386,9 @@ impl<'a, S: CoordinatorShard> ActiveShardEventLoop<'a, S> {
         Ok(())
     }
 
-    fn response(&mut self, answers: Vec<DeferredResponse<S::Reply>>) {
+    fn response(&mut self, responses: Vec<DeferredResponse<S::Reply>>) {
         let expires_at = Instant::now() + self.task.commit_timeout;
-        for DeferredResponse { token, reply, after } in answers {
+        for DeferredResponse { token, reply, after } in responses {
             S::report_response(&reply);
             match after {
                 ResponseSendCondition::Now => self.send(token, Ok(reply)),

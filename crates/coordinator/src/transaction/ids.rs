@@ -64,7 +64,7 @@ impl ProducerIdAndEpoch {
 
     /// Whether this producer id has used up its epochs. A request with such an epoch must be accompanied by an unused
     /// producer id to switch to.
-    pub fn is_spent(self) -> bool {
+    pub fn has_exhausted_epochs(self) -> bool {
         self.epoch >= Self::LAST_EPOCH
     }
 

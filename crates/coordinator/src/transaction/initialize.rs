@@ -66,7 +66,7 @@ pub(super) fn next_instance(
     producer: ProducerIdAndEpoch,
     fresh: Option<ProducerId>,
 ) -> Result<ProducerIdAndEpoch, ErrorCode> {
-    if producer.is_spent() {
+    if producer.has_exhausted_epochs() {
         fresh
             .map(ProducerIdAndEpoch::first)
             .ok_or(ErrorCode::CoordinatorNotAvailable)

@@ -88,13 +88,13 @@ impl TransactionShard {
             return;
         }
         match report.markers {
-            WriteTxnMarkersResult::Settled(settled) => {
+            WriteTxnMarkersResult::Finished(settled) => {
                 pending_markers.partitions = pending_markers.partitions.without(&settled);
                 if pending_markers.partitions.is_empty() {
                     self.request_markers(now, &id, outcome);
                 }
             }
-            WriteTxnMarkersResult::Refused => {
+            WriteTxnMarkersResult::Fenced => {
                 pending_markers.in_progress = None;
                 let again = now
                     .instant_ms

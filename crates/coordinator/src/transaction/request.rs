@@ -89,7 +89,7 @@ pub struct EndTransaction {
     pub end: TransactionOutcome,
     /// The version of the transaction protocol that the client uses.
     pub version: TransactionVersion,
-    /// An unused producer id. It is only used if the version is V2 and [`ProducerIdAndEpoch::is_spent`] is true for `producer`.
+    /// An unused producer id. It is only used if the version is V2 and [`ProducerIdAndEpoch::has_exhausted_epochs`] is true for `producer`.
     /// `None` if none could be allocated, as in [`InitializeProducer`].
     pub fresh_producer_id: Option<ProducerId>,
 }
@@ -148,11 +148,11 @@ pub enum WriteTxnMarkersResult {
     /// The transaction markers are committed in these partitions, or the partitions are deleted. A partition counts as
     /// deleted if it is missing from a metadata image that is at least as new as the one that made this broker the
     /// coordinator.
-    Settled(TransactionPartitions),
+    Finished(TransactionPartitions),
     /// A partition returned TRANSACTION_COORDINATOR_FENCED or INVALID_PRODUCER_EPOCH, so a newer coordinator exists.
     /// The whole command is abandoned, and none of its markers are in flight. If this coordinator remains the leader,
     /// it retries the missing markers after a delay.
-    Refused,
+    Fenced,
 }
 
 /// A successful response.

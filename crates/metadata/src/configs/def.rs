@@ -134,7 +134,7 @@ pub enum ConfigError {
     },
     /// The key exists in Kafka but has no equivalent in Ottla.
     #[error("configuration {key} is an Apache Kafka key that Ottla does not support")]
-    NothingToChange {
+    UnsupportedKafkaKey {
         /// The key.
         key: String,
     },

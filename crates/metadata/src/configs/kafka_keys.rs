@@ -22,7 +22,7 @@ const OUR_DEFAULTS: [&str; 12] = [
 ];
 
 /// A key that only Kafka's own tests set.
-const OF_KAFKAS_TESTS: &str = "internal.segment.bytes";
+const KAFKA_TEST_ONLY_KEY: &str = "internal.segment.bytes";
 
 struct KafkaConfigKey {
     of_topic: bool,
@@ -73,7 +73,7 @@ fn find(key: &KafkaConfigKey) -> Option<&'static ConfigDef> {
 fn every_kafka_key_is_known() {
     let keys = keys();
     assert!(keys.len() > 300);
-    for key in keys.iter().filter(|key| key.name != OF_KAFKAS_TESTS) {
+    for key in keys.iter().filter(|key| key.name != KAFKA_TEST_ONLY_KEY) {
         let known = find(key).is_some() || (!key.of_topic && is_known_but_absent(key.name));
         assert!(known, "the Kafka key {} is missing from Ottla's tables", key.name);
     }

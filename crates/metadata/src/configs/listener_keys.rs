@@ -18,7 +18,7 @@ pub fn listener_prefix(listener: &str) -> String {
 }
 
 /// Whether a broker configuration key can be overridden for an individual listener.
-fn is_of_listeners(key: &str) -> bool {
+fn is_per_listener_key(key: &str) -> bool {
     ["ssl.", "sasl."].iter().any(|prefix| key.starts_with(prefix))
         || [
             "max.connection.creation.rate",
@@ -32,7 +32,7 @@ fn is_of_listeners(key: &str) -> bool {
 /// The definition of the broker configuration key that a per-listener or per-mechanism key overrides.
 pub(super) fn listener_def(key: &str) -> Option<&'static ConfigDef> {
     let found = |rest: &str| {
-        let of_listeners = NODE_CONFIGS.iter().filter(|def| is_of_listeners(def.name));
+        let of_listeners = NODE_CONFIGS.iter().filter(|def| is_per_listener_key(def.name));
         let fitting = of_listeners.filter(|def| before(rest, def.name, '.').is_some());
         fitting.max_by_key(|def| def.name.len())
     };
@@ -63,7 +63,7 @@ pub(super) fn nearest(key: &str) -> Option<String> {
     if super::absent::is_known_but_absent(rest) || node_def(rest).is_some() {
         return None;
     }
-    let known = nearest_key(rest, NODE_CONFIGS).filter(|known| is_of_listeners(known))?;
+    let known = nearest_key(rest, NODE_CONFIGS).filter(|known| is_per_listener_key(known))?;
     Some(format!("{PREFIX}{listener}.{known}"))
 }
 
@@ -75,7 +75,7 @@ pub fn key_of_variable(variable: &str) -> Option<String> {
         return Some(def.name.to_owned());
     }
     let rest = variable.strip_prefix(&as_variable(PREFIX))?;
-    let of_listeners = NODE_CONFIGS.iter().filter(|def| is_of_listeners(def.name));
+    let of_listeners = NODE_CONFIGS.iter().filter(|def| is_per_listener_key(def.name));
     let (def, listener) = of_listeners
         .filter_map(|def| Some((def, before(rest, &as_variable(def.name), '_')?)))
         .max_by_key(|(def, _)| def.name.len())?;

@@ -56,7 +56,7 @@ impl ConfigScope {
             let key: String = key.chars().take(200).collect();
             if matches!(self, Self::Broker | Self::ClusterDefault) {
                 if is_known_but_absent(&key) {
-                    return ConfigError::NothingToChange { key };
+                    return ConfigError::UnsupportedKafkaKey { key };
                 }
                 if listener_keys::listener_def(&key).is_some() {
                     return ConfigError::ReadOnly { key };

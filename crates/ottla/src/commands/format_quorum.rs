@@ -131,7 +131,7 @@ impl FormatQuorumArgs {
         let requested = self.cluster_id.map(ClusterId::new).transpose()?;
         let mut found = Vec::with_capacity(self.seats.len());
         for seat in &self.seats {
-            let state = look(&seat.dir)?;
+            let state = directory_state(&seat.dir)?;
             if let DirectoryState::Formatted { identity, .. } = &state {
                 identity.verify(&seat.dir, requested.as_ref(), seat.node_id)?;
                 if first_credentials.is_some() {
@@ -207,7 +207,7 @@ impl FormatQuorumArgs {
 
 /// Determines whether a controller's directory is empty or formatted. A directory that has files but no
 /// `meta.properties` is an error.
-fn look(dir: &Path) -> anyhow::Result<DirectoryState> {
+fn directory_state(dir: &Path) -> anyhow::Result<DirectoryState> {
     let mut has_more = false;
     match fs::read_dir(dir) {
         Ok(entries) => {

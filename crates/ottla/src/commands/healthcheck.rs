@@ -98,17 +98,17 @@ impl HealthcheckArgs {
         let timeout = Duration::from_millis(self.timeout.max(1));
         let path = if self.live { "/livez" } else { "/readyz" };
         let (began, wait) = (Instant::now(), Duration::from_millis(self.wait));
-        let mut response = ask(&port, path, timeout);
-        while !response.as_deref().is_ok_and(is_yes) && began.elapsed() < wait {
+        let mut response = send_request(&port, path, timeout);
+        while !response.as_deref().is_ok_and(is_success_response) && began.elapsed() < wait {
             thread::sleep(RETRY_INTERVAL);
-            response = ask(&port, path, timeout);
+            response = send_request(&port, path, timeout);
         }
         let response = response.with_context(|| format!("no response from {}", port.address))?;
         let body = response
             .split_once("\r\n\r\n")
             .map_or("", |(_, body)| body.trim());
         print_line!("{body}");
-        Ok(if is_yes(&response) {
+        Ok(if is_success_response(&response) {
             ExitCode::SUCCESS
         } else {
             ExitCode::FAILURE
@@ -137,12 +137,12 @@ fn is_configured(node: &NodeConfig) -> bool {
         .any(|source| source == "file" || source.starts_with("KAFKA_") || source.starts_with("OTTLA_"))
 }
 
-fn is_yes(response: &str) -> bool {
+fn is_success_response(response: &str) -> bool {
     response.split_whitespace().nth(1) == Some("200")
 }
 
 /// Returns the HTTP response. If the port closes the connection without one, TLS is tried too, or plaintext after TLS.
-fn ask(port: &HealthPort, path: &str, timeout: Duration) -> anyhow::Result<String> {
+fn send_request(port: &HealthPort, path: &str, timeout: Duration) -> anyhow::Result<String> {
     let address = &port.address;
     let attempt = |with_tls: bool| {
         let stream = connect(address, timeout)?;

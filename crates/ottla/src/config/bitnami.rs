@@ -13,7 +13,7 @@ use super::{
 
 /// Environment variables that identify a configuration written for Bitnami's Kafka image. Other `KAFKA_CFG_*` variables
 /// and `ALLOW_PLAINTEXT_LISTENER` do not count, because they are often copied into configurations for other images.
-const EVIDENCE: [&str; 9] = [
+const IDENTIFYING_VARIABLES: [&str; 9] = [
     "KAFKA_CFG_PROCESS_ROLES",
     "KAFKA_CFG_NODE_ID",
     "KAFKA_CFG_ZOOKEEPER_CONNECT",
@@ -105,7 +105,7 @@ impl BitnamiVariables {
         variables: &EnvironmentVariables,
         files: &ContainerFileSystem,
     ) -> anyhow::Result<Option<Self>> {
-        if !EVIDENCE.iter().any(|name| variables.contains_key(*name)) {
+        if !IDENTIFYING_VARIABLES.iter().any(|name| variables.contains_key(*name)) {
             return Ok(None);
         }
         let mut own = BTreeMap::new();

@@ -70,7 +70,7 @@ impl KafkaVariables {
         for (variable, value) in variables {
             if let Some(name) = variable.strip_prefix("KAFKA_")
                 && !name.starts_with("CFG_")
-                && !read.is_for_the_image(variable, value)
+                && !read.is_container_variable(variable, value)
             {
                 read.add(variable, bitnami::current_name(name), value)?;
             }
@@ -100,7 +100,7 @@ impl KafkaVariables {
     }
 
     /// Whether a variable configures the image or the JVM, or was injected by Kubernetes or a Docker link.
-    fn is_for_the_image(&self, variable: &str, value: &str) -> bool {
+    fn is_container_variable(&self, variable: &str, value: &str) -> bool {
         const PREFIXES: [&str; 7] = ["JMX", "JVM_", "HEAP_", "GC_", "LOG4J", "TOOLS_", "ENV_"];
         const NAMES: [&str; 6] = ["CONF_FILE", "VERSION", "HOME", "DEBUG", "DATA_DIRS", "NAME"];
         let name = &variable["KAFKA_".len()..];

@@ -6,7 +6,7 @@ use std::net::{TcpListener, ToSocketAddrs};
 /// that does not resolve or that belongs to another machine.
 pub(super) fn own_host() -> String {
     let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
-    if leads_here(&name) {
+    if resolves_to_this_machine(&name) {
         name
     } else {
         "localhost".to_owned()
@@ -14,7 +14,7 @@ pub(super) fn own_host() -> String {
 }
 
 /// Whether the name resolves to an address of this machine. Only such an address can be bound.
-fn leads_here(name: &str) -> bool {
+fn resolves_to_this_machine(name: &str) -> bool {
     !name.is_empty()
         && (name, 0)
             .to_socket_addrs()
@@ -27,10 +27,10 @@ mod tests {
 
     #[test]
     fn names_lead_here_or_are_not_told() {
-        assert!(leads_here("localhost"));
+        assert!(resolves_to_this_machine("localhost"));
         // An address that is kept for documentation.
-        assert!(!leads_here("192.0.2.1"));
-        assert!(!leads_here(""));
-        assert!(leads_here(&own_host()));
+        assert!(!resolves_to_this_machine("192.0.2.1"));
+        assert!(!resolves_to_this_machine(""));
+        assert!(resolves_to_this_machine(&own_host()));
     }
 }

@@ -52,7 +52,7 @@ pub(super) fn join(
                 .await;
             let refused = match added {
                 Ok(added) => added.error.filter(|error| error.code != 0),
-                Err(ControllerError::Refused { code, message }) => Some(protocol::grpc::v1::KafkaError {
+                Err(ControllerError::Rejected { code, message }) => Some(protocol::grpc::v1::KafkaError {
                     code: code.code().into(),
                     message,
                 }),

@@ -13,7 +13,7 @@ use anyhow::Context;
 use broker::lifecycle::Broker;
 use protocol::IncarnationId;
 use server::http;
-use server::listener::keep_certificate;
+use server::listener::watch_certificate;
 use tokio_util::sync::CancellationToken;
 use transport::NodeSecurity;
 
@@ -63,7 +63,7 @@ async fn serve(node: NodeConfig) -> anyhow::Result<ExitCode> {
 
     let security = NodeSecurity::load(&node.node_security)?;
     for (name, certificate) in security.certificates() {
-        tokio::spawn(keep_certificate(
+        tokio::spawn(watch_certificate(
             name.into(),
             certificate,
             CancellationToken::new(),
@@ -101,10 +101,10 @@ async fn serve(node: NodeConfig) -> anyhow::Result<ExitCode> {
             }
         };
         let stop = CancellationToken::new();
-        let told = stop.clone();
+        let on_signal = stop.clone();
         tokio::spawn(async move {
             ending.cancelled().await;
-            told.cancel();
+            on_signal.cancel();
         });
         result = tokio::select! {
             ended = broker.run(stop) => ended.map_err(anyhow::Error::from),

@@ -18,6 +18,6 @@ pub use iterator::{
     MalformedRecordReason, RequiredOffsetDeltaOrder, RecordByteRange, RecordIterator, RecordIteratorError,
     RecordView, put_with_timestamp_delta,
 };
-pub use plain::{is_plain, open_odd};
+pub use plain::{is_plain, decompress_leniently};
 pub use recompress::{TargetCodecAndLevel, RecompressError, recompress};
 pub use timestamp_search::{TimestampSearchError, first_at_or_after, largest_timestamp};

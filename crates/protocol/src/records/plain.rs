@@ -54,7 +54,7 @@ fn is_plain_lz4(frame: &[u8]) -> Option<bool> {
 
 /// Decompresses records whose compression framing only some Kafka clients can read. It accepts whatever the most
 /// lenient standard client accepts.
-pub fn open_odd<'a>(
+pub fn decompress_leniently<'a>(
     compression: Compression,
     records: &'a [u8],
     bounds: DecompressionLimits,
@@ -147,7 +147,7 @@ mod tests {
 
     fn odd(compression: Compression, records: &[u8]) -> Option<Vec<u8>> {
         let mut out = Vec::new();
-        let mut opened = open_odd(compression, records, DecompressionLimits::default()).ok()?;
+        let mut opened = decompress_leniently(compression, records, DecompressionLimits::default()).ok()?;
         opened.read_to_end(&mut out).ok().map(|_| out)
     }
 

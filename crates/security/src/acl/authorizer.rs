@@ -72,7 +72,7 @@ pub enum AuthorizationDecision<'a> {
         rule: &'a AclEntry,
     },
     /// The resource has ACLs, but none allows this operation for this client.
-    NotAmongAllowed,
+    NoMatchingAllow,
     /// No ACL matches this resource, so `allow.everyone.if.no.acl.found` decides.
     NoAcl(NoAclPolicy),
 }
@@ -128,7 +128,7 @@ impl Authorizer {
         }
         match (allowed, any) {
             (Some(allowed), _) => allowed,
-            (None, true) => AuthorizationDecision::NotAmongAllowed,
+            (None, true) => AuthorizationDecision::NoMatchingAllow,
             (None, false) => AuthorizationDecision::NoAcl(self.without_acl),
         }
     }

@@ -22,7 +22,7 @@ enum MappingRule {
 
 #[derive(Clone, Copy, Debug)]
 enum CaseConversion {
-    AsTheyAre,
+    Unchanged,
     Lower,
     Upper,
 }
@@ -104,7 +104,7 @@ impl MappingRule {
         let (letters, rest) = match rest.as_bytes().first() {
             Some(b'L') => (CaseConversion::Lower, &rest[1..]),
             Some(b'U') => (CaseConversion::Upper, &rest[1..]),
-            _ => (CaseConversion::AsTheyAre, rest),
+            _ => (CaseConversion::Unchanged, rest),
         };
         let compiled = Regex::new(&format!(
             r"\A(?:{})\z",
@@ -136,7 +136,7 @@ impl MappingRule {
             } => {
                 let expanded = expand_groups(replacement, &pattern.captures(name)?);
                 Some(match letters {
-                    CaseConversion::AsTheyAre => expanded,
+                    CaseConversion::Unchanged => expanded,
                     CaseConversion::Lower => expanded.to_lowercase(),
                     CaseConversion::Upper => expanded.to_uppercase(),
                 })

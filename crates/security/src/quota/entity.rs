@@ -78,7 +78,7 @@ pub type QuotaSet = OrdMap<QuotaEntity, OrdMap<QuotaKey, f64>>;
 pub enum InvalidQuota {
     /// The entity has no user, client id or IP address.
     #[error("the entity is empty: it needs a user, a client-id or an ip")]
-    Nobody,
+    EmptyEntity,
     /// An IP address is combined with a user or client id.
     #[error("an ip cannot be combined with a user or client-id in one entity")]
     Mixed,
@@ -111,7 +111,7 @@ impl QuotaEntity {
     /// Validates the entity.
     pub fn check(&self) -> Result<(), InvalidQuota> {
         match (&self.user, &self.client_id, &self.ip) {
-            (None, None, None) => Err(InvalidQuota::Nobody),
+            (None, None, None) => Err(InvalidQuota::EmptyEntity),
             (None, None, Some(QuotaEntityName::Exactly(ip))) if ip.parse::<IpAddr>().is_err() => {
                 Err(InvalidQuota::NotAnAddress(ip.clone()))
             }
@@ -158,7 +158,7 @@ mod tests {
         assert_eq!(entity(Some(name("alice")), None).check(), Ok(()));
         assert_eq!(entity(None, Some(name("::1"))).check(), Ok(()));
         assert_eq!(entity(None, Some(QuotaEntityName::Default)).check(), Ok(()));
-        assert_eq!(entity(None, None).check(), Err(InvalidQuota::Nobody));
+        assert_eq!(entity(None, None).check(), Err(InvalidQuota::EmptyEntity));
         let mixed = entity(Some(name("alice")), Some(name("::1")));
         assert_eq!(mixed.check(), Err(InvalidQuota::Mixed));
         let no_address = InvalidQuota::NotAnAddress("host".to_owned());

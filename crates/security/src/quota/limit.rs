@@ -22,7 +22,7 @@ pub struct EffectiveQuota {
 
 /// The quota entities in order of precedence, as (user, client id). Each part is the exact name (`true`), the default
 /// (`false`) or absent.
-const PLACES: [(Option<bool>, Option<bool>); 8] = [
+const PRECEDENCE: [(Option<bool>, Option<bool>); 8] = [
     (Some(true), Some(true)),
     (Some(true), Some(false)),
     (Some(true), None),
@@ -47,7 +47,7 @@ pub fn limit(quotas: &QuotaSet, key: QuotaKey, user: &str, client_id: &str) -> O
             }
         })
     };
-    PLACES.into_iter().find_map(|(by_user, by_client)| {
+    PRECEDENCE.into_iter().find_map(|(by_user, by_client)| {
         let entity = QuotaEntity {
             user: part(by_user, user),
             client_id: part(by_client, client_id),

@@ -9,12 +9,12 @@ use super::limit::{EffectiveQuota, QuotaScope};
 use super::windows::{RateWindows, WINDOW, WINDOWS};
 
 /// The maximum throttle time for the `request_percentage` quota: one quota window, as in Kafka.
-const LONGEST_FOR_TIME: Duration = WINDOW;
+const MAX_REQUEST_TIME_THROTTLE: Duration = WINDOW;
 /// The burst allowed to an idle client, expressed as time at its quota rate: the length of all complete quota windows.
-const AT_ONCE: Duration = Duration::from_secs(WINDOWS as u64 - 1);
+const MAX_BURST: Duration = Duration::from_secs(WINDOWS as u64 - 1);
 /// The minimum number of tracked quota usage entries at which idle ones are evicted. Eviction runs when the count has
 /// doubled since the last eviction.
-const FEW: usize = 1000;
+const MIN_ENTRIES_TO_EVICT: usize = 1000;
 
 /// The result of a quota check: whether a request is served now or must be retried, and the throttle time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,12 +54,12 @@ pub struct QuotaUsage {
 impl QuotaUsage {
     /// Records usage and returns the throttle time.
     pub fn charge(&mut self, key: QuotaKey, limit: &EffectiveQuota, amount: f64, now: Instant) -> Duration {
-        self.make_room(now);
+        self.evict_idle(now);
         let windows = self.rates.entry((key, limit.sharers.clone())).or_default();
         windows.note(amount, now);
         let wait = windows.wait(limit.rate, now);
         match key {
-            QuotaKey::RequestPercentage => wait.min(LONGEST_FOR_TIME),
+            QuotaKey::RequestPercentage => wait.min(MAX_REQUEST_TIME_THROTTLE),
             _ => wait,
         }
     }
@@ -73,7 +73,7 @@ impl QuotaUsage {
         amount: f64,
         now: Instant,
     ) -> ThrottleDecision {
-        self.make_room(now);
+        self.evict_idle(now);
         let windows = self.rates.entry((key, limit.sharers.clone())).or_default();
         let first = windows.used(now) <= 0.0;
         windows.note(amount, now);
@@ -90,19 +90,19 @@ impl QuotaUsage {
     pub fn left(&mut self, key: QuotaKey, limit: &EffectiveQuota, now: Instant) -> f64 {
         let windows = self.rates.get_mut(&(key, limit.sharers.clone()));
         let used = windows.map_or(0.0, |windows| windows.used(now));
-        (limit.rate * AT_ONCE.as_secs_f64() - used).max(0.0)
+        (limit.rate * MAX_BURST.as_secs_f64() - used).max(0.0)
     }
 
     /// Returns the token bucket that tracks the controller mutation quota of the clients that share this limit.
     pub fn changes(&mut self, limit: &EffectiveQuota, now: Instant) -> &mut MutationTokenBucket {
-        self.make_room(now);
+        self.evict_idle(now);
         self.changes
             .entry(limit.sharers.clone())
             .or_insert_with(|| MutationTokenBucket::new(limit.rate, now))
     }
 
-    fn make_room(&mut self, now: Instant) {
-        if self.rates.len() + self.changes.len() < self.room.max(FEW) {
+    fn evict_idle(&mut self, now: Instant) {
+        if self.rates.len() + self.changes.len() < self.room.max(MIN_ENTRIES_TO_EVICT) {
             return;
         }
         self.rates.retain(|_, windows| !windows.is_idle(now));
@@ -142,7 +142,7 @@ mod tests {
             Duration::ZERO
         );
         let late = usage.charge(QuotaKey::RequestPercentage, &alice, 1e9, now);
-        assert_eq!(late, LONGEST_FOR_TIME);
+        assert_eq!(late, MAX_REQUEST_TIME_THROTTLE);
         assert_eq!(usage.changes(&alice, now).debt(10.0, now), Duration::ZERO);
     }
 
@@ -177,13 +177,13 @@ mod tests {
     #[test]
     fn idle_accounts_are_forgotten() {
         let (began, mut usage) = (Instant::now(), QuotaUsage::default());
-        for client in 0..100 * FEW {
+        for client in 0..100 * MIN_ENTRIES_TO_EVICT {
             let now = began + Duration::from_millis(100 * client as u64);
             usage.charge(QuotaKey::ProducerByteRate, &limit(client, 1.0), 1.0, now);
             usage.changes(&limit(client, 1.0), now).take(1.0, 1.0, now);
         }
         assert!(
-            usage.rates.len() + usage.changes.len() <= 2 * FEW,
+            usage.rates.len() + usage.changes.len() <= 2 * MIN_ENTRIES_TO_EVICT,
             "{}",
             usage.rates.len()
         );

@@ -9,7 +9,7 @@ pub const WINDOWS: u32 = 11;
 pub const WINDOW: Duration = Duration::from_secs(1);
 
 /// The maximum throttle time.
-const LONGEST: Duration = Duration::from_secs(3600);
+const MAX_THROTTLE: Duration = Duration::from_secs(3600);
 
 /// Usage over the last eleven seconds, in one-second windows.
 #[derive(Clone, Debug, Default)]
@@ -52,7 +52,7 @@ impl RateWindows {
             return Duration::ZERO;
         }
         // A large amount with a tiny limit could overflow a `Duration`.
-        let seconds = (over / limit * span).min(LONGEST.as_secs_f64());
+        let seconds = (over / limit * span).min(MAX_THROTTLE.as_secs_f64());
         Duration::from_secs_f64(seconds)
     }
 

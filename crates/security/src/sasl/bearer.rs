@@ -21,24 +21,24 @@ pub(super) struct BearerMessage {
 impl BearerMessage {
     /// Parses the message. Errors never include its content.
     pub(super) fn read(bytes: &[u8]) -> Result<Self, LoginFailureReason> {
-        const SHAPE: LoginFailureReason = LoginFailureReason::Malformed(
+        const MALFORMED_MESSAGE: LoginFailureReason = LoginFailureReason::Malformed(
             "an OAUTHBEARER message must have the form n,a=…, followed by \
          auth=Bearer …",
         );
-        let text = str::from_utf8(bytes).map_err(|_| SHAPE)?;
-        let (header, pairs) = text.split_once('\x01').ok_or(SHAPE)?;
+        let text = str::from_utf8(bytes).map_err(|_| MALFORMED_MESSAGE)?;
+        let (header, pairs) = text.split_once('\x01').ok_or(MALFORMED_MESSAGE)?;
         let header = header.strip_prefix("n,").and_then(|rest| rest.strip_suffix(','));
-        let acts_for = match header.ok_or(SHAPE)? {
+        let acts_for = match header.ok_or(MALFORMED_MESSAGE)? {
             "" => "",
-            named => named.strip_prefix("a=").ok_or(SHAPE)?,
+            named => named.strip_prefix("a=").ok_or(MALFORMED_MESSAGE)?,
         };
-        let pairs = pairs.strip_suffix("\x01\x01").ok_or(SHAPE)?;
+        let pairs = pairs.strip_suffix("\x01\x01").ok_or(MALFORMED_MESSAGE)?;
         // The other pairs are extensions (KIP-342), which are ignored.
         let mut pairs = pairs.split('\x01').filter_map(|pair| pair.split_once('='));
-        let (_, credentials) = pairs.find(|(key, _)| *key == "auth").ok_or(SHAPE)?;
-        let (scheme, token) = credentials.split_once(' ').ok_or(SHAPE)?;
+        let (_, credentials) = pairs.find(|(key, _)| *key == "auth").ok_or(MALFORMED_MESSAGE)?;
+        let (scheme, token) = credentials.split_once(' ').ok_or(MALFORMED_MESSAGE)?;
         if !scheme.eq_ignore_ascii_case("bearer") {
-            return Err(SHAPE);
+            return Err(MALFORMED_MESSAGE);
         }
         Ok(Self {
             acts_for: acts_for.replace("=2C", ",").replace("=3D", "="),

@@ -57,7 +57,7 @@ pub enum CredentialLookupResult {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PasswordCheckResult {
     /// The password is correct.
-    Right,
+    Correct,
     /// The password is wrong, or the user does not exist.
     Wrong,
 }
@@ -66,17 +66,17 @@ pub enum PasswordCheckResult {
 #[derive(Debug)]
 pub(super) enum SaslExchange {
     /// No message has been received yet.
-    Begun(SaslMechanism),
+    Initial(SaslMechanism),
     /// The user's credential is being looked up.
-    Asked(ScramServer),
+    LookingUpCredential(ScramServer),
     /// The SCRAM challenge was sent, and the client must respond with its proof.
     Challenged(Box<ScramChallenge>),
     /// This user's password is being checked.
-    Named(String),
+    CheckingPassword(String),
     /// A token is being validated. `acts_for` is the authorization id, which may be empty.
-    Presented { acts_for: String },
+    ValidatingToken { acts_for: String },
     /// The client was notified that its token is rejected, and must acknowledge that.
-    Declined(TokenError),
+    AwaitingRejectionAck(TokenError),
     /// A Kerberos ticket is being verified.
     VerifyingTicket,
     /// The broker has authenticated itself, and the client must acknowledge that with an empty message.
@@ -89,11 +89,11 @@ pub(super) enum SaslExchange {
 #[derive(Debug)]
 pub(super) enum ExchangeStep {
     /// Send this challenge and wait for the client's response.
-    Say(SaslExchange, Vec<u8>),
+    SendChallenge(SaslExchange, Vec<u8>),
     /// The caller must perform this credential lookup, and then continue the exchange with its result.
-    Ask(SaslExchange, CredentialLookupRequest),
+    LookUp(SaslExchange, CredentialLookupRequest),
     /// The client is authenticated.
-    Proved(AuthenticatedUser),
+    Authenticated(AuthenticatedUser),
 }
 
 /// The result of a successful exchange.
@@ -110,30 +110,30 @@ impl SaslExchange {
     /// Handles the client's next message.
     pub(super) fn on_message(self, message: &[u8]) -> Result<ExchangeStep, LoginFailureReason> {
         match self {
-            Self::Begun(SaslMechanism::Plain) => {
+            Self::Initial(SaslMechanism::Plain) => {
                 let PlainMessage { user, password } = PlainMessage::read(message)?;
                 let question = CredentialLookupRequest::Password {
                     user: user.clone(),
                     password,
                 };
-                Ok(ExchangeStep::Ask(Self::Named(user), question))
+                Ok(ExchangeStep::LookUp(Self::CheckingPassword(user), question))
             }
-            Self::Begun(SaslMechanism::Scram(mechanism)) => {
+            Self::Initial(SaslMechanism::Scram(mechanism)) => {
                 let server = ScramServer::begin(mechanism, message)?;
                 let user = server.user().to_owned();
-                Ok(ExchangeStep::Ask(
-                    Self::Asked(server),
+                Ok(ExchangeStep::LookUp(
+                    Self::LookingUpCredential(server),
                     CredentialLookupRequest::Credential { user, mechanism },
                 ))
             }
-            Self::Begun(SaslMechanism::OAuthBearer) => {
+            Self::Initial(SaslMechanism::OAuthBearer) => {
                 let BearerMessage { acts_for, token } = BearerMessage::read(message)?;
-                Ok(ExchangeStep::Ask(
-                    Self::Presented { acts_for },
+                Ok(ExchangeStep::LookUp(
+                    Self::ValidatingToken { acts_for },
                     CredentialLookupRequest::Token(token),
                 ))
             }
-            Self::Begun(SaslMechanism::Gssapi) => Ok(ExchangeStep::Ask(
+            Self::Initial(SaslMechanism::Gssapi) => Ok(ExchangeStep::LookUp(
                 Self::VerifyingTicket,
                 CredentialLookupRequest::Ticket(message.to_vec()),
             )),
@@ -141,7 +141,7 @@ impl SaslExchange {
             Self::MutualResponseSent(_) => Err(LoginFailureReason::Malformed(
                 "after Kerberos mutual authentication, the client must send an empty message",
             )),
-            Self::LayersOffered(context) => Ok(ExchangeStep::Proved(AuthenticatedUser {
+            Self::LayersOffered(context) => Ok(ExchangeStep::Authenticated(AuthenticatedUser {
                 user: context.finish(message)?,
                 last: Vec::new(),
                 // As in Kafka, a connection outlives its ticket.
@@ -154,18 +154,18 @@ impl SaslExchange {
                         user: Some(challenge.user().to_owned()),
                         why,
                     })?;
-                Ok(ExchangeStep::Proved(AuthenticatedUser {
+                Ok(ExchangeStep::Authenticated(AuthenticatedUser {
                     user: challenge.user().to_owned(),
                     last,
                     valid_for: None,
                 }))
             }
-            Self::Declined(error) if message == bearer::FAILURE_ACK => Err(LoginFailureReason::Token(error)),
-            Self::Declined(_) => Err(LoginFailureReason::Malformed(
+            Self::AwaitingRejectionAck(error) if message == bearer::FAILURE_ACK => Err(LoginFailureReason::Token(error)),
+            Self::AwaitingRejectionAck(_) => Err(LoginFailureReason::Malformed(
                 "after a rejected OAUTHBEARER token, the client must send a single byte",
             )),
-            Self::Asked(_) | Self::Named(_) | Self::Presented { .. } | Self::VerifyingTicket => {
-                Err(LoginFailureReason::OutOfTurn(
+            Self::LookingUpCredential(_) | Self::CheckingPassword(_) | Self::ValidatingToken { .. } | Self::VerifyingTicket => {
+                Err(LoginFailureReason::UnexpectedRequest(
                     "the client sent a message before the response to its previous one",
                 ))
             }
@@ -174,42 +174,42 @@ impl SaslExchange {
 
     fn continue_kerberos(mut context: Box<SecurityContext>) -> ExchangeStep {
         if let Some(response) = context.take_mutual_response() {
-            return ExchangeStep::Say(Self::MutualResponseSent(context), response);
+            return ExchangeStep::SendChallenge(Self::MutualResponseSent(context), response);
         }
         let offer = context.offer();
-        ExchangeStep::Say(Self::LayersOffered(context), offer)
+        ExchangeStep::SendChallenge(Self::LayersOffered(context), offer)
     }
 
     /// Continues the SASL exchange with the result of the credential lookup that it requested.
     pub(super) fn learn(self, finding: CredentialLookupResult) -> Result<ExchangeStep, LoginFailureReason> {
         match (self, finding) {
-            (Self::Asked(server), CredentialLookupResult::Credential { credential, nonce }) => {
+            (Self::LookingUpCredential(server), CredentialLookupResult::Credential { credential, nonce }) => {
                 let challenge = server.challenge(credential, &nonce);
                 let message = challenge.message().to_vec();
-                Ok(ExchangeStep::Say(Self::Challenged(Box::new(challenge)), message))
+                Ok(ExchangeStep::SendChallenge(Self::Challenged(Box::new(challenge)), message))
             }
-            (Self::Named(user), CredentialLookupResult::Password(PasswordCheckResult::Right)) => {
-                Ok(ExchangeStep::Proved(AuthenticatedUser {
+            (Self::CheckingPassword(user), CredentialLookupResult::Password(PasswordCheckResult::Correct)) => {
+                Ok(ExchangeStep::Authenticated(AuthenticatedUser {
                     user,
                     last: Vec::new(),
                     valid_for: None,
                 }))
             }
-            (Self::Named(user), CredentialLookupResult::Password(PasswordCheckResult::Wrong)) => {
+            (Self::CheckingPassword(user), CredentialLookupResult::Password(PasswordCheckResult::Wrong)) => {
                 Err(LoginFailureReason::Password { user })
             }
-            (Self::Presented { acts_for }, CredentialLookupResult::Token(Ok(token))) => {
+            (Self::ValidatingToken { acts_for }, CredentialLookupResult::Token(Ok(token))) => {
                 if !acts_for.is_empty() && acts_for != token.subject {
                     return Err(LoginFailureReason::OtherUser);
                 }
-                Ok(ExchangeStep::Proved(AuthenticatedUser {
+                Ok(ExchangeStep::Authenticated(AuthenticatedUser {
                     user: token.subject,
                     last: Vec::new(),
                     valid_for: Some(token.valid_for),
                 }))
             }
-            (Self::Presented { .. }, CredentialLookupResult::Token(Err(error))) => Ok(ExchangeStep::Say(
-                Self::Declined(error),
+            (Self::ValidatingToken { .. }, CredentialLookupResult::Token(Err(error))) => Ok(ExchangeStep::SendChallenge(
+                Self::AwaitingRejectionAck(error),
                 bearer::REJECTION.to_vec(),
             )),
             (Self::VerifyingTicket, CredentialLookupResult::Ticket(context)) => {

@@ -8,7 +8,7 @@ use super::{CredentialLookupRequest, CredentialLookupResult, LoginFailureReason,
 use crate::Principal;
 
 /// The minimum interval between re-authentications.
-const AGAIN_EVERY: Duration = Duration::from_secs(1);
+const MIN_REAUTH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A request from a client that is authenticating.
 #[derive(Clone, Copy, Debug)]
@@ -55,9 +55,9 @@ pub enum LoginAction {
     /// Send a SaslHandshake response that accepts the requested mechanism.
     Handshake,
     /// Send this challenge and wait for the client's response.
-    Say(Vec<u8>),
+    SendChallenge(Vec<u8>),
     /// Perform this lookup and pass the result to [`LoginStateMachine::learn`].
-    Ask(CredentialLookupRequest),
+    LookUp(CredentialLookupRequest),
     /// The client is authenticated. Send the mechanism's final message.
     Done {
         /// The authenticated principal.
@@ -91,9 +91,9 @@ pub struct LoginStateMachine {
 #[derive(Debug)]
 enum LoginState {
     /// The client may send ApiVersions or SaslHandshake.
-    Begun,
+    Initial,
     /// The client has sent ApiVersions, and must send SaslHandshake next.
-    Versioned,
+    AwaitingHandshake,
     /// SASL tokens are being exchanged.
     Exchange {
         mechanism: SaslMechanism,
@@ -101,9 +101,9 @@ enum LoginState {
         exchange: SaslExchange,
     },
     /// The client tried to re-authenticate with a different mechanism. Its next message is rejected.
-    Strayed(SaslFraming),
+    MechanismChanged(SaslFraming),
     /// No exchange is in progress: the client is authenticated or was rejected.
-    Rest,
+    Idle,
 }
 
 impl LoginStateMachine {
@@ -111,7 +111,7 @@ impl LoginStateMachine {
     pub fn new(settings: Arc<SaslSettings>) -> Self {
         Self {
             settings,
-            state: LoginState::Begun,
+            state: LoginState::Initial,
             session: None,
         }
     }
@@ -124,23 +124,23 @@ impl LoginStateMachine {
     /// The framing of the client's next message.
     pub fn framing(&self) -> SaslFraming {
         match self.state {
-            LoginState::Exchange { framing, .. } | LoginState::Strayed(framing) => framing,
+            LoginState::Exchange { framing, .. } | LoginState::MechanismChanged(framing) => framing,
             _ => SaslFraming::Requests,
         }
     }
 
     /// Starts re-authentication if it is allowed. It is not allowed if sessions never expire, or if the previous
     /// re-authentication was too recent.
-    pub fn may_begin_again(&mut self, now: Instant) -> bool {
+    pub fn try_begin_reauthentication(&mut self, now: Instant) -> bool {
         let Some(session) = &mut self.session else {
             return false;
         };
-        let early = session.renewed.is_some_and(|last| now < last + AGAIN_EVERY);
+        let early = session.renewed.is_some_and(|last| now < last + MIN_REAUTH_INTERVAL);
         if session.expires.is_none() || early {
             return false;
         }
         session.renewed = Some(now);
-        self.state = LoginState::Versioned;
+        self.state = LoginState::AwaitingHandshake;
         true
     }
 
@@ -150,16 +150,16 @@ impl LoginStateMachine {
         message: LoginRequest<'_>,
         now: Instant,
     ) -> Result<LoginAction, LoginFailureReason> {
-        match (std::mem::replace(&mut self.state, LoginState::Rest), message) {
-            (LoginState::Begun, LoginRequest::Versions(requested)) => {
+        match (std::mem::replace(&mut self.state, LoginState::Idle), message) {
+            (LoginState::Initial, LoginRequest::Versions(requested)) => {
                 self.state = match requested {
-                    ApiVersionsSupport::Known => LoginState::Versioned,
-                    ApiVersionsSupport::Unknown => LoginState::Begun,
+                    ApiVersionsSupport::Known => LoginState::AwaitingHandshake,
+                    ApiVersionsSupport::Unknown => LoginState::Initial,
                 };
                 Ok(LoginAction::Versions)
             }
-            (LoginState::Begun | LoginState::Versioned, LoginRequest::Handshake { version, mechanism }) => {
-                self.shake_hands(version, mechanism)
+            (LoginState::Initial | LoginState::AwaitingHandshake, LoginRequest::Handshake { version, mechanism }) => {
+                self.on_handshake(version, mechanism)
             }
             (
                 LoginState::Exchange {
@@ -172,24 +172,24 @@ impl LoginStateMachine {
                 let turn = exchange.on_message(token)?;
                 self.turn(mechanism, framing, turn, now)
             }
-            (LoginState::Strayed(_), LoginRequest::Token(_)) => {
+            (LoginState::MechanismChanged(_), LoginRequest::Token(_)) => {
                 let session = self.session.as_ref().expect("only who has logged in can stray");
                 Err(LoginFailureReason::OtherMechanism(session.principal.clone()))
             }
             (_, LoginRequest::Versions(_)) => {
-                Err(LoginFailureReason::OutOfTurn("the client sent ApiVersions twice"))
+                Err(LoginFailureReason::UnexpectedRequest("the client sent ApiVersions twice"))
             }
-            (_, LoginRequest::Handshake { .. }) => Err(LoginFailureReason::OutOfTurn("a second handshake")),
-            (_, LoginRequest::Token(_)) => Err(LoginFailureReason::OutOfTurn(
+            (_, LoginRequest::Handshake { .. }) => Err(LoginFailureReason::UnexpectedRequest("a second handshake")),
+            (_, LoginRequest::Token(_)) => Err(LoginFailureReason::UnexpectedRequest(
                 "the client sent SaslAuthenticate without a handshake (SaslHandshake)",
             )),
-            (_, LoginRequest::Other) => Err(LoginFailureReason::OutOfTurn(
+            (_, LoginRequest::Other) => Err(LoginFailureReason::UnexpectedRequest(
                 "the client sent a request before authenticating; set security.protocol=SASL_… on the client",
             )),
         }
     }
 
-    /// Continues with the result of the lookup that [`LoginAction::Ask`] requested.
+    /// Continues with the result of the lookup that [`LoginAction::LookUp`] requested.
     pub fn learn(
         &mut self,
         finding: CredentialLookupResult,
@@ -199,7 +199,7 @@ impl LoginStateMachine {
             mechanism,
             framing,
             exchange,
-        } = std::mem::replace(&mut self.state, LoginState::Rest)
+        } = std::mem::replace(&mut self.state, LoginState::Idle)
         else {
             unreachable!("only an exchange asks");
         };
@@ -207,7 +207,7 @@ impl LoginStateMachine {
         self.turn(mechanism, framing, turn, now)
     }
 
-    fn shake_hands(&mut self, version: i16, name: &str) -> Result<LoginAction, LoginFailureReason> {
+    fn on_handshake(&mut self, version: i16, name: &str) -> Result<LoginAction, LoginFailureReason> {
         let mechanism =
             SaslMechanism::from_name(name).filter(|known| self.settings.mechanisms.contains(known));
         let mechanism = mechanism.ok_or_else(|| LoginFailureReason::Mechanism(name.to_owned()))?;
@@ -217,11 +217,11 @@ impl LoginStateMachine {
             SaslFraming::Requests
         };
         self.state = match &self.session {
-            Some(session) if session.mechanism != mechanism => LoginState::Strayed(framing),
+            Some(session) if session.mechanism != mechanism => LoginState::MechanismChanged(framing),
             _ => LoginState::Exchange {
                 mechanism,
                 framing,
-                exchange: SaslExchange::Begun(mechanism),
+                exchange: SaslExchange::Initial(mechanism),
             },
         };
         Ok(LoginAction::Handshake)
@@ -235,9 +235,9 @@ impl LoginStateMachine {
         now: Instant,
     ) -> Result<LoginAction, LoginFailureReason> {
         let (exchange, step) = match turn {
-            ExchangeStep::Say(exchange, message) => (exchange, LoginAction::Say(message)),
-            ExchangeStep::Ask(exchange, question) => (exchange, LoginAction::Ask(question)),
-            ExchangeStep::Proved(proved) => return self.log_in(mechanism, proved, now),
+            ExchangeStep::SendChallenge(exchange, message) => (exchange, LoginAction::SendChallenge(message)),
+            ExchangeStep::LookUp(exchange, question) => (exchange, LoginAction::LookUp(question)),
+            ExchangeStep::Authenticated(proved) => return self.log_in(mechanism, proved, now),
         };
         self.state = LoginState::Exchange {
             mechanism,

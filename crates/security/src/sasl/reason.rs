@@ -13,7 +13,7 @@ pub enum LoginFailureReason {
     Malformed(&'static str),
     /// The request is not allowed at this stage of authentication.
     #[error("{0}")]
-    OutOfTurn(&'static str),
+    UnexpectedRequest(&'static str),
     /// The requested mechanism is not enabled on the listener.
     #[error("mechanism {0:?} is not among sasl.enabled.mechanisms")]
     Mechanism(String),

@@ -115,7 +115,7 @@ impl SaslSettings {
             },
         };
         if right {
-            PasswordCheckResult::Right
+            PasswordCheckResult::Correct
         } else {
             PasswordCheckResult::Wrong
         }
@@ -129,11 +129,11 @@ impl SaslSettings {
         password: &Secret,
     ) -> PasswordCheckResult {
         let is_plain = self.mechanisms.contains(&SaslMechanism::Plain)
-            && self.check_password(cluster, user, password) == PasswordCheckResult::Right;
+            && self.check_password(cluster, user, password) == PasswordCheckResult::Correct;
         let is_scram =
             |mechanism| scram::credential_for(cluster, user, mechanism).is_of(mechanism, password.expose());
         if is_plain || self.scram_mechanisms().any(is_scram) {
-            PasswordCheckResult::Right
+            PasswordCheckResult::Correct
         } else {
             PasswordCheckResult::Wrong
         }
@@ -189,7 +189,7 @@ mod tests {
             };
             let accepts = |password: &&str| {
                 settings.check_basic_password(&cluster, "app", &Secret::new(*password))
-                    == PasswordCheckResult::Right
+                    == PasswordCheckResult::Correct
             };
             let accepted: Vec<&str> = ["old", "new", "file"].into_iter().filter(accepts).collect();
             assert_eq!(accepted, expected, "{:?}", settings.mechanisms);

@@ -47,7 +47,7 @@ impl Talk {
 
     fn on_message(&mut self, message: LoginRequest<'_>) -> Result<LoginAction, LoginFailureReason> {
         match self.login.on_message(message, self.now)? {
-            LoginAction::Ask(question) => {
+            LoginAction::LookUp(question) => {
                 let finding = self.resolve_lookup(question);
                 self.login.learn(finding, self.now)
             }
@@ -124,7 +124,7 @@ fn scram_takes_two_messages_and_proves_both_sides() {
         talk.handshake(version, SHA_256).expect("enabled");
         assert_eq!(talk.login.framing(), framing);
         let client = ScramClient::new(ScramMechanism::Sha256, "alice", Secret::new("secret"), "CLIENT");
-        let Ok(LoginAction::Say(challenge)) = talk.on_message(LoginRequest::Token(&client.message())) else {
+        let Ok(LoginAction::SendChallenge(challenge)) = talk.on_message(LoginRequest::Token(&client.message())) else {
             panic!("no challenge");
         };
         let proof = client.prove(&challenge).expect("our own server");
@@ -147,7 +147,7 @@ fn a_wrong_password_ends_the_login() {
         assert!(talk.login.session().is_none());
         assert!(matches!(
             talk.plain("\0alice\0secret"),
-            Err(LoginFailureReason::OutOfTurn(_))
+            Err(LoginFailureReason::UnexpectedRequest(_))
         ));
     }
 }
@@ -160,7 +160,7 @@ fn a_rejected_token_is_responded_before_the_end() {
     talk.handshake(1, SaslMechanism::OAuthBearer).expect("enabled");
     assert!(matches!(
         talk.on_message(LoginRequest::Token(&token("bad"))),
-        Ok(LoginAction::Say(rejection)) if rejection.starts_with(b"{\"status\"")
+        Ok(LoginAction::SendChallenge(rejection)) if rejection.starts_with(b"{\"status\"")
     ));
     assert_eq!(
         talk.on_message(LoginRequest::Token(b"\x01")).err(),
@@ -201,7 +201,7 @@ fn nothing_but_a_login_comes_before_it() {
     for early in [LoginRequest::Other, LoginRequest::Token(b"\0alice\0secret")] {
         assert!(matches!(
             Talk::new(None).on_message(early),
-            Err(LoginFailureReason::OutOfTurn(_))
+            Err(LoginFailureReason::UnexpectedRequest(_))
         ));
     }
     let mut talk = Talk::new(None);
@@ -209,13 +209,13 @@ fn nothing_but_a_login_comes_before_it() {
         .expect("the first request of most clients");
     assert!(matches!(
         talk.on_message(versions),
-        Err(LoginFailureReason::OutOfTurn(_))
+        Err(LoginFailureReason::UnexpectedRequest(_))
     ));
     let mut talk = Talk::new(None);
     talk.handshake(1, SaslMechanism::Plain).expect("enabled");
     assert!(matches!(
         talk.on_message(LoginRequest::Other),
-        Err(LoginFailureReason::OutOfTurn(_))
+        Err(LoginFailureReason::UnexpectedRequest(_))
     ));
 }
 
@@ -225,17 +225,17 @@ fn a_login_is_renewed_by_its_own_user_and_mechanism() {
     assert_eq!(done(talk.plain("\0alice\0secret")), Some(10 * SECOND));
     talk.now += 9 * SECOND;
     assert!(!talk.login.session().expect("logged in").is_expired(talk.now));
-    assert!(talk.login.may_begin_again(talk.now));
+    assert!(talk.login.try_begin_reauthentication(talk.now));
     assert_eq!(done(talk.plain("\0alice\0secret")), Some(10 * SECOND));
     assert!(
-        !talk.login.may_begin_again(talk.now + SECOND / 2),
+        !talk.login.try_begin_reauthentication(talk.now + SECOND / 2),
         "at most once a second"
     );
 
     talk.now += 10 * SECOND;
     assert!(talk.login.session().expect("logged in").is_expired(talk.now));
     assert!(
-        talk.login.may_begin_again(talk.now),
+        talk.login.try_begin_reauthentication(talk.now),
         "late, but it is what is left to do"
     );
     talk.handshake(1, SHA_256)
@@ -251,13 +251,13 @@ fn a_login_is_renewed_by_its_own_user_and_mechanism() {
 fn a_connection_stays_its_users() {
     let mut talk = Talk::new(Some(10 * SECOND));
     done(talk.plain("\0alice\0secret"));
-    assert!(talk.login.may_begin_again(talk.now));
+    assert!(talk.login.try_begin_reauthentication(talk.now));
     talk.handshake(1, SaslMechanism::Plain).expect("enabled");
     let bob = LoginRequest::Token(b"\0bob\0secret");
-    let Ok(LoginAction::Ask(_)) = talk.login.on_message(bob, talk.now) else {
+    let Ok(LoginAction::LookUp(_)) = talk.login.on_message(bob, talk.now) else {
         panic!("the password is checked");
     };
-    let right = CredentialLookupResult::Password(PasswordCheckResult::Right);
+    let right = CredentialLookupResult::Password(PasswordCheckResult::Correct);
     assert!(matches!(
         talk.login.learn(right, talk.now),
         Err(LoginFailureReason::OtherPrincipal(_, _))
@@ -271,9 +271,9 @@ fn a_connection_stays_its_users() {
 #[test]
 fn a_login_that_holds_for_ever_is_not_renewed() {
     let mut talk = Talk::new(None);
-    assert!(!talk.login.may_begin_again(talk.now), "there is none yet");
+    assert!(!talk.login.try_begin_reauthentication(talk.now), "there is none yet");
     done(talk.plain("\0alice\0secret"));
-    assert!(!talk.login.may_begin_again(talk.now + 100 * SECOND));
+    assert!(!talk.login.try_begin_reauthentication(talk.now + 100 * SECOND));
 }
 
 proptest! {

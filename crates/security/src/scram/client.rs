@@ -50,15 +50,15 @@ impl ScramClient {
     /// guess.
     pub fn prove(&self, server_first: &[u8]) -> Result<ScramClientAwaitingServerFinal, ScramError> {
         let server_first = text(server_first)?;
-        let told = ServerFirst::read(server_first)?;
-        let is_ours = told.nonce.strip_prefix(&*self.nonce);
+        let challenge = ServerFirst::read(server_first)?;
+        let is_ours = challenge.nonce.strip_prefix(&*self.nonce);
         if is_ours.is_none_or(str::is_empty) {
             return Err(ScramError::Nonce);
         }
-        let iterations = NonZeroU32::new(told.iterations).filter(|times| ITERATIONS.contains(&times.get()));
+        let iterations = NonZeroU32::new(challenge.iterations).filter(|times| ITERATIONS.contains(&times.get()));
         let iterations = iterations.ok_or(ScramError::Unsupported("the iteration count"))?;
-        let salted = salted_password(self.mechanism, self.password.expose(), &told.salt, iterations);
-        let without_proof = format!("c=biws,r={}", told.nonce);
+        let salted = salted_password(self.mechanism, self.password.expose(), &challenge.salt, iterations);
+        let without_proof = format!("c=biws,r={}", challenge.nonce);
         let signed = [&self.first_bare, server_first, &without_proof].join(",");
         let client_key = client_key(self.mechanism, &salted);
         let stored_key = self.mechanism.hash(client_key.as_ref());

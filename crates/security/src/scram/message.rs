@@ -28,7 +28,7 @@ pub enum ScramError {
     Server,
     /// A message arrived that the exchange does not expect, such as one after its end.
     #[error("unexpected message after the end of the SCRAM exchange")]
-    Over,
+    UnexpectedMessage,
 }
 
 /// SCRAM's client-first message: `n,[a=authzid],n=user,r=nonce`.

@@ -14,7 +14,7 @@ use rustix::time::{ClockId, clock_gettime};
 static STARTED: LazyLock<SystemTime> = LazyLock::new(SystemTime::now);
 
 /// Records the time of the first call as the process start time.
-pub(super) fn note_start() {
+pub(super) fn record_start_time() {
     LazyLock::force(&STARTED);
 }
 

@@ -18,7 +18,7 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Builds the Prometheus metrics recorder. The binary installs it once, before any metric is recorded.
 pub fn recorder() -> PrometheusRecorder {
-    super::process::note_start();
+    super::process::record_start_time();
     PrometheusBuilder::new()
         .set_buckets_for_metric(Matcher::Suffix(String::from("_seconds")), &SECONDS)
         .expect("the bucket list is not empty")

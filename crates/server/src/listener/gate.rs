@@ -71,7 +71,7 @@ pub(super) enum ConnectionRejection {
     )]
     Descriptors { open: usize },
     #[error("this address exceeds connection_creation_rate={0} per second; {RUNTIME_LIMIT_ADVICE}")]
-    TooFast(f64),
+    RateExceeded(f64),
 }
 
 /// The number of client addresses with a tracked connection rate at which idle ones are evicted.
@@ -161,7 +161,7 @@ impl ConnectionLimiter {
 
     /// Reserves file descriptors for this broker's logs, out of the process's `limit`.
     #[must_use]
-    pub fn sparing_logs(self, broker: BrokerId, limit: u64) -> Self {
+    pub fn reserving_log_descriptors(self, broker: BrokerId, limit: u64) -> Self {
         Self {
             descriptors: Some((limit, broker)),
             ..self
@@ -238,9 +238,9 @@ impl ConnectionLimiter {
             return Err(ConnectionRejection::PerAddress(limit.per_address));
         }
         if let Some(rate) = rate
-            && !open.may_come(address, rate)
+            && !open.is_within_rate(address, rate)
         {
-            return Err(ConnectionRejection::TooFast(rate));
+            return Err(ConnectionRejection::RateExceeded(rate));
         }
         here.total += 1;
         open.total += 1;
@@ -256,7 +256,7 @@ impl ConnectionLimiter {
 impl ConnectionCounts {
     /// Whether another connection from `address` is within its rate. Rejected connections are not counted, so a client
     /// that keeps retrying still connects at the allowed rate.
-    fn may_come(&mut self, address: IpAddr, rate: f64) -> bool {
+    fn is_within_rate(&mut self, address: IpAddr, rate: f64) -> bool {
         let now = Instant::now().into_std();
         if self.recent_by_address.len() >= ADDRESSES {
             self.recent_by_address.retain(|_, recent| !recent.is_idle(now));
@@ -332,7 +332,7 @@ mod tests {
         for refused in [
             ConnectionRejection::Total(1),
             ConnectionRejection::PerAddress(1),
-            ConnectionRejection::TooFast(1.0),
+            ConnectionRejection::RateExceeded(1.0),
         ] {
             let text = refused.to_string();
             assert!(
@@ -351,7 +351,7 @@ mod tests {
         let gate = |limit| {
             ConnectionLimiter::new(ConnectionLimits::default())
                 .following(images.clone(), NodeDefaults::default())
-                .sparing_logs(BrokerId(1), limit)
+                .reserving_log_descriptors(BrokerId(1), limit)
         };
         assert_eq!(gate(1024).room(), 1024 - 128);
         images.publish(Arc::new(image));
@@ -384,9 +384,9 @@ mod tests {
         assert_eq!(slow.admit(address).unwrap_err(), ConnectionRejection::Listener(1));
         other.admit(address).unwrap();
 
-        let may_come = || gate.open.lock().may_come(address, 3.0);
-        assert_eq!((0..100).filter(|_| may_come()).count(), 30);
+        let is_within_rate = || gate.open.lock().is_within_rate(address, 3.0);
+        assert_eq!((0..100).filter(|_| is_within_rate()).count(), 30);
         tokio::time::advance(Duration::from_secs(11)).await;
-        assert!(may_come());
+        assert!(is_within_rate());
     }
 }

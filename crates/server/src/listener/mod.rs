@@ -38,7 +38,7 @@ pub use peer::Peer;
 pub use peer_policy::{InterNodeAccessPolicy, warn_of_exposure};
 pub use routing::HELLO_HEADER;
 pub use sniffed::{MaybeTlsStream, RewoundStream, SniffedStream};
-pub use tls::{TlsMode, keep_certificate};
+pub use tls::{TlsMode, watch_certificate};
 pub use web::Http2Windows;
 
 use admission::{ClientAdmissionError, ConnectionAdmission};
@@ -290,11 +290,11 @@ impl ListenerState {
         address: SocketAddr,
     ) -> Option<(DetectedProtocol, SniffedStream, Peer)> {
         let idle = self.idle();
-        let (tls, patience) = match &self.services.tls {
+        let (tls, read_timeout) = match &self.services.tls {
             TlsMode::Never => (None, idle),
             TlsMode::Always(tls) | TlsMode::Either(tls) => (Some(tls), idle.min(tls::HANDSHAKE)),
         };
-        let (protocol, stream) = timeout(patience, read_first(stream)).await.ok()??;
+        let (protocol, stream) = timeout(read_timeout, read_first(stream)).await.ok()??;
         let tls = match (protocol, tls) {
             (DetectedProtocol::Tls, Some(tls)) => tls,
             (DetectedProtocol::Tls, None) => {

@@ -82,7 +82,7 @@ async fn exchange(
     let users = Arc::clone(users);
     match mechanism {
         NodeSaslMechanism::Plain => {
-            let PlainMessage { user, password } = PlainMessage::read(&message).map_err(wrong)?;
+            let PlainMessage { user, password } = PlainMessage::read(&message).map_err(invalid_credentials)?;
             let name = user.clone();
             if users.is_own_password(&user, &password)
                 || policy
@@ -91,7 +91,7 @@ async fn exchange(
             {
                 return Ok((user, Vec::new()));
             }
-            Err(wrong(format!(
+            Err(invalid_credentials(format!(
                 "wrong password for user {user:?}, or no such user"
             )))
         }
@@ -101,19 +101,19 @@ async fn exchange(
             let challenge = tokio::task::spawn_blocking(challenge)
                 .await
                 .map_err(io::Error::from)?;
-            let challenge = challenge.map_err(wrong)?;
+            let challenge = challenge.map_err(invalid_credentials)?;
             SaslServerResponse::Challenge(challenge.message().to_vec())
                 .write(stream)
                 .await?;
             let user = challenge.user().to_owned();
             match challenge.prove(&read_message(stream).await?) {
                 Ok(last) => Ok((user, last)),
-                Err(error) => Err(wrong(format!("{error} (user {user:?})"))),
+                Err(error) => Err(invalid_credentials(format!("{error} (user {user:?})"))),
             }
         }
     }
 }
 
-fn wrong(reason: impl std::fmt::Display) -> LoginError {
+fn invalid_credentials(reason: impl std::fmt::Display) -> LoginError {
     LoginError::Credentials(reason.to_string())
 }

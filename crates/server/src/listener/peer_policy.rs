@@ -238,7 +238,7 @@ impl InterNodeAccessPolicy {
             checking
                 .settings()
                 .check_basic_password(cluster, &user, &password)
-                == PasswordCheckResult::Right
+                == PasswordCheckResult::Correct
         };
         if self.hash_within(&self.basic_hashing, check).await {
             return Some(principal);

@@ -10,7 +10,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 /// How often the stall timeout is recomputed while a peer is not reading, because the timeout may shrink when memory
 /// runs low.
-const LOOK: Duration = Duration::from_secs(1);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Measures how long an I/O operation has made no progress.
 #[derive(Debug, Default)]
@@ -34,7 +34,7 @@ impl StallTimer {
             if left.is_zero() {
                 return Poll::Ready(timeout);
             }
-            let look = || Box::pin(sleep_until(Instant::now() + left.min(LOOK)));
+            let look = || Box::pin(sleep_until(Instant::now() + left.min(RECHECK_INTERVAL)));
             ready!(self.look.get_or_insert_with(look).as_mut().poll(cx));
             self.look = None;
         }

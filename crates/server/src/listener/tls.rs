@@ -78,8 +78,8 @@ pub(super) async fn accept(
 }
 
 /// Reloads a listener's certificate when its files change, and reports its remaining lifetime, until `stop`.
-pub async fn keep_certificate(listener: Arc<str>, tls: Arc<ServerTls>, stop: CancellationToken) {
-    let mut told = 0;
+pub async fn watch_certificate(listener: Arc<str>, tls: Arc<ServerTls>, stop: CancellationToken) {
+    let mut last_reported_at = 0;
     let mut reported = None;
     loop {
         let read = Arc::clone(&tls);
@@ -98,15 +98,15 @@ pub async fn keep_certificate(listener: Arc<str>, tls: Arc<ServerTls>, stop: Can
         metrics::gauge!(metric_names::CERTIFICATE_EXPIRY, "listener" => listener.to_string())
             .set(left as f64);
         let problem = tls.validate().err().map(|problem| problem.to_string());
-        let is_due = now - told >= REPORT_INTERVAL;
+        let is_due = now - last_reported_at >= REPORT_INTERVAL;
         match &problem {
             Some(why) if is_due || problem != reported => {
-                told = now;
+                last_reported_at = now;
                 error!(%listener, %why, "the TLS certificate that this listener is using fails validation, so peers \
                     will reject it");
             }
             None if is_due && left < EXPIRES_SOON => {
-                told = now;
+                last_reported_at = now;
                 let (file, subject) = (tls.key_store(), tls.certificate().subject);
                 warn!(%listener, file, subject, seconds = left, "the certificate expires soon: replace it with a renewed one");
             }

@@ -29,7 +29,7 @@ use super::topics::Topics;
 use super::world::{Event, Sender, World};
 
 /// The equivalent of `add.partitions.to.txn.retry.backoff` (ms).
-const ASK_AGAIN: u64 = 20;
+const RETRY_INTERVAL: u64 = 20;
 const ASKED_AT_MOST: u32 = 5;
 
 /// A client's request.
@@ -228,7 +228,7 @@ impl World {
                         || code == ErrorCode::ConcurrentTransactions
                             && pending_batch.version == TransactionVersion::V2) =>
             {
-                self.send_question(pending_batch, ASK_AGAIN);
+                self.send_question(pending_batch, RETRY_INTERVAL);
             }
             Err(code) => {
                 let told = match (code, pending_batch.version) {

@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::Fault;
 use super::client::Place;
-use super::known_partitions::knows_partitions;
+use super::known_partitions::has_all_partitions;
 use super::log::Log;
 use super::pending::MetadataRefreshId;
 use super::world::{Event, World};
@@ -203,7 +203,7 @@ impl World {
             _ => None,
         };
         let image = self.topics.image(self.seats[&self.coordinating()].stuck_at);
-        knows_partitions(image, partitions, &topic_id.into_iter().collect())
+        has_all_partitions(image, partitions, &topic_id.into_iter().collect())
     }
 
     /// Completes a check once the broker has reached the offset that the controller returned.

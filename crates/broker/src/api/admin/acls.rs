@@ -30,7 +30,7 @@ pub(super) fn list(
         Ok(acls) => acls,
         Err(error) => {
             return Ok(ListAclsResponse {
-                error: Some(told(&error)?),
+                error: Some(to_response_error(&error)?),
                 acls: Vec::new(),
             });
         }
@@ -38,7 +38,7 @@ pub(super) fn list(
     let meant = acls.iter().filter(|acl| filter.matches(acl));
     Ok(ListAclsResponse {
         error: None,
-        acls: meant.map(|acl| in_words(&acl)).collect(),
+        acls: meant.map(|acl| to_admin_acl(&acl)).collect(),
     })
 }
 
@@ -57,7 +57,7 @@ pub(super) async fn add(
     };
     let (error, results) = match service.create_acls(create, deadline).await {
         Ok(results) => (None, results),
-        Err(error) => (Some(told(&error)?), Vec::new()),
+        Err(error) => (Some(to_response_error(&error)?), Vec::new()),
     };
     Ok(AddAclsResponse { error, results })
 }
@@ -78,7 +78,7 @@ pub(super) async fn remove(
         Ok(removed) => removed.into_iter().next().unwrap_or_default(),
         Err(error) => {
             return Ok(RemoveAclsResponse {
-                error: Some(told(&error)?),
+                error: Some(to_response_error(&error)?),
                 removed: Vec::new(),
             });
         }
@@ -87,7 +87,7 @@ pub(super) async fn remove(
     let acls = acls.collect::<Result<Vec<_>, _>>().map_err(Status::internal)?;
     Ok(RemoveAclsResponse {
         error: removed.error,
-        removed: acls.iter().map(in_words).collect(),
+        removed: acls.iter().map(to_admin_acl).collect(),
     })
 }
 
@@ -114,24 +114,24 @@ pub(super) fn explain(
             error: None,
             allowed: explained.is_allowed,
             reason: explained.reason.to_owned(),
-            acl: explained.acl.as_ref().map(in_words),
+            acl: explained.acl.as_ref().map(to_admin_acl),
         }),
         Err(error) => Ok(ExplainAccessResponse {
-            error: Some(told(&error)?),
+            error: Some(to_response_error(&error)?),
             ..ExplainAccessResponse::default()
         }),
     }
 }
 
 /// Maps `SECURITY_DISABLED` to an error in the response body, and any other error to a gRPC status.
-fn told(error: &ControllerError) -> Result<KafkaError, Status> {
+fn to_response_error(error: &ControllerError) -> Result<KafkaError, Status> {
     match error.code() {
         code @ ErrorCode::SecurityDisabled => Ok(refused(code, error.to_string())),
         _ => Err(status(error)),
     }
 }
 
-fn in_words(acl: &AclBinding) -> AdminAcl {
+fn to_admin_acl(acl: &AclBinding) -> AdminAcl {
     AdminAcl {
         resource_type: acl.resource_type.to_string(),
         pattern_type: acl.pattern_type.to_string(),
@@ -163,12 +163,12 @@ fn binding(acl: AdminAcl) -> Result<AclBinding, Status> {
 }
 
 fn filter(filter: AdminAclFilter) -> Result<AclFilter, Status> {
-    fn unless_empty<T>(text: &str, read: fn(&str) -> Result<T, Status>) -> Result<Option<T>, Status> {
+    fn parse_if_not_empty<T>(text: &str, read: fn(&str) -> Result<T, Status>) -> Result<Option<T>, Status> {
         (!text.is_empty()).then(|| read(text)).transpose()
     }
     let some = |text: String| Some(text).filter(|text| !text.is_empty());
     Ok(AclFilter {
-        resource_type: unless_empty(&filter.resource_type, resource_type)?,
+        resource_type: parse_if_not_empty(&filter.resource_type, resource_type)?,
         pattern: match filter.pattern_type.as_str() {
             "" => PatternFilter::Any,
             word if word.eq_ignore_ascii_case("match") => PatternFilter::Match,
@@ -177,8 +177,8 @@ fn filter(filter: AdminAclFilter) -> Result<AclFilter, Status> {
         resource_name: some(filter.resource_name),
         principal: some(filter.principal),
         host: some(filter.host),
-        operation: unless_empty(&filter.operation, operation)?,
-        permission: unless_empty(&filter.permission, permission)?,
+        operation: parse_if_not_empty(&filter.operation, operation)?,
+        permission: parse_if_not_empty(&filter.permission, permission)?,
     })
 }
 
@@ -227,7 +227,7 @@ mod tests {
         let added = binding(acl.clone()).expect("words");
         let expected = "ALLOW User:alice DESCRIBE_CONFIGS on TOPIC \"orders\" (LITERAL) from *";
         assert_eq!(added.to_string(), expected);
-        assert_eq!(binding(in_words(&added)).expect("our own words"), added);
+        assert_eq!(binding(to_admin_acl(&added)).expect("our own words"), added);
         assert_eq!(
             filter(AdminAclFilter::default()).expect("nothing"),
             AclFilter::ALL

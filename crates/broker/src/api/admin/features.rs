@@ -76,7 +76,7 @@ pub(super) async fn update(
             error: None,
             features: reply.features.into_iter().map(updated).collect(),
         }),
-        Err(ControllerError::Refused { code, message }) => Ok(AdminUpdateFeaturesResponse {
+        Err(ControllerError::Rejected { code, message }) => Ok(AdminUpdateFeaturesResponse {
             error: Some(refused(code, message)),
             features: Vec::new(),
         }),

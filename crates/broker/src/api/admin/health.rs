@@ -34,9 +34,9 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// The maximum number of problems listed in a health report. The report's totals still count all of them.
 const MAX_PROBLEMS: usize = 100;
 /// The fractions of free disk space below which a disk is reported as a warning and as critical.
-const LITTLE_ROOM: (f64, f64) = (0.1, 0.05);
+const LOW_FREE_SPACE_FRACTIONS: (f64, f64) = (0.1, 0.05);
 /// The advice that the health report gives for a full disk.
-const MAKE_ROOM: &str = "Lower `retention.ms` or `retention.bytes` of large topics, delete unused topics, or add disks or \
+const FULL_DISK_ADVICE: &str = "Lower `retention.ms` or `retention.bytes` of large topics, delete unused topics, or add disks or \
                          brokers. Deleted data frees its space after `file.delete.delay.ms`, or at once if the disk is full.";
 
 /// Each broker's log directories, or the reason why they are unknown.
@@ -44,10 +44,10 @@ type LogDirsByBroker = Vec<(BrokerId, Result<Vec<BrokerLogDirectory>, String>)>;
 
 pub(super) async fn describe(service: &CallerScopedBrokerService) -> Result<DescribeHealthResponse, Status> {
     let grant = service.authorize_cluster(Operation::Describe).map_err(denied)?;
-    service.health(grant, look(service)).await
+    service.health(grant, build_health_report(service)).await
 }
 
-async fn look(service: &CallerScopedBrokerService) -> Result<DescribeHealthResponse, Status> {
+async fn build_health_report(service: &CallerScopedBrokerService) -> Result<DescribeHealthResponse, Status> {
     let image = super::whole(service)?;
     let brokers = image.live_brokers().map(|broker| broker.id);
     let disks = brokers.map(|id| async move {
@@ -113,11 +113,11 @@ fn problem(
 
 /// Lists the first few items, followed by the number of remaining ones.
 fn list(items: impl IntoIterator<Item = impl ToString>) -> String {
-    const NAMED: usize = 8;
+    const MAX_NAMES_LISTED: usize = 8;
     let items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
-    let mut text = items.iter().take(NAMED).cloned().collect::<Vec<_>>().join(", ");
-    if items.len() > NAMED {
-        let _ = write!(text, " and {} more", items.len() - NAMED);
+    let mut text = items.iter().take(MAX_NAMES_LISTED).cloned().collect::<Vec<_>>().join(", ");
+    if items.len() > MAX_NAMES_LISTED {
+        let _ = write!(text, " and {} more", items.len() - MAX_NAMES_LISTED);
     }
     text
 }
@@ -292,10 +292,10 @@ fn of_disk(id: BrokerId, directory: &BrokerLogDirectory) -> Option<HealthProblem
                 "Broker {id} rejects writes to {path}: {}.",
                 directory.full.trim_end_matches('.')
             ),
-            MAKE_ROOM,
+            FULL_DISK_ADVICE,
         )
-    } else if directory.total_bytes > 0 && free_part(directory) < LITTLE_ROOM.0 {
-        let level = if free_part(directory) < LITTLE_ROOM.1 {
+    } else if directory.total_bytes > 0 && free_part(directory) < LOW_FREE_SPACE_FRACTIONS.0 {
+        let level = if free_part(directory) < LOW_FREE_SPACE_FRACTIONS.1 {
             HealthLevel::Critical
         } else {
             HealthLevel::Warning
@@ -305,7 +305,7 @@ fn of_disk(id: BrokerId, directory: &BrokerLogDirectory) -> Option<HealthProblem
             level,
             "full-disk",
             format!("The disk under {path} of broker {id} has {percent} % free."),
-            MAKE_ROOM,
+            FULL_DISK_ADVICE,
         )
     } else {
         return None;

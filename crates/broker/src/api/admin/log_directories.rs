@@ -14,7 +14,7 @@ use security::acl::Operation;
 use storage::{RemoveStrayError, StrayLog};
 use tonic::{Code, Status};
 
-use super::{QUESTION, denied, describe};
+use super::{QUERY_TIMEOUT, denied, describe};
 use crate::service::{CallerScopedBrokerService, ForwardingPolicy, RemoveStrayLogError};
 
 /// Describes a broker and its log directories.
@@ -25,8 +25,8 @@ pub(super) async fn describe_broker(
 ) -> Result<DescribeBrokerResponse, Status> {
     let id = BrokerId(request.broker_id);
     service.authorize_cluster(Operation::Describe).map_err(denied)?;
-    if !is_asked_here(service, id, reach)? {
-        let mut peer = service.peer(id, QUESTION).await?;
+    if !targets_this_broker(service, id, reach)? {
+        let mut peer = service.peer(id, QUERY_TIMEOUT).await?;
         let described = peer.describe_broker(request).await;
         return Ok(described.map_err(|status| of_peer(id, &status))?.into_inner());
     }
@@ -43,7 +43,7 @@ pub(super) async fn describe_broker(
             .stray_series()
             .map_err(denied)?
             .iter()
-            .map(aside_replica)
+            .map(stray_replica_to_wire)
             .collect(),
     })
 }
@@ -90,14 +90,14 @@ pub(super) async fn remove_stray(
 ) -> Result<RemoveAsideReplicaResponse, Status> {
     let id = BrokerId(request.broker_id);
     service.authorize_cluster(Operation::Alter).map_err(denied)?;
-    if !is_asked_here(service, id, reach)? {
-        let mut peer = service.peer(id, QUESTION).await?;
+    if !targets_this_broker(service, id, reach)? {
+        let mut peer = service.peer(id, QUERY_TIMEOUT).await?;
         let removed = peer.remove_aside_replica(request).await;
         return Ok(removed.map_err(|status| of_peer(id, &status))?.into_inner());
     }
     match service.remove_stray(request.name).await {
         Ok(log) => Ok(RemoveAsideReplicaResponse {
-            removed: Some(aside_replica(&log)),
+            removed: Some(stray_replica_to_wire(&log)),
         }),
         Err(RemoveStrayLogError::NotAllowed) => Err(denied(ErrorCode::ClusterAuthorizationFailed)),
         Err(error @ RemoveStrayLogError::Needed { .. }) => {
@@ -114,13 +114,13 @@ pub(super) async fn remove_stray(
 }
 
 /// Whether the request names this broker as its target. Fails if a forwarded request reached the wrong broker.
-pub(super) fn is_asked_here(
+pub(super) fn targets_this_broker(
     service: &CallerScopedBrokerService,
     id: BrokerId,
     reach: ForwardingPolicy,
 ) -> Result<bool, Status> {
     let me = service.broker_id();
-    if id != me && reach == ForwardingPolicy::Here {
+    if id != me && reach == ForwardingPolicy::LocalOnly {
         let why = format!(
             "the request was meant for broker {id} but reached broker {me}; check the brokers' advertised addresses"
         );
@@ -152,7 +152,7 @@ fn log_directory(found: &LogDirectory) -> BrokerLogDirectory {
     }
 }
 
-fn aside_replica(log: &StrayLog) -> AsideReplica {
+fn stray_replica_to_wire(log: &StrayLog) -> AsideReplica {
     AsideReplica {
         name: log.name.clone(),
         path: log.path.display().to_string(),

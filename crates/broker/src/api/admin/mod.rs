@@ -73,7 +73,7 @@ const LONGEST_TIMEOUT_MS: u32 = 300_000;
 /// timeout error arrives first.
 const MARGIN: Duration = Duration::from_millis(500);
 /// The timeout for a query to the controller or another broker.
-const QUESTION: Duration = Duration::from_secs(5);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The gRPC `Admin` service of one client listener.
 #[derive(Clone, Debug)]
@@ -98,16 +98,16 @@ impl AdminService {
     /// Whether this request may be forwarded to other brokers. A request that came from another broker is not forwarded
     /// again.
     fn reach<T>(&self, request: &Request<T>) -> ForwardingPolicy {
-        if self.is_passed_on(request) {
-            ForwardingPolicy::Here
+        if self.is_forwarded(request) {
+            ForwardingPolicy::LocalOnly
         } else {
             ForwardingPolicy::Cluster
         }
     }
 
     /// Whether another broker forwarded the request on behalf of a client.
-    fn is_passed_on<T>(&self, request: &Request<T>) -> bool {
-        admin::is_passed_on(request, &self.broker.images.current())
+    fn is_forwarded<T>(&self, request: &Request<T>) -> bool {
+        admin::is_forwarded(request, &self.broker.images.current())
     }
 }
 
@@ -142,14 +142,14 @@ fn status(error: &ControllerError) -> Status {
     let sentence = error.to_string();
     match error {
         ControllerError::Unreachable(_) => Status::unavailable(sentence),
-        ControllerError::OutcomeUnknown(_) | ControllerError::NotSeenYet => {
+        ControllerError::OutcomeUnknown(_) | ControllerError::NotYetVisible => {
             Status::deadline_exceeded(sentence)
         }
-        ControllerError::Refused {
+        ControllerError::Rejected {
             code: code @ ErrorCode::ClusterAuthorizationFailed,
             ..
         } => denied(*code),
-        ControllerError::Refused { code, .. } => Status::failed_precondition(format!("{code}: {sentence}")),
+        ControllerError::Rejected { code, .. } => Status::failed_precondition(format!("{code}: {sentence}")),
         ControllerError::Malformed(_) => Status::internal(sentence),
     }
 }
@@ -183,10 +183,10 @@ impl Admin for AdminService {
         let (service, reach) = (self.service(&request), self.reach(&request));
         let grant = service.authorize_cluster(Operation::Describe).map_err(denied)?;
         let id = BrokerId(request.get_ref().broker_id);
-        let diagnosis = if log_directories::is_asked_here(&service, id, reach)? {
+        let diagnosis = if log_directories::targets_this_broker(&service, id, reach)? {
             service.diagnose(grant).await?
         } else {
-            let mut peer = service.peer(id, QUESTION).await?;
+            let mut peer = service.peer(id, QUERY_TIMEOUT).await?;
             peer.diagnose_broker(request.into_inner()).await?.into_inner()
         };
         Ok(Response::new(diagnosis))
@@ -198,7 +198,7 @@ impl Admin for AdminService {
     ) -> Result<Response<DescribeClusterResponse>, Status> {
         let service = self.service(&request);
         let quorum = service
-            .describe_quorum(Instant::now() + QUESTION)
+            .describe_quorum(Instant::now() + QUERY_TIMEOUT)
             .await
             .map_err(|error| status(&error))?;
         let image = whole(&service)?;
@@ -354,9 +354,9 @@ impl Admin for AdminService {
                     configs: Vec::new(),
                 }));
             }
-            Err(DescribeConfigsError::OfAnother { owner, .. }) => {
+            Err(DescribeConfigsError::OtherBroker { owner, .. }) => {
                 return service
-                    .peer(owner, QUESTION)
+                    .peer(owner, QUERY_TIMEOUT)
                     .await?
                     .describe_configs(request)
                     .await;
@@ -526,7 +526,7 @@ impl Admin for AdminService {
         let drain = DrainBrokerRequest { broker_id, resume };
         let error = match service.drain_broker(drain, deadline).await {
             Ok(_) => None,
-            Err(ControllerError::Refused { code, message }) => Some(refused(code, message)),
+            Err(ControllerError::Rejected { code, message }) => Some(refused(code, message)),
             Err(error) => return Err(status(&error)),
         };
         Ok(Response::new(AdminDrainBrokerResponse { error }))
@@ -537,7 +537,7 @@ impl Admin for AdminService {
         request: Request<AdminDescribeBalanceRequest>,
     ) -> Result<Response<AdminDescribeBalanceResponse>, Status> {
         let service = self.service(&request);
-        let deadline = Instant::now() + QUESTION;
+        let deadline = Instant::now() + QUERY_TIMEOUT;
         let reply = service
             .describe_balance(deadline)
             .await
@@ -578,7 +578,7 @@ impl Admin for AdminService {
         let (_, deadline) = timeout(None);
         let error = match service.unregister_broker(unregister, deadline).await {
             Ok(_) => None,
-            Err(ControllerError::Refused { code, message }) => Some(refused(code, message)),
+            Err(ControllerError::Rejected { code, message }) => Some(refused(code, message)),
             Err(error) => return Err(status(&error)),
         };
         Ok(Response::new(AdminUnregisterBrokerResponse { error }))
@@ -619,7 +619,7 @@ impl Admin for AdminService {
     ) -> Result<Response<AdminDescribeQuorumResponse>, Status> {
         let quorum = self
             .service(&request)
-            .describe_quorum(Instant::now() + QUESTION)
+            .describe_quorum(Instant::now() + QUERY_TIMEOUT)
             .await
             .map_err(|error| status(&error))?;
         Ok(Response::new(quorum::describe(&quorum)))

@@ -49,7 +49,7 @@ pub(super) async fn add(
             node_id: Some(added.node_id),
             directory_id: directory(&added.directory_id),
         }),
-        Err(ControllerError::Refused { code, message }) => Ok(AddControllerResponse {
+        Err(ControllerError::Rejected { code, message }) => Ok(AddControllerResponse {
             error: Some(refused(code, message)),
             ..AddControllerResponse::default()
         }),
@@ -80,7 +80,7 @@ pub(super) async fn remove(
     };
     let error = match service.remove_voter(None, remove, deadline).await {
         Ok(_) => None,
-        Err(ControllerError::Refused { code, message }) => Some(refused(code, message)),
+        Err(ControllerError::Rejected { code, message }) => Some(refused(code, message)),
         Err(error) => return Err(status(&error)),
     };
     Ok(RemoveControllerResponse { error })

@@ -16,7 +16,7 @@ use super::log_directories::describe_broker;
 use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
 
 /// The timeout for fetching replica sizes from a broker.
-const SIZES: Duration = Duration::from_secs(3);
+const REPLICA_SIZES_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Converts the request to the controller's format.
 pub(super) fn to_controller(request: AdminAlterReassignmentsRequest) -> AlterPartitionReassignmentsRequest {
@@ -64,9 +64,9 @@ pub(super) async fn list(
     let sizes = sizes(service, &under_way).await;
     let ids = |ids: &[BrokerId]| ids.iter().map(|id| id.get()).collect();
     let reassignments = under_way.iter().map(|&(tp, name, partition)| {
-        let told = |id: BrokerId| sizes.get(&(id, name.to_owned(), tp.partition.get()));
-        let size = |id: BrokerId| told(id).map(|told| told.size_bytes);
-        let lacks_room = |id: &&BrokerId| told(**id).is_some_and(|told| told.lacks_room);
+        let reported = |id: BrokerId| sizes.get(&(id, name.to_owned(), tp.partition.get()));
+        let size = |id: BrokerId| reported(id).map(|reported| reported.size_bytes);
+        let lacks_room = |id: &&BrokerId| reported(**id).is_some_and(|reported| reported.lacks_room);
         let waiting = partition
             .adding
             .iter()
@@ -108,7 +108,7 @@ async fn sizes(
             topics.entry(name).or_default().insert(tp.partition.get());
         }
     }
-    let questions = requested.into_iter().map(|(id, topics)| async move {
+    let requests = requested.into_iter().map(|(id, topics)| async move {
         let topic = |(topic, partitions): (&str, BTreeSet<i32>)| AssignedTopic {
             topic: topic.to_owned(),
             partitions: partitions.into_iter().collect(),
@@ -118,7 +118,7 @@ async fn sizes(
             sizes_of: topics.into_iter().map(topic).collect(),
         };
         let response = tokio::time::timeout(
-            SIZES,
+            REPLICA_SIZES_TIMEOUT,
             describe_broker(service, request, ForwardingPolicy::Cluster),
         )
         .await;
@@ -127,9 +127,9 @@ async fn sizes(
             Ok(Err(_)) | Err(_) => Vec::new(),
         }
     });
-    let told: Vec<Vec<(BrokerId, ReplicaSize)>> = futures::future::join_all(questions).await;
+    let reported: Vec<Vec<(BrokerId, ReplicaSize)>> = futures::future::join_all(requests).await;
     let entry = |(id, size): (BrokerId, ReplicaSize)| ((id, size.topic.clone(), size.partition), size);
-    told.into_iter().flatten().map(entry).collect()
+    reported.into_iter().flatten().map(entry).collect()
 }
 
 /// Rejects the whole reassignment request if a partition has an explicit replica list and also a replication factor or

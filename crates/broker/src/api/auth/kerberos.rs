@@ -12,7 +12,7 @@ use security::kerberos::{
 const MAX_KEYTAB_BYTES: u64 = 1 << 20;
 
 /// The replay cache for Kerberos authenticators. All listeners share it, because they may accept the same tickets.
-static REPLAYS: LazyLock<Mutex<ReplayCache>> = LazyLock::new(Mutex::default);
+static REPLAY_CACHE: LazyLock<Mutex<ReplayCache>> = LazyLock::new(Mutex::default);
 
 /// Why a keytab file cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -56,7 +56,7 @@ impl KerberosAcceptor {
 
     /// Verifies a client's first token. Blocks, because it reads the keytab.
     pub(super) fn accept(&self, token: &[u8], now: Duration) -> Result<SecurityContext, KerberosError> {
-        kerberos::accept(token, &self.settings, &self.current_keytab(), &REPLAYS, now)
+        kerberos::accept(token, &self.settings, &self.current_keytab(), &REPLAY_CACHE, now)
     }
 
     /// Reloads the keytab file and returns its keys. This happens for every login, as in MIT Kerberos, because the KDC

@@ -14,4 +14,4 @@ mod web;
 
 pub(crate) use stale::{StaleMetadataError, StaleMetadataGuard};
 pub(crate) use verifier::CredentialVerifier;
-pub(crate) use web::{authenticated, before_logins_work};
+pub(crate) use web::{authenticated, protect_during_startup};

@@ -15,7 +15,7 @@ use super::https::{self, HttpsFetchError, HttpsUrl};
 
 /// The minimum interval between JWKS reloads that are triggered by tokens with an unknown signing key. It is needed
 /// because anybody can create such tokens.
-const AGAIN_AFTER: Duration = Duration::from_secs(10);
+const MIN_RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 /// The minimum interval between two periodic JWKS refreshes.
 const MIN_REFRESH: Duration = Duration::from_secs(1);
 /// The maximum delay before a failed JWKS refresh is retried.
@@ -69,7 +69,7 @@ struct LoadedJwks {
 
 impl LoadedJwks {
     fn is_recent(&self) -> bool {
-        self.tried.is_some_and(|at| at.elapsed() < AGAIN_AFTER)
+        self.tried.is_some_and(|at| at.elapsed() < MIN_RELOAD_INTERVAL)
     }
 }
 
@@ -179,7 +179,7 @@ async fn refresh<F: Future<Output = Result<KeySet, JwksLoadError>>>(
             Err(error) => {
                 warn!(url, %error, "the signing keys (JWKS) of the identity provider cannot be read; the previous \
                     keys stay in use");
-                pause = period.clamp(AGAIN_AFTER, RETRY_AFTER);
+                pause = period.clamp(MIN_RELOAD_INTERVAL, RETRY_AFTER);
                 Arc::clone(&read.borrow().keys)
             }
         };
@@ -220,7 +220,7 @@ mod tests {
         let two = KEYS.replace("]}", &format!(",{}", &KEYS[10..]));
         std::fs::write(&file, two).expect("written");
         assert_eq!(keys.newest().await.len(), 1, "they were read a moment ago");
-        tokio::time::advance(AGAIN_AFTER).await;
+        tokio::time::advance(MIN_RELOAD_INTERVAL).await;
         assert_eq!(keys.current().len(), 1, "they are not old");
         assert_eq!(keys.newest().await.len(), 2);
 
@@ -241,7 +241,7 @@ mod tests {
         let only_secret = r#"{"keys": [{"kty": "oct"}]}"#;
         for (json, expected) in [(r#"{"keys": []}"#, 0), (KEYS, 1), (only_secret, 0)] {
             std::fs::write(&file, json).expect("written");
-            tokio::time::advance(AGAIN_AFTER).await;
+            tokio::time::advance(MIN_RELOAD_INTERVAL).await;
             assert_eq!(keys.newest().await.len(), expected, "{json}");
         }
     }

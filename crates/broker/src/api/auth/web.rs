@@ -30,9 +30,9 @@ use crate::metric_names;
 use server::log_limiter::LogRateLimiter;
 
 /// The paths of health probes, which need no authentication.
-const OPEN: [&str; 3] = ["/livez", "/readyz", "/grpc.health.v1.Health/"];
+const UNAUTHENTICATED_PATHS: [&str; 3] = ["/livez", "/readyz", "/grpc.health.v1.Health/"];
 /// The maximum number of verified HTTP Basic passwords that are cached. At this limit, the cache is cleared.
-const REMEMBERED: usize = 10_000;
+const MAX_CACHED_PASSWORDS: usize = 10_000;
 
 /// Requires authentication for `router`. Handlers find the caller's [`Principal`] in the request's extensions.
 pub(crate) fn authenticated(router: Router, verifier: Arc<CredentialVerifier>) -> Router {
@@ -47,7 +47,7 @@ pub(crate) fn authenticated(router: Router, verifier: Arc<CredentialVerifier>) -
 
 /// Protects the HTTP routes of a SASL listener while the broker is opening its logs and cannot check logins yet. No
 /// gRPC service is mounted during that time.
-pub(crate) fn before_logins_work(router: Router) -> Router {
+pub(crate) fn protect_during_startup(router: Router) -> Router {
     router.layer(from_fn(|request: Request, next: Next| async move {
         let is_call = request.method() == http::Method::POST && interrupt::is_grpc(request.headers());
         if is_call || is_open(&request) {
@@ -59,7 +59,7 @@ pub(crate) fn before_logins_work(router: Router) -> Router {
 }
 
 fn is_open(request: &Request) -> bool {
-    OPEN.iter().any(|open| request.uri().path().starts_with(open))
+    UNAUTHENTICATED_PATHS.iter().any(|open| request.uri().path().starts_with(open))
 }
 
 #[derive(Debug)]
@@ -293,11 +293,11 @@ impl HttpAuthenticator {
 
 /// The response to an unauthenticated request: HTTP 401, or UNAUTHENTICATED if the request was a gRPC call.
 fn unauthenticated(request: &HeaderMap) -> Response {
-    const WHY: &str = "authentication is required: send a valid Authorization header";
+    const MESSAGE: &str = "authentication is required: send a valid Authorization header";
     if interrupt::is_grpc(request) {
-        Status::unauthenticated(WHY).into_http()
+        Status::unauthenticated(MESSAGE).into_http()
     } else {
-        (StatusCode::UNAUTHORIZED, format!("{WHY}\n")).into_response()
+        (StatusCode::UNAUTHORIZED, format!("{MESSAGE}\n")).into_response()
     }
 }
 
@@ -352,7 +352,7 @@ impl PasswordCache {
     fn remember(&self, credentials: &str, principal: Principal, cluster: &ScramCredentials) {
         let hash = self.hash(credentials);
         let mut known = self.known.lock();
-        if !known.against.ptr_eq(cluster) || known.users.len() >= REMEMBERED {
+        if !known.against.ptr_eq(cluster) || known.users.len() >= MAX_CACHED_PASSWORDS {
             known.against = cluster.clone();
             known.users.clear();
         }

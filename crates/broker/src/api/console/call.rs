@@ -30,9 +30,9 @@ const SERVICES: [&str; 2] = ["ottla.v1.Admin", "ottla.v1.Records"];
 /// The maximum request size: the gRPC limit, enlarged for Base64.
 const REQUEST_BYTES: usize = 6 << 20;
 /// The maximum number of request bodies that are read concurrently.
-const READ_AT_A_TIME: usize = 16;
+const MAX_CONCURRENT_BODY_READS: usize = 16;
 /// The timeout for receiving a request body.
-const ARRIVAL: Duration = Duration::from_secs(30);
+const BODY_READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum size of a unary response. Converting it to JSON takes many times its size in memory.
 const RESPONSE_BYTES: usize = 16 << 20;
 /// The maximum size of a streamed message: a 64 MiB record plus overhead.
@@ -50,7 +50,7 @@ pub(crate) struct JsonApiState {
 impl JsonApiState {
     pub(crate) fn new() -> Self {
         Self {
-            reading: Arc::new(Semaphore::new(READ_AT_A_TIME)),
+            reading: Arc::new(Semaphore::new(MAX_CONCURRENT_BODY_READS)),
             transcoder: JsonTranscoder::new(),
         }
     }
@@ -59,7 +59,7 @@ impl JsonApiState {
         // The semaphore is never closed.
         let _turn = self.reading.acquire().await;
         let arriving = Limited::new(body, REQUEST_BYTES).collect();
-        let json = match timeout(ARRIVAL, arriving).await {
+        let json = match timeout(BODY_READ_TIMEOUT, arriving).await {
             Ok(Ok(body)) => body.to_bytes(),
             Ok(Err(error)) if error.is::<http_body_util::LengthLimitError>() => {
                 let why = format!("a JSON request must not exceed {REQUEST_BYTES} bytes");
@@ -76,7 +76,7 @@ impl JsonApiState {
         let method = method.clone();
         let read = self
             .transcoder
-            .does(json.len(), move || method.read_requests(&json));
+            .run_conversion(json.len(), move || method.read_requests(&json));
         read.await
             .map_err(|why| ConsoleApiError::new(Code::InvalidArgument, why))
     }
@@ -85,7 +85,7 @@ impl JsonApiState {
         let method = method.clone();
         let written = self
             .transcoder
-            .does(message.len(), move || method.write_response(message));
+            .run_conversion(message.len(), move || method.write_response(message));
         written
             .await
             .map_err(|why| ConsoleApiError::new(Code::Internal, why))
@@ -126,12 +126,12 @@ pub(super) async fn call(
         .map_err(|_| ConsoleApiError::new(Code::NotFound, "no such method"))?;
     let refused = |status: Status| ConsoleApiError::of(&status).lacking(&lacking);
     if method.streams() {
-        let answers = client(&console.grpc, STREAMED_BYTES)
+        let responses = client(&console.grpc, STREAMED_BYTES)
             .await?
             .streaming(inner, path, PassthroughCodec)
             .await;
-        let answers = answers.map_err(refused)?.into_inner();
-        return Ok(lines(console.calls.clone(), method, answers));
+        let responses = responses.map_err(refused)?.into_inner();
+        return Ok(lines(console.calls.clone(), method, responses));
     }
     let response = client(&console.grpc, RESPONSE_BYTES)
         .await?
@@ -160,10 +160,10 @@ pub(super) fn metadata() -> MetadataMap {
 }
 
 /// Streams messages as newline-delimited JSON. A client disconnect drops the gRPC stream, which cancels its work.
-fn lines(calls: JsonApiState, method: GrpcMethod, answers: Streaming<Bytes>) -> Response {
-    let lines = stream::unfold(Some((calls, method, answers)), |state| async move {
-        let (calls, method, mut answers) = state?;
-        let line = match answers.message().await {
+fn lines(calls: JsonApiState, method: GrpcMethod, responses: Streaming<Bytes>) -> Response {
+    let lines = stream::unfold(Some((calls, method, responses)), |state| async move {
+        let (calls, method, mut responses) = state?;
+        let line = match responses.message().await {
             Ok(Some(message)) => calls.write(&method, message).await,
             Ok(None) => return None,
             Err(status) => Err(ConsoleApiError::of(&status)),
@@ -171,7 +171,7 @@ fn lines(calls: JsonApiState, method: GrpcMethod, answers: Streaming<Bytes>) -> 
         match line {
             Ok(line) => Some((
                 Ok::<_, std::convert::Infallible>(line),
-                Some((calls, method, answers)),
+                Some((calls, method, responses)),
             )),
             Err(failure) => {
                 let mut last = failure.line();
@@ -310,7 +310,7 @@ mod tests {
     #[tokio::test]
     async fn read_access_is_for_what_changes_nothing() {
         let unavailable = || async { Status::unavailable("soon").into_http::<Body>() };
-        let answers = |access| {
+        let responses = |access| {
             let console = console(access, Router::new().fallback(unavailable));
             async move {
                 let mut statuses = Vec::new();
@@ -322,9 +322,9 @@ mod tests {
                 statuses
             }
         };
-        assert_eq!(answers(ConsoleAccess::Full).await, [503, 503, 503]);
-        assert_eq!(answers(ConsoleAccess::Read).await, [503, 403, 403]);
-        assert_eq!(answers(ConsoleAccess::Off).await, [404, 404, 404]);
+        assert_eq!(responses(ConsoleAccess::Full).await, [503, 503, 503]);
+        assert_eq!(responses(ConsoleAccess::Read).await, [503, 403, 403]);
+        assert_eq!(responses(ConsoleAccess::Off).await, [404, 404, 404]);
     }
 
     #[tokio::test]

@@ -20,7 +20,7 @@ use super::failure::ConsoleApiError;
 use crate::service::MissingPermission;
 
 /// The maximum response size: a 64 MiB record plus overhead.
-const LARGEST: usize = 72 << 20;
+const MAX_RESPONSE_BYTES: usize = 72 << 20;
 
 /// Identifies a record and the part to download.
 #[derive(Debug, Deserialize)]
@@ -97,7 +97,7 @@ async fn find(console: &Console, wanted: &DownloadQuery, request: Request) -> Re
     let inner = tonic::Request::from_parts(metadata(), extensions, messages);
     let path = PathAndQuery::from_static("/ottla.v1.Records/Fetch");
     let refused = |status: Status| ConsoleApiError::of(&status).lacking(&lacking);
-    let found = client(&console.grpc, LARGEST)
+    let found = client(&console.grpc, MAX_RESPONSE_BYTES)
         .await?
         .streaming(inner, path, PassthroughCodec)
         .await;

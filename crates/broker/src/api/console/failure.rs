@@ -55,7 +55,7 @@ impl ConsoleApiError {
     /// Adds the missing permission to a `PERMISSION_DENIED` message.
     pub(super) fn lacking(mut self, right: &MissingPermission) -> Self {
         if self.code == Code::PermissionDenied
-            && let Some(right) = right.told()
+            && let Some(right) = right.description()
         {
             self.message = format!("{}; the required permission is {right}", self.message);
         }

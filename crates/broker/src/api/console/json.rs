@@ -18,10 +18,10 @@ use tokio::sync::Semaphore;
 const MAX_PARTS: usize = 100_000;
 /// The largest message that is converted between JSON and protobuf on the async task instead of a blocking thread. This
 /// size takes well under a millisecond.
-const BRIEF: usize = 32 << 10;
+const MAX_INLINE_BYTES: usize = 32 << 10;
 /// The maximum number of large messages that are converted between JSON and protobuf concurrently. Each takes many
 /// times its size in memory.
-const AT_A_TIME: usize = 2;
+const MAX_CONCURRENT_CONVERSIONS: usize = 2;
 
 /// The options for serializing responses as JSON. Fields that are not `optional` are always written, as the console's
 /// pages expect.
@@ -121,16 +121,16 @@ pub(super) struct JsonTranscoder(Arc<Semaphore>);
 
 impl JsonTranscoder {
     pub(super) fn new() -> Self {
-        Self(Arc::new(Semaphore::new(AT_A_TIME)))
+        Self(Arc::new(Semaphore::new(MAX_CONCURRENT_CONVERSIONS)))
     }
 
     /// Runs `work` on a message of about `bytes` bytes, inline if it is small and otherwise on a blocking thread.
-    pub(super) async fn does<T: Send + 'static>(
+    pub(super) async fn run_conversion<T: Send + 'static>(
         &self,
         bytes: usize,
         work: impl FnOnce() -> Result<T, String> + Send + 'static,
     ) -> Result<T, String> {
-        if bytes <= BRIEF {
+        if bytes <= MAX_INLINE_BYTES {
             return work();
         }
         // The semaphore is never closed.

@@ -41,7 +41,7 @@ pub(crate) struct Console {
 impl Console {
     /// The HTTP routes for the console's pages and JSON API. Empty if the console is disabled.
     pub(crate) fn router(self) -> Router {
-        if self.rights.are_off() {
+        if self.rights.is_disabled() {
             return Router::new();
         }
         let console = Arc::new(self);

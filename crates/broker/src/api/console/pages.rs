@@ -23,7 +23,7 @@ struct ConsoleFile {
 enum CachePolicy {
     /// The file's name changes with its content, so it can be cached indefinitely.
     Forever,
-    AskEachTime,
+    Revalidate,
 }
 
 static FILES: &[ConsoleFile] = include!("../../../../../console/dist/files.rs");
@@ -55,7 +55,7 @@ fn response(path: &str, headers: &HeaderMap) -> Response {
     let file = &FILES[at];
     let caching = match file.caching {
         CachePolicy::Forever => "public, max-age=31536000, immutable",
-        CachePolicy::AskEachTime => "no-cache",
+        CachePolicy::Revalidate => "no-cache",
     };
     let headers_of_all = [
         (header::CONTENT_TYPE, HeaderValue::from_static(file.media_type)),

@@ -40,17 +40,17 @@ impl GrantedConsoleAccess {
 }
 
 /// Headers that mark a request as coming through a proxy.
-const OF_PROXIES: [&str; 3] = ["forwarded", "x-forwarded-for", "x-real-ip"];
+const PROXY_HEADERS: [&str; 3] = ["forwarded", "x-forwarded-for", "x-real-ip"];
 
 impl ConsoleRights {
-    pub(super) fn are_off(self) -> bool {
+    pub(super) fn is_disabled(self) -> bool {
         self.access == ConsoleAccess::Off
     }
 
     /// The console access level granted to a client with this address and these request headers.
     pub(super) fn of(self, address: IpAddr, headers: &HeaderMap) -> GrantedConsoleAccess {
         let here = address.to_canonical().is_loopback();
-        let for_another = OF_PROXIES.iter().any(|header| headers.contains_key(*header));
+        let for_another = PROXY_HEADERS.iter().any(|header| headers.contains_key(*header));
         match (self.access, self.validated) {
             (ConsoleAccess::Full, AuthorizationMode::Acls) => GrantedConsoleAccess::Full,
             (ConsoleAccess::Full, AuthorizationMode::Disabled) if here && !for_another => {

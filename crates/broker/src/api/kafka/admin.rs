@@ -9,11 +9,11 @@ use tokio::time::Instant;
 use crate::control_plane::controller_client::ControllerError;
 
 /// The maximum timeout of a controller call, whatever the client requests.
-const LONGEST: Duration = Duration::from_secs(300);
+const MAX_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The timeout for requests that have no timeout field. It is below the clients' default `request.timeout.ms` of 30
 /// seconds.
-pub(crate) const USUAL_TIMEOUT_MS: i32 = 20_000;
+pub(crate) const DEFAULT_REQUEST_TIMEOUT_MS: i32 = 20_000;
 
 /// The time that this broker waits beyond the timeout that it sends to the controller, so that the controller's own
 /// timeout error arrives first.
@@ -21,7 +21,7 @@ const MARGIN: Duration = Duration::from_millis(500);
 
 /// Returns the timeout in milliseconds to send to the controller, and the local deadline.
 pub(crate) fn deadline(timeout_ms: i32) -> (u32, Instant) {
-    let timeout = Duration::from_millis(timeout_ms.max(0) as u64).min(LONGEST);
+    let timeout = Duration::from_millis(timeout_ms.max(0) as u64).min(MAX_TIMEOUT);
     (timeout.as_millis() as u32, Instant::now() + timeout + MARGIN)
 }
 

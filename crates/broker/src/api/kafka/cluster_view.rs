@@ -107,7 +107,7 @@ pub(crate) fn addresses_of(
 
 /// The controller id reported to clients: this broker if it is live, otherwise any live broker. Every broker forwards
 /// admin requests to the real controller.
-pub(crate) fn stand_in_controller(
+pub(crate) fn advertised_controller_id(
     nodes: ClusterNodesView<'_>,
     listener: &str,
     me: BrokerId,

@@ -100,7 +100,7 @@ pub(crate) async fn serve(
     let (peer, log_limiter) = (info.peer, info.log_limiter.clone());
     match run(stream, broker, info, stop).await {
         Ok(()) => tracing::debug!(%peer, "connection closed by client"),
-        Err(DisconnectReason::Login(error @ (SaslLoginError::Left | SaslLoginError::Broke(_)))) => {
+        Err(DisconnectReason::Login(error @ (SaslLoginError::Disconnected | SaslLoginError::ConnectionFailed(_)))) => {
             tracing::debug!(%peer, %error, "connection closed");
         }
         Err(DisconnectReason::Frame(FrameError::Io(error)) | DisconnectReason::Write(error)) => {
@@ -178,7 +178,7 @@ async fn run(
             stale.check(&principal)?;
             let again = authenticator.as_mut();
             let again =
-                again.and_then(|authenticator| authenticator.begins_again(&next).then_some(authenticator));
+                again.and_then(|authenticator| authenticator.starts_reauthentication(&next).then_some(authenticator));
             match (next, again) {
                 (RequestOrUnsupportedApiVersions::Request(checked), Some(authenticator)) => {
                     let versions = |checked| response(&broker, &client, checked);
@@ -347,9 +347,9 @@ fn start(
 fn quota_policy(api: ApiKey, version: i16) -> QuotaViolationPolicy {
     match (api, version) {
         (ApiKey::CreateTopics, ..6) | (ApiKey::DeleteTopics, ..5) | (ApiKey::CreatePartitions, ..3) => {
-            QuotaViolationPolicy::Delayed
+            QuotaViolationPolicy::Delay
         }
-        _ => QuotaViolationPolicy::Refused,
+        _ => QuotaViolationPolicy::Reject,
     }
 }
 
@@ -362,7 +362,7 @@ async fn within_quotas(
     mut pending: ResponseFuture,
 ) -> Result<RequestOutcome, FatalRequestError> {
     let mut busy = Duration::ZERO;
-    let change_debt = quotas.change_debt(caller, responded.api);
+    let mutation_throttle_time = quotas.mutation_throttle_time(caller, responded.api);
     let response = poll_fn(|context| {
         let began = std::time::Instant::now();
         let polled = pending.as_mut().poll(context);
@@ -377,7 +377,7 @@ async fn within_quotas(
             request_bytes,
             response_bytes: response.as_ref().map(EncodedResponse::size),
             busy,
-            change_debt,
+            mutation_throttle_time,
         },
     );
     let response = response.map(|response| throttle::notify(responded, response, given));

@@ -42,13 +42,13 @@ const REJECTED: &str = "Authentication failed: the credentials are not valid.";
 pub(super) enum SaslLoginError {
     /// The client disconnected.
     #[error("the client disconnected before it had authenticated")]
-    Left,
+    Disconnected,
     /// The client failed to authenticate.
     #[error("login refused: {0}")]
-    Refused(#[from] LoginFailureReason),
+    Rejected(#[from] LoginFailureReason),
     /// The exchange timed out.
     #[error("the client did not authenticate within {0:?}")]
-    Late(Duration),
+    TimedOut(Duration),
     /// The client sent an invalid frame.
     #[error(transparent)]
     Frame(#[from] super::frame::FrameError),
@@ -57,7 +57,7 @@ pub(super) enum SaslLoginError {
     Request(#[from] FatalRequestError),
     /// The connection broke.
     #[error("the connection failed during authentication: {0}")]
-    Broke(#[from] std::io::Error),
+    ConnectionFailed(#[from] std::io::Error),
 }
 
 /// Runs a connection's initial authentication and any re-authentication.
@@ -127,8 +127,8 @@ impl SaslAuthenticator {
     }
 
     /// Whether this request starts re-authentication. Otherwise it is handled as a normal request.
-    pub(super) fn begins_again(&mut self, request: &RequestOrUnsupportedApiVersions) -> bool {
-        request.is(ApiKey::SaslHandshake) && self.login.may_begin_again(std::time::Instant::now())
+    pub(super) fn starts_reauthentication(&mut self, request: &RequestOrUnsupportedApiVersions) -> bool {
+        request.is(ApiKey::SaslHandshake) && self.login.try_begin_reauthentication(std::time::Instant::now())
     }
 
     /// Runs the SASL exchange and returns the principal. `first` is a request that was already read, and `versions`
@@ -144,12 +144,12 @@ impl SaslAuthenticator {
         V: Future<Output = Result<Option<EncodedResponse>, FatalRequestError>>,
     {
         let timeout = TIMEOUT.min(self.idle);
-        let talk = self.talk(first, frames, versions);
-        let talked = timeout_at(Instant::now() + timeout, talk).await;
-        let talked = talked.unwrap_or(Err(SaslLoginError::Late(timeout)));
+        let run_exchange = self.run_exchange(first, frames, versions);
+        let talked = timeout_at(Instant::now() + timeout, run_exchange).await;
+        let talked = talked.unwrap_or(Err(SaslLoginError::TimedOut(timeout)));
         let outcome = match &talked {
             Ok(_) => "succeeded",
-            Err(SaslLoginError::Left | SaslLoginError::Broke(_)) => "abandoned",
+            Err(SaslLoginError::Disconnected | SaslLoginError::ConnectionFailed(_)) => "abandoned",
             Err(_) => "failed",
         };
         metrics::counter!(metric_names::LOGINS, "outcome" => outcome).increment(1);
@@ -157,7 +157,7 @@ impl SaslAuthenticator {
         talked
     }
 
-    async fn talk<S, V>(
+    async fn run_exchange<S, V>(
         &mut self,
         first: Option<ValidatedRequestFrame>,
         frames: &mut FrameReader<S>,
@@ -178,7 +178,7 @@ impl SaslAuthenticator {
                         SaslFraming::Requests => FrameSizeLimits::logins(largest),
                         SaslFraming::Bare => FrameSizeLimits::tokens(largest),
                     });
-                    let frame = frames.next().await.ok_or(SaslLoginError::Left)??.bytes;
+                    let frame = frames.next().await.ok_or(SaslLoginError::Disconnected)??.bytes;
                     metrics::counter!(metric_names::BYTES_IN).increment(frame.len() as u64 + 4);
                     LoginMessage::frame(frame, framing)?
                 }
@@ -223,7 +223,7 @@ impl SaslAuthenticator {
     /// Advances the SASL state machine, resolving any credential lookups that it requests.
     async fn step(&mut self, message: LoginRequest<'_>) -> Result<LoginAction, LoginFailureReason> {
         let mut step = self.login.on_message(message, std::time::Instant::now())?;
-        while let LoginAction::Ask(question) = step {
+        while let LoginAction::LookUp(question) = step {
             let finding = self.verifier.resolve_lookup(question).await;
             step = self.login.learn(finding, std::time::Instant::now())?;
         }
@@ -296,7 +296,7 @@ impl LoginMessage {
         step: &Result<LoginAction, LoginFailureReason>,
     ) -> Result<Option<EncodedResponse>, EncodeError> {
         let (token, lifetime) = match step {
-            Ok(LoginAction::Say(message)) => (&message[..], None),
+            Ok(LoginAction::SendChallenge(message)) => (&message[..], None),
             Ok(LoginAction::Done { last, lifetime, .. }) => (&last[..], *lifetime),
             _ => (&[][..], None),
         };
@@ -352,7 +352,7 @@ fn code(step: &Result<LoginAction, LoginFailureReason>) -> i16 {
     let code = match step {
         Ok(_) => return 0,
         Err(LoginFailureReason::Mechanism(_)) => ErrorCode::UnsupportedSaslMechanism,
-        Err(LoginFailureReason::OutOfTurn(_)) => ErrorCode::IllegalSaslState,
+        Err(LoginFailureReason::UnexpectedRequest(_)) => ErrorCode::IllegalSaslState,
         Err(_) => ErrorCode::SaslAuthenticationFailed,
     };
     code.code()

@@ -41,7 +41,7 @@ pub(super) fn notify(
     if responded.api == ApiKey::Produce {
         return notify_producer(responded, response, wait_ms);
     }
-    let Some(at) = place(responded.api, responded.version) else {
+    let Some(at) = throttle_time_position(responded.api, responded.version) else {
         return Ok(response);
     };
     let mut response = response;
@@ -85,7 +85,7 @@ fn notify_producer(
 
 /// The byte position of `throttle_time_ms` in a response. `None` if the field is absent or has no fixed position; the
 /// client is then throttled without being told.
-fn place(api: ApiKey, version: i16) -> Option<usize> {
+fn throttle_time_position(api: ApiKey, version: i16) -> Option<usize> {
     let (since, at) = match api {
         ApiKey::Produce
         | ApiKey::ApiVersions

@@ -13,7 +13,7 @@ use crate::partitions::validation::BatchValidator;
 const BATCH_BYTES: usize = 1 << 20;
 /// The largest batch that is compressed on the async task instead of a blocking thread. This size takes well under a
 /// millisecond.
-const BRIEF: usize = 16 << 10;
+const MAX_INLINE_BYTES: usize = 16 << 10;
 
 /// A record that has been assigned to a partition.
 #[derive(Debug)]
@@ -101,7 +101,7 @@ pub(super) async fn compress(
     if codec == Compression::None {
         return Ok(batch);
     }
-    let brief = batch.len() <= BRIEF;
+    let brief = batch.len() <= MAX_INLINE_BYTES;
     let work = move || recompress(&batch, &batch[HEADER_LEN..], codec, usize::MAX);
     let compressed = if brief {
         work()

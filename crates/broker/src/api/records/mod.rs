@@ -147,7 +147,7 @@ impl RecordsService {
             .write(&service, writing(request, deadline)?, &mut producer)
             .await?;
         if let Some(producer) = producer {
-            self.producers.give_back(producer);
+            self.producers.return_to_pool(producer);
         }
         let mut errors = records.iter().filter_map(|record| record.error.as_ref());
         if let Some(first) = errors.next() {

@@ -20,7 +20,7 @@ use crate::service::CallerScopedBrokerService;
 /// The number of bytes of produce requests that a stream buffers before it applies backpressure to the client.
 const ROUND_BYTES: usize = 4 << 20;
 /// How long a broker that is shutting down waits for the acknowledgement of a produce stream's write in progress.
-const LAST_ROUND: Duration = Duration::from_secs(2);
+const SHUTDOWN_ACK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Consecutive requests of a produce stream that have the same topic and options, and are written together.
 #[derive(Debug)]
@@ -130,7 +130,7 @@ impl RecordsService {
                     }
                 }
                 message = messages.message(), if takes => {
-                    match message.and_then(|message| message.map(weighed).transpose()) {
+                    match message.and_then(|message| message.map(validate_and_measure).transpose()) {
                         Ok(Some((request, bytes))) => {
                             let deadline = deadline::of_attempt(request.timeout_ms, of_client);
                             let admitted = within_quota(&service, request.encoded_len(), deadline);
@@ -145,13 +145,13 @@ impl RecordsService {
                 }
                 () = self.stop.cancelled(), if ending.is_none() => {
                     ending = Some(Status::unavailable("the broker is shutting down"));
-                    timeout = Some(Instant::now() + LAST_ROUND);
+                    timeout = Some(Instant::now() + SHUTDOWN_ACK_TIMEOUT);
                 }
                 () = over => {}
             }
         }
         if let Some(producer) = producer {
-            self.producers.give_back(producer);
+            self.producers.return_to_pool(producer);
         }
         Ok(ProduceManyResponse {
             records: summary.progress.records,
@@ -183,7 +183,7 @@ impl RecordsService {
 }
 
 /// Checks a message's limits and returns it with its size in memory.
-fn weighed(request: ProduceRequest) -> Result<(ProduceRequest, usize), Status> {
+fn validate_and_measure(request: ProduceRequest) -> Result<(ProduceRequest, usize), Status> {
     let bytes = check(&request)?;
     Ok((request, bytes))
 }

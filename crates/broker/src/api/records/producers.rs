@@ -18,7 +18,7 @@ use crate::control_plane::producer_ids::ProducerIdAllocator;
 /// The delay before retrying a request to the controller for a block of producer ids.
 const PAUSE: Duration = Duration::from_millis(100);
 /// The maximum number of idle producers in the pool.
-const KEPT: usize = 256;
+const MAX_IDLE_PRODUCERS: usize = 256;
 /// The maximum number of partitions that a producer may have written to and still be returned to the pool.
 const PARTITIONS: usize = 1000;
 /// The idle time after which a pooled producer is dropped, because leaders expire producer state
@@ -79,10 +79,10 @@ impl IdempotentProducerPool {
     }
 
     /// Returns a producer to the pool. All of its batches must have been acknowledged.
-    pub(super) fn give_back(&self, mut producer: PooledProducer) {
+    pub(super) fn return_to_pool(&self, mut producer: PooledProducer) {
         producer.used = Instant::now();
         let mut idle = self.idle.lock();
-        if producer.next.len() <= PARTITIONS && idle.len() < KEPT {
+        if producer.next.len() <= PARTITIONS && idle.len() < MAX_IDLE_PRODUCERS {
             idle.push(producer);
         }
     }

@@ -60,7 +60,7 @@ impl RecordsService {
         let _room = self.room(batch.len(), deadline).await?;
         let appended = append_once(&service, grant, tp, batch, deadline).await?;
         producer.reached(tp, sequence.after(1));
-        self.producers.give_back(producer);
+        self.producers.return_to_pool(producer);
         Ok(ResendResponse {
             partition: partition.get(),
             offset: appended.base_offset.get(),

@@ -69,20 +69,20 @@ impl From<MetadataReadBarrierTimeout> for Status {
 
 /// Extracts the Kafka error from a status, if it has one.
 pub(crate) fn kafka_error_of(status: &Status) -> Option<KafkaError> {
-    let told = RpcStatus::decode(status.details()).ok()?;
+    let rpc_status = RpcStatus::decode(status.details()).ok()?;
     let name = RpcStatusDetail::of("KafkaError", &()).type_url;
-    let detail = told.details.into_iter().find(|detail| detail.type_url == name)?;
+    let detail = rpc_status.details.into_iter().find(|detail| detail.type_url == name)?;
     KafkaError::decode(detail.value).ok()
 }
 
 /// Adds `message` to the status details. `name` is its type name in `proto/ottla/v1`.
 pub(super) fn and(status: &Status, name: &str, message: &impl Message) -> Status {
     // Existing details come from this function. Undecodable ones are replaced.
-    let mut told = RpcStatus::decode(status.details()).unwrap_or_default();
-    told.code = status.code() as i32;
-    status.message().clone_into(&mut told.message);
-    told.details.push(RpcStatusDetail::of(name, message));
-    Status::with_details(status.code(), status.message(), told.encode_to_vec().into())
+    let mut rpc_status = RpcStatus::decode(status.details()).unwrap_or_default();
+    rpc_status.code = status.code() as i32;
+    status.message().clone_into(&mut rpc_status.message);
+    rpc_status.details.push(RpcStatusDetail::of(name, message));
+    Status::with_details(status.code(), status.message(), rpc_status.encode_to_vec().into())
 }
 
 /// The gRPC status code for a Kafka error.
@@ -137,13 +137,13 @@ mod tests {
         let status = refused(ErrorCode::NotEnoughReplicas, "one is down");
         assert_eq!(status.code(), Code::Unavailable);
         assert_eq!(status.message(), "NOT_ENOUGH_REPLICAS: one is down");
-        let told = RpcStatus::decode(status.details()).expect("google.rpc.Status");
-        assert_eq!(told.code, 14);
+        let rpc_status = RpcStatus::decode(status.details()).expect("google.rpc.Status");
+        assert_eq!(rpc_status.code, 14);
         assert_eq!(
-            told.details[0].type_url,
+            rpc_status.details[0].type_url,
             "type.googleapis.com/ottla.v1.KafkaError"
         );
-        let error = KafkaError::decode(told.details[0].value.clone()).expect("a KafkaError");
+        let error = KafkaError::decode(rpc_status.details[0].value.clone()).expect("a KafkaError");
         assert_eq!((error.code, error.message.as_str()), (19, "one is down"));
         assert_eq!(kafka_error_of(&status), Some(error));
         assert_eq!(kafka_error_of(&Status::unavailable("")), None);

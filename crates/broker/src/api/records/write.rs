@@ -256,11 +256,11 @@ async fn write_batch(
                 }
             }
         };
-        may_be_written |= attempted && leaves_open(rejection.error);
+        may_be_written |= attempted && may_have_been_written(rejection.error);
         let gives_up = !rejection.error.is_retriable() || (batch_options.acks == Acks::None && attempted);
         if gives_up || Instant::now() + PAUSE >= batch_options.deadline {
             return Err(if may_be_written {
-                in_doubt(rejection)
+                unknown_outcome_error(rejection)
             } else {
                 rejection
             });
@@ -273,7 +273,7 @@ async fn write_batch(
 
 /// Whether the batch may still have been written after this error. A former leader can return `NOT_LEADER_OR_FOLLOWER`
 /// after it has appended.
-fn leaves_open(error: ErrorCode) -> bool {
+fn may_have_been_written(error: ErrorCode) -> bool {
     matches!(
         error,
         ErrorCode::NetworkException
@@ -284,7 +284,7 @@ fn leaves_open(error: ErrorCode) -> bool {
 }
 
 /// The error for a batch that failed but may have been written.
-fn in_doubt(last: AppendError) -> AppendError {
+fn unknown_outcome_error(last: AppendError) -> AppendError {
     match last.error {
         ErrorCode::RequestTimedOut | ErrorCode::NotEnoughReplicasAfterAppend => last,
         other => AppendError::new(
@@ -420,12 +420,12 @@ mod tests {
 
     #[test]
     fn a_batch_that_may_be_written_is_never_said_not_to_be() {
-        let told = in_doubt(AppendError::new(ErrorCode::NotEnoughReplicas, "one is down"));
+        let told = unknown_outcome_error(AppendError::new(ErrorCode::NotEnoughReplicas, "one is down"));
         assert_eq!(told.error, ErrorCode::RequestTimedOut);
         assert!(told.message.contains("one is down"), "{}", told.message);
-        let told = in_doubt(AppendError::new(ErrorCode::NotEnoughReplicasAfterAppend, "late"));
+        let told = unknown_outcome_error(AppendError::new(ErrorCode::NotEnoughReplicasAfterAppend, "late"));
         assert_eq!(told.error, ErrorCode::NotEnoughReplicasAfterAppend);
-        assert!(leaves_open(ErrorCode::NetworkException));
-        assert!(!leaves_open(ErrorCode::NotEnoughReplicas));
+        assert!(may_have_been_written(ErrorCode::NetworkException));
+        assert!(!may_have_been_written(ErrorCode::NotEnoughReplicas));
     }
 }

@@ -8,12 +8,12 @@ const UNKNOWN: u64 = 2 << 30;
 
 /// The upper limit of the default memory budget for client requests and responses. A larger budget gains little,
 /// because reading records for stalled clients slows down the other clients.
-const ENOUGH: u64 = 512 << 20;
+const MAX_DEFAULT_BUDGET: u64 = 512 << 20;
 
 /// The default memory budget for client requests and responses, in bytes: a quarter of the available memory, but at
-/// most [`ENOUGH`].
+/// most [`MAX_DEFAULT_BUDGET`].
 pub(crate) fn usual() -> usize {
-    (usable() / 4).min(ENOUGH) as usize
+    (usable() / 4).min(MAX_DEFAULT_BUDGET) as usize
 }
 
 fn usable() -> u64 {

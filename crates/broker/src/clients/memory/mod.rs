@@ -24,7 +24,7 @@ pub(crate) const PAGE: usize = 64 << 10;
 pub(crate) const SMALLEST_RESPONSE: usize = 1 << 20;
 
 /// How long a fetch waits for memory for its response before it responds without records.
-const TURN: Duration = Duration::from_secs(5);
+const RESPONSE_MEMORY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a client may stall while it reads a large response or sends a large request, depending on free memory. An
 /// entry `(n, timeout)` applies if at least 1/n of the client memory budget is free.
@@ -34,7 +34,7 @@ const STALL_TIMEOUTS: [(usize, Duration); 3] = [
     (usize::MAX, Duration::from_secs(1)),
 ];
 
-const MEASURED_EVERY: Duration = Duration::from_secs(5);
+const MEASUREMENT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The memory budget that a broker's clients share. Clones share the budget.
 #[derive(Clone, Debug)]
@@ -68,7 +68,7 @@ impl ClientMemoryPool {
     /// Exports the reserved bytes as a metric until `stop`.
     pub(crate) async fn measure(self, stop: CancellationToken) {
         let show = async {
-            let mut ticks = interval(MEASURED_EVERY);
+            let mut ticks = interval(MEASUREMENT_INTERVAL);
             loop {
                 ticks.tick().await;
                 metrics::gauge!(metric_names::CLIENT_MEMORY).set(self.held() as f64);
@@ -110,8 +110,8 @@ impl ClientMemoryPool {
     }
 
     /// Waits to reserve memory for a response. Returns `None` on timeout.
-    pub(crate) async fn turn_to_read(&self, bytes: usize) -> Option<MemoryReservation> {
-        timeout(TURN, self.take(bytes)).await.ok()
+    pub(crate) async fn reserve_for_response(&self, bytes: usize) -> Option<MemoryReservation> {
+        timeout(RESPONSE_MEMORY_TIMEOUT, self.take(bytes)).await.ok()
     }
 
     /// Converts `bytes` to the number of accounting pages to reserve. Returns `None` for less than one page, which is
@@ -228,7 +228,7 @@ mod tests {
         let next = tokio::spawn(memory.clone().for_request(2 * MIB));
         assert!(memory.try_to_read(MIB).is_none());
         assert!(
-            memory.turn_to_read(MIB).await.is_none(),
+            memory.reserve_for_response(MIB).await.is_none(),
             "not before others are done"
         );
         assert!(memory.try_to_read(PAGE - 1).is_some(), "small ones are free");

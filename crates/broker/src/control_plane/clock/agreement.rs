@@ -7,7 +7,7 @@ pub(crate) const EARLIEST_MS: i64 = 1_735_689_600_000;
 
 /// The tolerance for clock jumps. If the cluster's majority time advances between two controller responses by this much
 /// more than the locally elapsed time, the clocks are considered to have jumped.
-const LEAP_MS: i64 = 60_000;
+const CLOCK_JUMP_TOLERANCE_MS: i64 = 60_000;
 
 /// An estimate of the cluster time (the time that a majority of the nodes' clocks have reached), based on the
 /// controller's last report. It keeps a wrong clock from deleting data early.
@@ -59,9 +59,9 @@ impl ClusterTimeEstimate {
             return;
         }
         let trusted_ms = match self.trusted_ms(moment) {
-            Some(passed) if cluster_ms > passed.saturating_add(LEAP_MS) => {
+            Some(passed) if cluster_ms > passed.saturating_add(CLOCK_JUMP_TOLERANCE_MS) => {
                 let own = later(self.started_ms, moment);
-                let own_was_there = own.abs_diff(cluster_ms) <= LEAP_MS.unsigned_abs();
+                let own_was_there = own.abs_diff(cluster_ms) <= CLOCK_JUMP_TOLERANCE_MS.unsigned_abs();
                 if own_was_there { cluster_ms } else { passed }
             }
             Some(_) | None => cluster_ms,

@@ -18,7 +18,7 @@ use crate::metric_names;
 use agreement::ClusterTimeEstimate;
 
 /// The clock skew above which a warning is logged. Clocks synchronized by NTP differ by far less.
-const NOTABLE_MS: i64 = 5_000;
+const CLOCK_SKEW_WARNING_MS: i64 = 5_000;
 /// How long the broker may go without learning the cluster's majority time from the controller before it logs a
 /// warning.
 const UNKNOWN_TIME_TIMEOUT: Duration = Duration::from_secs(60);
@@ -86,7 +86,7 @@ impl ClusterClock {
         };
         let ahead_ms = wall_ms.saturating_sub(cluster_ms);
         metrics::gauge!(metric_names::CLOCK_AHEAD).set(ahead_ms as f64 / 1000.0);
-        if ahead_ms.abs() > NOTABLE_MS {
+        if ahead_ms.abs() > CLOCK_SKEW_WARNING_MS {
             if self.may_log() {
                 let (this_machine, cluster) = (date(wall_ms), date(cluster_ms));
                 warn!(
@@ -95,7 +95,7 @@ impl ClusterClock {
                     consequence(wall_ms, ahead_ms)
                 );
             }
-        } else if cluster_ms.saturating_sub(trusted_ms) > NOTABLE_MS {
+        } else if cluster_ms.saturating_sub(trusted_ms) > CLOCK_SKEW_WARNING_MS {
             if self.may_log() {
                 let (cluster, trusted) = (date(cluster_ms), date(trusted_ms));
                 warn!(

@@ -79,7 +79,7 @@ impl ControllerClient {
         let reply = self.call(
             request,
             deadline,
-            RetrySafety::Harmless,
+            RetrySafety::Idempotent,
             WaitForLocalMetadataPolicy::Response,
             async |mut rpc, request| rpc.alter_configs(request).await.map(tonic::Response::into_inner),
         );

@@ -17,10 +17,10 @@ pub enum ControllerError {
     /// The controller applied the request, but the result did not reach this broker's metadata in time.
     #[error("the request was applied by the controller, but this broker has not seen the result yet in its own \
         metadata")]
-    NotSeenYet,
+    NotYetVisible,
     /// The controller rejected the whole request.
     #[error("{message}")]
-    Refused {
+    Rejected {
         /// The Kafka error code.
         code: ErrorCode,
         /// The controller's error message.
@@ -35,8 +35,8 @@ impl ControllerError {
     /// Returns the error code for a Kafka client.
     pub fn code(&self) -> ErrorCode {
         match self {
-            Self::Unreachable(_) | Self::OutcomeUnknown(_) | Self::NotSeenYet => ErrorCode::RequestTimedOut,
-            Self::Refused { code, .. } => *code,
+            Self::Unreachable(_) | Self::OutcomeUnknown(_) | Self::NotYetVisible => ErrorCode::RequestTimedOut,
+            Self::Rejected { code, .. } => *code,
             Self::Malformed(_) => ErrorCode::UnknownServerError,
         }
     }

@@ -28,7 +28,7 @@ use crate::control_plane::identity::NodeIdentity;
 /// The timeout for probing one voter.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(300);
 /// After one voter names an active controller, how long to wait for others to report a later epoch.
-const PROBE_SETTLE: Duration = Duration::from_millis(50);
+const PROBE_GRACE_PERIOD: Duration = Duration::from_millis(50);
 /// The timeout for connecting to a controller.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The minimum interval between warnings that a controller rejects this node.
@@ -73,7 +73,7 @@ pub enum LocateControllerError {
     },
     /// A majority of the voters rejects this node, so no quorum can accept it.
     #[error("a majority of the controllers reject this node; controller {voter}: {reason}")]
-    Refused {
+    Rejected {
         /// The id and address of one rejecting voter.
         voter: String,
         /// The voter's error message.
@@ -138,11 +138,11 @@ impl LocatorInner {
 impl ControllerLocator {
     /// Creates a locator for the voters in `controller.quorum.voters`.
     pub fn new(identity: Arc<NodeIdentity>, voters: Vec<ControllerVoter>) -> Self {
-        Self::with_notes(identity, voters, Arc::default())
+        Self::with_voter_cache(identity, voters, Arc::default())
     }
 
     /// Creates a locator for the configured voters and the voters cached on disk (`notes`).
-    pub fn with_notes(
+    pub fn with_voter_cache(
         identity: Arc<NodeIdentity>,
         voters: Vec<ControllerVoter>,
         notes: Arc<VoterCache>,
@@ -176,10 +176,10 @@ impl ControllerLocator {
     }
 
     /// Updates the voter set from the quorum's report.
-    pub fn learn_voters(&self, told: &[QuorumVoter]) {
-        let voters = VoterAddress::of(told);
+    pub fn learn_voters(&self, reported: &[QuorumVoter]) {
+        let voters = VoterAddress::of(reported);
         let notes = Arc::clone(&self.inner.notes);
-        if !voters.is_empty() && notes.take_on(voters) {
+        if !voters.is_empty() && notes.replace_voters(voters) {
             // Write in the background, because the disk may be slow.
             tokio::task::spawn_blocking(move || notes.write());
         }
@@ -298,7 +298,7 @@ impl ControllerLocator {
                         self.learn(active);
                         if !found {
                             found = true;
-                            until = until.min(Instant::now() + PROBE_SETTLE);
+                            until = until.min(Instant::now() + PROBE_GRACE_PERIOD);
                         }
                     }
                 }
@@ -316,7 +316,7 @@ impl ControllerLocator {
         }
         match self.known_active() {
             Some(active) => Ok(active),
-            None => Err(verdict(responded, voters.len(), rejections)),
+            None => Err(no_controller_error(responded, voters.len(), rejections)),
         }
     }
 
@@ -361,7 +361,7 @@ impl ControllerLocator {
 }
 
 /// Builds the error for the case that probing all voters found no active controller.
-fn verdict(
+fn no_controller_error(
     responded: usize,
     voters: usize,
     mut rejections: Vec<RejectionByController>,
@@ -370,7 +370,7 @@ fn verdict(
     let refused = (!rejections.is_empty()).then(|| rejections.swap_remove(0));
     match refused {
         Some(RejectionByController { voter, reason }) if is_majority => {
-            LocateControllerError::Refused { voter, reason }
+            LocateControllerError::Rejected { voter, reason }
         }
         refused => LocateControllerError::NoneActive {
             responded,
@@ -421,23 +421,23 @@ mod tests {
             (4, 2, false),
             (5, 3, true),
         ] {
-            let error = verdict(0, voters, rejections(refused));
+            let error = no_controller_error(0, voters, rejections(refused));
             assert_eq!(
-                matches!(error, LocateControllerError::Refused { .. }),
+                matches!(error, LocateControllerError::Rejected { .. }),
                 is_final,
                 "{refused} of {voters}"
             );
             assert!(error.to_string().contains("another cluster"), "{error}");
         }
-        assert!(!verdict(1, 3, Vec::new()).to_string().contains("refuse"));
+        assert!(!no_controller_error(1, 3, Vec::new()).to_string().contains("refuse"));
     }
 
     #[test]
     fn a_controller_is_where_it_responded_itself() {
         let identity = NodeIdentity::new(BrokerId(1), DirectoryId::random(), IncarnationId::random(), None);
         let locator = ControllerLocator::new(Arc::new(identity), vec![voter(101), voter(102)]);
-        let active = |told: &ControllerAddress| {
-            locator.learn(told);
+        let active = |reported: &ControllerAddress| {
+            locator.learn(reported);
             locator.known_active().expect("somebody is active")
         };
         // The other voters still report the original address.
@@ -465,12 +465,12 @@ mod tests {
     async fn who_votes_now_is_asked_beside_whom_the_configuration_names() {
         let identity = NodeIdentity::new(BrokerId(1), DirectoryId::random(), IncarnationId::random(), None);
         let locator = ControllerLocator::new(Arc::new(identity), vec![voter(101), voter(102)]);
-        let told = [(102, "file:102"), (104, "told:104")].map(|(node_id, address)| QuorumVoter {
+        let reported = [(102, "file:102"), (104, "told:104")].map(|(node_id, address)| QuorumVoter {
             node_id,
             address: address.to_owned(),
             ..QuorumVoter::default()
         });
-        locator.learn_voters(&told);
+        locator.learn_voters(&reported);
         locator.learn_voters(&[]);
         let requested: Vec<_> = locator.voters().into_iter().map(|voter| voter.address).collect();
         assert_eq!(requested, ["file:102", "told:104", "file:101"]);

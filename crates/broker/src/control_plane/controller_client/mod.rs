@@ -49,7 +49,7 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_millis(200);
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum RetrySafety {
     /// The request is idempotent.
-    Harmless,
+    Idempotent,
     /// The request is not idempotent.
     Never,
 }
@@ -123,36 +123,36 @@ calls! {
     /// partitions that it already changed.
     recover_partitions(RecoverPartitionsRequest) -> RecoverPartitionsReply, Never, OwnImage;
     /// Starts or cancels reassignments. One that is already running is not started again.
-    alter_partition_reassignments(AlterPartitionReassignmentsRequest) -> AlterPartitionReassignmentsReply, Harmless, OwnImage;
+    alter_partition_reassignments(AlterPartitionReassignmentsRequest) -> AlterPartitionReassignmentsReply, Idempotent, OwnImage;
     /// Proposes ISR changes. This is a compare-and-set, so a duplicate has no effect.
-    alter_partitions(AlterPartitionsRequest) -> AlterPartitionsReply, Harmless, Response;
+    alter_partitions(AlterPartitionsRequest) -> AlterPartitionsReply, Idempotent, Response;
     /// Reports which log directories hold which replicas. Idempotent.
-    assign_directories(AssignDirectoriesRequest) -> AssignDirectoriesReply, Harmless, Response;
+    assign_directories(AssignDirectoriesRequest) -> AssignDirectoriesReply, Idempotent, Response;
     /// Allocates a block of producer ids. A block whose response was lost is never used.
-    allocate_producer_ids(AllocateProducerIdsRequest) -> AllocateProducerIdsReply, Harmless, Response;
+    allocate_producer_ids(AllocateProducerIdsRequest) -> AllocateProducerIdsReply, Idempotent, Response;
     /// Starts or stops draining a broker, which moves all its replicas to other brokers. Idempotent.
-    drain_broker(DrainBrokerRequest) -> DrainBrokerReply, Harmless, OwnImage;
+    drain_broker(DrainBrokerRequest) -> DrainBrokerReply, Idempotent, OwnImage;
     /// Describes the reassignments that the controller makes automatically to replace lost replicas, drain brokers and
     /// balance load. Read-only.
-    describe_balance(DescribeBalanceRequest) -> DescribeBalanceReply, Harmless, Response;
+    describe_balance(DescribeBalanceRequest) -> DescribeBalanceReply, Idempotent, Response;
     /// Removes the registration of a broker that will not return.
     unregister_broker(UnregisterBrokerRequest) -> UnregisterBrokerReply, Never, OwnImage;
     /// Finalizes feature levels. Idempotent.
-    update_features(UpdateFeaturesRequest) -> UpdateFeaturesReply, Harmless, OwnImage;
+    update_features(UpdateFeaturesRequest) -> UpdateFeaturesReply, Idempotent, OwnImage;
     /// Adds ACLs. Idempotent.
-    create_acls(CreateAclsRequest) -> CreateAclsReply, Harmless, OwnImage;
+    create_acls(CreateAclsRequest) -> CreateAclsReply, Idempotent, OwnImage;
     /// Removes ACLs. It is not retried, because a second response would not list the removed ACLs.
     delete_acls(DeleteAclsRequest) -> DeleteAclsReply, Never, OwnImage;
     /// Sets and removes users' credentials.
     alter_scram_credentials(AlterScramCredentialsRequest) -> AlterScramCredentialsReply, Never, OwnImage;
     /// Sets and removes quotas. Idempotent.
-    alter_client_quotas(AlterClientQuotasRequest) -> AlterClientQuotasReply, Harmless, OwnImage;
+    alter_client_quotas(AlterClientQuotasRequest) -> AlterClientQuotasReply, Idempotent, OwnImage;
     /// Adds a controller to the quorum. Idempotent.
-    add_voter(AddVoterRequest) -> AddVoterReply, Harmless, Response;
+    add_voter(AddVoterRequest) -> AddVoterReply, Idempotent, Response;
     /// Removes a controller from the quorum. It is not retried, because a second attempt would report an unknown voter.
     remove_voter(RemoveVoterRequest) -> RemoveVoterReply, Never, Response;
     /// Describes the quorum. Read-only.
-    describe_quorum(DescribeQuorumRequest) -> DescribeQuorumReply, Harmless, Response;
+    describe_quorum(DescribeQuorumRequest) -> DescribeQuorumReply, Idempotent, Response;
 }
 
 impl ControllerResponse for PrepareShutdownReply {
@@ -172,7 +172,7 @@ impl ControllerClient {
         self.call(
             request,
             deadline,
-            RetrySafety::Harmless,
+            RetrySafety::Idempotent,
             WaitForLocalMetadataPolicy::Response,
             async |mut rpc, request| match rpc.prepare_shutdown(request).await {
                 Err(status) if status.code() == tonic::Code::Unimplemented => Ok(PrepareShutdownReply {
@@ -252,11 +252,11 @@ impl ControllerClient {
                         if visibility == WaitForLocalMetadataPolicy::OwnImage
                             && self.images.wait_for_offset(offset, deadline).await.is_err()
                         {
-                            return Err(ControllerError::NotSeenYet);
+                            return Err(ControllerError::NotYetVisible);
                         }
                         return Ok(reply);
                     }
-                    RetryDecision::AskAgain => {
+                    RetryDecision::Retry => {
                         why = format!("controller {} is no longer active", active.id);
                         rest(&mut pause, deadline).await;
                     }
@@ -287,9 +287,9 @@ impl ControllerClient {
                 if let Some(active) = &header.active {
                     self.locator.learn(active);
                 }
-                Ok(RetryDecision::AskAgain)
+                Ok(RetryDecision::Retry)
             }
-            code => Err(ControllerError::Refused {
+            code => Err(ControllerError::Rejected {
                 code,
                 message: error.message,
             }),
@@ -299,7 +299,7 @@ impl ControllerClient {
 
 enum RetryDecision {
     Done(Offset),
-    AskAgain,
+    Retry,
 }
 
 /// Whether the connection attempt failed, so that the controller never saw the request.

@@ -29,12 +29,12 @@ pub struct VoterAddress {
 
 impl VoterAddress {
     /// Converts the voters that the controller quorum reported, skipping any without a valid address.
-    pub(crate) fn of(told: &[QuorumVoter]) -> Vec<Self> {
-        let told = told.iter().map(|voter| Self {
+    pub(crate) fn of(reported: &[QuorumVoter]) -> Vec<Self> {
+        let reported = reported.iter().map(|voter| Self {
             id: BrokerId(voter.node_id),
             address: voter.address.clone(),
         });
-        told.filter(|voter| voter.address.contains(':') && !voter.address.contains(['\n', '@']))
+        reported.filter(|voter| voter.address.contains(':') && !voter.address.contains(['\n', '@']))
             .collect()
     }
 }
@@ -74,7 +74,7 @@ impl VoterCache {
     }
 
     /// Replaces the voters in memory. Returns whether they changed and need to be written.
-    pub fn take_on(&self, voters: Vec<VoterAddress>) -> bool {
+    pub fn replace_voters(&self, voters: Vec<VoterAddress>) -> bool {
         let mut noted = self.noted.lock();
         let are_others = *noted != voters;
         *noted = voters;
@@ -121,14 +121,14 @@ mod tests {
         let paths = dirs.each_ref().map(|dir| dir.path().to_owned());
         let notes = VoterCache::read(&paths);
         assert_eq!(notes.latest(), []);
-        let told = |node_id, address: &str| QuorumVoter {
+        let reported = |node_id, address: &str| QuorumVoter {
             node_id,
             address: address.to_owned(),
             ..QuorumVoter::default()
         };
-        let voters = VoterAddress::of(&[told(101, "[::1]:1"), told(102, ""), told(103, "h:3")]);
+        let voters = VoterAddress::of(&[reported(101, "[::1]:1"), reported(102, ""), reported(103, "h:3")]);
         assert_eq!(voters.len(), 2, "one is nowhere to be found");
-        assert!(notes.take_on(voters.clone()) && !notes.take_on(voters.clone()));
+        assert!(notes.replace_voters(voters.clone()) && !notes.replace_voters(voters.clone()));
         notes.write();
         assert_eq!(VoterCache::read(&paths).latest(), voters);
 

@@ -47,7 +47,7 @@ const REJECTED_PAUSE: Duration = Duration::from_secs(1);
 /// How often the broker logs why it refuses to follow a controller quorum whose metadata log differs from its own.
 const LOG_REJECTION_EVERY: Duration = Duration::from_secs(30);
 /// How long a broker that is shutting down looks for a controller.
-const LEAVE_WITHOUT_SESSION: Duration = Duration::from_secs(1);
+const SHUTDOWN_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A handle to a running broker's session with the active controller.
 #[derive(Debug)]
@@ -81,8 +81,8 @@ impl SessionHandle {
                 if may_shut_down {
                     return true;
                 }
-                let patience = if registered { bound } else { LEAVE_WITHOUT_SESSION };
-                match timeout(patience, status.changed()).await {
+                let wait_limit = if registered { bound } else { SHUTDOWN_CONNECT_TIMEOUT };
+                match timeout(wait_limit, status.changed()).await {
                     Ok(Ok(())) => {}
                     Ok(Err(_)) | Err(_) => return false,
                 }
@@ -227,7 +227,7 @@ impl ControllerSessionClient {
             }
             let why = match attempt {
                 SessionAttemptOutcome::Stopped => return Ok(()),
-                SessionAttemptOutcome::NotFound(LocateControllerError::Refused { voter, reason }) => {
+                SessionAttemptOutcome::NotFound(LocateControllerError::Rejected { voter, reason }) => {
                     return Err(RegistrationRejected::ByController(format!("{voter}: {reason}")));
                 }
                 SessionAttemptOutcome::NotFound(error @ LocateControllerError::NoneActive { .. }) => {
@@ -243,8 +243,8 @@ impl ControllerSessionClient {
                         next_log_at = Instant::now() + LOG_INTERVAL;
                     }
                     match end {
-                        SessionEndReason::Refused(refused) => return Err(refused),
-                        SessionEndReason::VouchedFor => continue,
+                        SessionEndReason::Rejected(refused) => return Err(refused),
+                        SessionEndReason::MetadataConfirmed => continue,
                         SessionEndReason::Fenced => {
                             warn!(
                                 "the controller fenced this broker: resigning leaderships and registering again"
@@ -259,7 +259,7 @@ impl ControllerSessionClient {
                             format!("the controller's epoch {found} is older than the known epoch {highest}")
                         }
                         SessionEndReason::Broken(why) => why,
-                        SessionEndReason::Taken(why) => {
+                        SessionEndReason::DuplicateNodeId(why) => {
                             // This broker's previous session expires within the session timeout. If the id is still
                             // taken after twice that time, another process is using it.
                             let since = *taken_since.get_or_insert_with(Instant::now);
@@ -288,7 +288,7 @@ impl ControllerSessionClient {
     /// without metadata exits instead, because it is merely misconfigured.
     fn foreign_quorum(&self, attempt: &SessionAttemptOutcome) -> Option<String> {
         if let SessionAttemptOutcome::Ended {
-            end: SessionEndReason::Refused(RegistrationRejected::Replaced(replaced)),
+            end: SessionEndReason::Rejected(RegistrationRejected::Replaced(replaced)),
             ..
         } = attempt
         {
@@ -296,12 +296,12 @@ impl ControllerSessionClient {
         }
         self.memory.store.position()?;
         match attempt {
-            SessionAttemptOutcome::NotFound(error @ LocateControllerError::Refused { .. }) => {
+            SessionAttemptOutcome::NotFound(error @ LocateControllerError::Rejected { .. }) => {
                 Some(error.to_string())
             }
             SessionAttemptOutcome::Ended {
                 end:
-                    SessionEndReason::Refused(
+                    SessionEndReason::Rejected(
                         refused @ (RegistrationRejected::ForeignMetadata(_)
                         | RegistrationRejected::OtherCluster { .. }),
                     ),
@@ -342,11 +342,11 @@ impl ControllerSessionClient {
             }
         };
         let (end, after_registration) = self.run_session(&active, opened, outbound, inbound).await;
-        if !matches!(end, SessionEndReason::Fenced | SessionEndReason::VouchedFor) {
+        if !matches!(end, SessionEndReason::Fenced | SessionEndReason::MetadataConfirmed) {
             self.locator.forget(&active);
         }
         let end = match end {
-            SessionEndReason::Refused(refused) => self.confirm(&active, refused).await,
+            SessionEndReason::Rejected(refused) => self.confirm(&active, refused).await,
             end => end,
         };
         if let SessionEndReason::NotActive(Some(hint)) = &end {
@@ -364,7 +364,7 @@ impl ControllerSessionClient {
     async fn confirm(&self, active: &ActiveController, refused: RegistrationRejected) -> SessionEndReason {
         match self.locator.find().await {
             Ok(found) if found.id != active.id => {}
-            Ok(_) | Err(LocateControllerError::Refused { .. }) => return SessionEndReason::Refused(refused),
+            Ok(_) | Err(LocateControllerError::Rejected { .. }) => return SessionEndReason::Rejected(refused),
             Err(LocateControllerError::NoneActive { .. }) => {}
         }
         SessionEndReason::Broken(format!(
@@ -481,14 +481,14 @@ impl ControllerSessionClient {
                     match step {
                         Err(end) => return (end, session_protocol.epoch().is_some()),
                         Ok(SessionAction::Nothing) => false,
-                        Ok(SessionAction::VouchedFor) => return (SessionEndReason::VouchedFor, false),
+                        Ok(SessionAction::MetadataConfirmed) => return (SessionEndReason::MetadataConfirmed, false),
                         Ok(SessionAction::Registered { epoch, cluster_id }) => {
                             if let Some(quorum) = cluster_id
                                 && !self.identity.join_cluster(quorum.clone())
                                 && let Some(own) = self.identity.cluster_id()
                             {
                                 let refused = RegistrationRejected::OtherCluster { quorum, own: own.clone() };
-                                return (SessionEndReason::Refused(refused), false);
+                                return (SessionEndReason::Rejected(refused), false);
                             }
                             info!(controller = %active.id, broker_epoch = %epoch, "registered");
                             // Report it only once: the registration that carried it is committed.
@@ -509,20 +509,20 @@ impl ControllerSessionClient {
                             offer_image(&self.shared, &self.images, &session_protocol);
                             false
                         }
-                        Ok(SessionAction::Voters(told)) => {
-                            voters = Some(told);
+                        Ok(SessionAction::Voters(reported_voters)) => {
+                            voters = Some(reported_voters);
                             false
                         }
                         Ok(SessionAction::State(state)) => {
                             if !state.fenced {
-                                self.images.note_contact(self.timings);
+                                self.images.record_contact(self.timings);
                             }
                             // A controller that may have been deposed sends only states that say "fenced".
                             if session_protocol.is_trusted() && (state.caught_up || !state.fenced) {
                                 let until = heartbeat_sent(&state, opened, received) + self.timings.timeout;
                                 self.images.confirm(Offset(state.committed_offset), until);
                             }
-                            note_state(&self.shared, &state, self.images.is_stale());
+                            record_broker_state(&self.shared, &state, self.images.is_stale());
                             false
                         }
                     }
@@ -608,7 +608,7 @@ fn heartbeat_sent(state: &BrokerState, opened: Instant, arrived: Instant) -> Ins
     after.map_or(arrived, |after| opened + after.min(arrived - opened))
 }
 
-fn note_state(shared: &SessionState, state: &BrokerState, is_stale: bool) {
+fn record_broker_state(shared: &SessionState, state: &BrokerState, is_stale: bool) {
     shared.consumer.on_cluster_clock(state.cluster_clock_ms);
     shared.status.send_modify(|status| {
         // A state can overtake the entries that it counts. The broker must not become ready while it would reject clients.

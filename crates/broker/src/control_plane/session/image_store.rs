@@ -126,7 +126,7 @@ impl MetadataImageStore {
     }
 
     /// Records a heartbeat response which says that this broker is not fenced.
-    pub fn note_contact(&self, timings: SessionTimings) {
+    pub fn record_contact(&self, timings: SessionTimings) {
         let last = self.contact.load().as_deref().copied();
         let renewed = ControllerLease::renewed(last, Instant::now(), timings);
         self.contact.store(Some(Arc::new(renewed)));

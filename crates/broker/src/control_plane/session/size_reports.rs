@@ -13,18 +13,18 @@ use tokio::time::Instant;
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 const INTERVAL_PER_REPLICA: Duration = Duration::from_micros(300);
 /// The minimum change in a replica's size, in bytes, that is reported to the controller.
-const MUCH: u64 = 256 << 10;
+const MIN_CHANGE_BYTES: u64 = 256 << 10;
 /// The divisor for the threshold at which a replica's size is reported to the controller again: a change smaller than
 /// the size divided by this is not reported.
-const PART: u64 = 20;
+const MIN_CHANGE_DIVISOR: u64 = 20;
 /// The maximum number of replica sizes in one report to the controller. The rest follow in later reports.
-const AT_ONCE: usize = 10_000;
+const MAX_SIZES_PER_REPORT: usize = 10_000;
 
 /// The replica sizes that this broker has reported during one session with the controller.
 #[derive(Debug, Default)]
 pub(super) struct ReportedReplicaSizes {
-    told: HashMap<TopicPartition, u64>,
-    look_at: Option<Instant>,
+    reported: HashMap<TopicPartition, u64>,
+    next_check_at: Option<Instant>,
 }
 
 impl ReportedReplicaSizes {
@@ -34,32 +34,32 @@ impl ReportedReplicaSizes {
         now: Instant,
         sizes: impl FnOnce() -> Vec<(TopicPartition, u64)>,
     ) -> Option<ReplicaBytes> {
-        if self.look_at.is_some_and(|at| now < at) {
+        if self.next_check_at.is_some_and(|at| now < at) {
             return None;
         }
-        let anew = self.look_at.is_none();
+        let anew = self.next_check_at.is_none();
         let sizes = sizes();
         let here: HashSet<TopicPartition> = sizes.iter().map(|(tp, _)| *tp).collect();
-        let gone = self.told.keys().filter(|tp| !here.contains(tp));
+        let gone = self.reported.keys().filter(|tp| !here.contains(tp));
         let gone: Vec<_> = gone.map(|&tp| (tp, 0)).collect();
         let has_changed = |(tp, size): &(TopicPartition, u64)| {
-            let told = self.told.get(tp).copied().unwrap_or(0);
-            size.abs_diff(told) >= MUCH.max(told / PART)
+            let reported = self.reported.get(tp).copied().unwrap_or(0);
+            size.abs_diff(reported) >= MIN_CHANGE_BYTES.max(reported / MIN_CHANGE_DIVISOR)
         };
         let mut changed: Vec<_> = sizes.iter().copied().filter(has_changed).chain(gone).collect();
-        let is_all = changed.len() <= AT_ONCE;
+        let is_all = changed.len() <= MAX_SIZES_PER_REPORT;
         if !is_all {
             // The largest matter most to a new controller that is about to place replicas.
             changed.sort_unstable_by_key(|&(_, size)| std::cmp::Reverse(size));
-            changed.truncate(AT_ONCE);
+            changed.truncate(MAX_SIZES_PER_REPORT);
         }
         let interval = MIN_INTERVAL + INTERVAL_PER_REPLICA * u32::try_from(sizes.len()).unwrap_or(u32::MAX);
-        self.look_at = Some(if is_all { now + interval } else { now });
+        self.next_check_at = Some(if is_all { now + interval } else { now });
         for &(tp, size) in &changed {
             if size == 0 {
-                self.told.remove(&tp);
+                self.reported.remove(&tp);
             } else {
-                self.told.insert(tp, size);
+                self.reported.insert(tp, size);
             }
         }
         let sized = |(tp, bytes): (TopicPartition, u64)| SizedReplica {
@@ -89,12 +89,12 @@ mod tests {
         let mut now = Instant::now();
         let mut notify = |sizes: &[(TopicPartition, u64)], after: Duration| {
             now += after;
-            let told = update.update(now, || sizes.to_vec())?;
-            let changed = told.changed.iter();
+            let reported = update.update(now, || sizes.to_vec())?;
+            let changed = reported.changed.iter();
             let changed: Vec<_> = changed
                 .map(|sized| (sized.partition, sized.bytes >> 20))
                 .collect();
-            Some((told.anew, told.total >> 20, changed))
+            Some((reported.anew, reported.total >> 20, changed))
         };
         let first = notify(&[of(0, 2_000), of(1, 0)], Duration::ZERO);
         assert_eq!(first, Some((true, 2_000, vec![(0, 2_000)])));

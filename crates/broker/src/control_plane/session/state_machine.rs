@@ -12,7 +12,7 @@ use protocol::{BrokerEpoch, BrokerId, ClusterId, ErrorCode, LeaderEpoch, Offset}
 
 use super::{MetadataLogMismatchError, MetadataStore, QuorumSupersededByRecoveryError};
 
-const OTHER_ENTRY: &str = "the quorum's metadata log is shorter than this broker's, or has diverged";
+const DIVERGED_LOG_MESSAGE: &str = "the quorum's metadata log is shorter than this broker's, or has diverged";
 
 /// Why this broker cannot join the cluster. Retrying does not help; an operator must intervene.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -57,14 +57,14 @@ pub(super) enum SessionEndReason {
     Fenced,
     /// Another process with this node id has a session. It may be this broker's previous process, not yet known to be
     /// dead.
-    Taken(String),
+    DuplicateNodeId(String),
     /// The controller confirmed that its log has the last metadata entry that this broker applied before its restart.
     /// The next session requests the full metadata.
-    VouchedFor,
+    MetadataConfirmed,
     /// The stream failed or timed out, or the controller asked for a retry.
     Broken(String),
     /// The broker is permanently rejected.
-    Refused(RegistrationRejected),
+    Rejected(RegistrationRejected),
 }
 
 /// The action that the session client takes after a message from the controller.
@@ -79,7 +79,7 @@ pub(super) enum SessionAction {
     },
     /// The controller confirmed that its log has the metadata that this broker applied before its restart. The next
     /// session requests the full metadata.
-    VouchedFor,
+    MetadataConfirmed,
     /// The metadata image has advanced and contains the broker registration that this session made.
     Image,
     /// A heartbeat response arrived with the broker's state according to the controller, such as whether it is fenced.
@@ -118,13 +118,13 @@ impl LocalMetadataState {
 
     /// The position of the last metadata log entry that this broker has. It is sent at registration, so that the
     /// controller can check that its own log contains it. If the process has no metadata image yet, this is the last
-    /// entry applied before the restart. The controller then only confirms that entry ([`SessionAction::VouchedFor`]),
+    /// entry applied before the restart. The controller then only confirms that entry ([`SessionAction::MetadataConfirmed`]),
     /// and the next session requests the image.
     pub(super) fn last_entry(&self) -> Option<MetadataLogPosition> {
-        MetadataLogPosition::of(&self.image).or_else(|| self.to_vouch_for())
+        MetadataLogPosition::of(&self.image).or_else(|| self.position_to_confirm())
     }
 
-    fn to_vouch_for(&self) -> Option<MetadataLogPosition> {
+    fn position_to_confirm(&self) -> Option<MetadataLogPosition> {
         let is_open = self.image.offset.is_none() && !self.is_vouched_for;
         self.store.position().filter(|_| is_open)
     }
@@ -201,12 +201,12 @@ impl<'a> ControllerSessionStateMachine<'a> {
             Some(Message::Refused(error)) => {
                 let code = i16::try_from(error.code).ok().and_then(ErrorCode::from_code);
                 Err(match code {
-                    Some(ErrorCode::DuplicateBrokerRegistration) => SessionEndReason::Taken(error.message),
+                    Some(ErrorCode::DuplicateBrokerRegistration) => SessionEndReason::DuplicateNodeId(error.message),
                     Some(code) if code.is_retriable() => SessionEndReason::Broken(error.message),
                     Some(ErrorCode::UnknownServerError) => {
-                        SessionEndReason::Refused(self.foreign(error.message))
+                        SessionEndReason::Rejected(self.foreign(error.message))
                     }
-                    _ => SessionEndReason::Refused(RegistrationRejected::ByController(error.message)),
+                    _ => SessionEndReason::Rejected(RegistrationRejected::ByController(error.message)),
                 })
             }
             Some(message) => {
@@ -231,16 +231,16 @@ impl<'a> ControllerSessionStateMachine<'a> {
                     reason,
                     "the controller's metadata log does not contain the last entry that this broker has applied"
                 );
-                self.memory.store.foreign(OTHER_ENTRY.to_owned(), known).into()
+                self.memory.store.foreign(DIVERGED_LOG_MESSAGE.to_owned(), known).into()
             }
             None => RegistrationRejected::ByController(reason),
         }
     }
 
     fn on_registered(&mut self, registered: Registered) -> Result<SessionAction, SessionEndReason> {
-        if self.memory.to_vouch_for().is_some() {
+        if self.memory.position_to_confirm().is_some() {
             self.memory.is_vouched_for = true;
-            return Ok(SessionAction::VouchedFor);
+            return Ok(SessionAction::MetadataConfirmed);
         }
         let epoch = BrokerEpoch(registered.broker_epoch);
         self.registered = Some((epoch, Offset(registered.catch_up_to)));
@@ -260,7 +260,7 @@ impl<'a> ControllerSessionStateMachine<'a> {
     fn on_snapshot(&mut self, chunk: SnapshotChunk) -> Result<SessionAction, SessionEndReason> {
         if let Some(header) = &chunk.header {
             let reader =
-                SnapshotReader::new(header).map_err(|error| SessionEndReason::Refused(error.into()))?;
+                SnapshotReader::new(header).map_err(|error| SessionEndReason::Rejected(error.into()))?;
             self.snapshot = Some(reader);
         }
         let Some(reader) = &mut self.snapshot else {
@@ -271,7 +271,7 @@ impl<'a> ControllerSessionStateMachine<'a> {
         if let Some(entry) = &chunk.entry {
             reader
                 .entry(entry)
-                .map_err(|error| SessionEndReason::Refused(error.into()))?;
+                .map_err(|error| SessionEndReason::Rejected(error.into()))?;
         }
         if !chunk.last {
             return Ok(SessionAction::Nothing);
@@ -297,7 +297,7 @@ impl<'a> ControllerSessionStateMachine<'a> {
     }
 
     fn rejection(&self, found: String, known: MetadataLogPosition) -> SessionEndReason {
-        SessionEndReason::Refused(self.memory.store.foreign(found, known).into())
+        SessionEndReason::Rejected(self.memory.store.foreign(found, known).into())
     }
 
     fn on_entries(&mut self, entries: CommittedEntries) -> Result<SessionAction, SessionEndReason> {
@@ -318,7 +318,7 @@ impl<'a> ControllerSessionStateMachine<'a> {
             let older = self.memory.image_to_change();
             let folded = older.into_folded(offset, LeaderEpoch(committed.epoch), entry.as_ref());
             self.memory.image = folded
-                .map_err(|error| SessionEndReason::Refused(error.into()))?
+                .map_err(|error| SessionEndReason::Rejected(error.into()))?
                 .image;
             if self.memory.is_trusted {
                 self.memory.store.push_entry(committed);
@@ -342,17 +342,17 @@ impl<'a> ControllerSessionStateMachine<'a> {
             return Ok(SessionAction::Nothing);
         };
         let current = self.memory.store.check_not_replaced(image);
-        current.map_err(|replaced| SessionEndReason::Refused(replaced.into()))?;
+        current.map_err(|replaced| SessionEndReason::Rejected(replaced.into()))?;
         // The entry that registered this broker had no effect on its image: they belong to different histories.
         let me = image.brokers.get(&self.memory.broker);
         if me.is_some_and(|me| me.epoch < epoch)
             && let Some(known) = self.memory.store.position()
         {
-            return Err(self.rejection(OTHER_ENTRY.to_owned(), known));
+            return Err(self.rejection(DIVERGED_LOG_MESSAGE.to_owned(), known));
         }
         if !self.memory.is_trusted {
             let checked = self.memory.store.check(image);
-            checked.map_err(|foreign| SessionEndReason::Refused(foreign.into()))?;
+            checked.map_err(|foreign| SessionEndReason::Rejected(foreign.into()))?;
             self.memory.is_trusted = true;
         }
         Ok(SessionAction::Image)
@@ -443,7 +443,7 @@ mod tests {
         let (_dir, mut memory) = remembering(3);
         assert_eq!(memory.last_entry().map(|last| last.offset), Some(Offset(3)));
         let vouched = ControllerSessionStateMachine::new(&mut memory).on_message(message(1, registered(4)));
-        assert_eq!(vouched, Ok(SessionAction::VouchedFor));
+        assert_eq!(vouched, Ok(SessionAction::MetadataConfirmed));
         assert_eq!(memory.last_entry(), None, "now everything is asked for");
         assert!(!memory.is_trusted());
         let mut session = ControllerSessionStateMachine::new(&mut memory);
@@ -464,7 +464,7 @@ mod tests {
         let (_dir, mut memory) = remembering(7);
         let refused = ControllerSessionStateMachine::new(&mut memory).on_message(message(1, rejection));
         let is_foreign = |end: &Result<SessionAction, SessionEndReason>| {
-            let Err(SessionEndReason::Refused(refused)) = end else {
+            let Err(SessionEndReason::Rejected(refused)) = end else {
                 return false;
             };
             refused.to_string().contains("last-metadata")
@@ -509,7 +509,7 @@ mod tests {
                 entry: Some(of_a_newer_version.encode_to_vec().into()),
             }];
             let end = session.on_message(message(1, Message::Entries(CommittedEntries { entries })));
-            assert!(matches!(end, Err(SessionEndReason::Refused(_))), "{end:?}");
+            assert!(matches!(end, Err(SessionEndReason::Rejected(_))), "{end:?}");
             assert_eq!(memory.image.offset, kept);
         }
     }
@@ -561,7 +561,7 @@ mod tests {
         };
         assert_eq!(
             refused(ErrorCode::InconsistentClusterId),
-            Err(SessionEndReason::Refused(RegistrationRejected::ByController(
+            Err(SessionEndReason::Rejected(RegistrationRejected::ByController(
                 String::from("no")
             )))
         );

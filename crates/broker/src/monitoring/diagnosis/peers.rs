@@ -25,7 +25,7 @@ pub(super) async fn check(
     id: BrokerId,
     address: &str,
 ) -> PeerDiagnosis {
-    let found = ask(identity, dialer, id, address)
+    let found = probe_peer(identity, dialer, id, address)
         .await
         .unwrap_or_else(|failure| PeerDiagnosis {
             failure: Some(PeerFailure {
@@ -41,7 +41,7 @@ pub(super) async fn check(
     }
 }
 
-async fn ask(
+async fn probe_peer(
     identity: &NodeIdentity,
     dialer: &Dialer,
     id: BrokerId,

@@ -14,21 +14,21 @@ use tokio::time::Instant;
 use super::{ConsumerLag, INTERVAL, TopicNameAndPartition};
 
 /// The interval between the samples that are kept in a group's lag history.
-const APART: Duration = Duration::from_secs(30);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
 /// The number of samples that are kept in a group's lag history, which covers one hour.
 const SAMPLES: usize = 120;
 /// The time window over which a group's lag trend is computed.
-const RECENT: Duration = Duration::from_secs(300);
+const TREND_WINDOW: Duration = Duration::from_secs(300);
 /// A consumer counts as stuck if records have waited this long at an unchanged committed offset.
-const STUCK: Duration = Duration::from_secs(180);
+const STUCK_THRESHOLD: Duration = Duration::from_secs(180);
 /// The maximum time lag at which a group still counts as keeping up. Clients commit every five seconds by default, and
 /// the lag in seconds is an estimate.
-const KEEPING_UP: Duration = Duration::from_secs(15);
+const MAX_HEALTHY_TIME_LAG: Duration = Duration::from_secs(15);
 /// How long a group still counts as keeping up after it was last measured as caught up. This allows for groups that
 /// commit rarely.
 const COMMIT_PAUSE: Duration = Duration::from_secs(60);
 /// The change in lag must exceed both this fraction of the lag and this number of records to count as a trend.
-const NOTABLE: (f64, f64) = (0.1, 10.0);
+const MIN_TREND_CHANGE: (f64, f64) = (0.1, 10.0);
 
 /// One measurement of a consumer group's lag in all its partitions.
 pub(super) struct GroupLagMeasurement {
@@ -44,11 +44,11 @@ pub(crate) struct LagHistory(Arc<Mutex<BTreeMap<String, GroupHistory>>>);
 /// The lag history of one group.
 #[derive(Debug, Default)]
 struct GroupHistory {
-    /// The group's lag samples, oldest first. Each measurement overwrites the newest sample until that is [`APART`]
+    /// The group's lag samples, oldest first. Each measurement overwrites the newest sample until that is [`SAMPLE_INTERVAL`]
     /// later than the one before it.
     samples: VecDeque<GroupLagSample>,
     places: BTreeMap<TopicNameAndPartition, PartitionProgress>,
-    /// The time of the last measurement at which the group's lag was within [`KEEPING_UP`].
+    /// The time of the last measurement at which the group's lag was within [`MAX_HEALTHY_TIME_LAG`].
     kept_up_at: Option<Instant>,
 }
 
@@ -153,12 +153,12 @@ impl GroupHistory {
                 .max()
                 .unwrap_or_default(),
         };
-        if sample.behind <= KEEPING_UP {
+        if sample.behind <= MAX_HEALTHY_TIME_LAG {
             self.kept_up_at = Some(now);
         }
         let mut newest = self.samples.iter().rev();
         if let (Some(last), Some(settled)) = (newest.next(), newest.next())
-            && last.at - settled.at < APART
+            && last.at - settled.at < SAMPLE_INTERVAL
         {
             self.samples.pop_back();
         }
@@ -173,11 +173,11 @@ impl GroupHistory {
             return LagTrend::TrendUnknown;
         };
         let is_stuck =
-            |place: &PartitionProgress| place.waiting_since.is_some_and(|since| last.at - since >= STUCK);
+            |place: &PartitionProgress| place.waiting_since.is_some_and(|since| last.at - since >= STUCK_THRESHOLD);
         if self.places.values().any(is_stuck) {
             return LagTrend::Stuck;
         }
-        let recent = self.samples.iter().filter(|sample| last.at - sample.at <= RECENT);
+        let recent = self.samples.iter().filter(|sample| last.at - sample.at <= TREND_WINDOW);
         let recent: Vec<&GroupLagSample> = recent.collect();
         if recent.len() < 3 {
             return LagTrend::TrendUnknown;
@@ -195,7 +195,7 @@ impl GroupHistory {
         let keeps_up = self.kept_up_at.is_some_and(|at| last.at - at <= COMMIT_PAUSE)
             || later_seconds - earlier_seconds < INTERVAL.as_secs_f64() / 2.0;
         let (earlier, later) = halves(|sample| sample.unread as f64);
-        let notable = (earlier.max(later) * NOTABLE.0).max(NOTABLE.1);
+        let notable = (earlier.max(later) * MIN_TREND_CHANGE.0).max(MIN_TREND_CHANGE.1);
         match later - earlier {
             more if more > notable && !keeps_up => LagTrend::FallingBehind,
             less if less < -notable => LagTrend::CatchingUp,

@@ -18,7 +18,7 @@ const MAX_SEARCHES: usize = 1000;
 const RECHECK_AFTER: Duration = Duration::from_secs(60);
 /// The maximum lag, in offsets, at which the log is searched for the first consumable record after a committed offset
 /// that advanced recently. A consumer with more lag is still reading, so the search is skipped.
-const NEAR_END: i64 = 100;
+const MAX_LAG_TO_SEARCH: i64 = 100;
 
 #[derive(Debug, Default)]
 pub(super) struct FirstUnconsumedOffsetCache(BTreeMap<CommittedPosition, FirstUnconsumedOffsetSearch>);
@@ -61,7 +61,7 @@ impl FirstUnconsumedOffsetCache {
             progress.next = progress.next.max((*committed).max(progress.start).unwrap_or(0));
             let remaining = end.map_or(0, |end| end - progress.next);
             let is_trusted = progress.found_at.is_some_and(|at| now - at < RECHECK_AFTER);
-            if remaining > 0 && !is_trusted && (known.is_some() || remaining <= NEAR_END) {
+            if remaining > 0 && !is_trusted && (known.is_some() || remaining <= MAX_LAG_TO_SEARCH) {
                 // Unmoved positions first: only their lag keeps growing.
                 due.push((
                     (known.is_none(), progress.found_at),

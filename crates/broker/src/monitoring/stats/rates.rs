@@ -8,7 +8,7 @@ use replication::TrafficCounts;
 use tokio::time::Instant;
 
 /// The minimum interval between the two counter samples from which a rate is computed.
-const LEAST: Duration = Duration::from_millis(900);
+const MIN_SAMPLE_INTERVAL: Duration = Duration::from_millis(900);
 /// The maximum age of the previous counter sample. No rate is computed from an older one.
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -41,7 +41,7 @@ impl<K: Eq + Hash + Clone> TrafficRateTracker<K> {
     pub(super) fn measure(&mut self, now: Instant, counts: HashMap<K, TrafficCounts>) {
         let before = self.last.as_ref().map(|(at, before)| (now - *at, before));
         self.known = match before {
-            Some((passed, _)) if passed < LEAST => return,
+            Some((passed, _)) if passed < MIN_SAMPLE_INTERVAL => return,
             Some((passed, before)) if passed <= LIMIT => {
                 let rates = counts.iter().filter_map(|(key, now)| {
                     let before = before.get(key)?;

@@ -7,7 +7,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 /// How long a result is cached.
-const FRESH: Duration = Duration::from_secs(1);
+const CACHE_TTL: Duration = Duration::from_secs(1);
 
 /// Caches the result of a computation for one second. Only one caller computes it at a time.
 #[derive(Debug)]
@@ -24,7 +24,7 @@ impl<T> CachedResult<T> {
     pub(crate) async fn get(&self, make: impl Future<Output = T>) -> Arc<T> {
         let mut last = self.0.lock().await;
         if let Some((at, response)) = &*last
-            && at.elapsed() < FRESH
+            && at.elapsed() < CACHE_TTL
         {
             return Arc::clone(response);
         }

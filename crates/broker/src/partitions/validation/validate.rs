@@ -8,7 +8,7 @@ use protocol::batch;
 use protocol::batch::{BatchError, BatchHeader, Compression, TimestampType};
 use protocol::records::{
     TargetCodecAndLevel, DecompressionLimits, MalformedRecordReason, RequiredOffsetDeltaOrder, RecompressError,
-    RecordIterator, RecordIteratorError, is_plain, open, open_odd, recompress,
+    RecordIterator, RecordIteratorError, is_plain, open, decompress_leniently, recompress,
 };
 
 use super::{
@@ -206,7 +206,7 @@ fn make_plain(
     rules: &RecordValidationRules,
     bounds: DecompressionLimits,
 ) -> Result<Bytes, RecordError> {
-    let opened = open_odd(source, &batches[batch::HEADER_LEN..], bounds);
+    let opened = decompress_leniently(source, &batches[batch::HEADER_LEN..], bounds);
     compress_again(batches, opened, source.into(), rules.max_message_bytes)
 }
 

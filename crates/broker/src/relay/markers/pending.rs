@@ -22,9 +22,9 @@ use tokio::time::Instant;
 
 /// The initial backoff for retrying a transaction marker write, which doubles with each attempt. A new leader is
 /// elected in tens of milliseconds.
-const FIRST_PAUSE: Duration = Duration::from_millis(10);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(10);
 /// The maximum retry backoff.
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
 /// The number of failed attempts to write a transaction marker after which a warning is logged. They take about ten
 /// seconds.
 const REPORT_AFTER: u32 = 15;
@@ -98,12 +98,12 @@ pub(super) struct MarkerRequestsReadyToSend {
 #[derive(Clone, Copy, Debug)]
 enum MarkerState {
     /// The marker is waiting to be retried. It is sent at `until`, or earlier if the partition gets a different leader.
-    Waits {
+    BackingOff {
         until: Instant,
         tried: Option<BrokerId>,
         attempts: u32,
     },
-    OnItsWay {
+    InFlight {
         to: BrokerId,
         attempts: u32,
     },
@@ -116,9 +116,9 @@ enum WriteTxnMarkersCommandState {
     Writing,
     /// A partition has seen a newer coordinator epoch. No more markers are sent, and the fencing is reported once no
     /// marker is in flight.
-    Refused,
+    Fenced,
     /// Writing this transaction's markers has ended, and nothing remains to be reported to the coordinator.
-    Over,
+    Finished,
 }
 
 /// Whether the results of writing a transaction's markers are being reported to the coordinator, or when they may be
@@ -127,7 +127,7 @@ enum WriteTxnMarkersCommandState {
 enum ReportToCoordinatorState {
     /// No report of marker results is in flight, and the next may be sent to the coordinator from this time on.
     From(Instant),
-    OnItsWay,
+    InFlight,
 }
 
 #[derive(Debug)]
@@ -281,7 +281,7 @@ enum NextMarkerAttemptTime {
 
 impl PendingWriteTxnMarkersCommand {
     fn new(order: WriteTxnMarkersCommand, decisive_check: MetadataRefreshId, now: Instant) -> Self {
-        let waits = MarkerState::Waits {
+        let waits = MarkerState::BackingOff {
             until: now,
             tried: None,
             attempts: 0,
@@ -303,7 +303,7 @@ impl PendingWriteTxnMarkersCommand {
     }
 
     fn responded(&mut self, place: &TopicNameAndPartition, response: Result<(), ErrorCode>, now: Instant) {
-        let Some(&MarkerState::OnItsWay { to, attempts }) = self.markers.get(place) else {
+        let Some(&MarkerState::InFlight { to, attempts }) = self.markers.get(place) else {
             unreachable!("only markers in flight get responses");
         };
         self.on_their_way -= 1;
@@ -316,7 +316,7 @@ impl PendingWriteTxnMarkersCommand {
             ErrorCode::TransactionCoordinatorFenced | ErrorCode::InvalidProducerEpoch
         );
         if is_final && self.status == WriteTxnMarkersCommandState::Writing {
-            self.status = WriteTxnMarkersCommandState::Refused;
+            self.status = WriteTxnMarkersCommandState::Fenced;
         }
         let attempts = attempts + 1;
         if attempts == REPORT_AFTER {
@@ -329,22 +329,22 @@ impl PendingWriteTxnMarkersCommand {
                 "the transaction marker cannot be written to this partition yet; read_committed consumers are blocked"
             );
         }
-        let pause = FIRST_PAUSE * (1 << (attempts - 1).min(16));
-        let waits = MarkerState::Waits {
-            until: now + pause.min(LONGEST_PAUSE),
+        let pause = INITIAL_BACKOFF * (1 << (attempts - 1).min(16));
+        let waits = MarkerState::BackingOff {
+            until: now + pause.min(MAX_BACKOFF),
             tried: Some(to),
             attempts,
         };
         self.markers.insert(place.clone(), waits);
     }
 
-    fn reported(&mut self, told: &WriteTxnMarkersResult, response: Result<(), ErrorCode>, now: Instant) {
+    fn reported(&mut self, reported_result: &WriteTxnMarkersResult, response: Result<(), ErrorCode>, now: Instant) {
         self.reporting = ReportToCoordinatorState::From(now);
-        match (response, told) {
-            (Ok(()), WriteTxnMarkersResult::Settled(partitions)) => self.settled = self.settled.without(partitions),
+        match (response, reported_result) {
+            (Ok(()), WriteTxnMarkersResult::Finished(partitions)) => self.settled = self.settled.without(partitions),
             // The coordinator or its successor issues a new command for the remaining markers.
-            (Ok(()), WriteTxnMarkersResult::Refused) | (Err(ErrorCode::NotCoordinator), _) => {
-                self.status = WriteTxnMarkersCommandState::Over;
+            (Ok(()), WriteTxnMarkersResult::Fenced) | (Err(ErrorCode::NotCoordinator), _) => {
+                self.status = WriteTxnMarkersCommandState::Finished;
             }
             (Err(_), _) => self.reporting = ReportToCoordinatorState::From(now + REPORT_PAUSE),
         }
@@ -372,14 +372,14 @@ impl PendingWriteTxnMarkersCommand {
             return NextMarkerAttemptTime::Event;
         }
         match self.status {
-            WriteTxnMarkersCommandState::Over if self.on_their_way == 0 => NextMarkerAttemptTime::Done,
-            WriteTxnMarkersCommandState::Refused if self.on_their_way == 0 => {
-                self.report(now, WriteTxnMarkersResult::Refused, todo)
+            WriteTxnMarkersCommandState::Finished if self.on_their_way == 0 => NextMarkerAttemptTime::Done,
+            WriteTxnMarkersCommandState::Fenced if self.on_their_way == 0 => {
+                self.report(now, WriteTxnMarkersResult::Fenced, todo)
             }
-            WriteTxnMarkersCommandState::Over | WriteTxnMarkersCommandState::Refused => NextMarkerAttemptTime::Event,
+            WriteTxnMarkersCommandState::Finished | WriteTxnMarkersCommandState::Fenced => NextMarkerAttemptTime::Event,
             WriteTxnMarkersCommandState::Writing => {
                 let again = self.send(now, find, checked, todo);
-                let reported = self.report_settled(now, todo);
+                let reported = self.report_finished_partitions(now, todo);
                 match (again, reported) {
                     (Some(again), NextMarkerAttemptTime::At(report)) => NextMarkerAttemptTime::At(again.min(report)),
                     (Some(again), _) => NextMarkerAttemptTime::At(again),
@@ -400,7 +400,7 @@ impl PendingWriteTxnMarkersCommand {
         let mut again: Option<Instant> = None;
         let mut gone = Vec::new();
         for (place, marker) in &mut self.markers {
-            let MarkerState::Waits {
+            let MarkerState::BackingOff {
                 until,
                 tried,
                 attempts,
@@ -414,7 +414,7 @@ impl PendingWriteTxnMarkersCommand {
                 // Retried when the metadata changes.
                 LeaderLocation::Leaderless => {}
                 LeaderLocation::LedBy(leader, tp) if until <= now || tried != Some(leader) => {
-                    *marker = MarkerState::OnItsWay { to: leader, attempts };
+                    *marker = MarkerState::InFlight { to: leader, attempts };
                     self.on_their_way += 1;
                     todo.calls.entry(leader).or_default().push(InFlightMarker {
                         transactional_id: self.order.transactional_id.clone(),
@@ -436,27 +436,27 @@ impl PendingWriteTxnMarkersCommand {
 
     /// Reports to the coordinator the partitions whose transaction markers have a final result. It first waits for
     /// markers that are on their first attempt, but not for those that are being retried.
-    fn report_settled(&mut self, now: Instant, todo: &mut MarkerRequestsReadyToSend) -> NextMarkerAttemptTime {
+    fn report_finished_partitions(&mut self, now: Instant, todo: &mut MarkerRequestsReadyToSend) -> NextMarkerAttemptTime {
         if self.markers.is_empty() && self.settled.is_empty() {
             return NextMarkerAttemptTime::Done;
         }
         let is_late = |marker: &MarkerState| {
-            let (MarkerState::Waits { attempts, .. } | MarkerState::OnItsWay { attempts, .. }) = marker;
+            let (MarkerState::BackingOff { attempts, .. } | MarkerState::InFlight { attempts, .. }) = marker;
             *attempts > 0
         };
         if self.settled.is_empty() || !self.markers.values().all(is_late) {
             return NextMarkerAttemptTime::Event;
         }
-        self.report(now, WriteTxnMarkersResult::Settled(self.settled.clone()), todo)
+        self.report(now, WriteTxnMarkersResult::Finished(self.settled.clone()), todo)
     }
 
     fn report(&mut self, now: Instant, markers: WriteTxnMarkersResult, todo: &mut MarkerRequestsReadyToSend) -> NextMarkerAttemptTime {
         match self.reporting {
             ReportToCoordinatorState::From(then) if now < then => return NextMarkerAttemptTime::At(then),
-            ReportToCoordinatorState::OnItsWay => return NextMarkerAttemptTime::Event,
+            ReportToCoordinatorState::InFlight => return NextMarkerAttemptTime::Event,
             ReportToCoordinatorState::From(_) => {}
         }
-        self.reporting = ReportToCoordinatorState::OnItsWay;
+        self.reporting = ReportToCoordinatorState::InFlight;
         todo.reports.push(WriteTxnMarkersProgressReport {
             transactional_id: self.order.transactional_id.clone(),
             command_id: self.order.command_id,

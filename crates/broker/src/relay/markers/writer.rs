@@ -25,7 +25,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const CHECK_BACKOFF: Duration = Duration::from_millis(200);
 /// The maximum number of marker commands, and of request outcomes, that the transaction marker writer takes from its
 /// queues in one loop iteration.
-const AT_ONCE: usize = 4096;
+const MAX_EVENTS_PER_ROUND: usize = 4096;
 
 /// The maximum number of markers per request. Requests are limited in size, and a new coordinator may have to write the
 /// markers of every transaction that its predecessor was ending.
@@ -33,7 +33,7 @@ const MAX_PER_REQUEST: usize = 10_000;
 
 /// The outcome of an asynchronous request that the transaction marker writer made.
 enum MarkerWriterEvent {
-    Answered(InFlightMarker, Result<(), ErrorCode>),
+    ResponseReceived(InFlightMarker, Result<(), ErrorCode>),
     Reported(WriteTxnMarkersProgressReport, Result<(), ErrorCode>),
     MetadataChecked(MetadataRefreshId),
 }
@@ -51,15 +51,15 @@ pub(crate) async fn write_markers(
     let mut image = Arc::clone(&images.borrow());
     let mut pending = PendingMarkers::default();
     // The queue is bounded by the work in flight.
-    let (told, mut events) = mpsc::unbounded_channel();
+    let (event_sender, mut events) = mpsc::unbounded_channel();
     let mut work: FuturesUnordered<BoxFuture<'static, ()>> = FuturesUnordered::new();
     let (mut ordered, mut happened) = (Vec::new(), Vec::new());
     loop {
         let deadline = pending.next_deadline();
         tokio::select! {
             () = stop.cancelled() => return,
-            count = orders.recv_many(&mut ordered, AT_ONCE) => if count == 0 { return },
-            _ = events.recv_many(&mut happened, AT_ONCE) => {}
+            count = orders.recv_many(&mut ordered, MAX_EVENTS_PER_ROUND) => if count == 0 { return },
+            _ = events.recv_many(&mut happened, MAX_EVENTS_PER_ROUND) => {}
             Some(()) = work.next() => {}
             changed = images.changed() => if changed.is_err() { return },
             () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {}
@@ -70,7 +70,7 @@ pub(crate) async fn write_markers(
         }
         for event in happened.drain(..) {
             match event {
-                MarkerWriterEvent::Answered(sent, response) => pending.responded(&sent, response, now),
+                MarkerWriterEvent::ResponseReceived(sent, response) => pending.responded(&sent, response, now),
                 MarkerWriterEvent::Reported(report, response) => pending.reported(&report, response, now),
                 MarkerWriterEvent::MetadataChecked(check) => pending.metadata_checked(check),
             }
@@ -83,18 +83,18 @@ pub(crate) async fn write_markers(
         }
         let todo = pending.due(now, |place| LeaderLocation::of(&image, place));
         if let Some(check) = todo.check {
-            work.push(Box::pin(check_metadata(Arc::clone(&broker), check, told.clone())));
+            work.push(Box::pin(check_metadata(Arc::clone(&broker), check, event_sender.clone())));
         }
         for (leader, mut markers) in todo.calls {
             while !markers.is_empty() {
                 let rest = markers.split_off(markers.len().min(MAX_PER_REQUEST));
-                let call = send(Arc::clone(&broker), leader, markers, told.clone());
+                let call = send(Arc::clone(&broker), leader, markers, event_sender.clone());
                 work.push(Box::pin(call));
                 markers = rest;
             }
         }
         for report in todo.reports {
-            work.push(Box::pin(notify(Arc::clone(&broker), report, told.clone())));
+            work.push(Box::pin(notify(Arc::clone(&broker), report, event_sender.clone())));
         }
     }
 }
@@ -103,14 +103,14 @@ pub(crate) async fn write_markers(
 async fn check_metadata(
     broker: Arc<BrokerContext>,
     check: MetadataRefreshId,
-    told: MarkerEventSender,
+    event_sender: MarkerEventSender,
 ) {
     while let Err(error) = broker.controller.current_image().await {
         tracing::debug!(%error, "transaction markers for partitions that this broker does not know are delayed, \
             because it cannot refresh its metadata from the controller");
         sleep(CHECK_BACKOFF).await;
     }
-    drop(told.send(MarkerWriterEvent::MetadataChecked(check)));
+    drop(event_sender.send(MarkerWriterEvent::MetadataChecked(check)));
 }
 
 /// Sends markers to one leader in one request, and emits exactly one result per marker.
@@ -118,7 +118,7 @@ async fn send(
     broker: Arc<BrokerContext>,
     leader: BrokerId,
     markers: Vec<InFlightMarker>,
-    told: MarkerEventSender,
+    event_sender: MarkerEventSender,
 ) {
     let deadline = Instant::now() + TIMEOUT;
     let timestamp = broker.clock.stamp_ms();
@@ -133,15 +133,15 @@ async fn send(
         (sending.tp, end)
     });
     let ends: Vec<_> = ends.collect();
-    let mut answers = if leader == broker.config.node_id {
+    let mut responses = if leader == broker.config.node_id {
         write_markers_locally(&broker, ends, deadline).boxed()
     } else {
         broker.peers.write_markers(leader, &ends, deadline).boxed()
     };
     let mut unanswered: Vec<Option<InFlightMarker>> = markers.into_iter().map(Some).collect();
     // The receiver is gone if the broker is shutting down.
-    let notify = |sent, response| drop(told.send(MarkerWriterEvent::Answered(sent, response)));
-    while let Some((index, response)) = answers.next().await {
+    let notify = |sent, response| drop(event_sender.send(MarkerWriterEvent::ResponseReceived(sent, response)));
+    while let Some((index, response)) = responses.next().await {
         if let Some(sent) = unanswered.get_mut(index).and_then(Option::take) {
             notify(sent, response);
         }
@@ -152,11 +152,11 @@ async fn send(
     }
 }
 
-async fn notify(broker: Arc<BrokerContext>, report: WriteTxnMarkersProgressReport, told: MarkerEventSender) {
+async fn notify(broker: Arc<BrokerContext>, report: WriteTxnMarkersProgressReport, event_sender: MarkerEventSender) {
     let request = TransactionRequest::Report(report.clone());
     let response = broker
         .transactions
         .ask(report.transactional_id.as_str(), request)
         .await;
-    drop(told.send(MarkerWriterEvent::Reported(report, response.map(drop))));
+    drop(event_sender.send(MarkerWriterEvent::Reported(report, response.map(drop))));
 }

@@ -41,7 +41,7 @@ impl CallerScopedBrokerService {
         let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
         self.authorizer(grant)?;
         let names = request.acls.iter().map(|acl| acl.resource_name.as_str());
-        self.note_change("create ACLs", names);
+        self.audit_change("create ACLs", names);
         request.policy = Some(self.access_policy(grant));
         let controller = &self.broker(grant).controller;
         Ok(controller.create_acls(request, deadline).await?.results)
@@ -59,7 +59,7 @@ impl CallerScopedBrokerService {
             .filters
             .iter()
             .map(|filter| filter.resource_name.as_deref().unwrap_or("every resource"));
-        self.note_change("delete ACLs", names);
+        self.audit_change("delete ACLs", names);
         request.policy = Some(self.access_policy(grant));
         let controller = &self.broker(grant).controller;
         Ok(controller.delete_acls(request, deadline).await?.results)
@@ -82,7 +82,7 @@ impl CallerScopedBrokerService {
     /// The authorizer. Without one, ACLs are not enforced and ACL requests fail with `SECURITY_DISABLED`.
     fn authorizer(&self, grant: AuthorizationGrant) -> Result<&Arc<Authorizer>, ControllerError> {
         let authorizer = self.broker(grant).config.authorizer.as_ref();
-        authorizer.ok_or_else(|| ControllerError::Refused {
+        authorizer.ok_or_else(|| ControllerError::Rejected {
             code: ErrorCode::SecurityDisabled,
             message: "No Authorizer is configured.".to_owned(),
         })
@@ -115,7 +115,7 @@ fn explanation(decision: &AuthorizationDecision<'_>, resource: AclResource<'_>) 
             };
             ("an ACL matches", Some(acl))
         }
-        AuthorizationDecision::NotAmongAllowed => {
+        AuthorizationDecision::NoMatchingAllow => {
             ("the resource has ACLs, but none allows this operation", None)
         }
         AuthorizationDecision::NoAcl(NoAclPolicy::Allow) => (

@@ -81,7 +81,7 @@ impl CallerScopedBrokerService {
             Vec::new()
         } else {
             let users = request.changes.iter().map(|change| change.user.as_str());
-            self.note_change("alter SCRAM credentials", users);
+            self.audit_change("alter SCRAM credentials", users);
             request.policy = Some(self.access_policy(grant));
             let controller = &self.broker(grant).controller;
             controller.alter_scram_credentials(request, deadline).await?.users

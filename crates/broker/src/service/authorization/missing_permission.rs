@@ -17,7 +17,7 @@ impl MissingPermission {
     }
 
     /// The denied permission as text, such as `ALTER on TOPIC orders`.
-    pub(crate) fn told(&self) -> Option<&str> {
+    pub(crate) fn description(&self) -> Option<&str> {
         self.0.get().map(String::as_str)
     }
 }

@@ -74,7 +74,7 @@ impl CallerScopedBrokerService {
             let parts = [&entity.user, &entity.client_id, &entity.ip];
             parts.into_iter().flatten().map(String::as_str)
         });
-        self.note_change("alter client quotas", names);
+        self.audit_change("alter client quotas", names);
         if request.entries.is_empty() {
             return Ok(Vec::new());
         }

@@ -30,22 +30,22 @@ type MetadataChangeResult<T> = Result<T, ControllerError>;
 
 /// The top-level error for an unauthorized request.
 pub(in crate::service) fn not_allowed(code: ErrorCode) -> ControllerError {
-    ControllerError::Refused {
+    ControllerError::Rejected {
         code,
         message: "not authorized".to_owned(),
     }
 }
 
 /// Removes the items that the predicate rejects, and returns their error results.
-fn sort_out<T, A>(items: &mut Vec<T>, refused: impl Fn(&T) -> Option<A>) -> Vec<A> {
-    let mut answers = Vec::new();
+fn remove_rejected_items<T, A>(items: &mut Vec<T>, refused: impl Fn(&T) -> Option<A>) -> Vec<A> {
+    let mut item_results = Vec::new();
     items.retain(|item| {
         let response = refused(item);
         let stays = response.is_none();
-        answers.extend(response);
+        item_results.extend(response);
         stays
     });
-    answers
+    item_results
 }
 
 /// The current partition count of a topic that is about to be changed, or `None` if the caller may not perform
@@ -67,17 +67,17 @@ fn of_item(code: ErrorCode) -> KafkaError {
 impl CallerScopedBrokerService {
     /// Rejects the change if the caller exceeds its controller mutation quota (KIP-599).
     fn enforce_mutation_quota(&self, change: ApiKey) -> MetadataChangeResult<()> {
-        if self.caller().quota_policy == QuotaViolationPolicy::Delayed {
+        if self.caller().quota_policy == QuotaViolationPolicy::Delay {
             return Ok(());
         }
         let debt = self
             .broker(AuthorizationGrant::FREE)
             .quotas
-            .change_debt(self.caller(), change);
+            .mutation_throttle_time(self.caller(), change);
         if debt.is_zero() {
             return Ok(());
         }
-        Err(ControllerError::Refused {
+        Err(ControllerError::Rejected {
             code: ErrorCode::ThrottlingQuotaExceeded,
             message: format!("the controller_mutation_rate quota is exceeded; retry in {debt:.1?}"),
         })
@@ -101,7 +101,7 @@ impl CallerScopedBrokerService {
         let view = self.view();
         // Create on the cluster covers every topic name.
         let all = view.may_with_cluster(Operation::Create);
-        let refused = sort_out(&mut request.topics, |topic| {
+        let refused = remove_rejected_items(&mut request.topics, |topic| {
             (!all && view.authorize_topic(&topic.name, Operation::Create).is_err()).then(|| CreatedTopic {
                 name: topic.name.clone(),
                 error: Some(of_item(ErrorCode::TopicAuthorizationFailed)),
@@ -114,7 +114,7 @@ impl CallerScopedBrokerService {
             CreateTopicsReply::default()
         } else {
             let names = request.topics.iter().map(|topic| topic.name.as_str());
-            self.note_change("create topics", names);
+            self.audit_change("create topics", names);
             let controller = &self.broker(AuthorizationGrant::FREE).controller;
             controller.create_topics(request, deadline).await?
         };
@@ -141,12 +141,12 @@ impl CallerScopedBrokerService {
     ) -> MetadataChangeResult<DeleteTopicsReply> {
         self.enforce_mutation_quota(ApiKey::DeleteTopics)?;
         let view = self.view();
-        let refused = sort_out(&mut request.topics, |topic| rejected_deletion(&view, topic));
+        let refused = remove_rejected_items(&mut request.topics, |topic| rejected_deletion(&view, topic));
         let mut reply = if request.topics.is_empty() && !refused.is_empty() {
             DeleteTopicsReply::default()
         } else {
             let names = request.topics.iter().map(|topic| topic.name.as_str());
-            self.note_change("delete topics", names);
+            self.audit_change("delete topics", names);
             let controller = &self.broker(AuthorizationGrant::FREE).controller;
             controller.delete_topics(request, deadline).await?
         };
@@ -175,7 +175,7 @@ impl CallerScopedBrokerService {
             .iter()
             .map(|topic| (topic.name.clone(), topic.count))
             .collect();
-        let refused = sort_out(&mut request.topics, |topic| {
+        let refused = remove_rejected_items(&mut request.topics, |topic| {
             let refused = view.authorize_topic(&topic.name, Operation::Alter).err();
             refused.map(|code| NamedError {
                 name: topic.name.clone(),
@@ -186,7 +186,7 @@ impl CallerScopedBrokerService {
             CreatePartitionsReply::default()
         } else {
             let names = request.topics.iter().map(|topic| topic.name.as_str());
-            self.note_change("create partitions", names);
+            self.audit_change("create partitions", names);
             let controller = &self.broker(AuthorizationGrant::FREE).controller;
             controller.create_partitions(request, deadline).await?
         };
@@ -211,7 +211,7 @@ impl CallerScopedBrokerService {
         mut request: AlterConfigsRequest,
         deadline: Instant,
     ) -> MetadataChangeResult<AlterConfigsReply> {
-        let refused = sort_out(&mut request.resources, |resource| {
+        let refused = remove_rejected_items(&mut request.resources, |resource| {
             let refused = self.authorize_alteration(resource).err();
             refused.map(|code| AlterConfigsResult {
                 resource_type: resource.resource_type,
@@ -224,7 +224,7 @@ impl CallerScopedBrokerService {
         } else {
             let resources = request.resources.iter();
             let names = resources.map(|resource| resource.resource_name.as_str());
-            self.note_change("alter configs", names);
+            self.audit_change("alter configs", names);
             let controller = &self.broker(AuthorizationGrant::FREE).controller;
             controller.alter_configs(request, deadline).await?
         };
@@ -265,7 +265,7 @@ impl CallerScopedBrokerService {
     ) -> MetadataChangeResult<ElectLeadersReply> {
         let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
         let names = request.partitions.iter().map(|partition| partition.name.as_str());
-        self.note_change("elect leaders", names);
+        self.audit_change("elect leaders", names);
         let controller = &self.broker(grant).controller;
         controller.elect_leaders(request, deadline).await
     }
@@ -288,7 +288,7 @@ impl CallerScopedBrokerService {
                 )
             })
             .collect();
-        self.note_change("recover partitions", named.iter().map(String::as_str));
+        self.audit_change("recover partitions", named.iter().map(String::as_str));
         let controller = &self.broker(grant).controller;
         controller.recover_partitions(request, deadline).await
     }
@@ -304,7 +304,7 @@ impl CallerScopedBrokerService {
             .partitions
             .iter()
             .filter_map(|requested_change| requested_change.partition.as_ref());
-        self.note_change(
+        self.audit_change(
             "reassign partitions",
             named.map(|partition| partition.name.as_str()),
         );
@@ -319,7 +319,7 @@ impl CallerScopedBrokerService {
         deadline: Instant,
     ) -> MetadataChangeResult<DrainBrokerReply> {
         let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
-        self.note_change("drain broker", [request.broker_id.to_string().as_str()]);
+        self.audit_change("drain broker", [request.broker_id.to_string().as_str()]);
         let controller = &self.broker(grant).controller;
         controller.drain_broker(request, deadline).await
     }
@@ -330,7 +330,7 @@ impl CallerScopedBrokerService {
         deadline: Instant,
     ) -> MetadataChangeResult<UnregisterBrokerReply> {
         let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
-        self.note_change("unregister broker", [request.broker_id.to_string().as_str()]);
+        self.audit_change("unregister broker", [request.broker_id.to_string().as_str()]);
         let controller = &self.broker(grant).controller;
         controller.unregister_broker(request, deadline).await
     }
@@ -342,7 +342,7 @@ impl CallerScopedBrokerService {
     ) -> MetadataChangeResult<UpdateFeaturesReply> {
         let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
         let names = request.updates.iter().map(|update| update.name.as_str());
-        self.note_change("update features", names);
+        self.audit_change("update features", names);
         let controller = &self.broker(grant).controller;
         controller.update_features(request, deadline).await
     }

@@ -12,12 +12,12 @@ use crate::service::access::AuthorizationGrant;
 use crate::service::{CallerScopedBrokerService, TopicRef};
 
 /// The error message for a client if the cluster does not support transactions. The broker's log has the reason.
-const NOT_SERVED: &str =
+const TRANSACTIONS_UNAVAILABLE_MESSAGE: &str =
     "Transactions are not available until an administrator runs `ottla features upgrade`.";
 
 /// How long FindCoordinator does not return a broker after this broker has lost its connection to it. By then the
 /// connection is restored, or the controller has fenced that broker.
-const LOST_FOR: Duration = Duration::from_secs(3);
+const DISCONNECTED_BROKER_BACKOFF: Duration = Duration::from_secs(3);
 
 /// Whether a coordinator lookup is for a consumer group or a transactional id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ impl CallerScopedBrokerService {
                 CONSUMER_OFFSETS
             }
             CoordinatorType::Transaction => {
-                transactions_served(&self.image()).map_err(|error| (error, NOT_SERVED.to_owned()))?;
+                transactions_served(&self.image()).map_err(|error| (error, TRANSACTIONS_UNAVAILABLE_MESSAGE.to_owned()))?;
                 self.broker(AuthorizationGrant::FREE)
                     .transactions
                     .ensure_topic()
@@ -52,7 +52,7 @@ impl CallerScopedBrokerService {
             }
         };
         let topic = TopicRef::Name(topic.to_owned());
-        Ok(self.settled_image(Some(&[topic])).await)
+        Ok(self.image_after_elections(Some(&[topic])).await)
     }
 
     /// The coordinator of `key`. A broker that appears to be down is not returned, because librdkafka (2.16) waits for
@@ -73,7 +73,7 @@ impl CallerScopedBrokerService {
             CoordinatorType::Transaction => transaction_located_in(image, key),
         }?;
         let lost = self.broker(grant).lost_leaders.lost_since(id);
-        if lost.is_some_and(|since| since.elapsed() < LOST_FOR) {
+        if lost.is_some_and(|since| since.elapsed() < DISCONNECTED_BROKER_BACKOFF) {
             let why = format!("broker {id} is the coordinator of {key}, but is unreachable");
             return Err((ErrorCode::CoordinatorNotAvailable, why));
         }

@@ -45,7 +45,7 @@ impl CallerScopedBrokerService {
             Ok(grant) => grant,
             Err(refused) => return refused,
         };
-        self.note_change("move replica", [topic.as_str()]);
+        self.audit_change("move replica", [topic.as_str()]);
         let replicas = &self.broker(grant).replicas;
         replicas
             .alter_log_dir(topic, partition, directory, deadline)
@@ -62,7 +62,7 @@ impl CallerScopedBrokerService {
     pub(crate) async fn remove_stray(&self, name: String) -> Result<StrayLog, RemoveStrayLogError> {
         let grant = self.authorize_cluster(Operation::Alter);
         let grant = grant.map_err(|_| RemoveStrayLogError::NotAllowed)?;
-        self.note_change("remove stray replica", [name.as_str()]);
+        self.audit_change("remove stray replica", [name.as_str()]);
         let logs = Arc::clone(&self.broker(grant).logs);
         if let Some(log) = logs.aside().into_iter().find(|log| log.name == name)
             && let Some(why) = is_needed(log.topic_id.zip(log.partition), log.reason, &self.image())

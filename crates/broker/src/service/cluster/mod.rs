@@ -65,14 +65,14 @@ impl CallerScopedBrokerService {
     /// topics.
     ///
     /// If this broker has lost its connection to the leader of one of the topics' partitions, this waits for the leader
-    /// election, for at most [`replication::streams::LOST_FOR`]. The client has often just lost that leader too, and a
+    /// election, for at most [`replication::streams::DISCONNECTED_BROKER_BACKOFF`]. The client has often just lost that leader too, and a
     /// new one is elected within tens of milliseconds. Returning the dead leader would delay the client until its next
     /// refresh, by a second or more.
-    pub(crate) async fn settled_view(&self, requested: Option<&[TopicRef]>) -> AuthorizedMetadataView {
-        self.view_of(self.settled_image(requested).await)
+    pub(crate) async fn view_after_elections(&self, requested: Option<&[TopicRef]>) -> AuthorizedMetadataView {
+        self.view_of(self.image_after_elections(requested).await)
     }
 
-    pub(super) async fn settled_image(&self, requested: Option<&[TopicRef]>) -> Arc<ClusterImage> {
+    pub(super) async fn image_after_elections(&self, requested: Option<&[TopicRef]>) -> Arc<ClusterImage> {
         let mut images = self.broker(AuthorizationGrant::FREE).images.subscribe();
         loop {
             let image = Arc::clone(&images.borrow_and_update());
@@ -80,11 +80,11 @@ impl CallerScopedBrokerService {
                 None => image
                     .topics
                     .values()
-                    .find_map(|topic| self.led_by_the_lost(topic)),
+                    .find_map(|topic| self.election_wait_deadline(topic)),
                 Some(requested) => requested
                     .iter()
                     .filter_map(|topic| topic.look_up(&image).ok())
-                    .find_map(|topic| self.led_by_the_lost(topic)),
+                    .find_map(|topic| self.election_wait_deadline(topic)),
             };
             let Some(until) = until else { return image };
             // The next iteration handles both a timeout and a change. Stop waiting if the sender is gone.
@@ -96,7 +96,7 @@ impl CallerScopedBrokerService {
 
     /// The time until which to wait for a leader election, if this broker has just lost its connection to one of the
     /// topic's leaders.
-    fn led_by_the_lost(&self, topic: &Topic) -> Option<Instant> {
+    fn election_wait_deadline(&self, topic: &Topic) -> Option<Instant> {
         let lost = &self.broker(AuthorizationGrant::FREE).lost_leaders;
         topic
             .partitions

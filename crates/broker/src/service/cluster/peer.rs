@@ -27,7 +27,7 @@ impl CallerScopedBrokerService {
         if id == self.broker_id() {
             self.check_quorum_survives_shutdown(grant).await?;
         }
-        self.note_change("shut down broker", [id.to_string().as_str()]);
+        self.audit_change("shut down broker", [id.to_string().as_str()]);
         self.broker(grant).shutdown.end(id).await
     }
 }

@@ -29,7 +29,7 @@ impl CallerScopedBrokerService {
         deadline: Instant,
     ) -> Result<AddVoterReply, ControllerError> {
         let grant = self.may_change_quorum(cluster_id)?;
-        self.note_change("add controller", [request.address.as_str()]);
+        self.audit_change("add controller", [request.address.as_str()]);
         let controller = &self.broker(grant).controller;
         controller.add_voter(request, deadline).await
     }
@@ -42,7 +42,7 @@ impl CallerScopedBrokerService {
         deadline: Instant,
     ) -> Result<RemoveVoterReply, ControllerError> {
         let grant = self.may_change_quorum(cluster_id)?;
-        self.note_change("remove controller", [request.node_id.to_string().as_str()]);
+        self.audit_change("remove controller", [request.node_id.to_string().as_str()]);
         let controller = &self.broker(grant).controller;
         controller.remove_voter(request, deadline).await
     }
@@ -65,7 +65,7 @@ impl CallerScopedBrokerService {
             .await
         {
             Ok(_) => Ok(()),
-            Err(ControllerError::Refused { message, .. }) => Err(Status::failed_precondition(message)),
+            Err(ControllerError::Rejected { message, .. }) => Err(Status::failed_precondition(message)),
             Err(error) => Err(Status::failed_precondition(format!(
                 "node {node_id} is also a controller, and the check whether the quorum survives its shutdown \
                  failed: {error}. To stop the node anyway, send it SIGTERM"
@@ -82,7 +82,7 @@ impl CallerScopedBrokerService {
             .cluster_id
             .clone();
         match (cluster_id, own) {
-            (Some(wanted), Some(own)) if wanted != own.as_str() => Err(ControllerError::Refused {
+            (Some(wanted), Some(own)) if wanted != own.as_str() => Err(ControllerError::Rejected {
                 code: ErrorCode::InconsistentClusterId,
                 message: format!("this is cluster {own}, not {}", wanted.escape_default()),
             }),

@@ -69,7 +69,7 @@ pub(super) trait GroupAdminCall: Send + Sync {
     type Response: GroupAdminResponse;
     /// An error that counts as success on a retry, because an earlier attempt with an unknown outcome may have caused
     /// it. An example is GROUP_ID_NOT_FOUND for a deletion.
-    const DONE_BEFORE: Option<ErrorCode> = None;
+    const SUCCESS_ON_RETRY: Option<ErrorCode> = None;
 
     /// The group id.
     fn group(&self) -> &str;
@@ -78,13 +78,13 @@ pub(super) trait GroupAdminCall: Send + Sync {
     fn effect(&self) -> GroupAdminCallIdempotency;
 
     /// The permission that the caller needs on the group.
-    fn right(&self) -> Operation;
+    fn required_permission(&self) -> Operation;
 
     /// Runs the call on the local coordinator. `REQUEST_TIMED_OUT` means that the outcome is unknown.
-    fn here(&self, service: &CallerScopedBrokerService) -> impl Future<Output = Self::Response> + Send;
+    fn call_local(&self, service: &CallerScopedBrokerService) -> impl Future<Output = Self::Response> + Send;
 
     /// Forwards the call to the coordinator. An error means that the outcome is unknown.
-    fn there(
+    fn call_remote(
         &self,
         coordinator: PeerAdminClient,
     ) -> impl Future<Output = Result<Self::Response, Status>> + Send;
@@ -104,12 +104,12 @@ impl CallerScopedBrokerService {
         };
         let group = call.group().to_owned();
         // Authorize before forwarding, because the coordinator trusts the forwarding broker.
-        if let Err(refused) = self.authorize_group(call.right(), &group) {
+        if let Err(refused) = self.authorize_group(call.required_permission(), &group) {
             return C::Response::failed(kafka_error(refused, "not authorized"));
         }
         let administering = RetryableGroupAdminCall {
             service: self,
-            verdicts: RetryState::new(call.effect(), C::DONE_BEFORE),
+            retry_state: RetryState::new(call.effect(), C::SUCCESS_ON_RETRY),
             call,
         };
         self.at_coordinator(&group, search, administering).await
@@ -119,28 +119,28 @@ impl CallerScopedBrokerService {
 struct RetryableGroupAdminCall<'a, C> {
     service: &'a CallerScopedBrokerService,
     call: C,
-    verdicts: RetryState,
+    retry_state: RetryState,
 }
 
 impl<C: GroupAdminCall> RetryableCoordinatorCall for RetryableGroupAdminCall<'_, C> {
     type Response = C::Response;
 
-    async fn ask(&mut self, coordinator: CoordinatorLocation) -> C::Response {
+    async fn attempt_call(&mut self, coordinator: CoordinatorLocation) -> C::Response {
         let id = match coordinator {
-            CoordinatorLocation::Here => return self.call.here(self.service).await,
-            CoordinatorLocation::There(id) => id,
+            CoordinatorLocation::Local => return self.call.call_local(self.service).await,
+            CoordinatorLocation::Remote(id) => id,
         };
         let unavailable = |status: &Status| kafka_error(ErrorCode::CoordinatorNotAvailable, status.message());
         let coordinator = match self.service.peer(id, RESPONSE).await {
             Ok(coordinator) => coordinator,
             Err(status) => return C::Response::failed(unavailable(&status)),
         };
-        self.call.there(coordinator).await.unwrap_or_else(|status| {
+        self.call.call_remote(coordinator).await.unwrap_or_else(|status| {
             C::Response::failed(match self.call.effect() {
                 GroupAdminCallIdempotency::None => unavailable(&status),
                 GroupAdminCallIdempotency::Repeatable | GroupAdminCallIdempotency::Once => {
                     let silent = format!("broker {id} did not respond ({})", status.message());
-                    may_have_been_done(self.call.group(), &silent)
+                    unknown_outcome(self.call.group(), &silent)
                 }
             })
         })
@@ -151,12 +151,12 @@ impl<C: GroupAdminCall> RetryableCoordinatorCall for RetryableGroupAdminCall<'_,
     }
 
     fn validate(&mut self, response: C::Response, last: bool) -> Option<C::Response> {
-        self.verdicts.validate(response, last)
+        self.retry_state.validate(response, last)
     }
 }
 
 /// The error for a call with an unknown outcome, including the reason.
-pub(super) fn may_have_been_done(group: &str, why: &str) -> KafkaError {
+pub(super) fn unknown_outcome(group: &str, why: &str) -> KafkaError {
     let sentence =
         format!("{why}: the request may have been applied; describe group {group} before you retry");
     kafka_error(ErrorCode::RequestTimedOut, sentence)
@@ -164,7 +164,7 @@ pub(super) fn may_have_been_done(group: &str, why: &str) -> KafkaError {
 
 /// Returns the reason if this coordinator error leaves the outcome of a write unknown. The record may then be in the
 /// log, where the next coordinator will find it.
-pub(super) fn lost_its_group(code: i16) -> Option<&'static str> {
+pub(super) fn unknown_outcome_reason(code: i16) -> Option<&'static str> {
     match ErrorCode::from_code(code)? {
         ErrorCode::NotCoordinator => Some("the group's coordinator changed during the request"),
         ErrorCode::CoordinatorNotAvailable => Some("the coordinator's write failed or timed out"),
@@ -196,7 +196,7 @@ impl RetryState {
             return Some(response);
         };
         let code = i16::try_from(error.code).ok().and_then(ErrorCode::from_code);
-        let asks_again = match code {
+        let should_retry = match code {
             Some(
                 ErrorCode::CoordinatorLoadInProgress
                 | ErrorCode::CoordinatorNotAvailable
@@ -208,7 +208,7 @@ impl RetryState {
             }
             _ => false,
         };
-        if asks_again && !last {
+        if should_retry && !last {
             return None;
         }
         match self.unknown.take() {
@@ -234,12 +234,12 @@ mod tests {
     }
 
     fn after(effect: GroupAdminCallIdempotency, answers: &[ErrorCode], last: bool) -> Option<i16> {
-        let mut verdicts = RetryState::new(effect, Some(ErrorCode::GroupIdNotFound));
+        let mut retry_state = RetryState::new(effect, Some(ErrorCode::GroupIdNotFound));
         let (end, before) = answers.split_last().expect("an answer");
         for &response in before {
-            assert_eq!(verdicts.validate(failed(response), false), None, "{response:?}");
+            assert_eq!(retry_state.validate(failed(response), false), None, "{response:?}");
         }
-        code(verdicts.validate(failed(*end), last))
+        code(retry_state.validate(failed(*end), last))
     }
 
     const EFFECTS: [GroupAdminCallIdempotency; 3] = [
@@ -266,14 +266,14 @@ mod tests {
     #[test]
     fn a_write_that_was_not_confirmed_is_of_unknown_outcome() {
         for unknown in [ErrorCode::NotCoordinator, ErrorCode::CoordinatorNotAvailable] {
-            assert!(lost_its_group(unknown.code()).is_some());
+            assert!(unknown_outcome_reason(unknown.code()).is_some());
         }
         for known in [
             ErrorCode::None,
             ErrorCode::CoordinatorLoadInProgress,
             ErrorCode::NonEmptyGroup,
         ] {
-            assert!(lost_its_group(known.code()).is_none());
+            assert!(unknown_outcome_reason(known.code()).is_none());
         }
     }
 
@@ -312,10 +312,10 @@ mod tests {
             after(GroupAdminCallIdempotency::Repeatable, &answers, true),
             Some(0)
         );
-        let mut verdicts = RetryState::new(GroupAdminCallIdempotency::Repeatable, None);
-        assert_eq!(verdicts.validate(failed(RequestTimedOut), false), None);
+        let mut retry_state = RetryState::new(GroupAdminCallIdempotency::Repeatable, None);
+        assert_eq!(retry_state.validate(failed(RequestTimedOut), false), None);
         assert_eq!(
-            code(verdicts.validate(AdminGroupResult::default(), false)),
+            code(retry_state.validate(AdminGroupResult::default(), false)),
             Some(0)
         );
     }

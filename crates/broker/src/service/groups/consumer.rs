@@ -28,11 +28,11 @@ pub(super) fn described(group: DescribedGroup) -> DescribeGroupResponse {
 
 fn member(found: DescribedMember) -> GroupMember {
     /// The `member_type` of a member that uses the classic protocol.
-    const SPEAKS_CLASSIC: i8 = 0;
+    const CLASSIC_MEMBER_TYPE: i8 = 0;
     let text = |text: Option<kafka_protocol::protocol::StrBytes>| {
         text.map_or_else(String::new, |text| text.to_string())
     };
-    let member_type = if found.member_type == SPEAKS_CLASSIC {
+    let member_type = if found.member_type == CLASSIC_MEMBER_TYPE {
         CLASSIC
     } else {
         CONSUMER

@@ -13,8 +13,8 @@ use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
 /// Whether a group's coordinator is this broker or another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CoordinatorLocation {
-    Here,
-    There(BrokerId),
+    Local,
+    Remote(BrokerId),
 }
 
 /// Whether a call to a group's coordinator may be forwarded to another broker, and how it is retried.
@@ -33,7 +33,7 @@ pub(super) trait RetryableCoordinatorCall {
     type Response;
 
     /// Makes one attempt to call the group's coordinator at this location.
-    fn ask(&mut self, coordinator: CoordinatorLocation) -> impl Future<Output = Self::Response> + Send;
+    fn attempt_call(&mut self, coordinator: CoordinatorLocation) -> impl Future<Output = Self::Response> + Send;
 
     /// The result of an attempt that found no coordinator.
     fn not_found(error: KafkaError) -> Self::Response;
@@ -52,11 +52,11 @@ impl CallerScopedBrokerService {
     ) -> A::Response {
         loop {
             let response = match self.coordinator(group, search.reach).await {
-                Ok(coordinator) => attempts.ask(coordinator).await,
+                Ok(coordinator) => attempts.attempt_call(coordinator).await,
                 Err(error) => A::not_found(error),
             };
             let last =
-                search.reach == ForwardingPolicy::Here || Instant::now() + search.pause >= search.until;
+                search.reach == ForwardingPolicy::LocalOnly || Instant::now() + search.pause >= search.until;
             let validated = attempts.validate(response, last);
             debug_assert!(validated.is_some() || !last, "the last attempt always returns");
             if let Some(response) = validated {
@@ -72,12 +72,12 @@ impl CallerScopedBrokerService {
         reach: ForwardingPolicy,
     ) -> Result<CoordinatorLocation, KafkaError> {
         match self.broker(AuthorizationGrant::FREE).groups.locate(group).await {
-            Ok(id) if id == self.broker_id() => Ok(CoordinatorLocation::Here),
-            Ok(_) if reach == ForwardingPolicy::Here => {
+            Ok(id) if id == self.broker_id() => Ok(CoordinatorLocation::Local),
+            Ok(_) if reach == ForwardingPolicy::LocalOnly => {
                 let why = "this broker is not the group's coordinator";
                 Err(kafka_error(ErrorCode::NotCoordinator, why))
             }
-            Ok(id) => Ok(CoordinatorLocation::There(id)),
+            Ok(id) => Ok(CoordinatorLocation::Remote(id)),
             Err((code, why)) => Err(kafka_error(code, why)),
         }
     }

@@ -8,7 +8,7 @@ use protocol::grpc::v1::{AdminDeleteGroupsRequest, AdminGroupResult};
 use security::acl::Operation;
 use tonic::Status;
 
-use super::administration::{GroupAdminCall, GroupAdminCallIdempotency, lost_its_group, may_have_been_done};
+use super::administration::{GroupAdminCall, GroupAdminCallIdempotency, unknown_outcome_reason, unknown_outcome};
 use super::group_error;
 use crate::service::CallerScopedBrokerService;
 use coordinator::group::{GroupReply, GroupRequest};
@@ -18,13 +18,13 @@ pub(super) struct DeleteGroupCall(pub(super) String);
 
 impl GroupAdminCall for DeleteGroupCall {
     type Response = AdminGroupResult;
-    const DONE_BEFORE: Option<ErrorCode> = Some(ErrorCode::GroupIdNotFound);
+    const SUCCESS_ON_RETRY: Option<ErrorCode> = Some(ErrorCode::GroupIdNotFound);
 
     fn group(&self) -> &str {
         &self.0
     }
 
-    fn right(&self) -> Operation {
+    fn required_permission(&self) -> Operation {
         Operation::Delete
     }
 
@@ -32,23 +32,23 @@ impl GroupAdminCall for DeleteGroupCall {
         GroupAdminCallIdempotency::Repeatable
     }
 
-    async fn here(&self, service: &CallerScopedBrokerService) -> AdminGroupResult {
+    async fn call_local(&self, service: &CallerScopedBrokerService) -> AdminGroupResult {
         let group = self.group();
         let id = WireGroupId(StrBytes::from_string(group.to_owned()));
-        let code = match service.ask_group(2, GroupRequest::Delete(id)).await {
+        let code = match service.call_group_coordinator(2, GroupRequest::Delete(id)).await {
             GroupReply::Delete(result) => result.error_code,
             _ => ErrorCode::UnknownServerError.code(),
         };
         AdminGroupResult {
             group_id: group.to_owned(),
-            error: match lost_its_group(code) {
-                Some(why) => Some(may_have_been_done(group, why)),
+            error: match unknown_outcome_reason(code) {
+                Some(why) => Some(unknown_outcome(group, why)),
                 None => group_error(code, group),
             },
         }
     }
 
-    async fn there(&self, mut coordinator: PeerAdminClient) -> Result<AdminGroupResult, Status> {
+    async fn call_remote(&self, mut coordinator: PeerAdminClient) -> Result<AdminGroupResult, Status> {
         let request = AdminDeleteGroupsRequest {
             group_ids: vec![self.0.clone()],
         };

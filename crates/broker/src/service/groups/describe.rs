@@ -31,7 +31,7 @@ impl GroupAdminCall for DescribeGroupCall {
         &self.0.group_id
     }
 
-    fn right(&self) -> Operation {
+    fn required_permission(&self) -> Operation {
         Operation::Describe
     }
 
@@ -39,11 +39,11 @@ impl GroupAdminCall for DescribeGroupCall {
         GroupAdminCallIdempotency::None
     }
 
-    async fn here(&self, service: &CallerScopedBrokerService) -> DescribeGroupResponse {
+    async fn call_local(&self, service: &CallerScopedBrokerService) -> DescribeGroupResponse {
         service.describe_group_here(self.group()).await
     }
 
-    async fn there(&self, mut coordinator: PeerAdminClient) -> Result<DescribeGroupResponse, Status> {
+    async fn call_remote(&self, mut coordinator: PeerAdminClient) -> Result<DescribeGroupResponse, Status> {
         let reply = coordinator.describe_group(self.0.clone()).await;
         reply.map(Response::into_inner)
     }
@@ -84,7 +84,7 @@ impl CallerScopedBrokerService {
     pub(super) async fn describe_by_protocol(&self, group: &str) -> Result<DescribeGroupResponse, i16> {
         let id = WireGroupId(StrBytes::from_string(group.to_owned()));
         match self
-            .ask_group(1, GroupRequest::DescribeConsumer(id.clone()))
+            .call_group_coordinator(1, GroupRequest::DescribeConsumer(id.clone()))
             .await
         {
             GroupReply::DescribeConsumer(described) if described.error_code == 0 => {
@@ -95,7 +95,7 @@ impl CallerScopedBrokerService {
             GroupReply::DescribeConsumer(described) => return Err(described.error_code),
             _ => return Err(ErrorCode::UnknownServerError.code()),
         }
-        let described = match self.ask_group(6, GroupRequest::Describe(id)).await {
+        let described = match self.call_group_coordinator(6, GroupRequest::Describe(id)).await {
             GroupReply::Describe(described) if described.error_code == 0 => described,
             GroupReply::Describe(described) => return Err(described.error_code),
             _ => return Err(ErrorCode::UnknownServerError.code()),
@@ -122,7 +122,7 @@ impl CallerScopedBrokerService {
             group: fetch,
             require_stable: false,
         };
-        let fetched = match self.ask_group(9, request).await {
+        let fetched = match self.call_group_coordinator(9, request).await {
             GroupReply::FetchOffsets(fetched) if fetched.error_code == 0 => fetched,
             GroupReply::FetchOffsets(fetched) => return Err(fetched.error_code),
             _ => return Err(ErrorCode::UnknownServerError.code()),

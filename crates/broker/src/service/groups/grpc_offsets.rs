@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use tonic::{Code, ConnectError, Response, Status};
 
 use super::coordinator_lookup::CoordinatorLocation;
-use super::retry::{CoordinatorResponseFuture, may_find_it, unavailable};
+use super::retry::{CoordinatorResponseFuture, is_coordinator_unavailable, unavailable};
 use crate::control_plane::controller_client::MetadataReadBarrierTimeout;
 use crate::coordinators::coordinator_of;
 use crate::relay::{code_of, kafka_error};
@@ -88,9 +88,9 @@ impl CallerScopedBrokerService {
         let doubt = &in_doubt;
         let ask = move |coordinator: CoordinatorLocation| -> CoordinatorResponseFuture<'_, CommitResponse> {
             Box::pin(async move {
-                let answer = match coordinator {
-                    CoordinatorLocation::Here => Ok(self.commit_here(requested).await),
-                    CoordinatorLocation::There(id) => {
+                let attempt_result = match coordinator {
+                    CoordinatorLocation::Local => Ok(self.commit_here(requested).await),
+                    CoordinatorLocation::Remote(id) => {
                         let peers = &self.broker(grant).peers;
                         let mut peer = match peers.client(id) {
                             Ok(peer) => peer,
@@ -104,26 +104,26 @@ impl CallerScopedBrokerService {
                         reply.map(|reply| response_of(reply.error, reply.response))
                     }
                 };
-                if leaves_doubt(&answer) {
+                if has_unknown_outcome(&attempt_result) {
                     doubt.store(true, Ordering::Relaxed);
                 }
-                answer
+                attempt_result
             })
         };
-        let asks_again = |answer: &Result<CommitResponse, KafkaError>| match answer {
+        let should_retry = |attempt_result: &Result<CommitResponse, KafkaError>| match attempt_result {
             Ok(response) => response
                 .offsets
                 .iter()
-                .any(|result| result.error.as_ref().is_some_and(may_find_it)),
-            Err(error) => may_find_it(error),
+                .any(|result| result.error.as_ref().is_some_and(is_coordinator_unavailable)),
+            Err(error) => is_coordinator_unavailable(error),
         };
-        let answer = self
-            .ask_repeatedly(&request.group_id, deadline, ask, asks_again)
+        let attempt_result = self
+            .call_with_retries(&request.group_id, deadline, ask, should_retry)
             .await;
         if in_doubt.load(Ordering::Relaxed) {
-            doubted(answer)
+            after_unknown_outcome(attempt_result)
         } else {
-            answer
+            attempt_result
         }
     }
 
@@ -146,8 +146,8 @@ impl CallerScopedBrokerService {
             move |coordinator: CoordinatorLocation| -> CoordinatorResponseFuture<'_, CommittedResponse> {
                 Box::pin(async move {
                     match coordinator {
-                        CoordinatorLocation::Here => Ok(self.committed_here(requested).await),
-                        CoordinatorLocation::There(id) => {
+                        CoordinatorLocation::Local => Ok(self.committed_here(requested).await),
+                        CoordinatorLocation::Remote(id) => {
                             let peers = &self.broker(grant).peers;
                             let mut peer = match peers.client(id) {
                                 Ok(peer) => peer,
@@ -163,9 +163,9 @@ impl CallerScopedBrokerService {
                     }
                 })
             };
-        let asks_again =
-            |response: &Result<CommittedResponse, KafkaError>| response.as_ref().is_err_and(may_find_it);
-        let response = self.ask_repeatedly(&request.group_id, deadline, ask, asks_again);
+        let should_retry =
+            |response: &Result<CommittedResponse, KafkaError>| response.as_ref().is_err_and(is_coordinator_unavailable);
+        let response = self.call_with_retries(&request.group_id, deadline, ask, should_retry);
         let mut response = response.await?;
         // A request for all offsets omits the topics that the caller may not describe.
         response
@@ -188,14 +188,14 @@ fn response_of<T: Default>(error: Option<KafkaError>, response: Option<T>) -> Re
 }
 
 /// Whether the call certainly had no effect, because the connection failed or the peer does not implement it.
-fn was_not_taken(status: &Status) -> bool {
+fn had_no_effect(status: &Status) -> bool {
     let mut causes = std::iter::successors(std::error::Error::source(status), |error| error.source());
     status.code() == Code::Unimplemented || causes.any(<dyn std::error::Error>::is::<ConnectError>)
 }
 
 /// Whether an offset commit attempt has an unknown outcome: no response arrived, or the coordinator may have appended
 /// the commit's record without being able to confirm it.
-fn leaves_doubt(attempt: &Result<Result<CommitResponse, KafkaError>, Status>) -> bool {
+fn has_unknown_outcome(attempt: &Result<Result<CommitResponse, KafkaError>, Status>) -> bool {
     let unconfirmed = |error: &KafkaError| {
         matches!(
             code_of(error),
@@ -203,7 +203,7 @@ fn leaves_doubt(attempt: &Result<Result<CommitResponse, KafkaError>, Status>) ->
         )
     };
     match attempt {
-        Err(status) => !was_not_taken(status),
+        Err(status) => !had_no_effect(status),
         Ok(Ok(response)) => {
             let mut errors = response.offsets.iter().filter_map(|result| result.error.as_ref());
             errors.any(unconfirmed)
@@ -215,18 +215,18 @@ fn leaves_doubt(attempt: &Result<Result<CommitResponse, KafkaError>, Status>) ->
 
 /// Adjusts the result of a commit after an attempt with an unknown outcome. Later errors that imply that nothing was
 /// written become `REQUEST_TIMED_OUT`.
-fn doubted(answer: Result<CommitResponse, KafkaError>) -> Result<CommitResponse, KafkaError> {
-    let told = |error: KafkaError| {
+fn after_unknown_outcome(attempt_result: Result<CommitResponse, KafkaError>) -> Result<CommitResponse, KafkaError> {
+    let adjusted = |error: KafkaError| {
         // Members may have joined since the earlier attempt.
-        if !may_find_it(&error) && code_of(&error) != ErrorCode::UnknownMemberId {
+        if !is_coordinator_unavailable(&error) && code_of(&error) != ErrorCode::UnknownMemberId {
             return error;
         }
         let why = "the coordinator did not confirm the commit; it may have been applied";
         kafka_error(ErrorCode::RequestTimedOut, why)
     };
-    let mut response = answer.map_err(told)?;
+    let mut response = attempt_result.map_err(adjusted)?;
     for result in &mut response.offsets {
-        result.error = result.error.take().map(told);
+        result.error = result.error.take().map(adjusted);
     }
     Ok(response)
 }
@@ -328,7 +328,7 @@ impl CallerScopedBrokerService {
             group: fetch,
             require_stable: false,
         };
-        let GroupReply::FetchOffsets(fetched) = self.ask_group(OFFSETS_API, requested).await else {
+        let GroupReply::FetchOffsets(fetched) = self.call_group_coordinator(OFFSETS_API, requested).await else {
             return Err(kafka_error(ErrorCode::UnknownServerError, ""));
         };
         if let Some(error) = error_of(fetched.error_code, &request.group_id) {
@@ -539,7 +539,7 @@ mod tests {
                 .map(|result| result.error.as_ref().map_or(ErrorCode::None, code_of))
                 .collect()
         };
-        assert!(leaves_doubt(&Err(Status::unavailable("connection reset"))));
+        assert!(has_unknown_outcome(&Err(Status::unavailable("connection reset"))));
         for (code, doubt) in [
             (ErrorCode::None, false),
             (ErrorCode::UnknownMemberId, false),
@@ -547,8 +547,8 @@ mod tests {
             (ErrorCode::CoordinatorNotAvailable, true),
             (ErrorCode::NotCoordinator, true),
         ] {
-            assert_eq!(leaves_doubt(&Ok(Ok(response(&[code])))), doubt, "{code:?}");
-            assert!(!leaves_doubt(&Ok(Err(kafka_error(code, "")))), "{code:?}");
+            assert_eq!(has_unknown_outcome(&Ok(Ok(response(&[code])))), doubt, "{code:?}");
+            assert!(!has_unknown_outcome(&Ok(Err(kafka_error(code, "")))), "{code:?}");
         }
         let last = response(&[
             ErrorCode::None,
@@ -562,12 +562,12 @@ mod tests {
             ErrorCode::RequestTimedOut,
             ErrorCode::RequestTimedOut,
         ];
-        assert_eq!(codes(doubted(Ok(last)).expect("a response")), expected);
-        for (output, told) in [
+        assert_eq!(codes(after_unknown_outcome(Ok(last)).expect("a response")), expected);
+        for (output, adjusted) in [
             (ErrorCode::CoordinatorNotAvailable, ErrorCode::RequestTimedOut),
             (ErrorCode::InvalidGroupId, ErrorCode::InvalidGroupId),
         ] {
-            assert_eq!(code(doubted(Err(kafka_error(output, "")))), told);
+            assert_eq!(code(after_unknown_outcome(Err(kafka_error(output, "")))), adjusted);
         }
     }
 
@@ -584,10 +584,10 @@ mod tests {
         let status = peer.commit(RelayCommitRequest::default()).await;
         let status = status.expect_err("nobody is there");
         assert!(!is_permanent(&status), "{status:?}");
-        assert!(!leaves_doubt(&Err(status)));
-        assert!(!leaves_doubt(&Err(Status::unimplemented("an older broker"))));
+        assert!(!has_unknown_outcome(&Err(status)));
+        assert!(!has_unknown_outcome(&Err(Status::unimplemented("an older broker"))));
         // The oversized message may have been the response.
-        assert!(leaves_doubt(&Err(Status::out_of_range("too large"))));
+        assert!(has_unknown_outcome(&Err(Status::out_of_range("too large"))));
     }
 
     #[test]
@@ -609,7 +609,7 @@ mod tests {
         );
         let refused = code(check_commit(&commit("no name", 1)));
         assert_eq!(refused, ErrorCode::InvalidTopicException);
-        let told = error_of(ErrorCode::UnknownMemberId.code(), &"g".repeat(LONGEST_STRING));
-        assert!(told.is_some_and(|error| error.message.len() < 300));
+        let adjusted = error_of(ErrorCode::UnknownMemberId.code(), &"g".repeat(LONGEST_STRING));
+        assert!(adjusted.is_some_and(|error| error.message.len() < 300));
     }
 }

@@ -21,7 +21,7 @@ impl GroupAdminCall for DescribeLagCall {
         &self.0.group_id
     }
 
-    fn right(&self) -> Operation {
+    fn required_permission(&self) -> Operation {
         Operation::Describe
     }
 
@@ -29,7 +29,7 @@ impl GroupAdminCall for DescribeLagCall {
         GroupAdminCallIdempotency::None
     }
 
-    async fn here(&self, service: &CallerScopedBrokerService) -> DescribeGroupLagResponse {
+    async fn call_local(&self, service: &CallerScopedBrokerService) -> DescribeGroupLagResponse {
         let group = self.group();
         let history = &service.broker(AuthorizationGrant::FREE).lag_history;
         if let Some(known) = history.of(group) {
@@ -45,7 +45,7 @@ impl GroupAdminCall for DescribeLagCall {
         }
     }
 
-    async fn there(&self, mut coordinator: PeerAdminClient) -> Result<DescribeGroupLagResponse, Status> {
+    async fn call_remote(&self, mut coordinator: PeerAdminClient) -> Result<DescribeGroupLagResponse, Status> {
         match coordinator.describe_group_lag(self.0.clone()).await {
             // Returning this status would cause pointless retries.
             Err(status) if status.code() == Code::Unimplemented => {

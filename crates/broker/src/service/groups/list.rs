@@ -22,7 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for one request to a broker.
 const RESPONSE: Duration = Duration::from_secs(5);
 /// The maximum retry delay. The delay doubles after each attempt.
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The `__consumer_offsets` partitions that a broker leads, with their leader epochs.
 type LocallyLedOffsetsTopicPartitions = Vec<(PartitionIndex, LeaderEpoch)>;
@@ -82,25 +82,25 @@ impl CallerScopedBrokerService {
         reach: ForwardingPolicy,
     ) -> Result<ListGroupsResponse, Status> {
         check(&request)?;
-        if reach == ForwardingPolicy::Here {
+        if reach == ForwardingPolicy::LocalOnly {
             return Ok(self.list_groups_here(request).await);
         }
         let deadline = Instant::now() + TIMEOUT;
-        let mut answers = ListGroupsResponses::default();
+        let mut responses = ListGroupsResponses::default();
         let mut pause = PAUSE;
         loop {
             let image = self.image();
-            let requested = answers.missing(led(&image)).into_iter().map(|(id, led)| {
+            let requested = responses.missing(led(&image)).into_iter().map(|(id, led)| {
                 let response = self.list_groups_of(id, request.clone());
                 async move { (id, led, response.await) }
             });
             for (id, led, response) in futures::future::join_all(requested).await {
-                answers.insert(id, led, response);
+                responses.insert(id, led, response);
             }
             let without = without_coordinator(&image);
-            let complete = without.is_none() && answers.unavailable().next().is_none();
+            let complete = without.is_none() && responses.unavailable().next().is_none();
             if complete || Instant::now() >= deadline {
-                let mut listed = answers.into_response(without);
+                let mut listed = responses.into_response(without);
                 // The other brokers' responses are unfiltered.
                 let view = self.view();
                 let all = view.may_with_cluster(Operation::Describe);
@@ -110,7 +110,7 @@ impl CallerScopedBrokerService {
                 return Ok(listed);
             }
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
+            pause = (pause * 2).min(MAX_BACKOFF);
         }
     }
 
@@ -260,16 +260,16 @@ mod tests {
 
     #[test]
     fn only_those_are_asked_again_whose_answer_is_not_whole() {
-        let mut answers = ListGroupsResponses::default();
+        let mut responses = ListGroupsResponses::default();
         let mut ask = |image: &ClusterImage, failing: &[i32]| -> Vec<i32> {
-            let missing = answers.missing(led(image));
+            let missing = responses.missing(led(image));
             let requested = missing.iter().map(|(id, _)| id.get()).collect();
             for (id, led) in missing {
                 let mut answer = ListGroupsResponse::default();
                 if failing.contains(&id.get()) {
                     answer.unavailable.push("it loads".to_owned());
                 }
-                answers.insert(id, led, answer);
+                responses.insert(id, led, answer);
             }
             requested
         };
@@ -281,7 +281,7 @@ mod tests {
         // A broker that takes over groups must be queried again.
         assert_eq!(ask(&image(&[Some(1), Some(2), Some(1)], &[]), &[]), [1]);
         assert_eq!(ask(&image(&[Some(1), Some(1), Some(1)], &[2]), &[1]), [1]);
-        let response = answers.into_response(Some("none".to_owned()));
+        let response = responses.into_response(Some("none".to_owned()));
         assert_eq!(response.unavailable, ["it loads", "none"]);
     }
 

@@ -75,10 +75,10 @@ impl CallerScopedBrokerService {
     }
 
     /// Authorizes a request and sends it to the local group coordinator. `api_version` is the request's API version.
-    pub(crate) async fn ask_group(&self, api_version: i16, requested: GroupRequest) -> GroupReply {
+    pub(crate) async fn call_group_coordinator(&self, api_version: i16, requested: GroupRequest) -> GroupReply {
         // The coordinator rejects requests without a group id.
         let named = requested.group_id().unwrap_or_default();
-        let grant = match self.authorize_group(right_for(&requested), named) {
+        let grant = match self.authorize_group(required_operation(&requested), named) {
             Ok(grant) => grant,
             Err(refused) => return requested.refused(api_version, refused),
         };
@@ -91,7 +91,7 @@ impl CallerScopedBrokerService {
             }
         }
         if let GroupRequest::Delete(group) = &requested {
-            self.note_change("delete group", [group.as_str()]);
+            self.audit_change("delete group", [group.as_str()]);
         }
         let caller = self.member(api_version);
         if matches!(requested, GroupRequest::FetchOffsets { .. }) {
@@ -240,7 +240,7 @@ fn may_commit<'a>(
 }
 
 /// The permission that a request needs on its group.
-fn right_for(requested: &GroupRequest) -> Operation {
+fn required_operation(requested: &GroupRequest) -> Operation {
     match requested {
         GroupRequest::Join { .. }
         | GroupRequest::Sync(_)

@@ -24,7 +24,7 @@ use tonic::Status;
 
 use super::coordinator_lookup::CoordinatorLocation;
 use super::grpc_offsets::{OFFSETS_API, error_of, wire_group};
-use super::retry::{may_find_it, unavailable};
+use super::retry::{is_coordinator_unavailable, unavailable};
 use crate::relay::{code_of, is_permanent, kafka_error};
 use crate::service::CallerScopedBrokerService;
 use crate::service::access::AuthorizationGrant;
@@ -40,8 +40,8 @@ const OVERHEAD_BYTES: usize = 64;
 type FetchedGroupOffsets = Result<Vec<OffsetFetchResponseTopics>, KafkaError>;
 
 /// Whether this error code only means that the coordinator is on another broker or not ready.
-pub(super) fn is_about_the_way(code: i16) -> bool {
-    ErrorCode::from_code(code).is_some_and(|code| may_find_it(&kafka_error(code, "")))
+pub(super) fn is_routing_error(code: i16) -> bool {
+    ErrorCode::from_code(code).is_some_and(|code| is_coordinator_unavailable(&kafka_error(code, "")))
 }
 
 /// Whether the offset fetch may be proxied to the coordinator. A request that repeats a partition, which no real client
@@ -65,17 +65,17 @@ impl CallerScopedBrokerService {
         deadline: Instant,
     ) -> OffsetFetchResponseGroup {
         let requested = &group;
-        let response = self.ask_repeatedly(
+        let response = self.call_with_retries(
             &group.group_id,
             deadline,
             move |coordinator: CoordinatorLocation| {
                 async move {
                     match coordinator {
-                        CoordinatorLocation::Here => {
+                        CoordinatorLocation::Local => {
                             let fetched = self.fetch_here(requested.clone(), require_stable).await;
                             Ok(fetched.map(Some))
                         }
-                        CoordinatorLocation::There(id) => {
+                        CoordinatorLocation::Remote(id) => {
                             let peers = &self.broker(AuthorizationGrant::FREE).peers;
                             let request = to_wire(peers.hello(id), requested, require_stable);
                             // Enforce the limit here too, in case the coordinator does not.
@@ -93,11 +93,11 @@ impl CallerScopedBrokerService {
                 }
                 .boxed()
             },
-            |response: &Result<Option<_>, KafkaError>| response.as_ref().is_err_and(may_find_it),
+            |response: &Result<Option<_>, KafkaError>| response.as_ref().is_err_and(is_coordinator_unavailable),
         );
         let response = response.await;
         let found = OffsetFetchResponseGroup::default().with_group_id(group.group_id);
-        match told(response) {
+        match to_client_result(response) {
             Ok(topics) => found.with_topics(topics),
             Err(code) => found.with_error_code(code.code()),
         }
@@ -106,12 +106,12 @@ impl CallerScopedBrokerService {
 
 /// Converts the result of a proxied offset fetch to the client's response. An input of `Ok(None)` means that the
 /// coordinator is known but cannot serve a proxied request.
-fn told(
+fn to_client_result(
     response: Result<Option<Vec<OffsetFetchResponseTopics>>, KafkaError>,
 ) -> Result<Vec<OffsetFetchResponseTopics>, ErrorCode> {
     match response {
         Ok(topics) => topics.ok_or(ErrorCode::NotCoordinator),
-        Err(error) if may_find_it(&error) => Err(ErrorCode::CoordinatorLoadInProgress),
+        Err(error) if is_coordinator_unavailable(&error) => Err(ErrorCode::CoordinatorLoadInProgress),
         Err(error) => Err(match code_of(&error) {
             ErrorCode::RequestTimedOut => ErrorCode::CoordinatorLoadInProgress,
             code => code,
@@ -140,7 +140,7 @@ impl CallerScopedBrokerService {
             group,
             require_stable,
         };
-        let GroupReply::FetchOffsets(fetched) = self.ask_group(OFFSETS_API, requested).await else {
+        let GroupReply::FetchOffsets(fetched) = self.call_group_coordinator(OFFSETS_API, requested).await else {
             return Err(kafka_error(ErrorCode::UnknownServerError, ""));
         };
         match error_of(fetched.error_code, &fetched.group_id) {
@@ -362,8 +362,8 @@ mod tests {
             CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator, RequestTimedOut,
             StaleMemberEpoch,
         };
-        assert_eq!(told(Ok(None)), Err(NotCoordinator));
-        assert_eq!(told(Ok(Some(Vec::new()))), Ok(Vec::new()));
+        assert_eq!(to_client_result(Ok(None)), Err(NotCoordinator));
+        assert_eq!(to_client_result(Ok(Some(Vec::new()))), Ok(Vec::new()));
         for passing in [
             CoordinatorLoadInProgress,
             CoordinatorNotAvailable,
@@ -371,10 +371,10 @@ mod tests {
             RequestTimedOut,
         ] {
             let response = Err(kafka_error(passing, ""));
-            assert_eq!(told(response), Err(CoordinatorLoadInProgress), "{passing}");
+            assert_eq!(to_client_result(response), Err(CoordinatorLoadInProgress), "{passing}");
         }
         let stale = Err(kafka_error(StaleMemberEpoch, ""));
-        assert_eq!(told(stale), Err(StaleMemberEpoch));
+        assert_eq!(to_client_result(stale), Err(StaleMemberEpoch));
     }
 
     #[test]
@@ -384,15 +384,15 @@ mod tests {
             ErrorCode::CoordinatorNotAvailable,
             ErrorCode::CoordinatorLoadInProgress,
         ] {
-            assert!(is_about_the_way(code.code()), "{code}");
+            assert!(is_routing_error(code.code()), "{code}");
         }
         for code in [
             ErrorCode::None,
             ErrorCode::UnknownMemberId,
             ErrorCode::StaleMemberEpoch,
         ] {
-            assert!(!is_about_the_way(code.code()), "{code}");
+            assert!(!is_routing_error(code.code()), "{code}");
         }
-        assert!(!is_about_the_way(i16::MAX));
+        assert!(!is_routing_error(i16::MAX));
     }
 }

@@ -24,7 +24,7 @@ use security::acl::Operation;
 use tokio::time::Instant;
 
 use super::mismatch;
-use super::offset_fetch_proxy::{is_about_the_way, is_relayed};
+use super::offset_fetch_proxy::{is_routing_error, is_relayed};
 use crate::service::access::AuthorizationGrant;
 use crate::service::{AuthorizedMetadataView, CallerScopedBrokerService};
 
@@ -35,7 +35,7 @@ impl CallerScopedBrokerService {
         api_version: i16,
         mut request: OffsetCommitRequest,
     ) -> OffsetCommitResponse {
-        self.note_use("commit offsets", [request.group_id.as_str()]);
+        self.log_operation("commit offsets", [request.group_id.as_str()]);
         let of_group = self.authorize_group(Operation::Read, &request.group_id);
         let named = request.topics.iter().flat_map(|topic| {
             let partitions = topic.partitions.iter();
@@ -45,21 +45,21 @@ impl CallerScopedBrokerService {
         let view = self.view();
         let mut response: Vec<OffsetCommitResponseTopic> = Vec::with_capacity(request.topics.len());
         for topic in &mut request.topics {
-            let mut answers = Vec::with_capacity(topic.partitions.len());
+            let mut partition_responses = Vec::with_capacity(topic.partitions.len());
             topic.partitions.retain(|partition| {
                 let index = partition.partition_index;
                 let confirmed = of_group.and_then(|_| unconfirmed.check(&topic.name, index));
                 let found = confirmed.and_then(|()| exists(&view, &topic.name, index, Operation::Read));
-                let answer = OffsetCommitResponsePartition::default()
+                let partition_response = OffsetCommitResponsePartition::default()
                     .with_partition_index(index)
                     .with_error_code(found.err().map_or(0, ErrorCode::code));
-                answers.push(answer);
+                partition_responses.push(partition_response);
                 found.is_ok()
             });
             response.push(
                 OffsetCommitResponseTopic::default()
                     .with_name(topic.name.clone())
-                    .with_partitions(answers),
+                    .with_partitions(partition_responses),
             );
         }
         request.topics.retain(|topic| !topic.partitions.is_empty());
@@ -67,7 +67,7 @@ impl CallerScopedBrokerService {
             return OffsetCommitResponse::default().with_topics(response);
         }
         match self
-            .ask_group(api_version, GroupRequest::CommitOffsets(request))
+            .call_group_coordinator(api_version, GroupRequest::CommitOffsets(request))
             .await
         {
             GroupReply::CommitOffsets(decided) => fill_in(response, decided),
@@ -87,7 +87,7 @@ impl CallerScopedBrokerService {
         api_version: i16,
         mut request: OffsetDeleteRequest,
     ) -> OffsetDeleteResponse {
-        self.note_change("delete offsets", [request.group_id.as_str()]);
+        self.audit_change("delete offsets", [request.group_id.as_str()]);
         let of_group = self.authorize_group(Operation::Delete, &request.group_id);
         let named = request.topics.iter().flat_map(|topic| {
             let partitions = topic.partitions.iter();
@@ -107,16 +107,16 @@ impl CallerScopedBrokerService {
                 let Err(error) = exists(&view, &topic.name, index, Operation::Read) else {
                     return true;
                 };
-                let answer = OffsetDeleteResponsePartition::default()
+                let partition_response = OffsetDeleteResponsePartition::default()
                     .with_partition_index(index)
                     .with_error_code(error.code());
-                refused.entry(topic.name.clone()).or_default().push(answer);
+                refused.entry(topic.name.clone()).or_default().push(partition_response);
                 false
             });
         }
         request.topics.retain(|topic| !topic.partitions.is_empty());
         let mut response = match self
-            .ask_group(api_version, GroupRequest::DeleteOffsets(request))
+            .call_group_coordinator(api_version, GroupRequest::DeleteOffsets(request))
             .await
         {
             GroupReply::DeleteOffsets(response) => response,
@@ -173,14 +173,14 @@ impl CallerScopedBrokerService {
             group: group.clone(),
             require_stable,
         };
-        let fetched = match self.ask_group(api_version, requested).await {
+        let fetched = match self.call_group_coordinator(api_version, requested).await {
             GroupReply::FetchOffsets(fetched) => fetched,
             other => OffsetFetchResponseGroup::default()
                 .with_group_id(group.group_id.clone())
                 .with_error_code(mismatch(&other).code()),
         };
         // There is no coordinator to proxy to until the offsets topic exists.
-        if !is_about_the_way(fetched.error_code) || !self.broker(AuthorizationGrant::FREE).groups.has_topic()
+        if !is_routing_error(fetched.error_code) || !self.broker(AuthorizationGrant::FREE).groups.has_topic()
         {
             return fetched;
         }

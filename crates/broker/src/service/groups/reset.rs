@@ -20,7 +20,7 @@ use security::acl::Operation;
 use tonic::{Response, Status};
 
 use super::administration::{
-    GroupAdminCall, GroupAdminCallIdempotency, GroupAdminResponse as _, lost_its_group, may_have_been_done,
+    GroupAdminCall, GroupAdminCallIdempotency, GroupAdminResponse as _, unknown_outcome_reason, unknown_outcome,
 };
 use super::describe::CommittedOffsets;
 use super::group_error;
@@ -37,7 +37,7 @@ impl GroupAdminCall for ResetOffsetsCall {
         &self.0.group_id
     }
 
-    fn right(&self) -> Operation {
+    fn required_permission(&self) -> Operation {
         Operation::Read
     }
 
@@ -50,11 +50,11 @@ impl GroupAdminCall for ResetOffsetsCall {
         }
     }
 
-    async fn here(&self, service: &CallerScopedBrokerService) -> ResetGroupOffsetsResponse {
+    async fn call_local(&self, service: &CallerScopedBrokerService) -> ResetGroupOffsetsResponse {
         service.reset_offsets_here(&self.0).await
     }
 
-    async fn there(&self, mut coordinator: PeerAdminClient) -> Result<ResetGroupOffsetsResponse, Status> {
+    async fn call_remote(&self, mut coordinator: PeerAdminClient) -> Result<ResetGroupOffsetsResponse, Status> {
         let request = self.0.clone();
         let reply = coordinator.reset_group_offsets(request).await;
         reply.map(Response::into_inner)
@@ -258,8 +258,8 @@ fn committed_as(
     offsets: &mut [ResetOffset],
     codes: &CommitErrorCodes,
 ) -> Result<(), KafkaError> {
-    if let Some(why) = codes.values().copied().find_map(lost_its_group) {
-        return Err(may_have_been_done(group, why));
+    if let Some(why) = codes.values().copied().find_map(unknown_outcome_reason) {
+        return Err(unknown_outcome(group, why));
     }
     let stranger = ErrorCode::UnknownMemberId.code();
     if codes.values().any(|&code| code == stranger) {

@@ -17,20 +17,20 @@ use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
 const PAUSE: Duration = Duration::from_millis(50);
 /// The maximum number of brokers on which one coordinator call may fail with a transport error before it is no longer
 /// retried. The call itself may be crashing them.
-const MAX_BROKEN: usize = 2;
+const MAX_TRANSPORT_FAILURES: usize = 2;
 
 /// A pending coordinator response. The outer `Status` is a failure of the gRPC call itself.
 pub(super) type CoordinatorResponseFuture<'a, T> = BoxFuture<'a, Result<Result<T, KafkaError>, Status>>;
 
 impl CallerScopedBrokerService {
-    /// Calls the group's coordinator through `ask`, and retries until `deadline` while `asks_again` considers the
+    /// Calls the group's coordinator through `attempt_call`, and retries until `deadline` while `should_retry` considers the
     /// result retriable.
-    pub(super) async fn ask_repeatedly<'a, T: Send>(
+    pub(super) async fn call_with_retries<'a, T: Send>(
         &self,
         group: &str,
         deadline: Instant,
-        ask: impl Fn(CoordinatorLocation) -> CoordinatorResponseFuture<'a, T> + Send + 'a,
-        asks_again: fn(&Result<T, KafkaError>) -> bool,
+        attempt_call: impl Fn(CoordinatorLocation) -> CoordinatorResponseFuture<'a, T> + Send + 'a,
+        should_retry: fn(&Result<T, KafkaError>) -> bool,
     ) -> Result<T, KafkaError> {
         let search = CoordinatorCallOptions {
             reach: ForwardingPolicy::Cluster,
@@ -39,8 +39,8 @@ impl CallerScopedBrokerService {
         };
         let repeated = RetryingCoordinatorCall {
             deadline,
-            ask: Box::new(ask),
-            asks_again,
+            attempt_call: Box::new(attempt_call),
+            should_retry,
             broken: BTreeSet::new(),
             is_over: false,
         };
@@ -50,8 +50,8 @@ impl CallerScopedBrokerService {
 
 struct RetryingCoordinatorCall<'a, T> {
     deadline: Instant,
-    ask: Box<dyn Fn(CoordinatorLocation) -> CoordinatorResponseFuture<'a, T> + Send + 'a>,
-    asks_again: fn(&Result<T, KafkaError>) -> bool,
+    attempt_call: Box<dyn Fn(CoordinatorLocation) -> CoordinatorResponseFuture<'a, T> + Send + 'a>,
+    should_retry: fn(&Result<T, KafkaError>) -> bool,
     broken: BTreeSet<BrokerId>,
     /// Whether the failure is permanent, so that a retry would be pointless.
     is_over: bool,
@@ -60,13 +60,13 @@ struct RetryingCoordinatorCall<'a, T> {
 impl<T: Send> RetryableCoordinatorCall for RetryingCoordinatorCall<'_, T> {
     type Response = Result<T, KafkaError>;
 
-    async fn ask(&mut self, coordinator: CoordinatorLocation) -> Self::Response {
-        let response = (self.ask)(coordinator);
+    async fn attempt_call(&mut self, coordinator: CoordinatorLocation) -> Self::Response {
+        let response = (self.attempt_call)(coordinator);
         match timeout_at(self.deadline, response).await {
             Ok(Ok(response)) => response,
             Ok(Err(status)) => {
                 self.is_over = is_permanent(&status);
-                if let CoordinatorLocation::There(id) = coordinator {
+                if let CoordinatorLocation::Remote(id) = coordinator {
                     self.broken.insert(id);
                 }
                 Err(unavailable(&status))
@@ -83,13 +83,13 @@ impl<T: Send> RetryableCoordinatorCall for RetryingCoordinatorCall<'_, T> {
     }
 
     fn validate(&mut self, response: Self::Response, last: bool) -> Option<Self::Response> {
-        let is_over = last || self.is_over || self.broken.len() >= MAX_BROKEN;
-        (is_over || !(self.asks_again)(&response)).then_some(response)
+        let is_over = last || self.is_over || self.broken.len() >= MAX_TRANSPORT_FAILURES;
+        (is_over || !(self.should_retry)(&response)).then_some(response)
     }
 }
 
 /// Whether this error means that the group's coordinator was unavailable or has moved, so that a retry may succeed.
-pub(super) fn may_find_it(error: &KafkaError) -> bool {
+pub(super) fn is_coordinator_unavailable(error: &KafkaError) -> bool {
     matches!(
         code_of(error),
         ErrorCode::CoordinatorLoadInProgress | ErrorCode::CoordinatorNotAvailable | ErrorCode::NotCoordinator

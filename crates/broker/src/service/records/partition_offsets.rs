@@ -24,7 +24,7 @@ use first_record::first_record;
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for one request to a leader. It is shorter than the overall timeout, because a hung leader may be
 /// replaced in the meantime.
-const ATTEMPT: Duration = Duration::from_secs(3);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The delay before retrying after a leader change.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -72,9 +72,9 @@ impl LeaderOffsetLookup<'_> {
         let deadline = Instant::now() + TIMEOUT;
         let mut answers = vec![None; queries.len()];
         loop {
-            self.ask_leaders(&queries, &mut answers, reach, deadline).await;
-            let unsettled = |response: &Option<OffsetAnswer>| response.as_ref().is_none_or(asks_again);
-            if reach == ForwardingPolicy::Here || Instant::now() >= deadline || !answers.iter().any(unsettled)
+            self.query_leaders(&queries, &mut answers, reach, deadline).await;
+            let unsettled = |response: &Option<OffsetAnswer>| response.as_ref().is_none_or(should_retry);
+            if reach == ForwardingPolicy::LocalOnly || Instant::now() >= deadline || !answers.iter().any(unsettled)
             {
                 break;
             }
@@ -90,24 +90,24 @@ impl LeaderOffsetLookup<'_> {
     }
 
     /// Makes one attempt at each query that has no final result yet.
-    async fn ask_leaders(
+    async fn query_leaders(
         &self,
         queries: &[OffsetQuery],
         answers: &mut [Option<OffsetAnswer>],
         reach: ForwardingPolicy,
         deadline: Instant,
     ) {
-        let until = deadline.min(Instant::now() + ATTEMPT);
+        let until = deadline.min(Instant::now() + ATTEMPT_TIMEOUT);
         let image = self.0.images.current();
         let me = self.0.config.node_id;
         let mut elsewhere: BTreeMap<BrokerId, Vec<usize>> = BTreeMap::new();
         for (at, query) in queries.iter().enumerate() {
-            if answers[at].as_ref().is_some_and(|response| !asks_again(response)) {
+            if answers[at].as_ref().is_some_and(|response| !should_retry(response)) {
                 continue;
             }
             answers[at] = Some(match leader(&image, query) {
                 Ok((tp, leader)) if leader == me => self.find_here(tp, query).await,
-                Ok(_) if reach == ForwardingPolicy::Here => failed(
+                Ok(_) if reach == ForwardingPolicy::LocalOnly => failed(
                     query,
                     ErrorCode::NotLeaderOrFollower,
                     "this broker is not the partition's leader",
@@ -121,7 +121,7 @@ impl LeaderOffsetLookup<'_> {
         }
         let requested = elsewhere.into_iter().map(|(leader, positions)| async move {
             let queries: Vec<OffsetQuery> = positions.iter().map(|&at| queries[at].clone()).collect();
-            let replies = self.ask_peer(leader, queries, until).await;
+            let replies = self.query_peer(leader, queries, until).await;
             positions.into_iter().zip(replies)
         });
         for replies in futures::future::join_all(requested).await {
@@ -131,7 +131,7 @@ impl LeaderOffsetLookup<'_> {
         }
     }
 
-    async fn ask_peer(
+    async fn query_peer(
         &self,
         leader: BrokerId,
         queries: Vec<OffsetQuery>,
@@ -141,7 +141,7 @@ impl LeaderOffsetLookup<'_> {
             queries: queries.clone(),
         };
         let call = async {
-            let mut peer = self.0.peers.admin(leader, ATTEMPT).await?;
+            let mut peer = self.0.peers.admin(leader, ATTEMPT_TIMEOUT).await?;
             peer.admin_list_offsets(request).await
         };
         let reply = timeout_at(until, call).await;
@@ -228,7 +228,7 @@ fn retriable_if_unknown(response: OffsetAnswer, query: &OffsetQuery) -> OffsetAn
 }
 
 /// Whether the result is a retriable error.
-fn asks_again(response: &OffsetAnswer) -> bool {
+fn should_retry(response: &OffsetAnswer) -> bool {
     let code = response.error.as_ref().map_or(0, |error| error.code);
     [
         ErrorCode::LeaderNotAvailable,

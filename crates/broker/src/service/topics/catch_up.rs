@@ -93,7 +93,7 @@ impl CallerScopedBrokerService {
         };
         let (broker, view) = (self.broker(grant), self.view());
         if broker.images.is_in_contact() {
-            keep_unsettled(&broker.images, &mut partitions);
+            retain_unconfirmed(&broker.images, &mut partitions);
         }
         partitions.retain(|(topic, _)| view.may_with_topic(topic, Operation::Read));
         PartitionsMissingFromStaleMetadata::after_catching_up(&broker.controller, partitions).await
@@ -106,7 +106,7 @@ impl CallerScopedBrokerService {
         mut partitions: Vec<(&str, i32)>,
     ) -> PartitionsMissingFromStaleMetadata {
         let (broker, view) = (self.broker(AuthorizationGrant::FREE), self.view());
-        keep_unsettled(&broker.images, &mut partitions);
+        retain_unconfirmed(&broker.images, &mut partitions);
         partitions.retain(|(topic, _)| view.may_with_topic(topic, Operation::Describe));
         PartitionsMissingFromStaleMetadata::after_catching_up(&broker.controller, partitions).await
     }
@@ -155,7 +155,7 @@ async fn fetch_after_deletions<F: Future<Output = GroupReply>>(
 
 /// Keeps in `partitions` only those whose existence is in doubt: they are missing from this broker's applied metadata,
 /// or their topic's deletion has been received but not applied yet.
-fn keep_unsettled(images: &MetadataImageStore, partitions: &mut Vec<(&str, i32)>) {
+fn retain_unconfirmed(images: &MetadataImageStore, partitions: &mut Vec<(&str, i32)>) {
     let (applied, received) = (images.current(), images.received());
     partitions.retain(|&(topic, partition)| {
         let id = topic_id(&applied, topic, partition);

@@ -16,7 +16,7 @@ pub(crate) enum DescribeConfigsError {
     Refused(ErrorCode),
     /// The resource is another broker, and only that broker knows its static configuration.
     #[error("this is broker {me}; send the request to broker {owner}, whose configuration it asks for")]
-    OfAnother { me: BrokerId, owner: BrokerId },
+    OtherBroker { me: BrokerId, owner: BrokerId },
 }
 
 impl CallerScopedBrokerService {
@@ -33,7 +33,7 @@ impl CallerScopedBrokerService {
                 Err(DescribeConfigsError::NoSuchTopic(name.clone()))
             }
             &ConfigResource::Broker(owner) if owner != me => {
-                Err(DescribeConfigsError::OfAnother { me, owner })
+                Err(DescribeConfigsError::OtherBroker { me, owner })
             }
             _ => Ok(configs::describe(
                 &image,

@@ -23,7 +23,7 @@ impl CallerScopedBrokerService {
     pub(crate) async fn figures(&self, reach: ForwardingPolicy) -> Arc<TopicStatsByName> {
         let broker = self.broker(AuthorizationGrant::FREE);
         match reach {
-            ForwardingPolicy::Here => broker.figures.here.get(async { measure_here(broker) }).await,
+            ForwardingPolicy::LocalOnly => broker.figures.here.get(async { measure_here(broker) }).await,
             ForwardingPolicy::Cluster => broker.figures.everywhere.get(gather(broker)).await,
         }
     }
@@ -55,10 +55,10 @@ async fn gather(broker: &BrokerContext) -> TopicStatsByName {
     let image = broker.images.current();
     let others = image.live_brokers().map(|other| other.id);
     let others = others.filter(|id| *id != broker.config.node_id);
-    let requested = others.map(|id| async move { (id, ask(broker, id).await) });
-    let answers = join_all(requested).await;
+    let requested = others.map(|id| async move { (id, query_broker(broker, id).await) });
+    let responses = join_all(requested).await;
     let mut known = measure_here(broker);
-    for (id, response) in answers {
+    for (id, response) in responses {
         match response {
             Ok(response) => {
                 for topic in response.topics {
@@ -75,7 +75,7 @@ async fn gather(broker: &BrokerContext) -> TopicStatsByName {
     known
 }
 
-async fn ask(broker: &BrokerContext, id: BrokerId) -> Result<ListTopicsResponse, Status> {
+async fn query_broker(broker: &BrokerContext, id: BrokerId) -> Result<ListTopicsResponse, Status> {
     let request = ListTopicsRequest {
         include_internal: true,
         include_figures: true,

@@ -15,18 +15,18 @@ use tokio::time::{Instant, sleep};
 use tonic::Response;
 
 use super::hanging::in_partition;
-use super::{PAUSE, TransactionAdmin, asks_again, sentence};
+use super::{PAUSE, TransactionAdmin, should_retry, with_message};
 use crate::relay::kafka_error;
 use crate::relay::write_markers_locally;
 use crate::service::ForwardingPolicy;
 
 /// How long a manual abort waits for the transaction's abort markers to be written.
-const MARKED_WITHIN: Duration = Duration::from_secs(30);
+const ABORT_MARKER_TIMEOUT: Duration = Duration::from_secs(30);
 
 type AbortResult = Result<(), KafkaError>;
 
 impl TransactionAdmin<'_> {
-    /// Aborts a transaction and waits for completion. With [`ForwardingPolicy::Here`], this fails unless this broker is
+    /// Aborts a transaction and waits for completion. With [`ForwardingPolicy::LocalOnly`], this fails unless this broker is
     /// the coordinator or partition leader.
     pub(crate) async fn abort(
         self,
@@ -35,7 +35,7 @@ impl TransactionAdmin<'_> {
     ) -> AbortTransactionResponse {
         let aborted = match request.transaction {
             Some(Transaction::TransactionalId(id)) => self.abort_coordinated(&id, reach).await,
-            Some(Transaction::Hanging(place)) if reach == ForwardingPolicy::Here => {
+            Some(Transaction::Hanging(place)) if reach == ForwardingPolicy::LocalOnly => {
                 self.write_marker_locally(&place).await
             }
             Some(Transaction::Hanging(place)) => self.abort_hanging(place).await,
@@ -48,13 +48,13 @@ impl TransactionAdmin<'_> {
     }
 
     async fn abort_coordinated(self, id: &str, reach: ForwardingPolicy) -> AbortResult {
-        let deadline = Instant::now() + MARKED_WITHIN;
+        let deadline = Instant::now() + ABORT_MARKER_TIMEOUT;
         loop {
             let aborted = match self.coordinator_of_transaction(id) {
                 Ok(coordinator) if coordinator == self.0.config.node_id => {
                     self.abort_as_coordinator(id, deadline).await
                 }
-                Ok(_) if reach == ForwardingPolicy::Here => Err(sentence(ErrorCode::NotCoordinator, id)),
+                Ok(_) if reach == ForwardingPolicy::LocalOnly => Err(with_message(ErrorCode::NotCoordinator, id)),
                 Ok(coordinator) => {
                     let transaction = Transaction::TransactionalId(id.to_owned());
                     self.pass_on(coordinator, transaction).await
@@ -64,7 +64,7 @@ impl TransactionAdmin<'_> {
             match aborted {
                 Err(error)
                     if reach == ForwardingPolicy::Cluster
-                        && asks_again(&error)
+                        && should_retry(&error)
                         && Instant::now() < deadline =>
                 {
                     sleep(PAUSE).await;
@@ -78,7 +78,7 @@ impl TransactionAdmin<'_> {
     async fn abort_as_coordinator(self, id: &str, deadline: Instant) -> AbortResult {
         let describe = async || {
             let described = self.0.transactions.describe(id).await;
-            described.map_err(|error| sentence(error, id))
+            described.map_err(|error| with_message(error, id))
         };
         let view = describe().await?;
         match view.status {
@@ -132,7 +132,7 @@ impl TransactionAdmin<'_> {
         match self.0.transactions.ask(id.as_str(), initialize).await {
             // `CONCURRENT_TRANSACTIONS` means that the open transaction is being aborted.
             Ok(_) | Err(ErrorCode::ConcurrentTransactions) => Ok(()),
-            Err(error) => Err(sentence(error, id.as_str())),
+            Err(error) => Err(with_message(error, id.as_str())),
         }
     }
 
@@ -148,7 +148,7 @@ impl TransactionAdmin<'_> {
             |partition, first_offset| (partition, first_offset) == (place.partition, place.first_offset);
         let mut found = open.transactions.into_iter();
         let Some(meant) = found.find(|open| is_meant(open.partition, open.first_offset)) else {
-            let mut why = nothing_open(&place);
+            let mut why = no_open_transaction_message(&place);
             if let Some(unavailable) = open.unavailable.first() {
                 why = format!("{why}, according to the partition leaders that responded ({unavailable})");
             }
@@ -186,10 +186,10 @@ impl TransactionAdmin<'_> {
         })?;
         let tp = TopicPartition::new(topic.id, PartitionIndex(place.partition));
         let end = self.abort_marker(tp, place).map_err(|error| match error {
-            ErrorCode::InvalidTxnState => kafka_error(error, nothing_open(place)),
+            ErrorCode::InvalidTxnState => kafka_error(error, no_open_transaction_message(place)),
             error => kafka_error(error, "the partition's leader has changed; retry"),
         })?;
-        let deadline = Instant::now() + MARKED_WITHIN;
+        let deadline = Instant::now() + ABORT_MARKER_TIMEOUT;
         let ended = write_markers_locally(self.0, vec![(tp, end)], deadline)
             .next()
             .await;
@@ -235,7 +235,7 @@ impl TransactionAdmin<'_> {
         let request = AbortTransactionRequest {
             transaction: Some(transaction),
         };
-        let reply = match self.0.peers.admin(to, MARKED_WITHIN + PAUSE).await {
+        let reply = match self.0.peers.admin(to, ABORT_MARKER_TIMEOUT + PAUSE).await {
             Ok(mut peer) => peer.abort_transaction(request).await.map(Response::into_inner),
             Err(status) => Err(status),
         };
@@ -250,7 +250,7 @@ impl TransactionAdmin<'_> {
     }
 }
 
-fn nothing_open(place: &TransactionInPartition) -> String {
+fn no_open_transaction_message(place: &TransactionInPartition) -> String {
     let TransactionInPartition {
         topic,
         partition,

@@ -8,13 +8,13 @@ use protocol::{BrokerId, ErrorCode, TRANSACTION_STATE};
 use tokio::time::{Instant, sleep};
 use tonic::Response;
 
-use super::{PAUSE, RESPONSE, TIMEOUT, TransactionAdmin, asks_again, sentence};
+use super::{PAUSE, RESPONSE, TIMEOUT, TransactionAdmin, should_retry, with_message};
 use crate::coordinators::transaction_located_in;
 use crate::relay::kafka_error;
 use crate::service::ForwardingPolicy;
 
 impl TransactionAdmin<'_> {
-    /// Describes the id at its coordinator. With [`ForwardingPolicy::Here`], this fails unless this broker is the
+    /// Describes the id at its coordinator. With [`ForwardingPolicy::LocalOnly`], this fails unless this broker is the
     /// coordinator.
     pub(crate) async fn describe(
         self,
@@ -26,7 +26,7 @@ impl TransactionAdmin<'_> {
             match self.describe_once(transactional_id, reach).await {
                 Err(error)
                     if reach == ForwardingPolicy::Cluster
-                        && asks_again(&error)
+                        && should_retry(&error)
                         && Instant::now() < deadline =>
                 {
                     sleep(PAUSE).await;
@@ -52,10 +52,10 @@ impl TransactionAdmin<'_> {
             let described = self.0.transactions.describe(transactional_id).await;
             return described
                 .map(|view| to_wire(coordinator, &view))
-                .map_err(|error| sentence(error, transactional_id));
+                .map_err(|error| with_message(error, transactional_id));
         }
-        if reach == ForwardingPolicy::Here {
-            return Err(sentence(ErrorCode::NotCoordinator, transactional_id));
+        if reach == ForwardingPolicy::LocalOnly {
+            return Err(with_message(ErrorCode::NotCoordinator, transactional_id));
         }
         let request = DescribeTransactionRequest {
             transactional_id: transactional_id.to_owned(),
@@ -77,7 +77,7 @@ impl TransactionAdmin<'_> {
     pub(super) fn coordinator_of_transaction(self, transactional_id: &str) -> Result<BrokerId, KafkaError> {
         let image = self.0.images.current();
         if image.topic(TRANSACTION_STATE).is_none() {
-            return Err(sentence(ErrorCode::TransactionalIdNotFound, transactional_id));
+            return Err(with_message(ErrorCode::TransactionalIdNotFound, transactional_id));
         }
         transaction_located_in(&image, transactional_id).map_err(|(code, why)| kafka_error(code, why))
     }

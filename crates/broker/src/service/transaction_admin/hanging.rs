@@ -36,21 +36,21 @@ pub(super) struct ReportedOpenTransactions {
 }
 
 impl TransactionAdmin<'_> {
-    /// Finds hanging transactions. With [`ForwardingPolicy::Here`], returns the open transactions in partitions that
+    /// Finds hanging transactions. With [`ForwardingPolicy::LocalOnly`], returns the open transactions in partitions that
     /// this broker leads, without checking with coordinators.
     pub(crate) async fn find_hanging(
         self,
         request: FindHangingTransactionsRequest,
         reach: ForwardingPolicy,
     ) -> FindHangingTransactionsResponse {
-        if reach == ForwardingPolicy::Here {
+        if reach == ForwardingPolicy::LocalOnly {
             return FindHangingTransactionsResponse {
                 transactions: self.open_here(&request),
                 unavailable: Vec::new(),
             };
         }
         let mut open = self.open_everywhere(&request).await;
-        if let Err(unavailable) = self.keep_unknown(&mut open.transactions).await {
+        if let Err(unavailable) = self.retain_unknown_to_coordinators(&mut open.transactions).await {
             open.transactions.clear();
             open.unavailable.extend(unavailable);
         }
@@ -68,7 +68,7 @@ impl TransactionAdmin<'_> {
     pub(crate) async fn hanging_here(self) -> Vec<HangingTransaction> {
         let request = FindHangingTransactionsRequest::default();
         let mut open = self.open_here(&request);
-        if let Err(unavailable) = self.keep_unknown(&mut open).await {
+        if let Err(unavailable) = self.retain_unknown_to_coordinators(&mut open).await {
             tracing::debug!(?unavailable, "cannot determine which transactions are hanging");
             return Vec::new();
         }
@@ -77,7 +77,7 @@ impl TransactionAdmin<'_> {
     }
 
     /// Removes the transactions that a coordinator knows.
-    async fn keep_unknown(self, open: &mut Vec<HangingTransaction>) -> Result<(), Vec<String>> {
+    async fn retain_unknown_to_coordinators(self, open: &mut Vec<HangingTransaction>) -> Result<(), Vec<String>> {
         if !open.is_empty() {
             let known = self.known_to_coordinators(open).await?;
             open.retain(|open| !known.contains_key(&in_partition(open)));

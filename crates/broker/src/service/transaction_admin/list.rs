@@ -18,7 +18,7 @@ use crate::service::ForwardingPolicy;
 /// The gRPC header with which a broker that forwards ListTransactions tells the receiver not to ask the controller
 /// whether its metadata is current, as long as its heartbeats are recent
 /// ([`MetadataFreshnessCheckMethod::Heartbeats`]). Older brokers ignore it.
-const HEARTBEATS_SUFFICE: &str = "ottla-heartbeats-suffice";
+const SKIP_CONTROLLER_CHECK_HEADER: &str = "ottla-heartbeats-suffice";
 
 /// How a broker checks that its metadata names the current transaction coordinators, before it reports a transaction
 /// list as complete.
@@ -35,7 +35,7 @@ pub(crate) enum MetadataFreshnessCheckMethod {
 impl MetadataFreshnessCheckMethod {
     /// Returns how the request's sender requires this broker to check that its metadata is current.
     pub(crate) fn of_request(reach: ForwardingPolicy, headers: &MetadataMap) -> Self {
-        if reach == ForwardingPolicy::Here && !headers.contains_key(HEARTBEATS_SUFFICE) {
+        if reach == ForwardingPolicy::LocalOnly && !headers.contains_key(SKIP_CONTROLLER_CHECK_HEADER) {
             Self::Controller
         } else {
             Self::Heartbeats
@@ -47,7 +47,7 @@ impl MetadataFreshnessCheckMethod {
         if self == Self::Heartbeats {
             request
                 .metadata_mut()
-                .insert(HEARTBEATS_SUFFICE, MetadataValue::from_static("1"));
+                .insert(SKIP_CONTROLLER_CHECK_HEADER, MetadataValue::from_static("1"));
         }
         request
     }
@@ -68,7 +68,7 @@ impl TransactionAdmin<'_> {
         confirmation: MetadataFreshnessCheckMethod,
     ) -> Result<ListTransactionsResponse, Status> {
         let filter = filter(&request)?;
-        if reach == ForwardingPolicy::Here {
+        if reach == ForwardingPolicy::LocalOnly {
             return Ok(self.list_transactions_here(filter, confirmation).await);
         }
         if transactions_served(&self.0.images.current()).is_err() {
@@ -81,9 +81,9 @@ impl TransactionAdmin<'_> {
             let requested = image
                 .live_brokers()
                 .map(|broker| self.list_transactions_of(broker.id, request.clone(), confirmation));
-            let answers = futures::future::join_all(requested).await;
+            let responses = futures::future::join_all(requested).await;
             let asked_of = coordinators(&image);
-            let mut all = merged(answers);
+            let mut all = merged(responses);
             let without = asked_of.iter().filter(|(_, leader, _)| leader.is_none()).count();
             if without > 0 {
                 all.unavailable.push(format!(
@@ -181,10 +181,10 @@ impl TransactionAdmin<'_> {
 }
 
 /// Merges responses, sorted and deduplicated by id. An id appears twice if its coordinator moved between two responses.
-fn merged(answers: Vec<ListTransactionsResponse>) -> ListTransactionsResponse {
+fn merged(responses: Vec<ListTransactionsResponse>) -> ListTransactionsResponse {
     let mut transactions = BTreeMap::new();
     let mut unavailable = Vec::new();
-    for response in answers {
+    for response in responses {
         unavailable.extend(response.unavailable);
         for transaction in response.transactions {
             transactions.insert(transaction.transactional_id.clone(), transaction);
@@ -232,7 +232,7 @@ mod tests {
             MetadataFreshnessCheckMethod::Heartbeats.needs_controller(&images),
             "no heartbeat yet"
         );
-        images.note_contact(SessionTimings {
+        images.record_contact(SessionTimings {
             heartbeat: Duration::from_secs(1),
             timeout: Duration::from_secs(60),
         });
@@ -250,7 +250,7 @@ mod tests {
         ] {
             let passed_on = confirmation.pass_on(());
             assert_eq!(
-                MetadataFreshnessCheckMethod::of_request(ForwardingPolicy::Here, passed_on.metadata()),
+                MetadataFreshnessCheckMethod::of_request(ForwardingPolicy::LocalOnly, passed_on.metadata()),
                 confirmation
             );
         }

@@ -72,7 +72,7 @@ impl CallerScopedBrokerService {
         }
     }
 
-    /// Finds hanging transactions. With [`ForwardingPolicy::Here`], returns the open transactions in partitions that
+    /// Finds hanging transactions. With [`ForwardingPolicy::LocalOnly`], returns the open transactions in partitions that
     /// this broker leads, without checking with coordinators.
     pub(crate) async fn find_hanging_transactions(
         &self,
@@ -102,7 +102,7 @@ impl CallerScopedBrokerService {
             Some(Transaction::Hanging(place)) => place.topic.as_str(),
             None => "",
         };
-        self.note_change("abort transaction", [of]);
+        self.audit_change("abort transaction", [of]);
         TransactionAdmin(self.broker(grant)).abort(request, reach).await
     }
 }
@@ -125,7 +125,7 @@ fn coordinators(image: &ClusterImage) -> Vec<(PartitionIndex, Option<BrokerId>, 
 }
 
 /// Adds a readable message to a coordinator's error code.
-fn sentence(error: ErrorCode, transactional_id: &str) -> KafkaError {
+fn with_message(error: ErrorCode, transactional_id: &str) -> KafkaError {
     let why = match error {
         ErrorCode::TransactionalIdNotFound => format!("transactional id {transactional_id} does not exist"),
         ErrorCode::InvalidRequest => format!("{transactional_id:?} is not a valid transactional id"),
@@ -141,7 +141,7 @@ fn sentence(error: ErrorCode, transactional_id: &str) -> KafkaError {
 }
 
 /// Whether the error is a retriable coordinator error.
-fn asks_again(error: &KafkaError) -> bool {
+fn should_retry(error: &KafkaError) -> bool {
     [
         ErrorCode::CoordinatorLoadInProgress,
         ErrorCode::CoordinatorNotAvailable,

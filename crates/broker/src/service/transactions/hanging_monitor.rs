@@ -22,7 +22,7 @@ pub(crate) async fn watch(broker: Arc<BrokerContext>, stop: CancellationToken) {
     let mut clock = tokio::time::interval(INTERVAL);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let transactions = TransactionAdmin(&broker);
-    let mut told = BTreeSet::new();
+    let mut reported = BTreeSet::new();
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
@@ -41,16 +41,16 @@ pub(crate) async fn watch(broker: Arc<BrokerContext>, stop: CancellationToken) {
             transactions.hanging_here().await
         };
         metrics::gauge!(metric_names::HANGING_TRANSACTIONS).set(hanging.len() as f64);
-        told = notify(&hanging, &told);
+        reported = notify(&hanging, &reported);
     }
 }
 
 /// Logs each hanging transaction once. Returns the current set, which the caller passes to the next call.
 fn notify(
     hanging: &[HangingTransaction],
-    told: &BTreeSet<HangingTransactionKey>,
+    reported: &BTreeSet<HangingTransactionKey>,
 ) -> BTreeSet<HangingTransactionKey> {
-    for transaction in hanging.iter().filter(|open| !told.contains(&place(open))) {
+    for transaction in hanging.iter().filter(|open| !reported.contains(&key_of(open))) {
         let HangingTransaction {
             topic,
             partition,
@@ -67,13 +67,13 @@ fn notify(
              --start-offset {first_offset}`"
         );
     }
-    hanging.iter().map(place).collect()
+    hanging.iter().map(key_of).collect()
 }
 
 /// Identifies a hanging transaction by its topic, partition and first offset.
 type HangingTransactionKey = (String, i32, i64);
 
-fn place(open: &HangingTransaction) -> HangingTransactionKey {
+fn key_of(open: &HangingTransaction) -> HangingTransactionKey {
     (open.topic.clone(), open.partition, open.first_offset)
 }
 
@@ -88,8 +88,8 @@ mod tests {
             first_offset,
             ..HangingTransaction::default()
         };
-        let told = notify(&[at(1), at(2)], &BTreeSet::new());
-        assert_eq!(told.len(), 2);
-        assert_eq!(notify(&[at(2)], &told), BTreeSet::from([("t".to_owned(), 0, 2)]));
+        let reported = notify(&[at(1), at(2)], &BTreeSet::new());
+        assert_eq!(reported.len(), 2);
+        assert_eq!(notify(&[at(2)], &reported), BTreeSet::from([("t".to_owned(), 0, 2)]));
     }
 }

@@ -48,7 +48,7 @@ impl CallerScopedBrokerService {
         let found = markers.into_iter().enumerate().filter_map(|(index, marker)| {
             let topic = marker.topic.look_up(&image).ok()?;
             topic.partitions.contains_key(&marker.partition).then(|| {
-                self.note_change("write a marker", [topic.name.as_str()]);
+                self.audit_change("write a marker", [topic.name.as_str()]);
                 let tp = TopicPartition::new(topic.id, marker.partition);
                 (index, (tp, marker.end))
             })

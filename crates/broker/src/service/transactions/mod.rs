@@ -86,7 +86,7 @@ impl CallerScopedBrokerService {
             .ensure_topic()
             .await
             .map_err(|(error, _)| error)?;
-        let home = placement::home_of(&image, CONSUMER_OFFSETS, group);
+        let home = placement::partition_for_key(&image, CONSUMER_OFFSETS, group);
         let home = home.ok_or(ErrorCode::CoordinatorNotAvailable)?;
         let topic = TopicName::new(CONSUMER_OFFSETS).expect("a topic's name");
         let partitions = TransactionPartitions::from_iter([(topic, home)]);
@@ -103,7 +103,7 @@ impl CallerScopedBrokerService {
         version: TransactionVersion,
     ) -> Result<ProducerIdAndEpoch, ErrorCode> {
         let grant = self.authorize_transactional_id(Operation::Write, transactional_id.as_str())?;
-        let fresh_producer_id = if version == TransactionVersion::V2 && producer.is_spent() {
+        let fresh_producer_id = if version == TransactionVersion::V2 && producer.has_exhausted_epochs() {
             self.next_producer_id(grant).await.ok()
         } else {
             None

@@ -31,7 +31,7 @@ impl CallerScopedBrokerService {
         version: TransactionVersion,
         mut request: TxnOffsetCommitRequest,
     ) -> TxnOffsetCommitResponse {
-        self.note_use("commit offsets in a transaction", [request.group_id.as_str()]);
+        self.log_operation("commit offsets in a transaction", [request.group_id.as_str()]);
         let allowed = self.authorize_transactional_id(Operation::Write, &request.transactional_id);
         let allowed = allowed.and_then(|_| self.authorize_group(Operation::Read, &request.group_id));
         let named = request.topics.iter().flat_map(|topic| {
@@ -42,19 +42,19 @@ impl CallerScopedBrokerService {
         let view = self.view();
         let mut response: Vec<TxnOffsetCommitResponseTopic> = Vec::with_capacity(request.topics.len());
         for topic in &mut request.topics {
-            let mut answers = Vec::with_capacity(topic.partitions.len());
+            let mut partition_responses = Vec::with_capacity(topic.partitions.len());
             topic.partitions.retain(|partition| {
                 let index = partition.partition_index;
                 let confirmed = allowed.and_then(|_| unconfirmed.check(&topic.name, index));
                 let found = confirmed.and_then(|()| exists(&view, &topic.name, index, Operation::Read));
-                let answer = TxnOffsetCommitResponsePartition::default()
+                let partition_response = TxnOffsetCommitResponsePartition::default()
                     .with_partition_index(index)
                     .with_error_code(found.err().map_or(0, ErrorCode::code));
-                answers.push(answer);
+                partition_responses.push(partition_response);
                 found.is_ok()
             });
             let topic = TxnOffsetCommitResponseTopic::default().with_name(topic.name.clone());
-            response.push(topic.with_partitions(answers));
+            response.push(topic.with_partitions(partition_responses));
         }
         request.topics.retain(|topic| !topic.partitions.is_empty());
         if !request.topics.is_empty() {
@@ -84,7 +84,7 @@ impl CallerScopedBrokerService {
             return Err(ErrorCode::InvalidGroupId);
         }
         let topic = image.topic(CONSUMER_OFFSETS).ok_or(ErrorCode::NotCoordinator)?;
-        let home = placement::home_of(&image, CONSUMER_OFFSETS, &request.group_id);
+        let home = placement::partition_for_key(&image, CONSUMER_OFFSETS, &request.group_id);
         let home = home.ok_or(ErrorCode::NotCoordinator)?;
         let replica = broker.replicas.partition(TopicPartition::new(topic.id, home));
         let replica = replica.map_err(|_elsewhere| ErrorCode::NotCoordinator)?;
@@ -127,7 +127,7 @@ impl CallerScopedBrokerService {
         body: TxnOffsetCommitRequest,
     ) -> Result<TxnOffsetCommitResponse, ErrorCode> {
         let requested = GroupRequest::CommitInTransaction { body, writer };
-        match self.ask_group(api_version, requested).await {
+        match self.call_group_coordinator(api_version, requested).await {
             GroupReply::CommitInTransaction(decided) => Ok(decided),
             other => Err(mismatch(&other)),
         }

@@ -18,7 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Starts draining the broker if the other brokers have room for its replicas.
 pub(super) async fn drain(client: &mut AuthenticatedAdminClient, id: i32) -> anyhow::Result<()> {
-    check_room(client, id).await?;
+    check_free_space(client, id).await?;
     let request = AdminDrainBrokerRequest {
         broker_id: id,
         resume: false,
@@ -31,7 +31,7 @@ pub(super) async fn drain(client: &mut AuthenticatedAdminClient, id: i32) -> any
 }
 
 /// Fails if the replicas would fill the other brokers' disks. A broker that does not respond counts as full.
-async fn check_room(client: &mut AuthenticatedAdminClient, id: i32) -> anyhow::Result<()> {
+async fn check_free_space(client: &mut AuthenticatedAdminClient, id: i32) -> anyhow::Result<()> {
     let brokers = response_of(client.list_brokers(ListBrokersRequest {}).await)?.brokers;
     let (mut to_move, mut free) = (0, 0);
     for broker in brokers {
@@ -72,15 +72,15 @@ pub(super) async fn decommission(mut client: AuthenticatedAdminClient, id: i32) 
         quorum.voters.len()
     );
     drain(&mut client, id).await?;
-    let mut told = None;
+    let mut last_printed = None;
     let mut explained = Vec::new();
     while let Some(broker) = find(&mut client, id).await? {
         if broker.replicas == 0 {
             break;
         }
-        if told != Some(broker.replicas) {
+        if last_printed != Some(broker.replicas) {
             print_line!("broker {id} still holds {} replicas", broker.replicas);
-            told = Some(broker.replicas);
+            last_printed = Some(broker.replicas);
         }
         let stuck = stuck_replicas(&mut client).await;
         let lines = stuck_lines(stuck.iter().filter(|stuck| stuck.broker_id == id));

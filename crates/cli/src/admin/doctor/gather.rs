@@ -43,10 +43,10 @@ pub(super) async fn gather(config: &ClientConfig, addresses: &[String]) -> Colle
 /// report nothing.
 fn rank(contact: &ProbedAddress) -> Option<u8> {
     match contact.outcome {
-        ProbeOutcome::Answered(ref listener, _) if contact.cluster_id().is_some() => {
+        ProbeOutcome::Responded(ref listener, _) if contact.cluster_id().is_some() => {
             Some(u8::from(listener.stale_metadata))
         }
-        ProbeOutcome::Answered(..) => Some(2),
+        ProbeOutcome::Responded(..) => Some(2),
         ProbeOutcome::Failed(CallError::Unimplemented) => Some(3),
         ProbeOutcome::Failed(_) | ProbeOutcome::Unreachable(_) => None,
     }
@@ -74,7 +74,7 @@ async fn describe_listener(client: &mut AuthenticatedAdminClient) -> ProbeOutcom
         Ok(listener) => {
             let error_ms = sent.elapsed().as_millis() as i64 / 2;
             let ahead_ms = listener.clock_ms.saturating_sub(sent_ms + error_ms);
-            ProbeOutcome::Answered(listener, ClockOffset { ahead_ms, error_ms })
+            ProbeOutcome::Responded(listener, ClockOffset { ahead_ms, error_ms })
         }
         Err(error) => ProbeOutcome::Failed(error),
     }

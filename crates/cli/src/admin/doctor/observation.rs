@@ -31,7 +31,7 @@ pub(super) enum ProbeOutcome {
     Unreachable(ConnectFailure),
     Failed(CallError),
     /// The broker responded. Includes its clock's offset from this machine's.
-    Answered(DescribeListenerResponse, ClockOffset),
+    Responded(DescribeListenerResponse, ClockOffset),
 }
 
 /// How far one clock is ahead of another, give or take `error_ms`.
@@ -58,7 +58,7 @@ pub(super) struct CollectedClusterDiagnostics {
 impl ProbedAddress {
     pub(super) fn listener(&self) -> Option<&DescribeListenerResponse> {
         match &self.outcome {
-            ProbeOutcome::Answered(listener, _) => Some(listener),
+            ProbeOutcome::Responded(listener, _) => Some(listener),
             ProbeOutcome::Unreachable(_) | ProbeOutcome::Failed(_) => None,
         }
     }

@@ -90,7 +90,7 @@ impl GroupsArgs {
                 Ok(incomplete(&reply.unavailable))
             }),
             GroupsCommand::Describe { groups } => self.target.run(async |client| {
-                let (found, code) = describe(&client, groups, MissingGroupPolicy::Fails).await?;
+                let (found, code) = describe(&client, groups, MissingGroupPolicy::Fail).await?;
                 print_members(found, format);
                 Ok(code)
             }),
@@ -100,9 +100,9 @@ impl GroupsArgs {
                     let listed = response_of(client.list_groups(ListGroupsRequest::default()).await)?;
                     code = incomplete(&listed.unavailable);
                     let names = listed.groups.into_iter().map(|group| group.group_id);
-                    (names.collect(), MissingGroupPolicy::IsGone)
+                    (names.collect(), MissingGroupPolicy::Skip)
                 } else {
-                    (groups, MissingGroupPolicy::Fails)
+                    (groups, MissingGroupPolicy::Fail)
                 };
                 let (found, described) = describe(&client, names, missing).await?;
                 print_lag(found, format);
@@ -141,9 +141,9 @@ impl GroupsArgs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum MissingGroupPolicy {
     /// The user named the group explicitly, so a missing group is an error.
-    Fails,
+    Fail,
     /// The group came from a listing and has since been deleted, so it is skipped without an error.
-    IsGone,
+    Skip,
 }
 
 /// Describes each group. Failures go to standard error and set the exit code.
@@ -168,7 +168,7 @@ async fn describe(
         for (group_id, reply) in some.iter().zip(requested) {
             let reply = response_of(reply.await?)?;
             let is_gone = reply.error.as_ref().is_some_and(is_not_found);
-            if is_gone && missing == MissingGroupPolicy::IsGone {
+            if is_gone && missing == MissingGroupPolicy::Skip {
                 continue;
             }
             if let Some(sentence) = failure(reply.error.as_ref()) {

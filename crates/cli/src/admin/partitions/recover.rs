@@ -45,7 +45,7 @@ enum ReplicaState {
     /// The broker responded and has no log for the partition.
     Nothing,
     /// The broker did not respond, for this reason.
-    Silent(String),
+    NoResponse(String),
 }
 
 /// A leaderless partition and the state of its replicas.
@@ -131,7 +131,7 @@ impl RecoverPartitionArgs {
                 substitute: None,
             }));
         }
-        look_at_replicas(client, &mut cases).await;
+        fetch_replica_states(client, &mut cases).await;
         if cases.iter().any(|case| case.choice().is_none()) {
             let brokers = response_of(client.list_brokers(ListBrokersRequest {}).await)?.brokers;
             let balance = response_of(
@@ -171,7 +171,7 @@ fn choose_substitutes(cases: &mut [LeaderlessPartition], mut brokers: Vec<Broker
 
 /// Fetches the log state (leader epoch and offsets) of the leaderless partitions' replicas, with one request per
 /// broker.
-async fn look_at_replicas(client: &mut AuthenticatedAdminClient, cases: &mut [LeaderlessPartition]) {
+async fn fetch_replica_states(client: &mut AuthenticatedAdminClient, cases: &mut [LeaderlessPartition]) {
     let mut requested: BTreeMap<i32, BTreeMap<String, Vec<i32>>> = BTreeMap::new();
     for case in cases.iter() {
         for &broker in &case.description.replicas {
@@ -180,7 +180,7 @@ async fn look_at_replicas(client: &mut AuthenticatedAdminClient, cases: &mut [Le
             partitions.push(case.description.partition);
         }
     }
-    let mut told = BTreeMap::new();
+    let mut reported = BTreeMap::new();
     for (broker_id, topics) in requested {
         let topics = topics.into_iter();
         let request = DescribeBrokerRequest {
@@ -191,7 +191,7 @@ async fn look_at_replicas(client: &mut AuthenticatedAdminClient, cases: &mut [Le
         };
         let described = client.describe_broker(request).await;
         let sizes = described.map(|described| described.into_inner().sizes);
-        told.insert(broker_id, sizes.map_err(|status| status.message().to_owned()));
+        reported.insert(broker_id, sizes.map_err(|status| status.message().to_owned()));
     }
     for case in cases {
         let replicas = case.description.replicas.iter();
@@ -199,17 +199,17 @@ async fn look_at_replicas(client: &mut AuthenticatedAdminClient, cases: &mut [Le
             .map(|broker| {
                 (
                     *broker,
-                    found(&told[broker], &case.topic, case.description.partition),
+                    found(&reported[broker], &case.topic, case.description.partition),
                 )
             })
             .collect();
     }
 }
 
-fn found(told: &Result<Vec<ReplicaSize>, String>, topic: &str, partition: i32) -> ReplicaState {
-    let sizes = match told {
+fn found(reported: &Result<Vec<ReplicaSize>, String>, topic: &str, partition: i32) -> ReplicaState {
+    let sizes = match reported {
         Ok(sizes) => sizes,
-        Err(why) => return ReplicaState::Silent(why.clone()),
+        Err(why) => return ReplicaState::NoResponse(why.clone()),
     };
     let replica = sizes
         .iter()
@@ -220,7 +220,7 @@ fn found(told: &Result<Vec<ReplicaSize>, String>, topic: &str, partition: i32) -
             start,
             end,
         },
-        Some(None) => ReplicaState::Silent(
+        Some(None) => ReplicaState::NoResponse(
             "the broker runs an older release that does not report its log end offset".to_owned(),
         ),
         None => ReplicaState::Nothing,
@@ -238,7 +238,7 @@ impl LeaderlessPartition {
         let rank = |found: &ReplicaState| match found {
             ReplicaState::Log { last_epoch, end, .. } => Some((1, last_epoch.unwrap_or(-1), *end)),
             ReplicaState::Nothing => Some((0, -1, 0)),
-            ReplicaState::Silent(_) => None,
+            ReplicaState::NoResponse(_) => None,
         };
         // Ties go to the first replica, because replicas are in preferred leader order.
         let ranked = self.replicas.iter().rev();
@@ -277,14 +277,14 @@ impl LeaderlessPartition {
                     last_epoch.unwrap_or(-1)
                 ),
                 ReplicaState::Nothing => "no log".to_owned(),
-                ReplicaState::Silent(why) => {
+                ReplicaState::NoResponse(why) => {
                     let named = format!("broker {broker} ");
                     why.strip_prefix(&named).unwrap_or(why).to_owned()
                 }
             };
             let everything = match found {
                 _ if !self.description.elr.contains(broker) => "",
-                ReplicaState::Silent(_) => "; has every acknowledged record",
+                ReplicaState::NoResponse(_) => "; has every acknowledged record",
                 // Otherwise this replica would already be the leader.
                 ReplicaState::Log { .. } | ReplicaState::Nothing => {
                     "; its disk with every acknowledged record is missing"
@@ -300,7 +300,7 @@ impl LeaderlessPartition {
         let silent: Vec<String> = self
             .replicas
             .iter()
-            .filter(|(_, found)| matches!(found, ReplicaState::Silent(_)))
+            .filter(|(_, found)| matches!(found, ReplicaState::NoResponse(_)))
             .map(|(broker, _)| broker.to_string())
             .collect();
         let lost = match choice {
@@ -360,7 +360,7 @@ mod tests {
     #[test]
     fn partitions_whose_brokers_are_all_unregistered_are_spread_over_the_others() {
         let only_on = |broker| {
-            let mut case = case(vec![(broker, ReplicaState::Silent("refused".to_owned()))]);
+            let mut case = case(vec![(broker, ReplicaState::NoResponse("refused".to_owned()))]);
             case.description.replicas = vec![broker];
             case
         };
@@ -396,7 +396,7 @@ mod tests {
 
     #[test]
     fn the_latest_epoch_comes_before_the_longest_log() {
-        let silent = || ReplicaState::Silent("refused".to_owned());
+        let silent = || ReplicaState::NoResponse("refused".to_owned());
         assert_eq!(
             leader(vec![(1, silent()), (2, log(3, 90)), (3, log(4, 50))]),
             Some(3)
@@ -445,17 +445,17 @@ mod tests {
         let case = case(vec![
             (
                 1,
-                ReplicaState::Silent("broker 1 does not answer: refused".to_owned()),
+                ReplicaState::NoResponse("broker 1 does not answer: refused".to_owned()),
             ),
             (2, log(3, 42)),
         ]);
-        let told = case.notify();
+        let reported = case.notify();
         for part in [
             "broker 1: does not answer: refused; has every acknowledged record",
             "broker 2: offsets 0 to 41, the last of leader epoch 3; will lead",
             "even if broker 1 comes back",
         ] {
-            assert!(told.contains(part), "{told}");
+            assert!(reported.contains(part), "{reported}");
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::admin::units;
 
 /// The time without contact after which `ottla top` shows a controller as unresponsive. Controllers exchange heartbeats
 /// several times per second.
-const SILENT_AFTER_MS: i64 = 3_000;
+const UNRESPONSIVE_AFTER_MS: i64 = 3_000;
 
 fn bytes(value: Option<f64>) -> TableCell {
     TableCell::statistic(value, |value| units::bytes(value as u64))
@@ -67,12 +67,12 @@ pub(super) fn groups(known: &ClusterSnapshot) -> Table {
         let newest = lag.and_then(|lag| lag.newest);
         let trend = match lag.map(|lag| lag.trend).unwrap_or_default() {
             LagTrend::TrendUnknown => TableCell::text("-"),
-            LagTrend::Steady => TableCell::text("steady").weighing(0.0),
-            LagTrend::CatchingUp => TableCell::text("catching up").weighing(1.0),
+            LagTrend::Steady => TableCell::text("steady").with_weight(0.0),
+            LagTrend::CatchingUp => TableCell::text("catching up").with_weight(1.0),
             LagTrend::FallingBehind => TableCell::text("falling behind")
-                .weighing(2.0)
+                .with_weight(2.0)
                 .colored(Color::Yellow),
-            LagTrend::Stuck => TableCell::text("stuck").weighing(3.0).colored(Color::Red),
+            LagTrend::Stuck => TableCell::text("stuck").with_weight(3.0).colored(Color::Red),
         };
         vec![
             TableCell::text(&group.group_id),
@@ -130,7 +130,7 @@ pub(super) fn nodes(known: &ClusterSnapshot) -> Table {
 }
 
 fn node_name(role: &str, id: BrokerId) -> TableCell {
-    TableCell::text(&format!("{role} {id}")).weighing(-f64::from(id.get()))
+    TableCell::text(&format!("{role} {id}")).with_weight(-f64::from(id.get()))
 }
 
 fn broker_row(broker: &BrokerNode, disk: Option<&BrokerLogDirectory>) -> Vec<TableCell> {
@@ -159,7 +159,7 @@ fn controller_row(voter: &QuorumReplica, active: Option<BrokerId>) -> Vec<TableC
     let state = match (active, voter.last_seen_ago_ms) {
         (None, _) => TableCell::text("unknown").colored(Color::Yellow),
         (Some(active), _) if active == id => TableCell::text("active"),
-        (_, Some(..SILENT_AFTER_MS)) => TableCell::text("follower"),
+        (_, Some(..UNRESPONSIVE_AFTER_MS)) => TableCell::text("follower"),
         _ => TableCell::text("silent").colored(Color::Red),
     };
     [

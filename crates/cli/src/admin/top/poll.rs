@@ -22,9 +22,9 @@ const LAG_FRESH_FOR: Duration = Duration::from_secs(5);
 /// The maximum number of groups whose lag is polled in one refresh. Each needs its own request, so they are polled in
 /// rotation.
 const LAGS_PER_ROUND: usize = 100;
-const LAGS_AT_ONCE: usize = 8;
+const MAX_CONCURRENT_LAG_REQUESTS: usize = 8;
 /// The time budget for lag requests in one refresh, so that a hanging coordinator does not delay other updates.
-const LAGS_FOR: Duration = Duration::from_secs(1);
+const LAG_TIME_BUDGET: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(
     mut brokers: BrokerAddressesToTry,
@@ -104,7 +104,7 @@ async fn groups_and_lags(client: &AuthenticatedAdminClient, snapshot: &Sender<Cl
     let due = lags_due(&snapshot.borrow(), requested);
     let lags = due
         .into_iter()
-        .take_while(|_| requested.elapsed() < LAGS_FOR)
+        .take_while(|_| requested.elapsed() < LAG_TIME_BUDGET)
         .map(async |group_id| {
             let request = DescribeGroupLagRequest {
                 group_id: group_id.clone(),
@@ -122,7 +122,7 @@ async fn groups_and_lags(client: &AuthenticatedAdminClient, snapshot: &Sender<Cl
                 },
             )
         });
-    let lags: Vec<_> = stream::iter(lags).buffer_unordered(LAGS_AT_ONCE).collect().await;
+    let lags: Vec<_> = stream::iter(lags).buffer_unordered(MAX_CONCURRENT_LAG_REQUESTS).collect().await;
     snapshot.send_modify(|known| known.lags.extend(lags));
 }
 

@@ -46,8 +46,8 @@ pub(super) fn draw(frame: &mut Frame<'_>, known: &ClusterSnapshot, view: &mut Vi
         let age = units::duration((now - *responded).as_secs_f64());
         frame.render_widget(line(&format!("{address}, {age} ago")).right_aligned(), source);
     }
-    frame.render_widget(whole_words(headline(known).bold()), health);
-    frame.render_widget(known.health.last.as_ref().map(figures).map(whole_words), totals);
+    frame.render_widget(truncate_at_word(headline(known).bold()), health);
+    frame.render_widget(known.health.last.as_ref().map(figures).map(truncate_at_word), totals);
     frame.render_widget(notice.map(|notice| line(&notice).yellow()), notices);
     frame.render_widget(footer(view), bottom);
     let table = match view.page {
@@ -57,7 +57,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, known: &ClusterSnapshot, view: &mut Vi
         Page::Groups => pages::groups(known),
         Page::Nodes => pages::nodes(known),
     };
-    let table = table.arranged(view);
+    let table = table.filtered_and_sorted(view);
     let first = view.scroll(table.rows.len(), body.height.saturating_sub(2).into());
     draw_table(frame, body, table, first);
 }
@@ -68,7 +68,7 @@ fn line(text: &str) -> Line<'static> {
 }
 
 /// Truncates a long line at a word boundary, never inside a number.
-fn whole_words(line: Line<'_>) -> Paragraph<'_> {
+fn truncate_at_word(line: Line<'_>) -> Paragraph<'_> {
     Paragraph::new(line).wrap(Wrap { trim: true })
 }
 
@@ -151,7 +151,7 @@ fn overview(frame: &mut Frame<'_>, area: Rect, known: &ClusterSnapshot, view: &m
     let problems: Vec<_> = health
         .flat_map(|health| health.problems.iter().chain(&health.notes))
         .collect();
-    let tables = [pages::nodes, pages::topics, pages::groups].map(|table| table(known).arranged(view));
+    let tables = [pages::nodes, pages::topics, pages::groups].map(|table| table(known).filtered_and_sorted(view));
     let for_problems = (problems.len() * 2).min(usize::from(area.height / 4)) as u16;
     let for_nodes = (tables[0].rows.len() + 2).min(usize::from((area.height - for_problems) / 2)) as u16;
     let heights = [Length(for_problems), Length(for_nodes), Fill(1), Fill(1)];

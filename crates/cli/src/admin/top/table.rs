@@ -42,11 +42,11 @@ impl TableCell {
     pub(super) fn statistic(value: Option<f64>, format: fn(f64) -> String) -> Self {
         value.map_or_else(
             || Self::text("-"),
-            |value| Self::text(&format(value)).weighing(value),
+            |value| Self::text(&format(value)).with_weight(value),
         )
     }
 
-    pub(super) fn weighing(self, weight: f64) -> Self {
+    pub(super) fn with_weight(self, weight: f64) -> Self {
         Self {
             weight: Some(weight),
             ..self
@@ -77,7 +77,7 @@ pub(super) struct Table {
 
 impl Table {
     /// Applies the user's search and sort order.
-    pub(super) fn arranged(mut self, view: &ViewState) -> Self {
+    pub(super) fn filtered_and_sorted(mut self, view: &ViewState) -> Self {
         if !view.search.is_empty() {
             let wanted = view.search.to_lowercase();
             self.rows.retain(|row| {

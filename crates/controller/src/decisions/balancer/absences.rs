@@ -14,7 +14,7 @@ use super::{DownBroker, MonotonicTime, ReassignmentObstacle, ReplicaMoveReason, 
 
 /// How long a broker that is down is still expected to come back if automatic replica recovery is disabled, in
 /// milliseconds. It equals the default delay before a down broker's replicas are rebuilt elsewhere.
-const BRIEF_MS: u64 = 900_000;
+const DEFAULT_GRACE_PERIOD_MS: u64 = 900_000;
 /// How long the balancer waits for a reassignment's destination broker that is down before it chooses another, in
 /// milliseconds. Restarting the copy on another broker costs little.
 const DESTINATION_TIMEOUT_MS: u64 = 60_000;
@@ -113,19 +113,19 @@ impl DowntimeTracker {
     }
 
     /// How long a broker that is down is still expected to come back.
-    pub(super) fn brief_ms(&self) -> u64 {
-        self.delay_ms.unwrap_or(BRIEF_MS)
+    pub(super) fn grace_period_ms(&self) -> u64 {
+        self.delay_ms.unwrap_or(DEFAULT_GRACE_PERIOD_MS)
     }
 
     /// Whether a broker that is down or shutting down is still expected back.
     pub(super) fn is_brief(&self, broker: BrokerId, now: MonotonicTime) -> bool {
         let away = self.away.get(&broker);
-        away.is_none_or(|away| now < away.since.plus(self.brief_ms()))
+        away.is_none_or(|away| now < away.since.plus(self.grace_period_ms()))
     }
 
     /// Whether the broker has been down for so long that reassignments to it should stop waiting for it.
     pub(super) fn is_lost_destination(&self, broker: BrokerId, now: MonotonicTime) -> bool {
-        let timeout = DESTINATION_TIMEOUT_MS.min(self.brief_ms());
+        let timeout = DESTINATION_TIMEOUT_MS.min(self.grace_period_ms());
         let away = self.away.get(&broker).filter(|away| away.back_since.is_none());
         away.is_some_and(|away| now >= away.since.plus(timeout))
     }

@@ -42,7 +42,7 @@ const LARGE_BYTES: u64 = 64 << 20;
 /// The maximum number of preferred leader changes in one balancer pass. They copy no data.
 const LEADERS: usize = 100;
 /// The maximum number of a broker's partitions that the balancer examines when it looks for one to move.
-const LOOKED_AT: usize = 1_000;
+const MAX_PARTITIONS_EXAMINED: usize = 1_000;
 
 /// A broker's load (its replica count, leader count or bytes on disk), paired with its id.
 type BrokerLoad = (u64, BrokerId);
@@ -63,7 +63,7 @@ struct LoadImbalanceTracker {
 impl LoadImbalanceTracker {
     /// Returns whether the brokers' `loads` differ enough to need balancing. The result is remembered, because
     /// balancing stops at a lower threshold than it starts.
-    fn asks(&mut self, loads: &[BrokerLoad], margin: LoadImbalanceThresholds) -> bool {
+    fn needs_balancing(&mut self, loads: &[BrokerLoad], margin: LoadImbalanceThresholds) -> bool {
         let (Some((least, _)), Some((limit, _))) = (loads.iter().min(), loads.iter().max()) else {
             return false;
         };
@@ -97,7 +97,7 @@ impl LoadBalancingState {
             .collect();
         let mut replicas: Vec<_> = brokers.iter().map(|&id| (held_by(image, id), id)).collect();
         for _ in 0..MOVES {
-            if !self.replicas.asks(&replicas, COUNTS) || !move_one(round, &mut replicas, &rests) {
+            if !self.replicas.needs_balancing(&replicas, COUNTS) || !move_one(round, &mut replicas, &rests) {
                 break;
             }
         }
@@ -107,7 +107,7 @@ impl LoadBalancingState {
         let preferred = |&id: &BrokerId| (image.replica_counts.preferred_leader_of(id) as u64, id);
         let mut leaders: Vec<_> = brokers.iter().map(preferred).collect();
         for _ in 0..LEADERS {
-            if !self.leaders.asks(&leaders, COUNTS) || !hand_over_one(round, &mut leaders, &rests) {
+            if !self.leaders.needs_balancing(&leaders, COUNTS) || !move_one_preferred_leader(round, &mut leaders, &rests) {
                 break;
             }
         }
@@ -118,7 +118,7 @@ impl LoadBalancingState {
             return;
         };
         for _ in 0..LARGE_MOVES {
-            if !self.bytes.asks(&bytes, BYTES) || !move_bytes(round, &mut bytes, &rests) {
+            if !self.bytes.needs_balancing(&bytes, BYTES) || !move_bytes(round, &mut bytes, &rests) {
                 break;
             }
         }
@@ -143,21 +143,21 @@ fn movable<'a>(
     let held = round.view.image.partitions_by_broker.get(&fullest);
     held.into_iter()
         .flatten()
-        .filter_map(|&tp| Some((tp, unchanging(round, tp)?)))
+        .filter_map(|&tp| Some((tp, stable_partition(round, tp)?)))
         .filter(|&(tp, partition)| helps(partition) && !rests(tp, fullest))
-        .take(LOOKED_AT)
+        .take(MAX_PARTITIONS_EXAMINED)
         .collect()
 }
 
 /// The brokers whose load would still be below `limit` after taking one more replica or leadership.
-fn takers(loads: &[BrokerLoad], limit: u64) -> BTreeSet<BrokerId> {
+fn destination_candidates(loads: &[BrokerLoad], limit: u64) -> BTreeSet<BrokerId> {
     let light = loads.iter().filter(|(load, _)| load + 1 < limit);
     light.map(|&(_, id)| id).collect()
 }
 
 /// Returns the partition if it has a leader and a full ISR, is not being reassigned, and was not already changed in
 /// this balancer pass.
-fn unchanging<'a>(round: &BalancingRound<'a>, tp: TopicPartition) -> Option<&'a PartitionRegistration> {
+fn stable_partition<'a>(round: &BalancingRound<'a>, tp: TopicPartition) -> Option<&'a PartitionRegistration> {
     let partition = round.view.image.partition(tp)?;
     let is_whole = partition.leader.is_some() && partition.isr.len() == partition.replicas.len();
     let is_taken = partition.is_reassigned() || round.has_moved(tp);
@@ -174,12 +174,12 @@ fn fits(
 ) -> bool {
     partition.replicas.contains(&from)
         && !partition.replicas.contains(&to)
-        && spares_racks(round.view.image, partition, from, to)
+        && preserves_rack_spread(round.view.image, partition, from, to)
         && round.allows_optional_move(tp, from, to)
 }
 
 /// Returns the replica list with broker `from` replaced by `to`.
-fn with_instead(partition: &PartitionRegistration, from: BrokerId, to: BrokerId) -> Vec<BrokerId> {
+fn with_replica_replaced(partition: &PartitionRegistration, from: BrokerId, to: BrokerId) -> Vec<BrokerId> {
     let replace = |&id: &BrokerId| if id == from { to } else { id };
     partition.replicas.iter().map(replace).collect()
 }
@@ -197,8 +197,8 @@ fn move_bytes(
     };
     let (image, disks) = (round.view.image, round.view.disks);
     let movable_to = |round: &BalancingRound<'_>, tp: TopicPartition, from: BrokerId, to: BrokerId| {
-        let partition = unchanging(round, tp).filter(|_| !rests(tp, from))?;
-        fits(round, tp, partition, from, to).then(|| with_instead(partition, from, to))
+        let partition = stable_partition(round, tp).filter(|_| !rests(tp, from))?;
+        fits(round, tp, partition, from, to).then(|| with_replica_replaced(partition, from, to))
     };
     for at in 0..loads.len() {
         let (least, emptiest) = loads[at];
@@ -210,7 +210,7 @@ fn move_bytes(
         let mut large = disks
             .largest(fullest, LARGE_BYTES..=half)
             .into_iter()
-            .take(LOOKED_AT);
+            .take(MAX_PARTITIONS_EXAMINED);
         let found = large.find_map(|(size, tp)| Some((size, tp, movable_to(round, tp, fullest, emptiest)?)));
         let Some((size, tp, target)) = found else {
             continue;
@@ -225,7 +225,7 @@ fn move_bytes(
                 .filter(|(small, other)| *small < size / 2 && *other != tp)
                 .collect();
             held.sort_unstable();
-            let mut small = held.into_iter().take(LOOKED_AT);
+            let mut small = held.into_iter().take(MAX_PARTITIONS_EXAMINED);
             let back =
                 small.find_map(|(size, tp)| Some((size, tp, movable_to(round, tp, emptiest, fullest)?)));
             let Some((small, other, instead)) = back else {
@@ -257,9 +257,9 @@ fn move_one(
     let Some(&(limit, fullest)) = loads.last() else {
         return false;
     };
-    let takers = takers(loads, limit);
+    let destination_candidates = destination_candidates(loads, limit);
     let candidates = movable(round, fullest, rests, |partition| {
-        takers.iter().any(|id| !partition.replicas.contains(id))
+        destination_candidates.iter().any(|id| !partition.replicas.contains(id))
     });
     for at in 0..loads.len() {
         let (load, emptiest) = loads[at];
@@ -275,7 +275,7 @@ fn move_one(
         let Some((tp, partition)) = fitting.first() else {
             continue;
         };
-        let target = with_instead(partition, fullest, emptiest);
+        let target = with_replica_replaced(partition, fullest, emptiest);
         if round.reassign(*tp, &target, ReplicaMoveReason::EvenReplicas) {
             loads[at].0 += 1;
             if let Some(last) = loads.last_mut() {
@@ -288,7 +288,7 @@ fn move_one(
 }
 
 /// Whether the partition's replicas span at least as many racks after the reassignment as before.
-fn spares_racks(
+fn preserves_rack_spread(
     image: &ClusterImage,
     partition: &PartitionRegistration,
     from: BrokerId,
@@ -302,7 +302,7 @@ fn spares_racks(
 }
 
 /// Changes the preferred leader of one partition, away from the broker that is preferred for the most partitions.
-fn hand_over_one(
+fn move_one_preferred_leader(
     round: &mut BalancingRound<'_>,
     loads: &mut [BrokerLoad],
     rests: &impl Fn(TopicPartition, BrokerId) -> bool,
@@ -311,10 +311,10 @@ fn hand_over_one(
     let Some(&(limit, busiest)) = loads.last() else {
         return false;
     };
-    let takers = takers(loads, limit);
+    let destination_candidates = destination_candidates(loads, limit);
     let candidates = movable(round, busiest, rests, |partition| {
         partition.preferred_leader() == Some(busiest)
-            && partition.replicas.iter().any(|id| takers.contains(id))
+            && partition.replicas.iter().any(|id| destination_candidates.contains(id))
     });
     for at in 0..loads.len() {
         let (load, idlest) = loads[at];

@@ -41,10 +41,10 @@ pub use self::stalls::stalled_reassignments;
 use super::{ControllerResult, DecisionContext, MonotonicTime};
 
 /// How long the balancer leaves a replica or leadership on its new broker before it may move it again, in milliseconds.
-const REST_MS: u64 = 3_600_000;
+const MOVE_COOLDOWN_MS: u64 = 3_600_000;
 /// How long the balancer avoids assigning a partition to a broker whose disk filled up while copying it, if that broker
 /// does not report its free space.
-const AVOID_MS: u64 = 600_000;
+const FULL_BROKER_BACKOFF_MS: u64 = 600_000;
 
 /// The balancer's in-memory state, which lasts for one term of this controller as the active controller.
 #[derive(Debug, Default)]
@@ -124,8 +124,8 @@ impl Balancer {
             .into_iter()
             .filter(|(_, broker)| !view.disks.reports_space(*broker));
         self.avoided
-            .extend(unpredictable.map(|copy| (copy, now.plus(AVOID_MS))));
-        self.let_rest(&moves, now);
+            .extend(unpredictable.map(|copy| (copy, now.plus(FULL_BROKER_BACKOFF_MS))));
+        self.start_cooldown(&moves, now);
         ControllerResult {
             records,
             reply: moves,
@@ -140,7 +140,7 @@ impl Balancer {
             self.under_replicated
                 .retain(|tp| !delta.removed_topics.contains(&tp.topic_id));
         }
-        let grace_ends = now.plus(self.absences.brief_ms());
+        let grace_ends = now.plus(self.absences.grace_period_ms());
         for (tp, partition) in delta.changed_partitions() {
             if partition.isr.len() < partition.replicas.len() {
                 self.under_replicated.insert(tp);
@@ -159,7 +159,7 @@ impl Balancer {
         self.seen = image.clone();
     }
 
-    fn let_rest(&mut self, moves: &[ReplicaMove], now: MonotonicTime) {
+    fn start_cooldown(&mut self, moves: &[ReplicaMove], now: MonotonicTime) {
         for moved in moves {
             let got = match moved.reason {
                 ReplicaMoveReason::EvenReplicas | ReplicaMoveReason::EvenBytes => {
@@ -169,7 +169,7 @@ impl Balancer {
                 _ => None,
             };
             if let Some(&broker) = got {
-                self.resting.insert((moved.partition, broker), now.plus(REST_MS));
+                self.resting.insert((moved.partition, broker), now.plus(MOVE_COOLDOWN_MS));
             }
         }
     }

@@ -86,7 +86,7 @@ fn repair(
                 replaced,
             };
             let chosen = destinations::choose(round, &vacancy);
-            match chosen.or_else(|none| last_resort(round, &vacancy, none).ok_or(none)) {
+            match chosen.or_else(|none| keep_removed_replica(round, &vacancy, none).ok_or(none)) {
                 Ok(destination) => Some(destination),
                 Err(none) => {
                     if let NoDestinationReason::Blocked(why) = none {
@@ -121,7 +121,7 @@ fn overrides_drain(round: &BalancingRound<'_>, tp: TopicPartition, id: BrokerId)
 /// Keeps a replica that an operator's reassignment is removing, as the replacement for a lost replica. This applies
 /// only if no other broker can take the replica and the reassignment has nothing left to copy, because the reassignment
 /// would otherwise never complete.
-fn last_resort(
+fn keep_removed_replica(
     round: &BalancingRound<'_>,
     vacancy: &ReplicaToReplace<'_>,
     none: NoDestinationReason,

@@ -15,12 +15,12 @@ const HOSTS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
 /// The cluster time for brokers with these hosts and clocks, and a controller whose clock is correct.
 fn agreed(clocks: &[(&str, Option<i64>)]) -> Option<i64> {
-    max_say(clocks.iter().copied(), T)
+    majority_time(clocks.iter().copied(), T)
 }
 
 /// The cluster time for brokers on separate hosts.
 fn apart(clocks: &[Option<i64>]) -> Option<i64> {
-    max_say(HOSTS.into_iter().zip(clocks.iter().copied()), T)
+    majority_time(HOSTS.into_iter().zip(clocks.iter().copied()), T)
 }
 
 #[test]
@@ -52,11 +52,11 @@ fn a_single_broker_clock_is_compared_with_the_controller_clock() {
     assert_eq!(apart(&[Some(T + 30 * DAY)]), Some(T));
     let alone = [("a", Some(T))];
     assert_eq!(
-        max_say(alone.into_iter(), 1000),
+        majority_time(alone.into_iter(), 1000),
         Some(T),
         "the controller's was reset"
     );
-    assert_eq!(max_say(alone.into_iter(), T - DAY), Some(T - DAY));
+    assert_eq!(majority_time(alone.into_iter(), T - DAY), Some(T - DAY));
 }
 
 #[test]
@@ -93,9 +93,9 @@ fn image(brokers: i32) -> ClusterImage {
 fn clocks_of_down_brokers_are_extrapolated() {
     let image = image(3);
     let mut clocks = ClusterClock::default();
-    clocks.told(BrokerId(1), T + 30 * DAY, MonotonicTime(0));
+    clocks.record_clock(BrokerId(1), T + 30 * DAY, MonotonicTime(0));
     assert_eq!(clocks.agreed_ms(&image, T, MonotonicTime(0)), None);
-    clocks.told(BrokerId(2), T + 50, MonotonicTime(50));
+    clocks.record_clock(BrokerId(2), T + 50, MonotonicTime(50));
     assert_eq!(
         clocks.agreed_ms(&image, T, MonotonicTime(50)),
         Some(T + 50),
@@ -106,14 +106,14 @@ fn clocks_of_down_brokers_are_extrapolated() {
         assert_eq!(agreed, Some(T + passed as i64));
     }
     // The broker restarted with an older release, which does not report its clock.
-    clocks.told(BrokerId(2), 0, MonotonicTime(60_000));
+    clocks.record_clock(BrokerId(2), 0, MonotonicTime(60_000));
     assert_eq!(clocks.agreed_ms(&image, T, MonotonicTime(60_000)), None);
 }
 
 #[test]
 fn unregistered_brokers_are_not_waited_for() {
     let mut clocks = ClusterClock::default();
-    clocks.told(BrokerId(1), T, MonotonicTime(0));
+    clocks.record_clock(BrokerId(1), T, MonotonicTime(0));
     assert_eq!(clocks.agreed_ms(&image(2), T, MonotonicTime(0)), None);
     let later = T + FRESH_MS as i64;
     assert_eq!(
@@ -138,7 +138,7 @@ proptest! {
     ) {
         let clocks = std::iter::repeat_n((HOSTS[0], Some(wrong)), of_wrong)
             .chain(others.into_iter().map(|(host, clock)| (HOSTS[host], clock)));
-        prop_assert!(max_say(clocks, T).is_none_or(|agreed| agreed <= T));
+        prop_assert!(majority_time(clocks, T).is_none_or(|agreed| agreed <= T));
     }
 
     /// If at least three machines report their clocks, one wrong clock cannot hold the cluster time back either.

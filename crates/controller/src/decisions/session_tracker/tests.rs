@@ -95,7 +95,7 @@ fn a_new_controller_probes_and_fences_a_dead_broker() {
 
 #[test]
 fn a_new_controller_gives_an_unresponsive_broker_a_full_session_timeout() {
-    for undecided in [ProbeResult::Silent, ProbeResult::Alive] {
+    for undecided in [ProbeResult::TimedOut, ProbeResult::Alive] {
         let mut tracker = SessionTracker::new(TIMEOUT, &image(false), MonotonicTime(100));
         let id = only_probe(tracker.tick(MonotonicTime(600)));
         assert_eq!(tracker.probe_result(B, id, undecided, MonotonicTime(1100)), None);
@@ -192,7 +192,7 @@ fn concurrent_probes_are_limited_and_the_longest_overdue_goes_first() {
             assert!(!requested.contains(&broker), "{broker} is asked twice");
             requested.push(broker);
             assert_eq!(
-                tracker.probe_result(broker, session, ProbeResult::Silent, MonotonicTime(now)),
+                tracker.probe_result(broker, session, ProbeResult::TimedOut, MonotonicTime(now)),
                 None
             );
         }
@@ -237,7 +237,7 @@ fn an_unresponsive_broker_is_probed_until_the_session_timeout() {
     let id = connect(&mut tracker, MonotonicTime(0));
     assert_eq!(tracker.disconnected(B, id, MonotonicTime(0)), [probe(id)]);
     assert_eq!(
-        tracker.probe_result(B, id, ProbeResult::Silent, MonotonicTime(500)),
+        tracker.probe_result(B, id, ProbeResult::TimedOut, MonotonicTime(500)),
         None
     );
     assert_eq!(tracker.next_deadline(), Some(MonotonicTime(600)));

@@ -236,7 +236,7 @@ impl ActiveControllerState {
 
     /// Steps down as the active controller. Ends every broker session, and fails the requests whose records have not
     /// been proposed to Raft yet.
-    pub(super) fn depose(&mut self, active: Option<&ControllerAddress>) {
+    pub(super) fn resign(&mut self, active: Option<&ControllerAddress>) {
         for link in std::mem::take(&mut self.links).into_values() {
             link.end(SessionEndReason::NotActive(active.cloned()));
         }

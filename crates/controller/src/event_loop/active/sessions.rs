@@ -29,7 +29,7 @@ impl ActiveControllerState {
     ) {
         let register = &open.register;
         let reject = |open: OpenSessionRequest, code: ErrorCode, message: String| {
-            let _ = open.reply.send(Err(OpenSessionError::Refused(KafkaError {
+            let _ = open.reply.send(Err(OpenSessionError::Rejected(KafkaError {
                 code: code.code().into(),
                 message,
             })));
@@ -70,7 +70,7 @@ impl ActiveControllerState {
         match decisions::register(self.view(), register, next_epoch, false) {
             Err(error) => {
                 let rejection = decisions::kafka_error(&error);
-                let _ = open.reply.send(Err(OpenSessionError::Refused(rejection)));
+                let _ = open.reply.send(Err(OpenSessionError::Rejected(rejection)));
             }
             Ok(ControllerResult { records, reply }) => {
                 self.replica_limits.note(broker, register.max_replicas);
@@ -91,7 +91,7 @@ impl ActiveControllerState {
         let error = decisions::RegisterError::Duplicate { broker };
         let _ = open
             .reply
-            .send(Err(OpenSessionError::Refused(decisions::kafka_error(&error))));
+            .send(Err(OpenSessionError::Rejected(decisions::kafka_error(&error))));
     }
 
     /// Starts a broker's session once its registration is committed.
@@ -181,9 +181,9 @@ impl ActiveControllerState {
         if leaving {
             self.decide(|view| decisions::begin_controlled_shutdown(view, broker, epoch));
         }
-        self.note_failures(broker, epoch, heartbeat);
+        self.record_reported_failures(broker, epoch, heartbeat);
         self.disks.on_heartbeat(broker, heartbeat, now);
-        self.clocks.told(broker, heartbeat.wall_clock_ms, now);
+        self.clocks.record_clock(broker, heartbeat.wall_clock_ms, now);
         let cluster_clock = self.clocks.agreed_ms(&self.speculative, wall_ms, now);
         if let Some(link) = self.links.get(&broker) {
             let state = BrokerState {
@@ -198,7 +198,7 @@ impl ActiveControllerState {
         }
     }
 
-    fn note_failures(&mut self, broker: BrokerId, epoch: BrokerEpoch, heartbeat: &Heartbeat) {
+    fn record_reported_failures(&mut self, broker: BrokerId, epoch: BrokerEpoch, heartbeat: &Heartbeat) {
         let failed: Vec<TopicPartition> = heartbeat.failed.iter().filter_map(topic_partition).collect();
         if !failed.is_empty() {
             self.decide(|view| decisions::fail_replicas(view, broker, epoch, &failed));
@@ -223,7 +223,7 @@ impl ActiveControllerState {
         let full = heartbeat.full_log_dirs.iter();
         let full = full.filter_map(|id| DirectoryId::from_slice(id)).collect();
         if self.disks.full.notify(broker, full) {
-            self.decide(|view| decisions::relieve_full_directories(view, broker, epoch, &view.disks.full));
+            self.decide(|view| decisions::demote_replicas_on_full_disks(view, broker, epoch, &view.disks.full));
         }
     }
 

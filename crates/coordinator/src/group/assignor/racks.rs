@@ -33,16 +33,16 @@ impl<'p> RackTable<'p> {
         members: &[MemberSpec<'p>],
         topics: impl Iterator<Item = &'t TopicView>,
     ) -> Option<Self> {
-        let told: BTreeSet<&'p str> = members.iter().filter_map(|member| member.rack).collect();
-        if told.is_empty() {
+        let member_racks: BTreeSet<&'p str> = members.iter().filter_map(|member| member.rack).collect();
+        if member_racks.is_empty() {
             return None;
         }
         let mut numbers: BTreeMap<&'p str, RackIndex> = BTreeMap::new();
         for rack in topics.flat_map(|topic| &topic.racks).flatten() {
-            if numbers.len() == told.len() {
+            if numbers.len() == member_racks.len() {
                 break;
             }
-            if let Some(&rack) = told.get(&**rack) {
+            if let Some(&rack) = member_racks.get(&**rack) {
                 let next = numbers.len();
                 numbers.entry(rack).or_insert(next);
             }

@@ -141,7 +141,7 @@ impl ClassicGroup {
 
     /// Stops any rebalance in progress: tells the members that are waiting for a JoinGroup or SyncGroup response to
     /// rejoin, and cancels all timers.
-    pub(in super::super) fn dissolve(&mut self, fx: &mut GroupEventContext<'_>) {
+    pub(in super::super) fn abort_rebalance(&mut self, fx: &mut GroupEventContext<'_>) {
         self.reject_all_parked(ErrorCode::RebalanceInProgress, fx);
         for member_id in self.members.keys().chain(&self.pending) {
             fx.end_session(&self.id, member_id);

@@ -241,7 +241,7 @@ impl ClassicGroup {
 
     /// Returns the union of the members' subscribed topics, or `None` if the coordinator cannot parse them.
     fn topics_of_members(&self) -> Option<BTreeSet<Arc<str>>> {
-        if !self.is_of_consumers() {
+        if !self.has_consumer_protocol() {
             return None;
         }
         let mut topics = BTreeSet::new();
@@ -254,7 +254,7 @@ impl ClassicGroup {
     }
 
     /// Whether the group's protocol type is `consumer`.
-    pub(super) fn is_of_consumers(&self) -> bool {
+    pub(super) fn has_consumer_protocol(&self) -> bool {
         self.protocol_type.as_deref() == Some(embedded::CONSUMER)
     }
 
@@ -262,7 +262,7 @@ impl ClassicGroup {
     pub(super) fn is_subscribed_to(&self, topic: &str) -> bool {
         match &self.subscribed {
             Some(topics) => topics.contains(topic),
-            None => self.is_of_consumers(),
+            None => self.has_consumer_protocol(),
         }
     }
 
@@ -381,6 +381,6 @@ impl ClassicGroup {
 
     /// Returns the error for an OffsetDelete request, if the group does not allow one.
     pub(super) fn offset_delete_error(&self) -> Option<ErrorCode> {
-        (!self.is_empty() && !self.is_of_consumers()).then_some(ErrorCode::NonEmptyGroup)
+        (!self.is_empty() && !self.has_consumer_protocol()).then_some(ErrorCode::NonEmptyGroup)
     }
 }

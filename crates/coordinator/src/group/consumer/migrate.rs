@@ -115,7 +115,7 @@ impl GroupWithOffsets {
                     ));
                 }
             }
-            group.dissolve(fx);
+            group.abort_rebalance(fx);
             self.write(changes, fx);
             if matches!(self.group, Group::Classic(_)) {
                 self.group = Group::Consumer(ConsumerGroup::new(id.clone()));
@@ -183,7 +183,7 @@ fn former_members(
     fx: &GroupEventContext<'_>,
 ) -> Result<Vec<FormerClassicMember>, ConsumerGroupError> {
     let fits = group.members() <= fx.config.consumer_group_max_size;
-    if !(fx.config.consumer_migration_policy.allows_upgrade() && group.is_of_consumers() && fits) {
+    if !(fx.config.consumer_migration_policy.allows_upgrade() && group.has_consumer_protocol() && fits) {
         let why = format!("Group {id} is not a consumer group.");
         return Err(ConsumerGroupError::new(ErrorCode::GroupIdNotFound, why));
     }

@@ -32,18 +32,18 @@ const PARTITION_BYTES: usize = 4;
 const FRAMING: usize = 64;
 
 /// The number of members plus partitions up to which the cost of computing an assignment is negligible.
-const SMALL: usize = 2_000;
+const NEGLIGIBLE_GROUP_SIZE: usize = 2_000;
 /// Determines the minimum delay between two target assignment computations: one millisecond for every this many members
 /// plus partitions. Each member or partition takes at most a microsecond to assign, so the delay is at least a hundred
 /// times as long as the computation.
-const PER_MS_OF_PAUSE: usize = 10;
+const ITEMS_PER_DELAY_MS: usize = 10;
 
 /// Returns the minimum delay in milliseconds between an assignment of this size and the next one.
 fn pause_after(size: usize) -> u64 {
-    if size <= SMALL {
+    if size <= NEGLIGIBLE_GROUP_SIZE {
         return 0;
     }
-    (size / PER_MS_OF_PAUSE) as u64
+    (size / ITEMS_PER_DELAY_MS) as u64
 }
 
 impl ConsumerGroup {
@@ -212,7 +212,7 @@ impl ConsumerGroup {
     }
 
     fn targets(&self, fx: &GroupEventContext<'_>) -> BTreeMap<MemberId, Assignment> {
-        static NOTHING: Assignment = Assignment::new();
+        static EMPTY_ASSIGNMENT: Assignment = Assignment::new();
         let view = &*fx.topics.view;
         // Most groups have one or a few distinct subscriptions, so look up the topics once for each.
         let mut wanted: Vec<BTreeSet<TopicId>> = Vec::new();
@@ -240,7 +240,7 @@ impl ConsumerGroup {
             instance: member_info.instance_id.as_ref(),
             rack: member_info.rack_id.as_deref(),
             topics: &wanted[topics],
-            assigned: self.store.target(id.as_str()).map_or(&NOTHING, AsRef::as_ref),
+            assigned: self.store.target(id.as_str()).map_or(&EMPTY_ASSIGNMENT, AsRef::as_ref),
         });
         let problem = GroupSpec {
             members: members.collect(),

@@ -54,7 +54,7 @@ struct GroupMetadataVersion(i16);
 
 impl GroupMetadataVersion {
     /// The version that is written. As in Kafka, it is the last non-flexible version (KIP-915).
-    const WRITTEN: i16 = 3;
+    const WRITTEN_VERSION: i16 = 3;
 
     fn rebalance_timeout(self) -> bool {
         self.0 >= 1
@@ -126,7 +126,7 @@ impl GroupMetadata {
 
     pub(super) fn encode(&self) -> Bytes {
         let mut writer = WireWriter::default();
-        writer.i16(GroupMetadataVersion::WRITTEN);
+        writer.i16(GroupMetadataVersion::WRITTEN_VERSION);
         writer.string(&self.protocol_type);
         writer.i32(self.generation.0);
         writer.nullable_string(self.protocol.as_deref());

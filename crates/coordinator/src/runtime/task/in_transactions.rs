@@ -36,7 +36,7 @@ enum TransactionalAppendKind<S: CoordinatorShard> {
         producer: ProducerId,
         token: RequestCorrelationToken,
         records: Vec<CoordinatorRecord>,
-        answers: Vec<DeferredResponse<S::Reply>>,
+        responses: Vec<DeferredResponse<S::Reply>>,
     },
     Marker {
         end: EndTransaction,
@@ -87,11 +87,11 @@ impl<S: CoordinatorShard> ActiveShardEventLoop<'_, S> {
                     producer,
                     token,
                     records,
-                    answers,
+                    responses,
                 } => match appended {
                     Ok(appended) => {
                         self.apply_appended(producer, appended.base_offset, &records);
-                        self.response(answers);
+                        self.response(responses);
                     }
                     Err(refused) => self.send(token, Err(journal::code_of(refused))),
                 },
@@ -134,7 +134,7 @@ impl<S: CoordinatorShard> ActiveShardEventLoop<'_, S> {
                 producer: writer.producer_id,
                 token,
                 records: outcome.records,
-                answers: outcome.replies,
+                responses: outcome.replies,
             },
         })
     }

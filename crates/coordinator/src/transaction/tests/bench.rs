@@ -62,7 +62,7 @@ pub(super) fn end(
         producer,
         end,
         version,
-        fresh_producer_id: producer.is_spent().then_some(FRESH),
+        fresh_producer_id: producer.has_exhausted_epochs().then_some(FRESH),
     })
 }
 
@@ -178,7 +178,7 @@ impl Bench {
     /// Reports all requested markers as written.
     pub(super) fn settle(&mut self) {
         for command in std::mem::take(&mut self.commands) {
-            self.report(&command, WriteTxnMarkersResult::Settled(command.partitions.clone()));
+            self.report(&command, WriteTxnMarkersResult::Finished(command.partitions.clone()));
         }
     }
 

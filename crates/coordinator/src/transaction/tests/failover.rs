@@ -17,7 +17,7 @@ fn the_next_coordinator_resends_all_markers() {
     bench.ask(end(mine, Commit, V2)).expect("ends");
     let first = bench.commands[0].clone();
     assert_eq!(first.partitions, partitions(&[0, 1]));
-    bench.report(&first, WriteTxnMarkersResult::Settled(partitions(&[0])));
+    bench.report(&first, WriteTxnMarkersResult::Finished(partitions(&[0])));
     assert_eq!(
         bench.describe().partitions,
         partitions(&[1]),
@@ -28,9 +28,9 @@ fn the_next_coordinator_resends_all_markers() {
     assert_eq!(again.partitions, partitions(&[0, 1]));
     assert_eq!(again.marker.coordinator_epoch, CoordinatorEpoch(1));
     // A report for the previous coordinator's command says nothing about the markers now in flight.
-    bench.report(&first, WriteTxnMarkersResult::Settled(partitions(&[0, 1])));
+    bench.report(&first, WriteTxnMarkersResult::Finished(partitions(&[0, 1])));
     assert_eq!(bench.status(), TransactionStatus::PrepareCommit);
-    bench.report(&again, WriteTxnMarkersResult::Settled(partitions(&[0, 1])));
+    bench.report(&again, WriteTxnMarkersResult::Finished(partitions(&[0, 1])));
     assert_eq!(bench.status(), TransactionStatus::CompleteCommit);
 }
 
@@ -48,7 +48,7 @@ fn a_late_report_does_not_complete_the_next_transaction() {
         }
     }
     assert_eq!(commands[0].producer, commands[1].producer);
-    bench.report(&commands[0], WriteTxnMarkersResult::Settled(partitions(&[0])));
+    bench.report(&commands[0], WriteTxnMarkersResult::Finished(partitions(&[0])));
     assert_eq!(bench.status(), TransactionStatus::PrepareCommit);
     bench.settle();
     assert_eq!(bench.status(), TransactionStatus::CompleteCommit);
@@ -61,8 +61,8 @@ fn rejected_markers_are_retried_after_a_delay() {
     bench.ask(add(mine, &[0, 1])).expect("joins");
     bench.ask(end(mine, Commit, V2)).expect("ends");
     let command = bench.commands.remove(0);
-    bench.report(&command, WriteTxnMarkersResult::Settled(partitions(&[1])));
-    bench.report(&command, WriteTxnMarkersResult::Refused);
+    bench.report(&command, WriteTxnMarkersResult::Finished(partitions(&[1])));
+    bench.report(&command, WriteTxnMarkersResult::Fenced);
     bench.pass(9_999);
     assert_eq!(bench.commands, []);
     bench.pass(1);

@@ -19,7 +19,7 @@ use tonic::{Request, Response, Status};
 use transport::check_caller;
 
 /// The maximum time to wait for brokers. It is longer than the longest pause between a broker's probes.
-const LISTEN_FOR: Duration = Duration::from_secs(2);
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of calling brokers that are recorded, which bounds the command's memory. One broker is enough to
 /// discover the others.
 const MAX_BROKERS: usize = 1_000;
@@ -43,7 +43,7 @@ pub(super) async fn listen_for_brokers(
     let services = ListenerServices::for_nodes(InterNodeServices { web, policy });
     let stop = CancellationToken::new();
     tokio::spawn(listener::serve(socket, services, stop.clone()));
-    tokio::time::sleep(LISTEN_FOR).await;
+    tokio::time::sleep(DISCOVERY_TIMEOUT).await;
     stop.cancel();
     Ok(callers
         .brokers

@@ -18,7 +18,7 @@ pub use keys::{InvalidJwksError, KeySet};
 use super::OAuthBearerSettings;
 
 /// The maximum token size in bytes. Real tokens have a few kilobytes.
-const LONGEST: usize = 64 << 10;
+const MAX_TOKEN_BYTES: usize = 64 << 10;
 
 /// The identity and remaining lifetime from a validated OAuth bearer token.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,7 +68,7 @@ pub fn verify(
     settings: &OAuthBearerSettings,
     now: Duration,
 ) -> Result<Token, TokenError> {
-    if token.len() > LONGEST {
+    if token.len() > MAX_TOKEN_BYTES {
         return Err(TokenError::Malformed("the token exceeds 64 KiB"));
     }
     let header = jsonwebtoken::decode_header(token).map_err(|_| {

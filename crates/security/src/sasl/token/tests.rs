@@ -177,7 +177,7 @@ fn only_the_providers_signature_counts() {
         "a.b",
         signed,
         &format!("{good}.x"),
-        &"x".repeat(LONGEST + 1),
+        &"x".repeat(MAX_TOKEN_BYTES + 1),
     ] {
         assert!(
             matches!(validate(bad), Err(TokenError::Malformed(_))),

@@ -94,7 +94,7 @@ fn resource(acls: &[AclBinding]) -> DescribeAclsResource {
 }
 
 async fn create(request: RequestContext, message: CreateAclsRequest) -> CreateAclsResponse {
-    let (timeout_ms, deadline) = admin::deadline(admin::USUAL_TIMEOUT_MS);
+    let (timeout_ms, deadline) = admin::deadline(admin::DEFAULT_REQUEST_TIMEOUT_MS);
     let count = message.creations.len();
     let create = v1::CreateAclsRequest {
         acls: message.creations.into_iter().map(to_wire).collect(),
@@ -119,7 +119,7 @@ fn created(error: KafkaError) -> AclCreationResult {
 }
 
 async fn delete(request: RequestContext, message: DeleteAclsRequest) -> DeleteAclsResponse {
-    let (timeout_ms, deadline) = admin::deadline(admin::USUAL_TIMEOUT_MS);
+    let (timeout_ms, deadline) = admin::deadline(admin::DEFAULT_REQUEST_TIMEOUT_MS);
     let count = message.filters.len();
     let delete = v1::DeleteAclsRequest {
         filters: message.filters.into_iter().map(filter_to_wire).collect(),

@@ -22,7 +22,7 @@ pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::AlterClientQuotas, 0, 1, 
 });
 
 async fn handle(request: RequestContext, message: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
-    let (timeout_ms, deadline) = admin::deadline(admin::USUAL_TIMEOUT_MS);
+    let (timeout_ms, deadline) = admin::deadline(admin::DEFAULT_REQUEST_TIMEOUT_MS);
     let named: Vec<_> = message.entries.iter().map(|entry| entry.entity.clone()).collect();
     let read: Vec<_> = message.entries.into_iter().map(to_wire).collect();
     let alter = v1::AlterClientQuotasRequest {
@@ -35,10 +35,10 @@ async fn handle(request: RequestContext, message: AlterClientQuotasRequest) -> A
     };
     // The controller returns results only for the entries that parsed, in order.
     let results: Vec<_> = match request.service.alter_client_quotas(alter, deadline).await {
-        Ok(answers) => {
-            let mut answers = answers.into_iter();
+        Ok(quota_results) => {
+            let mut quota_results = quota_results.into_iter();
             let results = read.into_iter().map(|entry| match entry {
-                Ok(_) => answers.next(),
+                Ok(_) => quota_results.next(),
                 Err(why) => Some(kafka_error(ErrorCode::InvalidRequest, why)),
             });
             results.collect()

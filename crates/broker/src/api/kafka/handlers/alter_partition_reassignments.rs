@@ -19,7 +19,7 @@ pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::AlterPartitionReassignmen
 });
 
 /// The first version with `allow_replication_factor_change`. Version 0 always allows the change.
-const SAYS_WHETHER_FACTORS_MAY_CHANGE: i16 = 1;
+const ALLOW_FACTOR_CHANGE_MIN_VERSION: i16 = 1;
 
 async fn handle(
     request: RequestContext,
@@ -27,7 +27,7 @@ async fn handle(
 ) -> AlterPartitionReassignmentsResponse {
     let (_, deadline) = admin::deadline(message.timeout_ms);
     let factors_may_change =
-        request.version < SAYS_WHETHER_FACTORS_MAY_CHANGE || message.allow_replication_factor_change;
+        request.version < ALLOW_FACTOR_CHANGE_MIN_VERSION || message.allow_replication_factor_change;
     let named = message.topics.iter().flat_map(|topic| {
         let requested_changes = topic.partitions.iter();
         requested_changes.map(|requested_change| AlterReassignment {
@@ -48,7 +48,7 @@ async fn handle(
         allow_replication_factor_change: factors_may_change,
     };
     let response = AlterPartitionReassignmentsResponse::default();
-    let response = if request.version >= SAYS_WHETHER_FACTORS_MAY_CHANGE {
+    let response = if request.version >= ALLOW_FACTOR_CHANGE_MIN_VERSION {
         response.with_allow_replication_factor_change(factors_may_change)
     } else {
         response

@@ -32,7 +32,7 @@ async fn handle(
     request: RequestContext,
     message: AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {
-    let (timeout_ms, deadline) = admin::deadline(admin::USUAL_TIMEOUT_MS);
+    let (timeout_ms, deadline) = admin::deadline(admin::DEFAULT_REQUEST_TIMEOUT_MS);
     let CredentialChanges { changes, refused } = requested_changes(message);
     let users: BTreeSet<String> = changes.iter().map(|change| change.user.clone()).collect();
     let alter = AlterScramCredentialsRequest {

@@ -40,11 +40,11 @@ async fn handle(request: RequestContext, message: ApiVersionsRequest) -> ApiVers
     let view = request.service.view();
     let (offset, features) = view.nodes().features();
     // Version 3 clients treat a minimum level of 0 as an error.
-    let told = SUPPORTED
+    let features_to_report = SUPPORTED
         .iter()
         .filter(|feature| feature.min > 0 || request.version >= 4);
     response
-        .with_supported_features(told.map(supported).collect())
+        .with_supported_features(features_to_report.map(supported).collect())
         .with_finalized_features_epoch(offset.map_or(-1, Offset::get))
         .with_finalized_features(features.map(finalized).collect())
 }

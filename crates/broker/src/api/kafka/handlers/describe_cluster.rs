@@ -66,7 +66,7 @@ async fn handle(request: RequestContext, message: DescribeClusterRequest) -> Des
     } else {
         authorized_operations::NOT_REQUESTED
     };
-    let controller = cluster_view::stand_in_controller(
+    let controller = cluster_view::advertised_controller_id(
         view.nodes(),
         request.service.listener(),
         request.service.broker_id(),

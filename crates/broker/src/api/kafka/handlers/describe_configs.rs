@@ -55,7 +55,7 @@ fn describe(
     let configs = request.service.describe_configs(&resource).map_err(|error| {
         let code = match error {
             DescribeConfigsError::NoSuchTopic(_) => ErrorCode::UnknownTopicOrPartition,
-            DescribeConfigsError::OfAnother { .. } => ErrorCode::InvalidRequest,
+            DescribeConfigsError::OtherBroker { .. } => ErrorCode::InvalidRequest,
             DescribeConfigsError::Refused(refused) => refused,
         };
         (code, error.to_string())

@@ -34,7 +34,7 @@ async fn handle(request: RequestContext, message: ElectLeadersRequest) -> ElectL
         PREFERRED
     };
     if !matches!(election, PREFERRED | UNCLEAN) {
-        return whole(&request, ErrorCode::InvalidRequest);
+        return top_level_error_response(&request, ErrorCode::InvalidRequest);
     }
     let (_, deadline) = admin::deadline(message.timeout_ms);
     let all = message.topic_partitions.is_none();
@@ -76,7 +76,7 @@ async fn handle(request: RequestContext, message: ElectLeadersRequest) -> ElectL
                 add(result.partition.unwrap_or_default(), admin::outcome(result.error));
             }
         }
-        Err(error) if all => return whole(&request, error.code()),
+        Err(error) if all => return top_level_error_response(&request, error.code()),
         Err(error) => partitions
             .into_iter()
             .for_each(|partition| add(partition, admin::failure(&error))),
@@ -90,7 +90,7 @@ async fn handle(request: RequestContext, message: ElectLeadersRequest) -> ElectL
 }
 
 /// Builds a response that reports `error` for the whole request. Version 0 has no top-level error field.
-fn whole(request: &RequestContext, error: ErrorCode) -> ElectLeadersResponse {
+fn top_level_error_response(request: &RequestContext, error: ErrorCode) -> ElectLeadersResponse {
     let response = ElectLeadersResponse::default();
     if request.version >= 1 {
         response.with_error_code(error.code())

@@ -39,7 +39,7 @@ async fn handle(request: RequestContext, message: MetadataRequest) -> MetadataRe
         });
         creation_errors = request.service.create_missing_topics(names).await;
     }
-    let view = request.service.settled_view(wanted.as_deref()).await;
+    let view = request.service.view_after_elections(wanted.as_deref()).await;
     let with_operations = message.include_topic_authorized_operations && request.version >= 8;
     let topics = match wanted {
         None => view
@@ -67,7 +67,7 @@ async fn handle(request: RequestContext, message: MetadataRequest) -> MetadataRe
         })
         .collect();
     let nodes = cluster_view::live_nodes(view.nodes(), request.service.listener());
-    let controller = cluster_view::stand_in_controller(
+    let controller = cluster_view::advertised_controller_id(
         view.nodes(),
         request.service.listener(),
         request.service.broker_id(),

@@ -24,11 +24,11 @@ pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::OffsetFetch, 1, 9, |reque
 
 /// How long a proxied request looks for the coordinator. This is about the duration of a coordinator failover. The
 /// client's heartbeats queue behind the request in the meantime.
-const LOOK_FOR: Duration = Duration::from_secs(1);
+const COORDINATOR_LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 async fn handle(request: RequestContext, message: OffsetFetchRequest) -> OffsetFetchResponse {
     let require_stable = message.require_stable;
-    let deadline = Instant::now() + LOOK_FOR;
+    let deadline = Instant::now() + COORDINATOR_LOOKUP_TIMEOUT;
     if request.version >= 8 {
         // Return a group's complete offsets only once, even if they are requested repeatedly.
         let mut whole = HashSet::new();
@@ -37,7 +37,7 @@ async fn handle(request: RequestContext, message: OffsetFetchRequest) -> OffsetF
             .into_iter()
             .filter(|group| group.topics.is_some() || whole.insert(group.group_id.clone()))
             .collect();
-        let again = named_again(&groups);
+        let again = duplicate_groups(&groups);
         let requested = groups.into_iter().map(|group| {
             let relayed = !again.contains(&group.group_id);
             let (service, relay_until) = (&request.service, relayed.then_some(deadline));
@@ -75,7 +75,7 @@ async fn handle(request: RequestContext, message: OffsetFetchRequest) -> OffsetF
 /// The groups that appear more than once in the request, which no real client does. Their offset fetches are not
 /// proxied to the coordinator, because each repetition would allocate its own response, many times larger than the
 /// request entry.
-fn named_again(groups: &[OffsetFetchRequestGroup]) -> HashSet<GroupId> {
+fn duplicate_groups(groups: &[OffsetFetchRequestGroup]) -> HashSet<GroupId> {
     let mut named = HashSet::new();
     let again = groups.iter().filter(|group| !named.insert(&group.group_id));
     again.map(|group| group.group_id.clone()).collect()
@@ -126,9 +126,9 @@ mod tests {
         let group = |name: &'static str| {
             OffsetFetchRequestGroup::default().with_group_id(GroupId(StrBytes::from_static_str(name)))
         };
-        assert!(named_again(&[]).is_empty());
-        assert!(named_again(&[group("a"), group("b")]).is_empty());
-        let again = named_again(&[group("a"), group("b"), group("a"), group("a")]);
+        assert!(duplicate_groups(&[]).is_empty());
+        assert!(duplicate_groups(&[group("a"), group("b")]).is_empty());
+        let again = duplicate_groups(&[group("a"), group("b"), group("a"), group("a")]);
         assert_eq!(again, HashSet::from([GroupId(StrBytes::from_static_str("a"))]));
     }
 }

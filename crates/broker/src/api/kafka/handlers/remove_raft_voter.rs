@@ -12,7 +12,7 @@ pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::RemoveRaftVoter, 0, 0, |r
 });
 
 async fn handle(request: RequestContext, message: RemoveRaftVoterRequest) -> RemoveRaftVoterResponse {
-    let (_, deadline) = admin::deadline(admin::USUAL_TIMEOUT_MS);
+    let (_, deadline) = admin::deadline(admin::DEFAULT_REQUEST_TIMEOUT_MS);
     let remove = RemoveVoterRequest {
         node_id: message.voter_id,
         directory_id: DirectoryId(message.voter_directory_id).to_vec().into(),

@@ -12,11 +12,11 @@ pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::SaslAuthenticate, 0, 2, |
     run(request, body, handle)
 });
 
-const WHY: &str = "No SASL authentication is in progress: the listener does not use SASL, or authentication has \
+const NOT_IN_PROGRESS_MESSAGE: &str = "No SASL authentication is in progress: the listener does not use SASL, or authentication has \
  finished.";
 
 async fn handle(_: RequestContext, _: SaslAuthenticateRequest) -> SaslAuthenticateResponse {
-    let (code, text) = admin::rejection(ErrorCode::IllegalSaslState, WHY);
+    let (code, text) = admin::rejection(ErrorCode::IllegalSaslState, NOT_IN_PROGRESS_MESSAGE);
     SaslAuthenticateResponse::default()
         .with_error_code(code)
         .with_error_message(text)

@@ -14,7 +14,7 @@ pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::SyncGroup, 0, 5, |request
 });
 
 /// The first SyncGroup version in which a member sends the protocol type and name of its generation (KIP-559).
-const NAMES_PROTOCOL: i16 = 5;
+const PROTOCOL_NAME_MIN_VERSION: i16 = 5;
 
 async fn handle(request: RequestContext, message: SyncGroupRequest) -> SyncGroupResponse {
     if !names_protocol(request.version, &message) {
@@ -29,7 +29,7 @@ async fn handle(request: RequestContext, message: SyncGroupRequest) -> SyncGroup
 
 /// Whether the protocol type and name are present, if the version requires them.
 fn names_protocol(version: i16, message: &SyncGroupRequest) -> bool {
-    version < NAMES_PROTOCOL || message.protocol_type.is_some() && message.protocol_name.is_some()
+    version < PROTOCOL_NAME_MIN_VERSION || message.protocol_type.is_some() && message.protocol_name.is_some()
 }
 
 #[cfg(test)]

@@ -237,8 +237,8 @@ pub(in crate::api::records) fn fetched(
 pub(super) fn is_brief(batch: &Bytes) -> bool {
     /// The largest batch that is decoded on the async task instead of a blocking thread. This size takes well under a
     /// millisecond.
-    const BRIEF: usize = 64 << 10;
-    batch.len() <= BRIEF
+    const MAX_INLINE_BYTES: usize = 64 << 10;
+    batch.len() <= MAX_INLINE_BYTES
         && BatchHeader::parse(batch)
             .and_then(|header| header.compression())
             .is_ok_and(|codec| codec == Compression::None)

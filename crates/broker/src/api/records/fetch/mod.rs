@@ -140,8 +140,8 @@ async fn resolve(
     let latest = by_time.map(|by_time| query(PartitionIndex(by_time.partition), At::Latest(LatestOffset {})));
     let ends = find(service, latest.collect(), deadline).await?;
     let ends: BTreeMap<i32, Option<i64>> = ends.iter().map(|end| (end.partition, end.offset)).collect();
-    let answers = find(service, queries, deadline).await?;
-    for (partition, response) in requested.into_iter().zip(answers) {
+    let offset_results = find(service, queries, deadline).await?;
+    for (partition, response) in requested.into_iter().zip(offset_results) {
         let offset = response.offset.or_else(|| *ends.get(&partition.get())?);
         known.push((partition, Offset(offset.unwrap_or_default())));
     }
@@ -158,19 +158,19 @@ pub(super) async fn find(
         return Ok(Vec::new());
     }
     loop {
-        let answers = timeout_at(
+        let offset_results = timeout_at(
             deadline,
             service.find_offsets(queries.clone(), ForwardingPolicy::Cluster),
         );
-        let Ok(answers) = answers.await else {
+        let Ok(offset_results) = offset_results.await else {
             let why = "timed out while fetching the partitions' start and end offsets from their leaders";
             return Err(status::refused(ErrorCode::RequestTimedOut, why));
         };
         let failed = |response: &OffsetAnswer| response.error.clone().filter(|error| error.code != 0);
-        let Some(error) = answers.iter().find_map(failed) else {
-            return Ok(answers);
+        let Some(error) = offset_results.iter().find_map(failed) else {
+            return Ok(offset_results);
         };
-        if !is_for_now(&error) || Instant::now() >= deadline {
+        if !is_temporary_error(&error) || Instant::now() >= deadline {
             return Err(status::of(&error));
         }
         sleep(PAUSE).await;
@@ -178,7 +178,7 @@ pub(super) async fn find(
 }
 
 /// Whether the error is temporary. An unknown topic or partition is treated as permanent.
-fn is_for_now(error: &KafkaError) -> bool {
+fn is_temporary_error(error: &KafkaError) -> bool {
     let code = code_of(error);
     code.is_retriable() && code != ErrorCode::UnknownTopicOrPartition
 }

@@ -7,7 +7,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::partitions::validation::BatchValidator;
 
 /// The maximum bytes of batches that are being read or waiting to be sent, across all streams.
-const HELD_BYTES: usize = 256 << 20;
+const MAX_PREFETCH_BYTES: usize = 256 << 20;
 
 /// The broker-wide memory budget for records that gRPC fetch streams have read but not sent yet. Clones share the
 /// budget.
@@ -32,7 +32,7 @@ pub(super) struct PrefetchReservation {
 
 impl PrefetchBudget {
     pub(in crate::api::records) fn new() -> Self {
-        Self::of(HELD_BYTES)
+        Self::of(MAX_PREFETCH_BYTES)
     }
 
     fn of(bytes: usize) -> Self {
@@ -44,7 +44,7 @@ impl PrefetchBudget {
 
     /// Reserves `bytes`, capped at the whole budget. Waiters are served in FIFO order.
     pub(super) async fn take(&self, bytes: usize) -> PrefetchReservation {
-        let permits = bytes.clamp(1, HELD_BYTES) as u32;
+        let permits = bytes.clamp(1, MAX_PREFETCH_BYTES) as u32;
         if let Ok(permit) = Arc::clone(&self.bytes).try_acquire_many_owned(permits) {
             return PrefetchReservation {
                 permit: Some(permit),

@@ -38,11 +38,11 @@ const OPERATORS: [(&str, FilterOperator); 8] = [
     ),
     (
         "<=",
-        FilterOperator::Compare(ComparisonOperator::Most, Negation::AsIs),
+        FilterOperator::Compare(ComparisonOperator::LessOrEqual, Negation::AsIs),
     ),
     (
         ">=",
-        FilterOperator::Compare(ComparisonOperator::Least, Negation::AsIs),
+        FilterOperator::Compare(ComparisonOperator::GreaterOrEqual, Negation::AsIs),
     ),
     (
         "=",
@@ -514,9 +514,9 @@ impl ComparisonOperator {
         match self {
             Self::Equal => found.is_eq(),
             Self::Less => found.is_lt(),
-            Self::Most => found.is_le(),
+            Self::LessOrEqual => found.is_le(),
             Self::Greater => found.is_gt(),
-            Self::Least => found.is_ge(),
+            Self::GreaterOrEqual => found.is_ge(),
         }
     }
 }

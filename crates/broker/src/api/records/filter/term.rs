@@ -9,7 +9,7 @@ use super::json::{JsonCondition, JsonPath};
 /// The maximum size of a compiled regular expression, which bounds its work per byte.
 const REGEX_BYTES: usize = 1 << 20;
 /// The number of leading bytes of a key, value or header that a regular expression searches.
-const REGEX_REACH: usize = 64 << 10;
+const REGEX_SEARCH_BYTES: usize = 64 << 10;
 
 /// One condition of a record filter, such as a text search or a field comparison.
 #[derive(Debug)]
@@ -51,10 +51,10 @@ pub(super) enum ComparisonOperator {
     Equal,
     Less,
     /// Less than or equal.
-    Most,
+    LessOrEqual,
     Greater,
     /// Greater than or equal.
-    Least,
+    GreaterOrEqual,
 }
 
 /// A substring or regular expression to search for.
@@ -80,7 +80,7 @@ impl SearchPattern {
     pub(super) fn is_in(&self, bytes: &[u8]) -> bool {
         match self {
             Self::Contains(finder) => finder.find(bytes).is_some(),
-            Self::Regex(regex) => regex.is_match(&bytes[..bytes.len().min(REGEX_REACH)]),
+            Self::Regex(regex) => regex.is_match(&bytes[..bytes.len().min(REGEX_SEARCH_BYTES)]),
         }
     }
 }

@@ -41,21 +41,21 @@ use scan::{RangeMatches, ScanCost, SearchCriteria};
 /// The default and maximum number of matching records that a search returns.
 const RECORDS: (u32, u32) = (50, 1000);
 /// The default and maximum number of bytes that a search returns for each key and value.
-const CUT_TO: (u32, u32) = (4096, 1 << 20);
+const MAX_RETURNED_FIELD_BYTES: (u32, u32) = (4096, 1 << 20);
 /// The maximum number of bytes that one search call reads, and its maximum duration.
 const BUDGET: (u64, Duration) = (1 << 30, Duration::from_secs(60));
 /// The number of offsets per partition that a search with a filter scans first. Later scans adapt their size to the
 /// record size.
-const FIRST_LOOK: i64 = 1000;
+const INITIAL_SCAN_OFFSETS: i64 = 1000;
 /// The maximum number of record searches that may scan logs at the same time on one broker.
 const MAX_CONCURRENT_SCANS: usize = 4;
 /// The number of partitions that one search scans concurrently.
-const SIDE_BY_SIDE: usize = 4;
+const MAX_CONCURRENT_PARTITIONS: usize = 4;
 /// The size limit of one read. A larger batch is still read.
 const READ_BYTES: usize = 1 << 20;
 /// The maximum bytes of matching records that a search buffers before it sends them. It then resumes scanning where it
 /// stopped.
-const FOUND_BYTES: usize = 32 << 20;
+const MAX_BUFFERED_MATCH_BYTES: usize = 32 << 20;
 /// The maximum bytes of records in one response, unless a single record is larger.
 const RESPONSE_BYTES: usize = 1 << 20;
 
@@ -114,16 +114,16 @@ impl RecordsService {
         let first = if request.filter.trim().is_empty() {
             limit as i64
         } else {
-            FIRST_LOOK
+            INITIAL_SCAN_OFFSETS
         };
-        let cut_to = request.cut_to_bytes.unwrap_or(CUT_TO.0).min(CUT_TO.1) as usize;
+        let cut_to = request.cut_to_bytes.unwrap_or(MAX_RETURNED_FIELD_BYTES.0).min(MAX_RETURNED_FIELD_BYTES.1) as usize;
         let wanted = SearchCriteria {
             filter,
             order,
             from_ms: request.from_timestamp_ms.unwrap_or(i64::MIN),
             until_ms: request.until_timestamp_ms.unwrap_or(i64::MAX),
             // Each partition buffers at least one record, so this bounds the total.
-            cut_to: cut_to.min(FOUND_BYTES / left.len().max(1)),
+            cut_to: cut_to.min(MAX_BUFFERED_MATCH_BYTES / left.len().max(1)),
         };
         let search = RecordSearch {
             service,
@@ -166,13 +166,13 @@ impl RecordSearch {
     async fn search(&mut self, out: &mpsc::Sender<Result<SearchResponse, Status>>) -> Result<(), Status> {
         loop {
             let (records, end) = self.round().await?;
-            let mut answers = answers(records);
+            let mut responses = responses(records);
             self.progress.end = end.into();
-            answers
+            responses
                 .last_mut()
                 .expect("a response always exists, at least to report progress")
                 .progress = Some(self.progress.clone());
-            for response in answers {
+            for response in responses {
                 if out.send(Ok(response)).await.is_err() {
                     return Ok(());
                 }
@@ -191,14 +191,14 @@ impl RecordSearch {
         let _turn = self.searches.rounds.acquire().await;
         let order = self.wanted.order;
         let missing = self.limit - self.progress.found as usize;
-        let room = FOUND_BYTES / self.left.len().max(1);
+        let room = MAX_BUFFERED_MATCH_BYTES / self.left.len().max(1);
         let parts = self.left.iter().map(|left| {
             let part = left.next_part(order, self.pace.offsets());
             (*left, RangeMatches::new(order, part, missing, room))
         });
         let this = &*self;
-        let looked = stream::iter(parts.collect::<Vec<_>>()).map(|(left, part)| this.look_at(left, part));
-        let looked: Vec<(PartitionMatches, ScanCost)> = looked.buffered(SIDE_BY_SIDE).try_collect().await?;
+        let looked = stream::iter(parts.collect::<Vec<_>>()).map(|(left, part)| this.scan_range(left, part));
+        let looked: Vec<(PartitionMatches, ScanCost)> = looked.buffered(MAX_CONCURRENT_PARTITIONS).try_collect().await?;
         let mut cost = ScanCost::default();
         let found = looked.into_iter().map(|(found, part)| {
             cost.bytes += part.bytes;
@@ -231,7 +231,7 @@ impl RecordSearch {
         Ok((records.collect(), end))
     }
 
-    async fn look_at(
+    async fn scan_range(
         &self,
         left: OffsetRange,
         mut gathered: RangeMatches,
@@ -272,7 +272,7 @@ impl RecordSearch {
             let wanted = Arc::clone(&self.wanted);
             let place = Arc::clone(&self.searches.looking).acquire_owned().await;
             let looking = tokio::task::spawn_blocking(move || {
-                let reached = gathered.look_through(read, &wanted);
+                let reached = gathered.scan_batches(read, &wanted);
                 drop(place);
                 (gathered, reached)
             });
@@ -306,8 +306,8 @@ impl RecordSearch {
             first_record_from: None,
         };
         let deadline = Instant::now() + deadline::DEFAULT;
-        let answers = fetch::find(&self.service, vec![query], deadline).await?;
-        Ok(answers
+        let responses = fetch::find(&self.service, vec![query], deadline).await?;
+        Ok(responses
             .first()
             .and_then(|response| response.offset)
             .unwrap_or_default())
@@ -364,8 +364,8 @@ async fn find_ranges(
             first_record_from: None,
         })
     });
-    let answers = fetch::find(service, queries.collect(), deadline).await?;
-    let ranges = requested.into_iter().zip(answers.chunks(ats.len()));
+    let responses = fetch::find(service, queries.collect(), deadline).await?;
+    let ranges = requested.into_iter().zip(responses.chunks(ats.len()));
     let ranges = ranges.map(|((partition, from, until), known)| {
         let offset = |response: Option<&OffsetAnswer>| response.and_then(|response| response.offset);
         let (first, end) = (
@@ -389,21 +389,21 @@ async fn find_ranges(
 }
 
 /// Splits records into size-limited responses. Always returns at least one.
-fn answers(records: Vec<FoundRecord>) -> Vec<SearchResponse> {
-    let mut answers = vec![SearchResponse::default()];
+fn responses(records: Vec<FoundRecord>) -> Vec<SearchResponse> {
+    let mut responses = vec![SearchResponse::default()];
     let mut bytes = 0;
     for record in records {
         let size = record.encoded_len();
         if bytes > 0 && bytes + size > RESPONSE_BYTES {
-            answers.push(SearchResponse::default());
+            responses.push(SearchResponse::default());
             bytes = 0;
         }
         bytes += size;
-        answers
+        responses
             .last_mut()
             .expect("the collection is not empty")
             .records
             .push(record);
     }
-    answers
+    responses
 }

@@ -102,7 +102,7 @@ impl RangeMatches {
     }
 
     /// Scans fetched batches and returns the next offset. Fails if the batch framing is corrupt.
-    pub(super) fn look_through(
+    pub(super) fn scan_batches(
         &mut self,
         read: FetchedRecords,
         wanted: &SearchCriteria,
@@ -117,14 +117,14 @@ impl RangeMatches {
             next = header.next_offset().get();
             self.cost.bytes += batch.len() as u64;
             self.cost.offsets += (next - header.base_offset.get()) as u64;
-            if !aborted.hides(&header) && self.look_into(&header, &batch, wanted).is_err() {
+            if !aborted.hides(&header) && self.scan_batch(&header, &batch, wanted).is_err() {
                 self.cost.unreadable += 1;
             }
         }
         Ok(next)
     }
 
-    fn look_into(
+    fn scan_batch(
         &mut self,
         header: &BatchHeader,
         batch: &Bytes,
@@ -222,7 +222,7 @@ mod tests {
             cut_to: 2,
         };
         let mut gathered = RangeMatches::new(order, within, limit, 1 << 20);
-        let reached = gathered.look_through(log(), &wanted).expect("sound framing");
+        let reached = gathered.scan_batches(log(), &wanted).expect("sound framing");
         assert_eq!(gathered.next(reached), None);
         let cost = gathered.cost;
         let (part, records) = gathered.into_found();

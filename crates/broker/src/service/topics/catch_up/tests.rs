@@ -92,7 +92,7 @@ async fn without_a_controller_only_doubtful_partitions_fail_and_none_is_reported
     let me = NodeIdentity::new(ME, DirectoryId::random(), IncarnationId::random(), None);
     let controller = ControllerClient::new(ControllerLocator::new(Arc::new(me), Vec::new()), images.clone());
     let confirm = async |mut partitions| {
-        keep_unsettled(&images, &mut partitions);
+        retain_unconfirmed(&images, &mut partitions);
         PartitionsMissingFromStaleMetadata::after_catching_up(&controller, partitions).await
     };
     assert_eq!(confirm(vec![("live", 0)]).await.check_all(), Ok(()));

@@ -71,7 +71,7 @@ fn address(
             "Correct the --command-config file.",
         )),
         ProbeOutcome::Failed(error) => return report.skip(format!("the listener at {address}"), error),
-        ProbeOutcome::Answered(listener, _) => {
+        ProbeOutcome::Responded(listener, _) => {
             wrong_broker(seen, contact, source).or_else(|| wrong_security(listener, seen.security))
         }
     };
@@ -153,7 +153,7 @@ fn unreachable(
             format!("the port speaks TLS; you asked for {requested}"),
             "Set security.protocol to SSL or SASL_SSL, and ssl.truststore.location, in a file for --command-config.",
         ),
-        ConnectFailure::Tls(failure) => fault(CheckKind::Tls, failure, tls_remedy(failure, source)),
+        ConnectFailure::Tls(failure) => fault(CheckKind::Tls, failure, tls_advice(failure, source)),
         ConnectFailure::Closed => fault(
             source.check(),
             failure,
@@ -174,7 +174,7 @@ fn unreachable(
     }
 }
 
-fn tls_remedy(failure: &TlsFailure, source: AddressSource) -> String {
+fn tls_advice(failure: &TlsFailure, source: AddressSource) -> String {
     match failure {
         TlsFailure::WrongName { host, .. } => {
             return format!("Issue a certificate that names {host}, or correct {}.", source.setting());

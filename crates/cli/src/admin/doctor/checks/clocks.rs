@@ -48,7 +48,7 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
 fn against_this_machine(cluster: &CollectedClusterDiagnostics) -> BTreeMap<BrokerId, ClockOffset> {
     let mut direct = BTreeMap::new();
     for contact in cluster.advertised.values().flatten().chain([&cluster.entry]) {
-        if let ProbeOutcome::Answered(listener, clock) = &contact.outcome
+        if let ProbeOutcome::Responded(listener, clock) = &contact.outcome
             && contact.cluster_mismatch(&cluster.entry).is_none()
         {
             direct.insert(BrokerId(listener.broker_id), *clock);

@@ -40,7 +40,7 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
         }
     }
     for ((to, address, step, reason), from) in failures {
-        let (check, next_step) = remedy(step, to);
+        let (check, next_step) = advice_for(step, to);
         report.add(Finding {
             level: FindingSeverity::Critical,
             check,
@@ -54,7 +54,7 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
     }
 }
 
-fn remedy(step: PeerStep, to: NodeRole) -> (CheckKind, String) {
+fn advice_for(step: PeerStep, to: NodeRole) -> (CheckKind, String) {
     let setting = match to {
         NodeRole::Broker(_) => format!("the internal listener in listeners and advertised.listeners on {to}"),
         NodeRole::Controller(_) => {

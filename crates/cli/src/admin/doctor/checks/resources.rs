@@ -20,7 +20,7 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
         open_files(node, diagnosis.process.as_ref(), report);
         report
             .findings
-            .extend(diagnosis.disks.iter().filter_map(|disk| filling(node, disk)));
+            .extend(diagnosis.disks.iter().filter_map(|disk| disk_filling_finding(node, disk)));
         report
             .findings
             .extend(expiring(node, diagnosis.node_certificate_seconds_left));
@@ -72,7 +72,7 @@ pub(super) fn shrinkable_topic(disk: &DiskDiagnosis) -> Option<&str> {
     largest.filter(|&topic| !matches!(topic, CONSUMER_OFFSETS | TRANSACTION_STATE))
 }
 
-fn filling(node: NodeRole, disk: &DiskDiagnosis) -> Option<Finding> {
+fn disk_filling_finding(node: NodeRole, disk: &DiskDiagnosis) -> Option<Finding> {
     let seconds = disk.usable_bytes as f64 / disk.growth_bytes_per_second?;
     let path = &disk.path;
     let (largest, next_step) = match shrinkable_topic(disk) {

@@ -28,7 +28,7 @@ fn contact(id: i32) -> ProbedAddress {
     };
     ProbedAddress {
         address: format!("b{id}:9092"),
-        outcome: ProbeOutcome::Answered(listener, ClockOffset::default()),
+        outcome: ProbeOutcome::Responded(listener, ClockOffset::default()),
     }
 }
 
@@ -155,7 +155,7 @@ fn a_healthy_cluster_has_an_empty_report() {
 fn advertised_addresses_must_lead_to_their_brokers() {
     let found = problems(|cluster| {
         diagnosis(cluster, 1).listeners[0].falls_back_to_localhost = true;
-        if let ProbeOutcome::Answered(listener, clock) = &mut advertised(cluster, 2).outcome {
+        if let ProbeOutcome::Responded(listener, clock) = &mut advertised(cluster, 2).outcome {
             "theirs".clone_into(&mut listener.cluster_id);
             clock.ahead_ms = 95_000;
         }
@@ -342,7 +342,7 @@ fn where_all_nodes_agree_this_machine_is_wrong() {
             .flatten()
             .chain([&mut cluster.entry])
         {
-            if let ProbeOutcome::Answered(_, clock) = &mut contact.outcome {
+            if let ProbeOutcome::Responded(_, clock) = &mut contact.outcome {
                 clock.ahead_ms = -95_000;
             }
         }

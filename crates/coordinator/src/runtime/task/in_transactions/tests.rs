@@ -234,7 +234,7 @@ impl Bench {
 
     /// The shard's state, and that of one that reads the log now.
     async fn snapshots(&self) -> [GroupShardSnapshot; 2] {
-        let served = self.shards.look_at_all(GroupShard::snapshot).await.remove(0);
+        let served = self.shards.inspect_all(GroupShard::snapshot).await.remove(0);
         let (moved, context) = (Notify::new(), GroupConfigAndTopicMetadata::default());
         let clock = PausableClock::start(Arc::new(UnknownWallClock));
         let loaded = loader::load::<GroupShard>(&self.partition, LeaderEpoch(0), &moved, &context, &clock);

@@ -111,7 +111,7 @@ impl Client {
                 producer,
                 end,
                 version: self.version,
-                fresh_producer_id: producer.is_spent().then_some(fresh),
+                fresh_producer_id: producer.has_exhausted_epochs().then_some(fresh),
             }),
         }
     }

@@ -345,10 +345,10 @@ impl World {
         let left: Vec<i32> = task.partitions.iter().map(|(_, partition)| partition.0).collect();
         let index = left[self.random.below(left.len())];
         let times = 1 + usize::from(self.random.once_in(6));
-        let mut markers = WriteTxnMarkersResult::Settled(partitions(&[index]));
+        let mut markers = WriteTxnMarkersResult::Finished(partitions(&[index]));
         for _ in 0..times {
             match self.partitions[index as usize].mark(&task, self.without) {
-                AppendResult::Refused => markers = WriteTxnMarkersResult::Refused,
+                AppendResult::Refused => markers = WriteTxnMarkersResult::Fenced,
                 AppendResult::Of(None) => {}
                 AppendResult::Of(Some(ended)) => {
                     let told = &mut self.transactions[ended];
@@ -360,7 +360,7 @@ impl World {
             }
         }
         self.tasks[at].partitions = task.partitions.without(&partitions(&[index]));
-        if self.tasks[at].partitions.is_empty() || matches!(markers, WriteTxnMarkersResult::Refused) {
+        if self.tasks[at].partitions.is_empty() || matches!(markers, WriteTxnMarkersResult::Fenced) {
             self.tasks.remove(at);
         }
         self.reports.push(WriteTxnMarkersProgressReport {

@@ -42,12 +42,12 @@ const WAIT: Duration = Duration::from_secs(1);
 /// The delay before retrying a partition after an error from its leader.
 const PAUSE: Duration = Duration::from_millis(50);
 /// The delay before polling an empty partition again while other streams wait for read-ahead memory.
-const TURN: Duration = Duration::from_millis(250);
+const IDLE_POLL_DELAY: Duration = Duration::from_millis(250);
 /// The maximum number of concurrent fetches that one stream sends to a leader. It is above one so that a partition that
 /// is ready for its next fetch need not wait for a running long poll.
 const POLLS_PER_LEADER: usize = 2;
 /// How long a read of corrupt records is retried. Another replica, if there is one, takes over in that time.
-const DAMAGED_FOR: Duration = Duration::from_secs(10);
+const CORRUPT_READ_RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The parameters of one gRPC fetch stream.
 #[derive(Debug)]
@@ -171,8 +171,8 @@ impl FetchStreamReader {
         let mut images = self.service.images();
         loop {
             let image = Arc::clone(&images.borrow_and_update());
-            self.look_at(&image)?;
-            self.still_allowed(&image)?;
+            self.on_metadata_change(&image)?;
+            self.recheck_authorization(&image)?;
             if self.cursors.is_empty() {
                 return Ok(());
             }
@@ -180,7 +180,7 @@ impl FetchStreamReader {
             tokio::select! {
                 Some(polled) = self.polls.next() => match polled {
                     Ok(polled) => if let Some(stalled) = self.take(polled).await? {
-                        self.let_go(stalled);
+                        self.cancel_fetches(stalled);
                         // Wait until the client has taken the queued message.
                         let room = self.out.reserve().await;
                         room.map_err(|_| Status::cancelled("the client disconnected"))?;
@@ -197,7 +197,7 @@ impl FetchStreamReader {
 
     /// Cancels all running fetches from leaders and frees their memory, because the client has stopped reading.
     /// `partition` is fetched last when the stream resumes.
-    fn let_go(&mut self, partition: PartitionIndex) {
+    fn cancel_fetches(&mut self, partition: PartitionIndex) {
         self.polls.clear();
         self.polls_at.clear();
         let (first, last): (Vec<_>, Vec<_>) =
@@ -206,7 +206,7 @@ impl FetchStreamReader {
     }
 
     /// Checks authorization again, because ACLs can change while a stream runs.
-    fn still_allowed(&mut self, image: &Arc<ClusterImage>) -> Result<(), Status> {
+    fn recheck_authorization(&mut self, image: &Arc<ClusterImage>) -> Result<(), Status> {
         let view = self.service.view_of(Arc::clone(image));
         let name = self.reading.name.as_str();
         match view.authorize_topic(name, Operation::Read) {
@@ -220,7 +220,7 @@ impl FetchStreamReader {
 
     /// Updates the stream from a new metadata image: fails if the topic was deleted, and starts reading any added
     /// partitions.
-    fn look_at(&mut self, image: &ClusterImage) -> Result<(), Status> {
+    fn on_metadata_change(&mut self, image: &ClusterImage) -> Result<(), Status> {
         let Some(topic) = image.topics.get(&self.reading.topic) else {
             let name = &self.reading.name;
             let why = if image.topic(name.as_str()).is_some() {
@@ -337,7 +337,7 @@ impl FetchStreamReader {
             match found {
                 Ok(found) => {
                     let nothing = found.records.is_empty() && polled.held.waited;
-                    cursor.not_before = nothing.then(|| Instant::now() + TURN);
+                    cursor.not_before = nothing.then(|| Instant::now() + IDLE_POLL_DELAY);
                     cursor.damaged_since = None;
                     taken = self.send(partition, &mut cursor, found).await?;
                 }
@@ -368,7 +368,7 @@ impl FetchStreamReader {
     ) -> Result<(), Status> {
         let now = Instant::now();
         let damaged = error == ErrorCode::CorruptMessage
-            && now.duration_since(*cursor.damaged_since.get_or_insert(now)) >= DAMAGED_FOR;
+            && now.duration_since(*cursor.damaged_since.get_or_insert(now)) >= CORRUPT_READ_RETRY_TIMEOUT;
         if damaged || !error.is_retriable() {
             let why = match error {
                 ErrorCode::OffsetOutOfRange => "the offset is out of range",

@@ -45,7 +45,7 @@ impl FetchStreamReader {
             cursor.end = end;
         }
         let (mut message, mut bytes) = (FetchResponse::default(), 0);
-        let mut told = (cursor.next, cursor.epoch);
+        let mut last_sent = (cursor.next, cursor.epoch);
         let mut fault = None;
         let mut aborted = AbortedTransactionFilter::new(found.aborted);
         'batches: for batch in BatchIterator::new(found.records) {
@@ -87,16 +87,16 @@ impl FetchStreamReader {
                 }
                 open = Some(opened);
                 let whole = std::mem::take(&mut message);
-                if !self.hand_out(partition, cursor, end, whole).await? {
-                    (cursor.next, cursor.epoch) = told;
+                if !self.send_to_client(partition, cursor, end, whole).await? {
+                    (cursor.next, cursor.epoch) = last_sent;
                     return Ok(false);
                 }
-                (bytes, told) = (0, (cursor.next, cursor.epoch));
+                (bytes, last_sent) = (0, (cursor.next, cursor.epoch));
             }
         }
         // Report the new offset even if compaction left no records.
-        if cursor.next > told.0 && !self.hand_out(partition, cursor, end, message).await? {
-            (cursor.next, cursor.epoch) = told;
+        if cursor.next > last_sent.0 && !self.send_to_client(partition, cursor, end, message).await? {
+            (cursor.next, cursor.epoch) = last_sent;
             return Ok(false);
         }
         match fault {
@@ -132,7 +132,7 @@ impl FetchStreamReader {
     }
 
     /// Sends a message once the client has room for it. Returns false on timeout.
-    async fn hand_out(
+    async fn send_to_client(
         &self,
         partition: PartitionIndex,
         cursor: &PartitionCursor,
