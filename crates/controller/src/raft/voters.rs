@@ -484,7 +484,7 @@ mod tests {
     }
 
     #[test]
-    fn who_takes_anothers_place_is_heard_by_those_that_do_not_know_yet() {
+    fn a_replacement_voter_is_accepted_before_the_log_records_it() {
         let (me, old, new) = (node(101), node(102), node(102));
         let raft_id = raft_id_of(me.directory_id);
         let voters = VoterRegistry::new(&me, (raft_id, "me:1"), &list(), BTreeMap::new());

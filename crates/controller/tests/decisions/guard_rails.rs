@@ -206,7 +206,7 @@ fn a_connection_rate_that_rounds_to_zero_is_rejected() {
 }
 
 #[test]
-fn stored_zero_connection_limits_can_be_fixed() {
+fn stored_zero_connection_limits_are_ignored() {
     let mut cluster = Cluster::with_brokers(&[1], |_| "");
     cluster.finalize(ACCESS_CONTROL);
     let stored = |key, value| records::config_record(&ConfigResource::ClusterDefault, key, Some(value));

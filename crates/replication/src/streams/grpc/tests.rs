@@ -182,7 +182,7 @@ async fn either_end_may_use_the_generated_tonic_code() {
 }
 
 #[test]
-fn the_largest_possible_batch_is_accepted() {
+fn the_length_prefix_of_the_largest_batch_is_accepted() {
     let mut decoder = GrpcMessageDecoder::default();
     decoder.push(Bytes::from_static(&[0, 0x80, 0, 0, 0x40]));
     assert!(matches!(decoder.next(), Ok(None)));
