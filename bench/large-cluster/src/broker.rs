@@ -26,29 +26,30 @@ use crate::controller::CLUSTER_ID;
 
 const HEARTBEAT: Duration = Duration::from_millis(500);
 
-/// Its port refuses once it is dropped.
+/// A simulated broker. Its port refuses connections once it is dropped.
 pub(crate) struct Broker {
     hello: InternalHello,
     address: SocketAddr,
     _port: AbortOnDropHandle<Result<(), tonic::transport::Error>>,
 }
 
-/// What a broker does with the log's entries. Each real one has a machine of its own to apply them on.
+/// What a simulated broker does with metadata log entries. Real brokers each apply them on their own machine, so most
+/// simulated ones skip that work.
 #[derive(Clone, Copy)]
 pub(crate) enum Entries {
     Applied,
-    /// Only the image's offset moves.
+    /// The entries are not applied. Only the image's offset advances.
     Received,
 }
 
-/// What a session has been told.
+/// The metadata and state that a broker's session has received.
 #[derive(Clone, Default)]
 pub(crate) struct Known {
     pub(crate) image: ClusterImage,
     pub(crate) is_unfenced: bool,
 }
 
-/// Ends when it is dropped.
+/// A broker's session with the controller. It ends when it is dropped.
 pub(crate) struct Session {
     known: watch::Receiver<Known>,
     task: AbortOnDropHandle<anyhow::Result<()>>,
@@ -92,7 +93,7 @@ impl Broker {
         })
     }
 
-    /// Opens a session as a broker that knows `image`.
+    /// Opens a session as a broker that has already applied `image`.
     pub(crate) fn open(&self, controller: Channel, image: ClusterImage, entries: Entries) -> Session {
         let epoch = image.offset.map_or(-1, |_| image.epoch.get());
         let register = Register {
@@ -120,7 +121,7 @@ impl Broker {
 }
 
 impl Session {
-    /// The image, once the condition holds.
+    /// Waits until the condition holds, and returns the metadata image.
     pub(crate) async fn until(
         &mut self,
         condition: impl FnMut(&Known) -> bool,

@@ -1,4 +1,4 @@
-//! The controller: a process of the real binary, alone in its quorum.
+//! The controller under test: a process of the real binary, which is the only voter of its quorum.
 
 use std::fs::{self, File};
 use std::net::{SocketAddr, TcpListener};
@@ -12,7 +12,7 @@ use tonic::transport::{Channel, Endpoint};
 
 pub(crate) const CLUSTER_ID: &str = "large-cluster";
 
-/// Ends when it is dropped.
+/// The controller's process. It is killed when this value is dropped.
 pub(crate) struct Controller {
     process: Child,
     address: SocketAddr,
@@ -20,12 +20,13 @@ pub(crate) struct Controller {
 }
 
 impl Controller {
-    /// Formats and starts it, and waits until it is active.
+    /// Formats and starts the controller, and waits until it is active.
     pub(crate) async fn start(ottla: &Path) -> anyhow::Result<Self> {
         let folder = tempfile::tempdir()?;
         let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
         let config = folder.path().join("controller.properties");
-        // Brokers stay registered while they do not listen, and one of them keeps far more leaderships than the others.
+        // Brokers must stay registered while they have no session, and one of them must keep far more leaderships than
+        // the others.
         let properties = format!(
             "process.roles=controller\nnode.id=0\nlisteners=CONTROLLER://{address}\ncontroller.listener.names=CONTROLLER\n\
              controller.quorum.voters=0@{address}\nlog.dirs={}/data\n\
@@ -66,7 +67,7 @@ impl Controller {
         Ok(controller)
     }
 
-    /// A connection of its own.
+    /// Opens a new connection to the controller.
     pub(crate) async fn connect(&self) -> anyhow::Result<Channel> {
         let endpoint = Endpoint::from_shared(format!("http://{}", self.address))?;
         Ok(endpoint.max_frame_size(1 << 20).connect().await?)
@@ -83,7 +84,7 @@ impl Controller {
         Ok(kib * 1024 / 1_000_000)
     }
 
-    /// The size of its first snapshot, once that is whole.
+    /// The size of the controller's first snapshot in MB, once it is complete.
     pub(crate) fn snapshot_mb(&self) -> anyhow::Result<Option<u64>> {
         for entry in fs::read_dir(self.folder.path().join("data/__cluster_metadata-0"))? {
             let path = entry?.path();
@@ -100,7 +101,7 @@ impl Controller {
 
 impl Drop for Controller {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may already have exited.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

@@ -1,5 +1,5 @@
-//! A real controller under simulated brokers: its memory, what a snapshot holds up, and how soon a lost broker's partitions
-//! have other leaders.
+//! Benchmarks a real controller with simulated brokers: its memory use, how long a snapshot delays requests, and how
+//! soon a lost broker's partitions get new leaders.
 
 mod broker;
 mod controller;
@@ -18,19 +18,20 @@ use broker::{Broker, Entries, Session};
 use controller::Controller;
 
 const TOPIC_PARTITIONS: i32 = 10_000;
-/// Applies every entry, as a real broker does.
+/// The one simulated broker that applies every metadata entry, as a real broker does.
 const OBSERVER: BrokerId = BrokerId(1);
 
 /// Measures a controller of many brokers and partitions.
 #[derive(Parser)]
 struct Arguments {
-    /// The binary.
+    /// The path of the ottla binary.
     #[arg(long, default_value = "target/release/ottla")]
     ottla: PathBuf,
-    /// Simulated brokers; each takes three file descriptors.
+    /// The number of simulated brokers. Each uses three file descriptors.
     #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(i32).range(3..))]
     brokers: i32,
-    /// Topics of 10,000 partitions with three replicas. The broker that is lost leads all of the first one.
+    /// The number of topics, each with 10,000 partitions and three replicas. The broker that is killed leads every
+    /// partition of the first topic.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(i32).range(1..))]
     topics: i32,
 }
@@ -50,7 +51,8 @@ async fn main() -> anyhow::Result<()> {
     for id in 2..=arguments.brokers {
         others.push(Broker::start(BrokerId(id)).await?);
     }
-    // They are registered, and do not listen while the partitions are made: one machine cannot take that in for all of them.
+    // These brokers register, but have no session while the partitions are created, because one machine cannot receive
+    // that much metadata for all of them.
     drop(sessions(&controller, &others, &image).await?);
 
     let began = Instant::now();
@@ -93,7 +95,7 @@ async fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A session for each broker, in which it is unfenced.
+/// Opens a session for each broker, and waits until it is unfenced.
 async fn sessions(
     controller: &Controller,
     brokers: &[Broker],
@@ -145,8 +147,8 @@ async fn create_topics(controller: &Controller, arguments: &Arguments) -> anyhow
     Ok(())
 }
 
-/// Asks for one small decision after the other, until their number has brought about a snapshot and the log was purged behind
-/// it. Returns the last one's offset.
+/// Sends small metadata changes one after another, until they have triggered a snapshot and the log has been purged up
+/// to it. Returns the last change's offset.
 async fn decide_until_snapshot(controller: &Controller, image: &ClusterImage) -> anyhow::Result<Offset> {
     let mut client = ControllerClient::new(controller.connect().await?);
     let request = AllocateProducerIdsRequest {

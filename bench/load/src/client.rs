@@ -1,10 +1,10 @@
-//! The client's settings that all commands share.
+//! The client settings that all commands share.
 
 use std::time::Duration;
 
 use rdkafka::ClientConfig;
 
-/// One question to a broker.
+/// The timeout of one request to a broker.
 pub(crate) const ANSWER: Duration = Duration::from_secs(10);
 
 pub(crate) fn config(bootstrap: &str) -> ClientConfig {
@@ -16,8 +16,8 @@ pub(crate) fn config(bootstrap: &str) -> ClientConfig {
     config
 }
 
-/// A client that looks for brokers eagerly: with librdkafka's own pauses, a cluster that starts in
-/// milliseconds would be measured by them.
+/// Configures a client with short reconnect and metadata backoffs. With librdkafka's defaults, those backoffs would
+/// dominate the measured startup time of a cluster that starts in milliseconds.
 pub(crate) fn eager(bootstrap: &str) -> ClientConfig {
     let mut config = config(bootstrap);
     config

@@ -1,4 +1,4 @@
-//! The wall clock, which this program and those that start and end the processes share.
+//! The wall clock, which this program shares with the scripts that start and stop the brokers.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

@@ -1,4 +1,4 @@
-//! As many offset commits as acknowledgements allow, by members of one group or of many.
+//! Measures offset commit throughput, with members of one group or of many.
 
 use std::{
     sync::{
@@ -24,9 +24,9 @@ use crate::{
     window::{Edges, Window},
 };
 
-/// Until all groups are stable.
+/// The timeout for all groups to become stable.
 const PATIENCE: Duration = Duration::from_secs(90);
-/// Without a rebalance for this long (two heartbeats), they are.
+/// How long (two heartbeats) no rebalance must occur before the groups count as stable.
 const STABLE: Duration = Duration::from_secs(1);
 const LOOK: Duration = Duration::from_millis(20);
 
@@ -34,30 +34,30 @@ const LOOK: Duration = Duration::from_millis(20);
 pub(crate) struct Load {
     pub(crate) bootstrap: String,
     pub(crate) topic: String,
-    /// What the groups' names begin with.
+    /// The prefix of the group ids.
     pub(crate) group: String,
     pub(crate) membership: Membership,
     pub(crate) groups: usize,
-    /// Of each group.
+    /// The number of members in each group.
     pub(crate) members: usize,
-    /// Commits on their way, of each member.
+    /// The number of commits that each member keeps in flight.
     pub(crate) in_flight: usize,
     pub(crate) window: Window,
 }
 
-/// Where the run is; all members look at it.
+/// The progress of the run, which all members share.
 #[derive(Debug, Default)]
 struct Stage {
-    /// Members that own partitions.
+    /// The number of members that own partitions.
     assigned: AtomicUsize,
     rebalances: AtomicUsize,
     committing: AtomicBool,
-    /// Acknowledgements count while the window is open.
+    /// Whether the measurement window is open. Only acknowledgements within it are counted.
     open: AtomicBool,
     ended: AtomicBool,
 }
 
-/// Joins, waits until all groups are stable, commits until the window closes, and tells what happened in it.
+/// Joins the groups, waits until all are stable, commits until the measurement window closes, and returns the results.
 pub(crate) fn run(load: &Load) -> anyhow::Result<Value> {
     let stage = Arc::new(Stage::default());
     let (edges, tallies) = thread::scope(|scope| -> anyhow::Result<_> {
@@ -77,7 +77,7 @@ pub(crate) fn run(load: &Load) -> anyhow::Result<Value> {
             .into_iter()
             .map(|thread| thread.join().expect("a member does not panic"))
             .collect();
-        // A member's failure is the cause where both have failed.
+        // If both failed, report the member's failure, because it is the cause.
         let tallies = tallies?;
         Ok((edges?, tallies))
     })?;
@@ -122,8 +122,8 @@ fn wait_stable(load: &Load, stage: &Stage) -> anyhow::Result<()> {
     }
 }
 
-/// One member's life; returns what it has measured. Commits on their way are threads that wait: the client
-/// does not tell whoever does not wait.
+/// Runs one member and returns its measurements. Each commit in flight needs a waiting thread, because the client does
+/// not report the result of an asynchronous commit.
 fn attend(load: &Load, group: usize, stage: Arc<Stage>) -> anyhow::Result<Tally> {
     let consumer: BaseConsumer<Member> = load
         .membership
@@ -137,7 +137,7 @@ fn attend(load: &Load, group: usize, stage: Arc<Stage>) -> anyhow::Result<Tally>
             .map(|_| scope.spawn(|| commit(&consumer, &load.topic, &next_offset, &stage)))
             .collect();
         let polled = poll(&consumer, &stage);
-        // Also where this member has failed: without it the figures are worth nothing.
+        // End the run even if this member failed, because the results are meaningless without it.
         stage.ended.store(true, Ordering::Relaxed);
         let mut all = Tally::default();
         for committer in committers {
@@ -157,7 +157,7 @@ fn poll(consumer: &BaseConsumer<Member>, stage: &Stage) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// One commit after the other, each when the last one is acknowledged.
+/// Commits repeatedly, each time after the previous commit is acknowledged.
 fn commit(
     consumer: &BaseConsumer<Member>,
     topic: &str,
@@ -205,7 +205,7 @@ impl Tally {
 #[derive(Debug)]
 struct Member {
     stage: Arc<Stage>,
-    /// The partition that it commits for.
+    /// The partition for which the member commits offsets.
     owned: Mutex<Option<i32>>,
 }
 
@@ -217,7 +217,7 @@ impl Member {
         }
     }
 
-    /// Owns another partition, or none.
+    /// Sets the partition that the member owns, if any.
     fn own(&self, next: Option<i32>) {
         let before = std::mem::replace(&mut *self.owned.lock(), next);
         match (before, next) {

@@ -1,4 +1,5 @@
-//! The newest records, read over and over: they lie in the page cache, and both sides read as many.
+//! Measures consume throughput by reading the newest records repeatedly. They are in the page cache, and both systems
+//! under comparison read the same number.
 
 use std::{
     collections::HashMap,
@@ -15,7 +16,7 @@ use serde_json::{Value, json};
 
 use crate::{client, usage::Sample, window::Window};
 
-/// Without a single record for this long the run has failed.
+/// The run fails if no record arrives for this long.
 const SILENCE: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
@@ -26,16 +27,16 @@ pub(crate) struct Load {
     pub(crate) newest: i64,
 }
 
-/// Reads until the window closes and tells what was read in it.
+/// Reads until the measurement window closes, and returns the results.
 pub(crate) fn run(load: &Load) -> anyhow::Result<Value> {
     let consumer: BaseConsumer = client::config(&load.bootstrap)
         .set("group.id", "ottla-bench")
         .set("enable.auto.commit", "false")
         .set("enable.auto.offset.store", "false")
         .set("enable.partition.eof", "true")
-        // A full queue otherwise makes librdkafka pause for a second, which says nothing about brokers.
+        // Otherwise a full queue makes librdkafka pause for a second, which would not measure the brokers.
         .set("fetch.queue.backoff.ms", "1")
-        // A fetch that has reached the end holds up the next round for as long as it waits.
+        // A fetch that has reached the log end delays the next pass for as long as it waits.
         .set("fetch.wait.max.ms", "10")
         .create()
         .context("cannot create a consumer")?;
@@ -62,7 +63,7 @@ pub(crate) fn run(load: &Load) -> anyhow::Result<Value> {
     }))
 }
 
-/// Where each partition's share of the newest records begins.
+/// The offset in each partition at which its share of the newest records begins.
 fn starts(consumer: &BaseConsumer, load: &Load) -> anyhow::Result<HashMap<i32, i64>> {
     let metadata = consumer.fetch_metadata(Some(&load.topic), client::ANSWER)?;
     let topic = metadata
@@ -83,7 +84,7 @@ fn starts(consumer: &BaseConsumer, load: &Load) -> anyhow::Result<HashMap<i32, i
     Ok(starts)
 }
 
-/// Records and payload bytes read until a moment.
+/// Reads until a deadline, and returns the number of records and of payload bytes.
 fn read_until(
     consumer: &BaseConsumer,
     load: &Load,

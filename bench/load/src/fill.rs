@@ -1,4 +1,4 @@
-//! A number of records whose keys come again and again: what compaction has to do.
+//! Produces a fixed number of records with repeating keys, as input for compaction.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
@@ -16,9 +16,9 @@ use serde_json::{Value, json};
 
 use crate::{client, payloads::filler, produce::FULL};
 
-/// At the end, for what is still on its way.
+/// How long to wait at the end for the records that are still in flight.
 const DRAIN: Duration = Duration::from_secs(60);
-/// Records on their way at a time.
+/// The maximum number of records in flight.
 const IN_FLIGHT: u64 = 16_384;
 
 #[derive(Debug)]
@@ -51,7 +51,7 @@ impl ProducerContext for Deliveries {
     }
 }
 
-/// Writes them all with acks=all.
+/// Produces all records with acks=all.
 pub(crate) fn run(load: &Load) -> anyhow::Result<Value> {
     let producer: ThreadedProducer<Deliveries> = client::config(&load.bootstrap)
         .set("acks", "all")
@@ -91,7 +91,7 @@ pub(crate) fn run(load: &Load) -> anyhow::Result<Value> {
     Ok(json!({"records": load.records, "keys": load.keys, "seconds": started.elapsed().as_secs_f64()}))
 }
 
-/// Which key a record has: as if drawn at random, but the same ones for everybody.
+/// The key of a record. Keys are pseudo-random, but the same in every run.
 fn key(number: u64, keys: u64) -> u64 {
     // splitmix64
     let mut mixed = number.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15);

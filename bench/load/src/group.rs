@@ -1,4 +1,4 @@
-//! How a client becomes a member of a group.
+//! The consumer settings for joining a group.
 
 use rdkafka::{
     ClientConfig,
@@ -7,30 +7,31 @@ use rdkafka::{
 
 use crate::client;
 
-/// Who shares a group's partitions out.
+/// The group's rebalance protocol.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 pub(crate) enum Protocol {
-    /// One of the members (JoinGroup, SyncGroup).
+    /// One of the members computes the assignment (JoinGroup, SyncGroup).
     Classic,
-    /// The broker (KIP-848).
+    /// The broker computes the assignment (KIP-848).
     Consumer,
 }
 
-/// What a member says of itself.
+/// A member's group protocol and timeouts.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Membership {
     #[arg(long, value_enum, default_value = "classic")]
     protocol: Protocol,
-    /// Without it: the client's default. Of the classic protocol only, as in the other one brokers say so.
+    /// The session timeout; by default, the client's. It applies only to the classic protocol, because under KIP-848
+    /// the brokers set it.
     #[arg(long)]
     session_timeout_ms: Option<u32>,
-    /// As for --session-timeout-ms.
+    /// The heartbeat interval; by default, the client's. It applies only to the classic protocol.
     #[arg(long)]
     heartbeat_interval_ms: Option<u32>,
 }
 
 impl Membership {
-    /// A member that commits when it is told to, and starts at the end where nothing is committed.
+    /// Configures a member that commits manually, and starts at the latest offset if there is no committed one.
     pub(crate) fn config(&self, bootstrap: &str, group: &str) -> ClientConfig {
         let mut config = client::config(bootstrap);
         config

@@ -1,10 +1,10 @@
-//! Latencies, every single one kept: percentiles are exact.
+//! Latency samples. All of them are kept, so percentiles are exact.
 
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-/// Microseconds each; an hour and more is all the same.
+/// Latency samples in microseconds. Values saturate at a little over an hour.
 #[derive(Debug, Default)]
 pub(crate) struct Latencies(Vec<u32>);
 
@@ -14,7 +14,7 @@ impl Latencies {
             .push(u32::try_from(latency.as_micros()).unwrap_or(u32::MAX));
     }
 
-    /// Takes over what another thread has measured.
+    /// Adds the samples of another thread.
     pub(crate) fn append(&mut self, mut other: Self) {
         self.0.append(&mut other.0);
     }
@@ -23,7 +23,7 @@ impl Latencies {
         self.0.len()
     }
 
-    /// Percentiles in milliseconds; null where nothing was measured.
+    /// Returns the percentiles in milliseconds, or null if there are no samples.
     pub(crate) fn summary(mut self) -> Value {
         if self.0.is_empty() {
             return Value::Null;
@@ -37,7 +37,7 @@ impl Latencies {
         })
     }
 
-    /// Of sorted values: the least that at least this share of all does not exceed.
+    /// Returns the smallest value that at least this fraction of the values does not exceed. The values must be sorted.
     fn percentile(&self, share: f64) -> f64 {
         let rank = (self.0.len() as f64 * share).ceil() as usize;
         f64::from(self.0[rank.clamp(1, self.0.len()) - 1]) / 1000.0

@@ -1,9 +1,9 @@
-//! The load of `bench/compare.sh`: one stock client (librdkafka) that is the same for every broker, and the
-//! CPU time that the named processes take while it is at work. Each command prints one JSON object; `members`
-//! prints one for each event before that.
+//! The load generator of `bench/compare.sh`. It uses the same stock client (librdkafka) for every broker, and measures
+//! the CPU time of the named processes meanwhile. Each command prints one JSON object, and `members` also prints one
+//! for each event before that.
 //!
-//! What is counted is counted in a window: it opens after a warm-up and closes before the last records are
-//! waited for, so neither the first connection nor the end of the run is in the figures.
+//! Results are counted in a measurement window. It opens after a warm-up and closes before the last records are
+//! awaited, so the results include neither the first connection nor the end of the run.
 
 mod client;
 mod clock;
@@ -45,7 +45,7 @@ struct Arguments {
 enum Command {
     /// Touch memory once, so that a virtual machine's host has backed it before anything is measured.
     Touch {
-        /// How much, in MiB; never more than three quarters of what is available.
+        /// The amount of memory in MiB. At most three quarters of the available memory is used.
         #[arg(long)]
         mib: u64,
     },
@@ -53,7 +53,7 @@ enum Command {
     Ready {
         #[command(flatten)]
         cluster: Cluster,
-        /// How many brokers make it complete; the probe's topic has as many replicas.
+        /// The number of brokers in the complete cluster. The test topic has this many replicas.
         #[arg(long)]
         brokers: usize,
         /// When the processes were started, in seconds since 1970.
@@ -71,7 +71,7 @@ enum Command {
         partitions: i32,
         #[arg(long)]
         replication_factor: i32,
-        /// key=value, as often as needed.
+        /// A topic configuration as key=value. May be repeated.
         #[arg(long = "config")]
         configs: Vec<String>,
     },
@@ -87,11 +87,11 @@ enum Command {
         #[arg(long, default_value_t = 120)]
         patience: u64,
     },
-    /// Give a topic these configurations and no others.
+    /// Replace a topic's configuration with these values.
     AlterTopic {
         #[command(flatten)]
         topic: Topic,
-        /// key=value, as often as needed.
+        /// A topic configuration as key=value. May be repeated.
         #[arg(long = "config")]
         configs: Vec<String>,
     },
@@ -100,7 +100,7 @@ enum Command {
         #[command(flatten)]
         topic: Topic,
     },
-    /// Produce with acks=all, as fast as it goes or at a fixed rate.
+    /// Produce with acks=all, as fast as possible or at a fixed rate.
     Produce {
         #[command(flatten)]
         topic: Topic,
@@ -108,25 +108,26 @@ enum Command {
         window: Window,
         #[arg(long, default_value_t = 1024)]
         record_bytes: usize,
-        /// Records a second on a fixed schedule (open loop). Without it: as fast as acknowledgements allow.
+        /// Records per second, on a fixed schedule (open loop). By default, records are sent as fast as
+        /// acknowledgements allow.
         #[arg(long)]
         rate: Option<u32>,
-        /// Without --rate: records on their way at a time.
+        /// The number of records in flight, if --rate is not given.
         #[arg(long, default_value_t = 16_384)]
         in_flight: usize,
         #[arg(long, default_value_t = 5)]
         linger_ms: u32,
-        /// Compress batches with this codec; values are text then.
+        /// Compress batches with this codec. The values are then text instead of random bytes.
         #[arg(long)]
         compression: Option<String>,
-        /// A property of librdkafka, as often as needed.
+        /// A librdkafka property as KEY=VALUE. May be repeated.
         #[arg(long = "property", value_name = "KEY=VALUE")]
         properties: Vec<String>,
-        /// Write in transactions, each of which is committed after so long.
+        /// Write in transactions, and commit each after this many milliseconds.
         #[arg(long)]
         commit_every_ms: Option<u64>,
-        /// A line on standard input opens the window, after the warm-up, and the end of the input closes
-        /// it; either must come within --seconds.
+        /// Control the measurement window from standard input: after the warm-up, a line opens it and the end of the
+        /// input closes it. Each must arrive within --seconds.
         #[arg(long)]
         told: bool,
     },
@@ -134,29 +135,30 @@ enum Command {
     Transactions {
         #[command(flatten)]
         topic: Topic,
-        /// What the producers' transactional ids begin with.
+        /// The prefix of the producers' transactional ids.
         #[arg(long)]
         id: String,
         #[arg(long, default_value_t = 1)]
         producers: usize,
-        /// Of each transaction.
+        /// The number of records in each transaction.
         #[arg(long, default_value_t = 1)]
         records: usize,
         #[arg(long, default_value_t = 1024)]
         record_bytes: usize,
         #[command(flatten)]
         window: Window,
-        /// As for `produce`; besides, each commit is told as a line of JSON.
+        /// Control the measurement window from standard input, as for `produce`, and print a line of JSON for each
+        /// commit.
         #[arg(long)]
         told: bool,
     },
-    /// Produce a number of records with keys that come again and again.
+    /// Produce a fixed number of records with repeating keys.
     Fill {
         #[command(flatten)]
         topic: Topic,
         #[arg(long)]
         records: u64,
-        /// How many different keys there are.
+        /// The number of distinct keys.
         #[arg(long)]
         keys: u64,
         #[arg(long, default_value_t = 1024)]
@@ -168,11 +170,11 @@ enum Command {
         topic: Topic,
         #[command(flatten)]
         window: Window,
-        /// How many of the newest records, over all partitions.
+        /// The number of newest records to read, across all partitions.
         #[arg(long, default_value_t = 524_288)]
         newest: i64,
     },
-    /// Be members of a group, and tell what happens to them, until standard input ends.
+    /// Run members of a group and print their events, until standard input ends.
     Members {
         #[command(flatten)]
         topic: Topic,
@@ -186,21 +188,21 @@ enum Command {
         #[arg(long)]
         commit_every_ms: Option<u64>,
     },
-    /// Commit offsets as fast as it goes, as members of stable groups.
+    /// Commit offsets as fast as possible, as members of stable groups.
     Commits {
         #[command(flatten)]
         topic: Topic,
-        /// What the groups' names begin with.
+        /// The prefix of the group ids.
         #[arg(long)]
         group: String,
         #[command(flatten)]
         membership: Membership,
         #[arg(long, default_value_t = 1)]
         groups: usize,
-        /// Of each group.
+        /// The number of members in each group.
         #[arg(long, default_value_t = 1)]
         members: usize,
-        /// Commits on their way at a time, of each member.
+        /// The number of commits that each member keeps in flight.
         #[arg(long, default_value_t = 1)]
         in_flight: usize,
         #[command(flatten)]
@@ -210,7 +212,7 @@ enum Command {
 
 #[derive(Debug, clap::Args)]
 struct Cluster {
-    /// host:port,…
+    /// The bootstrap servers, as a comma-separated list of host:port.
     #[arg(long)]
     bootstrap: String,
 }

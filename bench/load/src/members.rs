@@ -1,8 +1,8 @@
-//! Members of a group that tell what happens to them, as it happens: one JSON object a line, each with the
-//! moment (`at`, in seconds since 1970) and the member's number in this process.
+//! Runs group members that print their events as they happen. Each event is one line of JSON with the time (`at`, in
+//! seconds since 1970) and the member's number in this process.
 //!
-//! Whoever started them takes members and brokers away meanwhile, and knows when. The end of standard input
-//! tells them to leave; a kill does not let them.
+//! The calling script stops members and brokers meanwhile, and knows when it did. At the end of standard input the
+//! members leave the group cleanly. If the process is killed, they do not.
 
 use std::{
     collections::BTreeSet,
@@ -26,7 +26,7 @@ use crate::{
     group::{Membership, partitions},
 };
 
-/// How long a member waits for its next event before it looks whether it is to leave.
+/// How long a member polls for its next event before it checks whether it must leave.
 const IDLE: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
@@ -36,7 +36,7 @@ pub(crate) struct Members {
     pub(crate) group: String,
     pub(crate) membership: Membership,
     pub(crate) count: usize,
-    /// How often each commits, one commit at a time; never, without it.
+    /// How often each member commits, with one commit in flight. `None` disables commits.
     pub(crate) commit_every: Option<Duration>,
 }
 
@@ -65,7 +65,7 @@ pub(crate) fn run(members: &Members) -> anyhow::Result<Value> {
     Ok(json!({"event": "left", "at": clock::now()}))
 }
 
-/// One member's life.
+/// Runs one member until it must leave.
 fn attend(members: &Members, number: usize, leaving: &AtomicBool) -> anyhow::Result<()> {
     let consumer: BaseConsumer<Member> = members
         .membership
@@ -92,7 +92,7 @@ fn attend(members: &Members, number: usize, leaving: &AtomicBool) -> anyhow::Res
     Ok(())
 }
 
-/// Serves the member's callbacks until it is to leave.
+/// Serves the member's callbacks until it must leave.
 fn poll(consumer: &BaseConsumer<Member>, leaving: &AtomicBool) -> anyhow::Result<()> {
     while !leaving.load(Ordering::Relaxed) {
         if let Some(Err(error @ KafkaError::MessageConsumptionFatal(_))) = consumer.poll(IDLE) {
@@ -130,7 +130,7 @@ fn commit(
     Ok(())
 }
 
-/// What a member owns; its callbacks tell of it.
+/// The partitions that a member owns. Its rebalance callbacks print the changes.
 #[derive(Debug)]
 struct Member {
     number: usize,
@@ -172,7 +172,7 @@ impl ConsumerContext for Member {
     }
 }
 
-/// One line on standard output. Nobody may listen any more: then there is nobody to tell so either.
+/// Prints an event as one line on standard output. A write error is ignored, because it means that the reader has gone.
 pub(crate) fn tell(event: &Value) {
     let _ = writeln!(io::stdout().lock(), "{event}");
 }

@@ -1,5 +1,5 @@
-//! Memory that was never touched belongs to nobody: a virtual machine's host backs a page on its first use,
-//! which costs many times what the page's own work costs. Whoever runs first would pay for all.
+//! Touches memory before a benchmark. A virtual machine's host backs a page only on its first use, which costs many
+//! times more than later uses. Otherwise whichever system runs first would pay that cost.
 
 use std::{thread, time::Instant};
 
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 const MIB: u64 = 1 << 20;
 const PAGE: usize = 4096;
 
-/// Touches `mib` MiB, but no more than three quarters of what is available, and gives them back.
+/// Touches `mib` MiB, but at most three quarters of the available memory, and frees it again.
 pub(crate) fn touch(mib: u64) -> anyhow::Result<Value> {
     let bytes = (mib * MIB).min(available()? / 4 * 3);
     let started = Instant::now();

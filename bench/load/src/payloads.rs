@@ -1,11 +1,11 @@
 //! The values of produced records: random bytes, or text that compresses as logs and JSON do.
 
-/// Text is cut from so many bytes: more than a batch has, so that no codec meets a record twice.
+/// The size of the text from which values are cut. It exceeds a batch, so that no codec sees the same record twice.
 const TEXT_BYTES: usize = 8 << 20;
-/// Different words in it.
+/// The number of distinct words in the text.
 const WORDS: u64 = 4096;
 
-/// Values of one length, one after the other.
+/// A source of record values of one length.
 #[derive(Debug)]
 pub(crate) struct Payloads {
     source: Vec<u8>,
@@ -21,7 +21,7 @@ impl Payloads {
         }
     }
 
-    /// Words, of which a few are frequent.
+    /// Text made of words, a few of which are frequent.
     pub(crate) fn text(record_bytes: usize) -> Self {
         let word = |random: u64| {
             let rank = (random % WORDS) >> (random >> 61);
@@ -45,7 +45,7 @@ impl Payloads {
     }
 }
 
-/// Bytes that no disk and no wire can make smaller.
+/// Generates incompressible bytes.
 pub(crate) fn filler(length: usize) -> Vec<u8> {
     xorshift().map(|random| random as u8).take(length).collect()
 }

@@ -1,9 +1,10 @@
-//! Records with acks=all: as fast as acknowledgements allow, or on a schedule.
+//! Produces records with acks=all, as fast as acknowledgements allow or on a schedule.
 //!
-//! On a schedule (open loop) a latency counts from the moment at which the record was *to be* sent: a client
-//! that is held up must not hide from the figures that later records waited too.
+//! On a schedule (open loop), latency counts from the time at which the record was *due* to be sent. Otherwise a
+//! stalled client would hide that later records waited too.
 //!
-//! In transactions, each is committed when its time is over and all of its records are acknowledged; the next begins then.
+//! With transactions, each is committed once its time is up and all of its records are acknowledged, and then the next
+//! begins.
 
 use std::{
     sync::atomic::{AtomicBool, AtomicUsize, Ordering},
@@ -29,9 +30,10 @@ use crate::{
     window::{Edges, Window},
 };
 
-/// After the end, for what is still on its way.
+/// How long to wait at the end for the records that are still in flight.
 const DRAIN: Duration = Duration::from_secs(30);
-/// While the client has as much on its way as it may. Thousands of records are: it does not run dry.
+/// How long to sleep while the client has the maximum number of records in flight. That is thousands, so it does not
+/// run out of work.
 pub(crate) const FULL: Duration = Duration::from_micros(500);
 
 #[derive(Debug)]
@@ -43,27 +45,27 @@ pub(crate) struct Load {
     pub(crate) record_bytes: usize,
     pub(crate) pace: Pace,
     pub(crate) linger_ms: u32,
-    /// librdkafka's `compression.type`; with one, values are text.
+    /// librdkafka's `compression.type`. If it is set, the values are text.
     pub(crate) compression: Option<String>,
     /// Other properties of librdkafka, as KEY=VALUE.
     pub(crate) properties: Vec<String>,
-    /// How long each transaction goes on; without it there are none.
+    /// The duration of each transaction. `None` disables transactions.
     pub(crate) transactions_of: Option<Duration>,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Pace {
-    /// As many records on their way as this, always.
+    /// Always keep this many records in flight.
     Saturating { in_flight: usize },
-    /// Each record at its time.
+    /// Send each record at its scheduled time.
     Scheduled { per_second: u32 },
 }
 
-/// What was acknowledged and what was not.
+/// The counts and latencies of acknowledged and failed records.
 #[derive(Debug)]
 struct Deliveries {
     started: Instant,
-    /// Acknowledgements count while the window is open.
+    /// Whether the measurement window is open. Only acknowledgements within it are counted.
     open: AtomicBool,
     on_their_way: AtomicUsize,
     tally: Mutex<Tally>,
@@ -79,7 +81,7 @@ struct Tally {
 impl ClientContext for Deliveries {}
 
 impl ProducerContext for Deliveries {
-    /// Nanoseconds from the start to when the record was sent, or was to be sent.
+    /// The nanoseconds from the start of the run until the record was sent, or was due to be sent.
     type DeliveryOpaque = usize;
 
     fn delivery(&self, result: &DeliveryResult<'_>, due: usize) {
@@ -100,7 +102,7 @@ impl ProducerContext for Deliveries {
     }
 }
 
-/// Produces until the window closes, waits for what is on its way, and tells what happened in the window.
+/// Produces until the measurement window closes, waits for the records in flight, and returns the results.
 pub(crate) fn run(load: &Load) -> anyhow::Result<Value> {
     let mut config = client::config(&load.bootstrap);
     config

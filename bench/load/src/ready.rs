@@ -1,4 +1,4 @@
-//! From the start of a cluster's processes to its first acknowledgement, as a client sees it.
+//! Measures the time from starting a cluster's processes until a client gets its first acknowledgement.
 
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,7 @@ use crate::{client, clock, topics};
 const TOPIC: &str = "ottla-bench-ready";
 const LOOK: Duration = Duration::from_millis(5);
 
-/// Waits for a metadata answer that names all brokers, then for a record that every replica has acknowledged.
+/// Waits for a Metadata response that names all brokers, then for a record that every replica has acknowledged.
 /// Milliseconds are counted from `since` (seconds since 1970).
 pub(crate) fn wait(bootstrap: &str, brokers: usize, since: f64, patience: Duration) -> anyhow::Result<Value> {
     let deadline = Instant::now() + patience;
@@ -45,7 +45,7 @@ pub(crate) fn wait(bootstrap: &str, brokers: usize, since: f64, patience: Durati
     Ok(json!({"all_brokers_ms": all_brokers, "first_acknowledgement_ms": first_acknowledgement}))
 }
 
-/// Tries until it works; the last failure tells why it never did.
+/// Retries until the operation succeeds. On a timeout, it returns the last error.
 fn until(
     deadline: Instant,
     what: &str,

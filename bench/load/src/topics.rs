@@ -1,4 +1,4 @@
-//! Topics are made and removed by the same client, so that both sides are asked in the same way.
+//! Creates, alters and deletes topics with the same client for both systems, so that both get the same requests.
 
 use std::{
     fmt::Debug,
@@ -43,7 +43,7 @@ pub(crate) fn wait_in_sync(
 ) -> anyhow::Result<Value> {
     let consumer: BaseConsumer = client::config(bootstrap).create()?;
     let deadline = Instant::now() + patience;
-    // One broker may know of a topic before the others do: they must say so twice.
+    // One broker may know of a topic before the others do, so require two consecutive positive responses.
     let mut agreed = 0;
     while agreed < 2 {
         if in_sync(&consumer, name, partitions, replicas) {
@@ -72,7 +72,7 @@ fn in_sync(consumer: &BaseConsumer, name: &str, partitions: i32, replicas: i32) 
     })
 }
 
-/// Asks for a topic once.
+/// Sends one CreateTopics request.
 pub(crate) fn try_create(
     config: &ClientConfig,
     name: &str,
@@ -90,7 +90,7 @@ pub(crate) fn try_create(
     })
 }
 
-/// Gives a topic these configurations and no others; tells when it was asked for, in seconds since 1970.
+/// Replaces a topic's configuration, and returns the time of the request in seconds since 1970.
 pub(crate) fn alter(bootstrap: &str, name: &str, configs: &[String]) -> anyhow::Result<Value> {
     let mut altered = AlterConfig::new(ResourceSpecifier::Topic(name));
     for config in configs {
@@ -119,7 +119,7 @@ pub(crate) fn delete(bootstrap: &str, name: &str) -> anyhow::Result<Value> {
     Ok(json!({"deleted": name}))
 }
 
-/// One request of the admin client, all of whose parts must succeed.
+/// Sends one admin request, all of whose parts must succeed.
 fn admin<T, N: Debug>(
     config: &ClientConfig,
     request: impl AsyncFnOnce(

@@ -1,4 +1,4 @@
-//! Transactions, one after the other, by producers that have one open at a time each.
+//! Measures back-to-back transactions. Each producer has one open at a time.
 
 use std::{
     sync::atomic::{AtomicBool, AtomicUsize, Ordering},
@@ -22,9 +22,9 @@ use crate::{
     window::{Edges, Window},
 };
 
-/// Until every producer has committed something.
+/// The timeout for every producer to commit its first transaction.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// One call; the client goes on where it was when it is called again.
+/// The timeout of one client call. If the call is repeated, the client resumes where it was.
 const CALL: Duration = Duration::from_secs(10);
 const LOOK: Duration = Duration::from_millis(20);
 
@@ -32,28 +32,28 @@ const LOOK: Duration = Duration::from_millis(20);
 pub(crate) struct Load {
     pub(crate) bootstrap: String,
     pub(crate) topic: String,
-    /// What the transactional ids begin with.
+    /// The prefix of the transactional ids.
     pub(crate) id: String,
     pub(crate) producers: usize,
-    /// Of each transaction.
+    /// The number of records in each transaction.
     pub(crate) records: usize,
     pub(crate) record_bytes: usize,
     pub(crate) window: Window,
-    /// Whoever opens and closes the window is told of each commit, too.
+    /// What opens and closes the measurement window. If standard input does, each commit is also printed.
     pub(crate) edges: Edges,
 }
 
-/// Where the run is; all producers look at it.
+/// The progress of the run, which all producers share.
 #[derive(Debug, Default)]
 struct Stage {
-    /// Producers that have committed something.
+    /// The number of producers that have committed a transaction.
     begun: AtomicUsize,
-    /// Commits count while the window is open.
+    /// Whether the measurement window is open. Only commits within it are counted.
     open: AtomicBool,
     ended: AtomicBool,
 }
 
-/// Commits until the window closes, and tells what happened in it.
+/// Commits transactions until the measurement window closes, and returns the results.
 pub(crate) fn run(load: &Load) -> anyhow::Result<Value> {
     let stage = Stage::default();
     let (edges, tallies) = thread::scope(|scope| -> anyhow::Result<_> {
@@ -62,7 +62,7 @@ pub(crate) fn run(load: &Load) -> anyhow::Result<Value> {
                 let stage = &stage;
                 scope.spawn(move || {
                     let tally = transact(load, number, stage);
-                    // Also where this one has failed: without it the figures are worth nothing.
+                    // End the run even if this producer failed, because the results are meaningless without it.
                     stage.ended.store(true, Ordering::Relaxed);
                     tally
                 })
@@ -74,7 +74,7 @@ pub(crate) fn run(load: &Load) -> anyhow::Result<Value> {
             .into_iter()
             .map(|thread| thread.join().expect("a producer does not panic"))
             .collect();
-        // A producer's failure is the cause where both have failed.
+        // If both failed, report the producer's failure, because it is the cause.
         let tallies = tallies?;
         Ok((edges?, tallies))
     })?;
@@ -112,13 +112,13 @@ fn wait_begun(load: &Load, stage: &Stage) -> anyhow::Result<()> {
 
 #[derive(Debug, Default)]
 struct Tally {
-    /// From the call that commits, with all records acknowledged, to its answer.
+    /// The latency of the commit call, which is made once all records are acknowledged.
     commits: Latencies,
-    /// From the beginning to the same answer.
+    /// The latency from the start of a transaction until its commit returns.
     transactions: Latencies,
 }
 
-/// One producer's life; returns what it has measured.
+/// Runs one producer and returns its measurements.
 fn transact(load: &Load, number: usize, stage: &Stage) -> anyhow::Result<Tally> {
     let producer: ThreadedProducer<Deliveries> = crate::client::config(&load.bootstrap)
         .set("transactional.id", format!("{}-{number}", load.id))
@@ -167,16 +167,17 @@ fn write(producer: &ThreadedProducer<Deliveries>, load: &Load, payload: &[u8]) -
     Ok(())
 }
 
-/// Commits what is acknowledged already. (The client waits in steps of 100 ms for records that are not.)
+/// Commits a transaction whose records are already acknowledged. Otherwise the client would wait for them in steps of
+/// 100 ms.
 pub(crate) fn commit<C: ProducerContext + 'static>(producer: &ThreadedProducer<C>) -> Result<(), KafkaError> {
-    // The last acknowledgement is being told at this moment.
+    // The last delivery callback is still running.
     while producer.in_flight_count() > 0 {
         thread::yield_now();
     }
     until_answered(|| producer.commit_transaction(CALL))
 }
 
-/// Makes a call again while the client says that it may.
+/// Repeats a call while the client reports a retriable error.
 pub(crate) fn until_answered(call: impl Fn() -> Result<(), KafkaError>) -> Result<(), KafkaError> {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -187,7 +188,7 @@ pub(crate) fn until_answered(call: impl Fn() -> Result<(), KafkaError>) -> Resul
     }
 }
 
-/// Wakes whoever writes, with the last acknowledgement that it awaits.
+/// The delivery callback, which wakes the producing thread when its last record is acknowledged.
 #[derive(Debug)]
 struct Deliveries {
     awaited: AtomicUsize,
@@ -208,7 +209,7 @@ impl ClientContext for Deliveries {}
 impl ProducerContext for Deliveries {
     type DeliveryOpaque = ();
 
-    /// What has failed shows when its transaction is to be committed.
+    /// A failed record is ignored here, because it makes the transaction's commit fail.
     fn delivery(&self, _: &DeliveryResult<'_>, (): ()) {
         if self.awaited.fetch_sub(1, Ordering::AcqRel) == 1 {
             self.writer.unpark();

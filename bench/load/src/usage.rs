@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, str::FromStr, time::Instant};
 use anyhow::{Context, bail};
 use serde_json::{Map, Value, json};
 
-/// Ticks a second in /proc, on every architecture since long ago (USER_HZ).
+/// The clock ticks per second in /proc (USER_HZ), which is the same on every current architecture.
 const TICKS: f64 = 100.0;
 
 /// Processes whose CPU time is added up.
@@ -44,7 +44,7 @@ pub(crate) struct Sample {
 }
 
 impl Sample {
-    /// Fails where a process has gone: what it used can no longer be told.
+    /// Reads the counters. Fails if a process has exited, because its CPU time is then unknown.
     pub(crate) fn take(groups: &[Group]) -> anyhow::Result<Self> {
         let mut sums = BTreeMap::new();
         for group in groups {
@@ -65,8 +65,8 @@ impl Sample {
         })
     }
 
-    /// What was used since an earlier sample. `others` is what the machine did beside all of them: kernel
-    /// threads that write files back, and neighbours.
+    /// The CPU time used since an earlier sample. `others` is the machine's remaining busy time, such as kernel
+    /// write-back threads and unrelated processes.
     pub(crate) fn since(&self, earlier: &Self) -> Value {
         let mut used = Map::new();
         let client = self.client - earlier.client;

@@ -1,4 +1,4 @@
-//! The window in which things are counted, and whose CPU time meanwhile.
+//! The measurement window, and the CPU time that processes use during it.
 
 use std::{
     io::{BufRead as _, Read as _},
@@ -16,22 +16,22 @@ use crate::usage::{Group, Sample};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Window {
-    /// Before the window opens.
+    /// The warm-up time before the measurement window opens, in seconds.
     #[arg(long, default_value_t = 2.0)]
     warm_up_seconds: f64,
     #[arg(long)]
     seconds: f64,
-    /// Processes whose CPU time is counted: NAME=PID,PID,… as often as needed.
+    /// The processes whose CPU time is measured, as NAME=PID,PID,… May be repeated.
     #[arg(long = "pids")]
     pub(crate) processes: Vec<Group>,
 }
 
-/// What opens and closes a window.
+/// What opens and closes the measurement window.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Edges {
-    /// The clock.
+    /// The window opens and closes after fixed times.
     Timed,
-    /// A line on standard input, and its end: who gives them knows what is to be counted.
+    /// A line on standard input opens the window, and the end of the input closes it.
     Told,
 }
 
@@ -44,7 +44,7 @@ impl Window {
         Duration::try_from_secs_f64(self.seconds).context("--seconds")
     }
 
-    /// Waits for the window to open and to close, says so in `open`, and reads CPU time at both edges.
+    /// Waits for the measurement window to open and close, reflects that in `open`, and samples CPU time at both ends.
     pub(crate) fn observe(&self, edges: Edges, open: &AtomicBool) -> anyhow::Result<(Sample, Sample)> {
         let (warm_up, length) = (self.warm_up()?, self.length()?);
         thread::sleep(warm_up);
@@ -72,13 +72,14 @@ impl Window {
     }
 }
 
-/// One message for the first line of standard input; the end of the channel is the end of the input.
+/// Returns a channel that receives one message for the first line of standard input, and closes at the end of the
+/// input.
 fn listen() -> mpsc::Receiver<()> {
     let (tell, told) = mpsc::channel();
     thread::spawn(move || {
         let mut input = std::io::stdin().lock();
         if input.read_line(&mut String::new()).is_ok_and(|bytes| bytes > 0) && tell.send(()).is_ok() {
-            // What more there is means nothing.
+            // Further input is ignored.
             let _ = input.read_to_end(&mut Vec::new());
         }
     });

@@ -1,5 +1,5 @@
-//! Controllers come and go while the quorum works: one becomes three, disks are exchanged under an old id, and whoever
-//! leads finishes what another one began.
+//! Tests for adding and removing controllers in a running quorum: growing from one to three, replacing a disk under the
+//! same node id, and a new leader finishing a change that its predecessor began.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -22,14 +22,14 @@ use tokio::time::{Instant, sleep, timeout};
 
 const RETRY_INTERVAL: std::time::Duration = std::time::Duration::from_millis(20);
 
-/// Asks whoever is active, and asks again while nobody is.
+/// Sends a request to the active controller, and retries while there is none.
 async fn ask<T>(
     running: &[Running],
     mut call: impl AsyncFnMut(ControllerClient<tonic::transport::Channel>) -> Option<T>,
 ) -> T {
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        // One that was removed knows of nobody.
+        // A removed controller does not know the active one.
         let mut known = running
             .iter()
             .filter_map(|controller| controller.handle.active().borrow().active.clone());
@@ -44,7 +44,7 @@ async fn ask<T>(
     }
 }
 
-/// `None`: it is not active any more, or has gone.
+/// Returns `None` if the controller is no longer active or has stopped.
 fn output(header: Option<ControllerReplyHeader>) -> Option<KafkaError> {
     let error = header?.error.unwrap_or_default();
     (error.code != i32::from(ErrorCode::NotController.code())).then_some(error)
@@ -120,7 +120,7 @@ fn voters(quorum: &DescribeQuorumReply) -> Vec<i32> {
     quorum.voters.iter().map(|voter| voter.node_id).collect()
 }
 
-/// Registers a broker, so that there is something to commit, and waits until all of these have it.
+/// Registers a broker, so that there is an entry to commit, and waits until all of these controllers have applied it.
 async fn commit(running: &[Running], id: i32) {
     let mut broker = FakeBroker::new(id).await;
     let deadline = Instant::now() + TIMEOUT;
@@ -148,7 +148,7 @@ async fn a_quorum_grows_from_one_to_three_and_removes_the_first_voter() {
     let mut broker = FakeBroker::new(1).await;
     let (_, address) = running[0].active().await;
     broker.try_join(address.parse().unwrap()).await.unwrap();
-    // The newcomers' configurations name the quorum that there is, with them or without.
+    // The new controllers' configurations list the existing quorum, with or without themselves.
     let (mut second, mut third) = (Seat::new(102).await, Seat::new(103).await);
     let with_itself = list([&first, &second]);
     for (seat, voters) in [(&mut second, &with_itself), (&mut third, &alone)] {
@@ -164,7 +164,7 @@ async fn a_quorum_grows_from_one_to_three_and_removes_the_first_voter() {
     broker.until(|broker| broker.voters == told).await;
     commit(&running, 2).await;
 
-    // The one that leads removes itself, and is not missed.
+    // The leader removes itself, and the quorum continues without it.
     let wrong = remove(&running, 101, Some(DirectoryId::random())).await;
     assert_eq!(
         wrong.code,
@@ -179,14 +179,14 @@ async fn a_quorum_grows_from_one_to_three_and_removes_the_first_voter() {
     removed.stop().await;
     assert_eq!(voters(&describe(&running).await), [102, 103]);
 
-    // After a restart, too, it is not a quorum of its own.
+    // Even after a restart, the removed controller does not form its own quorum.
     let removed = first.start(&alone).await.unwrap();
     removed.waits("was removed from the quorum").await;
     removed.stop().await;
     for controller in running {
         controller.stop().await;
     }
-    // Their files still name the first one.
+    // Their configuration files still list the first controller.
     let mut running = vec![
         second.start(&with_itself).await.unwrap(),
         third.start(&alone).await.unwrap(),
@@ -207,7 +207,7 @@ async fn a_quorum_grows_from_one_to_three_and_removes_the_first_voter() {
     }
 }
 
-/// A newcomer that begins with a snapshot has the members from there, and not from entries.
+/// A new controller that starts from a snapshot learns the members from it, not from log entries.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_controller_learns_the_voters_from_a_snapshot() {
     let mut seats = [Seat::new(101).await, Seat::new(102).await];
@@ -271,12 +271,12 @@ async fn a_disk_is_replaced_under_the_same_node_id() {
 
     expect_removed(&remove(&running, 103, Some(lost)).await);
     expect_added(&add(&running, &seats[2], 60_000).await, &seats[2]);
-    // Its vote counts: without one of the others there is a majority with it alone.
+    // The new controller's vote counts: it is needed for a majority once one of the others stops.
     running.remove(0).stop().await;
     running.push(wiped);
     commit(&running, 1).await;
 
-    // The old disk turns up again, on another machine.
+    // The old disk reappears on another machine.
     let _in_use = seats[2].swap(lost_disk).await;
     let mut from_the_past = seats.pop().unwrap();
     let back = from_the_past.start(&list).await.unwrap();
@@ -295,7 +295,7 @@ async fn the_next_leader_finishes_adding_a_voter() {
     let mut fourth = Seat::new(104).await;
     let newcomer = fourth.start(&list).await.unwrap();
     newcomer.waits("ottla quorum add").await;
-    // It is written that it follows the log, and nobody waits for its vote.
+    // The controller is committed as a learner, so no commit waits for its vote.
     let begun = add(&running, &fourth, 0).await.error.unwrap_or_default();
     let timed_out = i32::from(ErrorCode::RequestTimedOut.code());
     assert!([0, timed_out].contains(&begun.code), "{}", begun.message);
@@ -308,7 +308,7 @@ async fn the_next_leader_finishes_adding_a_voter() {
         assert!(Instant::now() < deadline, "it never votes");
         sleep(RETRY_INTERVAL).await;
     }
-    // What would be left needs the dead one.
+    // The remaining voters would need the dead one for a majority.
     let mut others = seats.iter().filter(|seat| seat.id != leader);
     let (one, other) = (others.next().unwrap().id.get(), others.next().unwrap().id.get());
     expect_removed(&remove(&running, one, None).await);

@@ -1,9 +1,9 @@
-//! A metadata log that commit b4c8e7f damaged: "create t" was refused by Raft, "delete t" was decided on it and
-//! committed, and no controller of that version could apply it, at any start.
+//! Tests with a metadata log that commit b4c8e7f damaged. Raft rejected "create t", but "delete t" was built on it and
+//! committed, and no controller of that version could apply it at any start.
 //!
-//! `damaged_log/` is what such a controller left behind: node 101 of the voters 101 to 103. Offsets 0 to 8 are the
-//! membership, a blank, the claim, the cluster's name, broker 1, its unfencing, topic `e0-27712`, the removal of the
-//! topic that was never made, and the next claim.
+//! `damaged_log/` is the directory of such a controller: node 101 of the voters 101 to 103. Offsets 0 to 8 are the
+//! membership, a blank entry, the leadership claim, the cluster id, broker 1, its unfencing, topic `e0-27712`, the
+//! deletion of the topic that was never created, and the next claim.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -48,7 +48,7 @@ impl Subscriber for Listener {
     fn exit(&self, _: &Id) {}
 }
 
-/// Puts the damaged log in the place of the controller's own.
+/// Replaces the controller's log with the damaged one.
 fn damage(log_dir: &Path) {
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/damaged_log");
     let directory = log_dir.join("__cluster_metadata-0");
@@ -85,7 +85,7 @@ async fn a_contradictory_record_is_skipped_and_the_log_still_opens() {
     );
     assert_eq!(image.lineage, None);
 
-    // What it leaves out is told by each controller that reads it.
+    // Each controller logs the record that it skips.
     for i in 0..3 {
         quorum.image(i, |image| image.offset >= Some(Offset(7))).await;
     }
@@ -99,7 +99,7 @@ async fn a_contradictory_record_is_skipped_and_the_log_still_opens() {
         );
     }
 
-    // And it goes on from there.
+    // The quorum keeps working afterwards.
     let mut broker = FakeBroker::new(2).await;
     quorum.join(&mut broker).await;
     for i in 0..3 {

@@ -1,4 +1,4 @@
-//! Leaders die while topics are created: what was acknowledged is there, whoever leads in the end.
+//! Tests that acknowledged topics survive when Raft leaders die during topic creation.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -68,7 +68,7 @@ async fn acknowledged_changes_survive_every_leader_change() {
                 active = quorum.join(&mut broker).await;
             }
         }
-        // The last requests of a round are under way when the leader goes.
+        // The last requests of a round are in flight when the leader stops.
         let name = format!("topic-{round}-last");
         attempted.insert(name.clone());
         let client = quorum.client(active);
@@ -138,7 +138,7 @@ async fn a_broker_that_dies_with_the_controller_is_fenced_before_its_session_tim
     quorum.stop().await;
 }
 
-/// Keeps the broker alive while a request is under way.
+/// Keeps the broker's session alive while a request is in flight.
 async fn create_outcome(broker: &mut FakeBroker, creating: impl Future<Output = Outcome>) -> Outcome {
     tokio::select! {
         outcome = creating => outcome,

@@ -1,4 +1,5 @@
-//! What brokers ask of the active controller: answered when committed, and when everybody can see it.
+//! Tests for requests to the active controller. The response is sent once the change is committed and every broker has
+//! applied it.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -35,7 +36,7 @@ fn create(topics: Vec<NewTopic>) -> CreateTopicsRequest {
     }
 }
 
-/// Brokers that live on in the background until the token is cancelled.
+/// Brokers that keep their sessions alive in the background until the token is cancelled.
 struct Alive {
     stop: CancellationToken,
     brokers: Vec<JoinHandle<FakeBroker>>,
@@ -118,8 +119,8 @@ async fn a_slow_broker_delays_the_response_only_until_the_timeout() {
     quorum.stop().await;
 }
 
-/// Creates one topic at whoever is active. Who is no longer active does not say whether the topic was created; it
-/// may be there when the next one is asked.
+/// Creates one topic on the active controller. A controller that has lost leadership does not know the outcome, so the
+/// topic may already exist when the next one is asked.
 async fn create_once(quorum: &Quorum, request: CreateTopicsRequest) -> KafkaError {
     let not_controller = i32::from(ErrorCode::NotController.code());
     let already_exists = i32::from(ErrorCode::TopicAlreadyExists.code());
@@ -237,7 +238,7 @@ async fn every_request_type_is_applied_to_the_image() {
         Some("60000")
     );
 
-    // The leader of a partition shrinks its in-sync set.
+    // The leader of a partition shrinks its ISR.
     let tp = TopicPartition::new(a.id, PartitionIndex(0));
     let partition = image.partition(tp).unwrap();
     let leader = partition.leader.unwrap();

@@ -1,4 +1,5 @@
-//! A quorum that is silent for a moment, as slow disks and long pauses make it: decisions wait, sessions go on.
+//! Tests with a quorum that is briefly unresponsive, as with slow disks or long pauses. Requests wait, and broker
+//! sessions continue.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -9,7 +10,8 @@ use protocol::{BrokerId, features::NEWEST_METADATA_VERSION};
 use support::{FakeBroker, Quorum};
 use tokio::time::sleep;
 
-/// Longer than Raft takes proposals without hearing from a majority, shorter than a controller bears it.
+/// Longer than Raft accepts proposals without a majority's response, but shorter than it takes a controller to step
+/// down.
 const SILENCE: std::time::Duration = std::time::Duration::from_millis(900);
 
 #[tokio::test(flavor = "multi_thread")]

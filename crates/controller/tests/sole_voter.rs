@@ -1,4 +1,5 @@
-//! One controller alone: it elects itself, registers brokers, fences what dies, and forgets nothing.
+//! Tests with a single controller: it elects itself, registers brokers, fences dead ones, and keeps its metadata across
+//! restarts.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -24,7 +25,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
-/// Where a test waits for it to pass.
+/// The session timeout for tests that wait for it to expire.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 fn config(dir: &Path) -> ControllerConfig {
@@ -126,7 +127,7 @@ async fn an_unresponsive_process_is_fenced_after_the_session_timeout() {
         took + Duration::from_millis(500) > SHORT_TIMEOUT,
         "fenced after {took:?}"
     );
-    // It was told, and may register again without a restart.
+    // The broker learns that it is fenced, and may register again without a restart.
     broker.until(|broker| broker.state().fenced).await;
     quorum.join(&mut broker).await;
     quorum.stop().await;
@@ -224,7 +225,7 @@ async fn a_controller_below_a_finalized_level_is_rejected() {
     let born = |image: &Arc<ClusterImage>| image.metadata_version() == NEWEST_METADATA_VERSION;
     quorum.image(0, born).await;
     let mut raft = RaftClient::new(channel(quorum.seats[0].address));
-    // The first release tells no levels.
+    // The first release reports no feature levels.
     let mut older = hello(BrokerId(102), IncarnationId::random(), DirectoryId::random());
     older.features.clear();
     let request = RaftVoteRequest {
@@ -242,7 +243,8 @@ async fn a_controller_below_a_finalized_level_is_rejected() {
     quorum.stop().await;
 }
 
-/// Starts a controller where `user` was left by `ottla format --add-scram`, and stops it once that is forgotten.
+/// Starts a controller whose directory has `user` from `ottla format --add-scram`, and stops it once that file has been
+/// deleted.
 async fn users_after_a_start(dir: &Path, user: &str) -> Vec<String> {
     let credential = ScramCredential {
         salt: vec![1],

@@ -1,4 +1,4 @@
-//! Three controllers: somebody leads, nothing committed is lost when it goes, and who comes back late
+//! Tests with three controllers: a leader is elected, committed entries survive its loss, and a lagging controller
 //! catches up from the log or from a snapshot.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
@@ -84,7 +84,7 @@ async fn an_inactive_controller_names_the_active_one() {
     quorum.stop().await;
 }
 
-/// Everything in a folder, into another that is not there yet.
+/// Copies a directory's contents into a new directory.
 fn copy(from: &Path, to: &Path) {
     fs::create_dir(to).unwrap();
     for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
@@ -97,7 +97,8 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Somebody restores a standby's folder from yesterday's copy: the active controller goes on, and brings it up to date.
+/// An operator restores a standby's directory from an old backup. The active controller keeps running and brings it up
+/// to date.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_controller_restored_from_a_backup_does_not_crash_the_others() {
     let mut quorum = Quorum::start(3).await;
@@ -152,8 +153,8 @@ async fn a_follower_behind_the_log_start_gets_a_snapshot() {
     let late = (active + 1) % 3;
     quorum.stop_seat(late).await;
 
-    // Each registration and each unfencing is an entry. At some time the leader's log begins so late that
-    // a broker which has nothing of it gets a snapshot.
+    // Each registration and each unfencing is an entry. Eventually the leader purges the start of its log, so that a
+    // new broker gets a snapshot.
     let mut last = BrokerId(0);
     for id in 1..200 {
         let mut broker = FakeBroker::new(id).await;
@@ -183,7 +184,7 @@ async fn a_follower_behind_the_log_start_gets_a_snapshot() {
         .count();
     assert!(checkpoints > 0, "the log it missed was gone: a snapshot came");
 
-    // And everything is there after all of them restart.
+    // The metadata survives a restart of all controllers.
     for i in 0..3 {
         quorum.stop_seat(i).await;
     }

@@ -1,5 +1,5 @@
-//! A quorum is founded once, by all of its voters; a voter is its id and its directory; and it is found where its
-//! configuration says.
+//! Tests that a quorum is bootstrapped only once and by all of its voters, that a voter is identified by its node id
+//! and directory id, and that it is reached at its configured address.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -35,8 +35,8 @@ async fn bootstrap_waits_for_all_voters() {
     }
 }
 
-/// The founder dies between its first entry and the quorum's first leader, or soon after: whichever it was, the next
-/// start completes the birth.
+/// The bootstrapping controller dies between its first entry and the first election, or soon after. Either way, its
+/// next start completes the bootstrap.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupted_bootstrap_completes_after_a_restart() {
     let mut seats = [Seat::new(101).await, Seat::new(102).await, Seat::new(103).await];
@@ -47,7 +47,7 @@ async fn an_interrupted_bootstrap_completes_after_a_restart() {
         seats[1].start(&voters).await.unwrap(),
         seats[2].start(&voters).await.unwrap(),
     ];
-    // It waits no longer once it has founded.
+    // It stops waiting once it has bootstrapped the quorum.
     let mut waits = founder.handle.waits();
     timeout(TIMEOUT, waits.wait_for(Option::is_none))
         .await
@@ -80,7 +80,7 @@ async fn editing_the_voter_list_does_not_grow_the_quorum() {
     }
     alone.stop().await;
 
-    // With the list in its file too, the old one does not start, and the new ones still found nothing.
+    // With the new list in its file too, the old controller does not start, and the new ones still do not bootstrap.
     let refused = old.start(&three).await.err().unwrap();
     assert!(
         matches!(refused, StartError::Raft(RaftStartError::OtherVoters { .. })),
@@ -104,7 +104,7 @@ async fn editing_the_voter_list_does_not_grow_the_quorum() {
 async fn a_reformatted_disk_does_not_vote() {
     let (mut seats, mut running) = founded().await;
     let voters = list(&seats);
-    // Two are wiped, one after the other: with the second, the healthy one is alone and must stay so.
+    // Two disks are wiped in turn. After the second, the healthy controller has no majority and must not get one.
     running.pop().unwrap().stop().await;
     let lost = meta_properties::load(seats[2].dir.path())
         .unwrap()

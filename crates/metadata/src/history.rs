@@ -202,7 +202,7 @@ mod tests {
             (at(None, 7), image(None, 7), true),
             (at(None, 7), image(None, 6), false),
             (at(None, 7), image(Some((ours, 8)), 9), true),
-            // Founded under the same cluster id, with a lineage from the start.
+            // A log that was bootstrapped separately with the same cluster id, and had a lineage id from the start.
             (at(None, 7), image(Some((theirs, 1)), 900), false),
             (at(Some(ours), 7), image(Some((ours, 1)), 7), true),
             (at(Some(ours), 7), image(Some((ours, 1)), 6), false),

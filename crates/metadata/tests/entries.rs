@@ -1,4 +1,5 @@
-//! Which entries have an effect: those of the claim, without a gap, but for records that contradict the image.
+//! Tests for which entries take effect: those with the current leadership claim id and no sequence gap, except for
+//! records that contradict the image.
 
 use metadata::{
     AppliedEntry, ApplyError, ClusterImage, MetadataLogIdentity, SnapshotReader, delta::ImageDelta, records,
@@ -74,7 +75,7 @@ fn rebuilt(image: &ClusterImage) -> ClusterImage {
 #[test]
 fn entries_after_a_sequence_gap_are_ignored_until_the_next_claim() {
     let image = next(&claimed(), &numbered(1, vec![topic("a")])).image;
-    // "Create b" (2) was refused; "delete b" was decided on it.
+    // "Create b" (2) was rejected by Raft, and "delete b" was built on it.
     let image = next(&image, &numbered(3, vec![remove("b"), topic("c")])).image;
     let image = next(&rebuilt(&image), &numbered(4, vec![topic("d")])).image;
     assert_eq!((names(&image), image.claim_sequence), (vec!["a".to_owned()], 1));
@@ -98,7 +99,7 @@ fn sequence_numbers_are_required_once_they_have_started() {
 }
 
 proptest! {
-    /// Whichever proposals of a claim are refused, the image is that of the ones before the first of them.
+    /// Whichever proposals are rejected, the image contains exactly those before the first rejected one.
     #[test]
     fn only_a_gapless_prefix_of_entries_takes_effect(refused in prop::collection::vec(any::<bool>(), 1..20)) {
         let whole = refused.iter().take_while(|refused| !**refused).count();
@@ -125,7 +126,7 @@ fn only_the_contradictory_record_is_skipped_and_reported() {
         "{contradictions:?}"
     );
     assert!(contradictions[1].ends_with("exists"), "{contradictions:?}");
-    // No controller may decide one.
+    // A controller must not produce such a record.
     assert!(claimed().speculate(&[remove("lost")]).is_err());
 }
 
@@ -140,7 +141,7 @@ fn contradictions_in_a_transaction_are_skipped_individually() {
     assert_eq!(names(&whole.image), ["a", "b"]);
     assert_eq!(whole.contradictions.len(), 1);
 
-    // Its end was refused: it can never be whole, the one that begins now can.
+    // The first transaction's end record was rejected, so it can never complete. The one that begins now can.
     let another = records::entry(claim(1), vec![begin(), topic("c"), end()]);
     let another = next(&open.image, &another);
     assert_eq!(names(&another.image), ["c"]);
@@ -201,7 +202,7 @@ fn an_unknown_feature_level_stops_the_node_and_names_the_remedy() {
     let foreign = known.apply(Offset(7), EPOCH, Some(&finalize("share.version", 1)));
     assert!(matches!(foreign, Err(ApplyError::FeatureLevel { known: 0, .. })));
 
-    // A snapshot says the same to who comes later.
+    // A node that starts from a snapshot gets the same lineage id.
     let (header, _) = snapshot_entries(&known);
     let mut reader = SnapshotReader::new(&header).expect("our own header");
     assert_eq!(reader.entry(&newer), Err(stopped.into()));

@@ -1,5 +1,5 @@
-//! Images under random histories: applying is deterministic, snapshots rebuild exactly, deltas tell
-//! what changed, claims and transactions hold back what must not show.
+//! Tests images with random histories: applying is deterministic, snapshots rebuild them exactly, deltas report the
+//! changes, and stale claim ids and open transactions stay invisible.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +26,7 @@ use security::{
     scram::{ScramCredential, ScramMechanism},
 };
 
-/// One step of a random history, over few brokers and topics so that steps meet.
+/// One step of a random history. There are few brokers and topics, so that steps affect each other.
 #[derive(Clone, Debug)]
 enum Step {
     Register {
@@ -154,7 +154,7 @@ fn acl(topic: u8, reads: bool) -> AclBinding {
     }
 }
 
-/// 0 is the default, alone; the others have a client id too.
+/// User 0 is the default user without a client id. The others also have a client id.
 fn quota_entity(user: u8) -> QuotaEntity {
     let name = |name: &str| Some(QuotaEntityName::Exactly(format!("{name}-{user}")));
     match user {
@@ -170,7 +170,7 @@ fn quota_entity(user: u8) -> QuotaEntity {
     }
 }
 
-/// The entry for a step; `None` stands for Raft's own. It may not fit the image.
+/// The entry for a step; `None` stands for one of Raft's own entries. It may contradict the image.
 fn entry_of(step: &Step, image: &ClusterImage, offset: i64) -> Option<MetadataEntry> {
     let epoch_of = |broker: i32| image.brokers.get(&BrokerId(broker)).map_or(0, |b| b.epoch.get());
     let mut made = Vec::new();
@@ -393,7 +393,7 @@ fn assert_consistent(image: &ClusterImage) {
     assert_eq!(image.acls.iter().count(), image.acls.len());
 }
 
-/// The delta of `older` and `newer` by looking at everything.
+/// Checks the delta of `older` and `newer` against a full comparison.
 fn assert_delta(older: &ClusterImage, newer: &ClusterImage) {
     let delta = ImageDelta::between(older, newer);
     let mut changed = Vec::new();
@@ -443,7 +443,7 @@ proptest! {
             let entry = entry_of(step, &image, offset.get());
             let result = image.apply(offset, LeaderEpoch(1), entry.as_ref());
             prop_assert_eq!(&result, &image.apply(offset, LeaderEpoch(1), entry.as_ref()));
-            // A rebuilt image takes the history on exactly as the original does.
+            // An image rebuilt from a snapshot applies the next entry exactly as the original does.
             prop_assert_eq!(&result, &rebuilt(&image).apply(offset, LeaderEpoch(1), entry.as_ref()));
             let Ok(next) = result else { continue };
             assert_consistent(&next);

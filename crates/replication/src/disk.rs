@@ -412,7 +412,7 @@ mod tests {
                     })
                     .unwrap();
             }
-            // Other strands keep running on the same threads.
+            // Other serial executors keep running on the same threads.
             other.run(|| ()).await.unwrap();
             assert_eq!(seen.lock().len(), round * 20, "nothing of this round has run");
             drop(hold);

@@ -1,4 +1,4 @@
-//! ACLs, credentials and quotas: by example, and against plain sets and maps.
+//! Tests for ACLs, credentials and quotas, by example and against a model of plain sets and maps.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ use security::{acl::AclBinding, quota::QuotaKey, scram::ScramMechanism};
 
 use super::cluster::{Cluster, code};
 
-/// A cluster whose nodes all know ACLs.
+/// A cluster whose `metadata.version` supports ACLs.
 fn secured() -> Cluster {
     let mut cluster = Cluster::new();
     cluster.commit_records(vec![records::record(Record::Feature(FeatureRecord {
@@ -28,7 +28,7 @@ fn secured() -> Cluster {
     cluster
 }
 
-/// User alice may do something to a topic.
+/// An ACL that allows user alice an operation on a topic.
 fn acl(topic: &str, operation: i32) -> Acl {
     Acl {
         resource_type: 2,

@@ -1,4 +1,4 @@
-//! In-sync sets as compare-and-set.
+//! Tests for ISR changes, which are compare-and-set operations.
 
 use controller::decisions::{self, BrokerError};
 use protocol::{

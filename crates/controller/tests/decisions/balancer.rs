@@ -1,4 +1,4 @@
-//! What the cluster moves by itself: off brokers that are gone or drained, and to those that have less.
+//! Tests for automatic reassignments: off brokers that are lost or drained, and to brokers with less load.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +35,7 @@ impl World {
         }
     }
 
-    /// Moves nothing that it need not.
+    /// Disables load balancing, so that only necessary moves happen.
     pub(crate) fn without_evenness(mut self) -> Self {
         let delay = DELAY.to_string();
         let settings = [
@@ -46,7 +46,7 @@ impl World {
         self
     }
 
-    /// Lets time pass, and says why anything moves.
+    /// Advances the clock, runs the balancer, and returns the reasons for its moves.
     pub(crate) fn tick(&mut self, millis: u64) -> Vec<ReplicaMoveReason> {
         self.now = self.now.plus(millis);
         let outcome = self.balancer.tick(self.cluster.view(), self.now, 3);
@@ -82,7 +82,7 @@ impl World {
         }
     }
 
-    /// Goes on until nothing moves any more.
+    /// Runs the balancer until it starts no more moves.
     pub(crate) fn settle(&mut self) {
         for _ in 0..1_000 {
             if self.tick(1_000).is_empty() && self.cluster.image.reassigned.is_empty() {
@@ -184,7 +184,7 @@ fn one_broker_returns_while_another_stays_down() {
     world.tick(DELAY - 1);
     world.cluster.unfence(2);
     world.cluster.set_isr(tp, &[1, 2]);
-    // The first is called off, and the second begins with the next look.
+    // The first reassignment is cancelled, and the second starts in the next balancer pass.
     assert_eq!(world.tick(1), [ReplicaMoveReason::Returned]);
     assert_eq!(world.tick(1), [ReplicaMoveReason::Recovery]);
     world.settle();
@@ -285,7 +285,7 @@ fn new_brokers_get_their_share_and_balancing_then_stops() {
     assert_eq!(world.cluster.image, before);
 }
 
-/// More partitions than one step looks at, and the first of them cannot be handed over.
+/// There are more partitions than one step examines, and the leadership of the first ones cannot be moved.
 #[test]
 fn partitions_that_cannot_move_do_not_hide_those_that_can() {
     let mut world = World::new(&[1, 2], |_| "");
@@ -301,7 +301,8 @@ fn partitions_that_cannot_move_do_not_hide_those_that_can() {
     assert_eq!(world.tick(1_000), [ReplicaMoveReason::EvenLeaders; 20]);
 }
 
-/// Each broker tells how much it holds, if every replica of these partitions has so many bytes and the others have few.
+/// Makes each broker report its disk usage. Every replica of the `large` partitions has the given size, and the others
+/// are small.
 fn tell_sizes(world: &mut World, large: &[TopicPartition], bytes: u64) -> BTreeMap<i32, u64> {
     let image = world.cluster.image.clone();
     let mut totals = BTreeMap::new();

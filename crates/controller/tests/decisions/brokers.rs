@@ -91,7 +91,7 @@ fn a_second_process_with_the_same_id_is_rejected() {
 #[test]
 fn a_broker_below_a_finalized_level_is_rejected() {
     let mut cluster = three();
-    // It tells no levels, as the first release does.
+    // The broker reports no feature levels, like the first release.
     let mut request = cluster.registration(4);
     request.hello.as_mut().expect("it greets").features.clear();
     assert!(decisions::register(cluster.view(), &request, BrokerEpoch(100), false).is_ok());

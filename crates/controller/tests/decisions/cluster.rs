@@ -1,4 +1,5 @@
-//! A cluster that consists of its image: decisions are applied as the log would apply them.
+//! A test cluster that is only a metadata image. The controller's records are applied to it as the log would apply
+//! them.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +18,7 @@ use protocol::{
     },
 };
 
-/// The image, and what makes the next incarnation and topic.
+/// The metadata image, and the counters for the next incarnation id and topic id.
 pub(crate) struct Cluster {
     pub(crate) image: ClusterImage,
     pub(crate) defaults: NodeDefaults,
@@ -57,7 +58,7 @@ impl Cluster {
         }
     }
 
-    /// Live brokers with these ids, each with a directory of its own id, in the rack of that name.
+    /// Creates live brokers with these ids. Each has a directory with its own id, and the rack that `rack` returns.
     pub(crate) fn with_brokers(ids: &[i32], rack: impl Fn(i32) -> &'static str) -> Self {
         let mut cluster = Self::new();
         for &id in ids {
@@ -69,7 +70,7 @@ impl Cluster {
         cluster
     }
 
-    /// Every node knows this level of `metadata.version`.
+    /// Finalizes this level of `metadata.version`.
     pub(crate) fn finalize(&mut self, level: i16) {
         let feature = FeatureRecord {
             name: METADATA_VERSION.to_owned(),
@@ -87,7 +88,7 @@ impl Cluster {
         }
     }
 
-    /// Commits an outcome and hands back its reply.
+    /// Applies a result's records and returns its response.
     pub(crate) fn commit<R>(&mut self, outcome: ControllerResult<R>) -> R {
         self.commit_records(outcome.records);
         outcome.reply
@@ -108,7 +109,7 @@ impl Cluster {
         self.assert_invariants(&before);
     }
 
-    /// What must hold after every decision.
+    /// Asserts the invariants that must hold after every change.
     fn assert_invariants(&self, before: &ClusterImage) {
         for topic in self.image.topics.values() {
             for (&index, partition) in &topic.partitions {
@@ -155,7 +156,7 @@ impl Cluster {
         }
     }
 
-    /// A new incarnation that tells under which epoch each of its directories was last in use.
+    /// A new incarnation that reports the broker epoch in which each of its directories was last used.
     pub(crate) fn registration_from(&mut self, id: i32, directories: &[(u128, BrokerEpoch)]) -> Register {
         Register {
             log_dirs: directories
@@ -173,7 +174,7 @@ impl Cluster {
         self.commit(outcome)
     }
 
-    /// The broker's process ends and another begins.
+    /// Restarts the broker's process.
     pub(crate) fn restart(&mut self, id: i32) {
         let request = self.registration(id);
         self.register(&request);
@@ -269,7 +270,7 @@ impl Cluster {
         )
     }
 
-    /// The request by which the partition's leader would set its in-sync set.
+    /// The AlterPartition request with which the partition's leader would set its ISR.
     pub(crate) fn alter_request(&self, tp: TopicPartition, isr: &[i32]) -> AlterPartitionsRequest {
         let partition = self.partition(tp);
         let leader = partition.leader.map_or(-1, BrokerId::get);
@@ -297,7 +298,7 @@ impl Cluster {
         self.commit(outcome).remove(0)
     }
 
-    /// The partition's leader sets its in-sync set.
+    /// Sets the partition's ISR, as its leader would.
     pub(crate) fn set_isr(&mut self, tp: TopicPartition, isr: &[i32]) {
         let altered = self.alter(&self.alter_request(tp, isr));
         assert_eq!(code(altered.error.as_ref()), ErrorCode::None);

@@ -1,4 +1,4 @@
-//! Configuration at runtime, and what it changes about partitions.
+//! Tests for dynamic configuration and its effects on partitions.
 
 use controller::decisions;
 use metadata::ConfigResource;
@@ -171,7 +171,7 @@ fn group_timeouts_must_be_within_the_limits() {
         alter(&mut cluster, vec![nameless], false),
         [ErrorCode::InvalidRequest]
     );
-    // Replacing all with nothing takes the value back.
+    // Replacing the configuration with an empty one removes the value.
     let nothing = resource(ConfigResourceType::Group, "g", vec![]);
     assert_eq!(alter(&mut cluster, vec![nothing], true), [ErrorCode::None]);
     assert_eq!(cluster.image.config(&group, session), None);
@@ -222,7 +222,8 @@ fn enabling_unclean_elections_elects_leaders() {
     );
 }
 
-/// Another controller becomes active, with this value in its file; returns what holds for the cluster.
+/// Makes another controller active, with this value in its configuration file. Returns the resulting cluster-wide
+/// value.
 fn takes_over(cluster: &mut Cluster, in_file: Option<&str>) -> Option<String> {
     let file: Vec<_> = in_file
         .map(|value| ("min.insync.replicas", value))
@@ -265,7 +266,7 @@ fn a_dynamic_default_overrides_the_configuration_file() {
         assert_eq!(alter(cluster, requested_change, false), [ErrorCode::None]);
     };
     assert_eq!(takes_over(&mut cluster, Some("3")).as_deref(), Some("3"));
-    // Somebody wants just that, whatever becomes of the file.
+    // An operator sets the same value dynamically, so it no longer follows the file.
     set(&mut cluster, "3");
     assert_eq!(takes_over(&mut cluster, None).as_deref(), Some("3"));
     set(&mut cluster, "2");
@@ -330,7 +331,7 @@ fn inconsistent_compaction_lags_are_rejected() {
     let delete = |key: &str| change(key, ConfigOp::Delete, None);
     let refused = [ErrorCode::InvalidConfig];
     let done = [ErrorCode::None];
-    // The other one stands already, or is changed by the same request.
+    // The other key is either already set, or changed by the same request.
     assert_eq!(
         alter(&mut cluster, topic("t", vec![set(limit, "99")]), false),
         refused
@@ -347,11 +348,11 @@ fn inconsistent_compaction_lags_are_rejected() {
     assert_eq!(alter(&mut cluster, topic("t", both), false), refused);
     let both = vec![set(least, "200"), set(limit, "200")];
     assert_eq!(alter(&mut cluster, topic("t", both), false), done);
-    // One that goes stands in nobody's way any more.
+    // A deleted key no longer conflicts.
     let instead = vec![delete(limit), set(least, "300")];
     assert_eq!(alter(&mut cluster, topic("t", instead), false), done);
     assert_eq!(alter(&mut cluster, topic("t", vec![set(limit, "5")]), true), done);
-    // What takes the place of the one that goes may not fit either.
+    // The default that replaces a deleted key may conflict too.
     assert_eq!(
         alter(&mut cluster, topic("t", vec![set(least, "5")]), false),
         done

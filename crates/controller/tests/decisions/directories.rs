@@ -1,4 +1,5 @@
-//! Log directories: placement, failure while running and at start, and where replicas really lie.
+//! Tests for log directories: placement, failures at runtime and at startup, and brokers' reports of where replicas
+//! are.
 
 use controller::decisions;
 use protocol::{
@@ -17,7 +18,7 @@ fn three() -> Cluster {
     cluster
 }
 
-/// Broker 1 with these directories, and so many more that it cannot use.
+/// A registration of broker 1 with these directories, plus the given number of unusable ones.
 fn with_dirs(cluster: &mut Cluster, dirs: &[u128], unusable: u32) -> Register {
     let mut request = cluster.registration(1);
     request.log_dirs = dirs.iter().map(|&id| dir(id).to_vec().into()).collect();
@@ -64,7 +65,7 @@ fn a_directory_failure_affects_only_its_own_replicas() {
     assert_eq!(cluster.state(stays), (Some(1), vec![1, 2, 3], vec![]));
     assert_eq!(cluster.state(moves), (Some(2), vec![2, 3], vec![]));
     assert_eq!(cluster.image.brokers[&b(1)].log_dirs, [dir(1)]);
-    // Told with every heartbeat; only the first time is news.
+    // The failure is reported with every heartbeat, but only the first report changes anything.
     let again = decisions::fail_directories(cluster.view(), b(1), cluster.epoch(1), &[dir(11)]);
     assert_eq!(again.expect("current").records, []);
 
@@ -86,7 +87,7 @@ fn a_sole_replica_waits_for_its_directory() {
     fail(&mut cluster, 11);
     assert_eq!(cluster.state(alone), (None, vec![], vec![1]));
 
-    // Still offline at the next start: it stays where it is, and is not led from nowhere.
+    // The directory is still offline at the next start. The replica keeps its assignment and is not elected.
     let request = with_dirs(&mut cluster, &[1], 1);
     cluster.register(&request);
     cluster.unfence(1);
@@ -106,7 +107,7 @@ fn replicas_of_a_lost_directory_are_spread_evenly() {
     let topics: Vec<_> = (0..6)
         .map(|i| cluster.create(&format!("t{i}"), &[1, 2], &[]))
         .collect();
-    // Another disk in the place of the first: three replicas begin anew.
+    // The first disk is replaced, so its three replicas are rebuilt.
     let request = with_dirs(&mut cluster, &[111, 11], 0);
     cluster.register(&request);
     cluster.unfence(1);
@@ -115,7 +116,7 @@ fn replicas_of_a_lost_directory_are_spread_evenly() {
         assert_eq!(home(&cluster, tp), if lost { dir(111) } else { dir(11) });
         assert_eq!(cluster.state(tp).1, [2]);
     }
-    // All of the broker's: what is left takes them in turn.
+    // All of the broker's disks are replaced, and the new directories get the replicas in turn.
     let request = with_dirs(&mut cluster, &[112, 113], 0);
     cluster.register(&request);
     let count = |id| topics.iter().filter(|&&tp| home(&cluster, tp) == dir(id)).count();

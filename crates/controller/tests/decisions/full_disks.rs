@@ -5,7 +5,7 @@ use protocol::{BrokerId, TopicPartition};
 
 use super::cluster::{Cluster, b, dir};
 
-/// The brokers with these ids say, one after another, that their directories are full.
+/// Makes the brokers with these ids report, one after another, that their directories are full.
 fn fill(cluster: &mut Cluster, ids: &[i32]) {
     let mut full = FullLogDirs::default();
     for &id in ids {
@@ -33,7 +33,7 @@ fn replicas_on_a_full_disk_leave_the_isr_if_enough_others_remain() {
     assert_eq!(leader_and_isr(&cluster, safe), (2, vec![2, 3]));
     assert_eq!(leader_and_isr(&cluster, strict), (1, vec![1, 2, 3]));
     assert_eq!(leader_and_isr(&cluster, alone), (1, vec![1]));
-    // It has no more to give, and is not asked twice.
+    // Nothing more can be moved off the broker, so no further record is written.
     let before = cluster.image.offset;
     fill(&mut cluster, &[1]);
     assert_eq!(cluster.image.offset, before);

@@ -307,7 +307,7 @@ fn recovery_on_other_brokers_requires_all_replicas_to_be_unregistered() {
     let epoch = cluster.partition(tp).leader_epoch;
     assert_eq!(cluster.image.log_resets.get(&tp), Some(&epoch));
 
-    // The reset outlives a snapshot.
+    // The log reset survives a snapshot.
     let (header, entries) = metadata::snapshot_entries(&cluster.image);
     let mut reader = metadata::SnapshotReader::new(&header).expect("a valid header");
     for entry in entries {

@@ -1,4 +1,5 @@
-//! Healing when things go wrong: unregistered brokers, full disks, missing racks, operators, controller failovers.
+//! Tests for automatic replica rebuilding under faults: unregistered brokers, full disks, missing racks, operator
+//! reassignments and controller failovers.
 
 use std::collections::BTreeSet;
 

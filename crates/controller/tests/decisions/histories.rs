@@ -1,8 +1,8 @@
-//! Random histories of a cluster, beside a model of who has every acknowledged record.
+//! Random histories of a cluster, checked against a model of which replicas have every acknowledged record.
 //!
-//! The model knows what the controller cannot: with enough replicas in sync the high watermark may move
-//! at any moment, and then exactly the in-sync replicas have everything. Whoever is in ISR or ELR must
-//! have everything at all times: that is what makes a clean election safe (KIP-966).
+//! The model knows what the controller cannot: with enough replicas in sync, the high watermark may advance at any
+//! moment, and then exactly the in-sync replicas have all records. Every member of the ISR or ELR must have all records
+//! at all times, which is what makes a clean election safe (KIP-966).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,11 +30,11 @@ const DIRECTORIES: usize = 2;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Return {
     Whole,
-    /// With a blank disk in the place of this one, which is put by.
+    /// With an empty disk in place of this one, which is kept for later.
     Blank(usize),
-    /// With a disk that was put by: one that was missing, or a copy from the past.
+    /// With a disk that was kept earlier: one that was missing, or a stale copy.
     Exchanged(usize, usize),
-    /// It registers, and dies before it notes its epoch.
+    /// It registers, and dies before it records its broker epoch.
     Hasty,
     /// Without this directory, which may be back the next time.
     Offline(usize),
@@ -50,11 +50,11 @@ enum Event {
     Shutdown(i32),
     Unregister(i32),
     FailReplicas(i32),
-    /// What failed can be used again.
+    /// The broker's failed replicas become usable again.
     RecoverReplicas(i32),
     FailDirectory(i32, usize),
-    /// A copy is made of a directory, and put by; then the broker starts again. One that was made since the last
-    /// start could not be told from the directory.
+    /// A directory is copied and the copy is kept, and then the broker restarts. A copy made since the last start could
+    /// not be distinguished from the directory.
     Backup(i32, usize),
     /// A replica moves to another directory of its broker.
     Assign {
@@ -67,7 +67,7 @@ enum Event {
         topic: usize,
         isr: u8,
     },
-    /// The replicas are exchanged for these, or for those from before.
+    /// The partition is reassigned to these replicas, or back to its original ones.
     Reassign {
         topic: usize,
         target: Option<(u8, usize)>,
@@ -128,12 +128,12 @@ fn event() -> impl Strategy<Value = Event> {
 /// A log directory, or a copy of one: then both have the same id.
 #[derive(Clone, Debug)]
 struct Disk {
-    /// Tells it from its copies.
+    /// A number that distinguishes the disk from its copies.
     number: u128,
     id: DirectoryId,
-    /// The broker epoch that is noted on it.
+    /// The broker epoch that is recorded on the disk.
     epoch: BrokerEpoch,
-    /// Processes that registered, perhaps, since.
+    /// The processes that may have registered since the epoch was recorded.
     runs: Vec<IncarnationId>,
 }
 
@@ -149,7 +149,7 @@ struct World {
     /// Topics that are acknowledged from the page cache.
     cached: BTreeSet<protocol::TopicId>,
     dirs: BTreeMap<i32, [Disk; DIRECTORIES]>,
-    /// Disks that were in the place of one of the broker's.
+    /// The disks that were removed from a broker and may return.
     put_by: Vec<(i32, usize, Disk)>,
     /// Brokers with a directory that failed, or could not be used at the start.
     troubled: BTreeSet<BrokerId>,
@@ -188,7 +188,7 @@ impl World {
         }
     }
 
-    /// The disk that a replica lies on, where the broker has it.
+    /// The disk that holds a replica, if the broker has that disk.
     fn disk_of(&self, id: BrokerId, tp: TopicPartition) -> Option<u128> {
         let directory = self.cluster.partition(tp).directory_of(id)?;
         let disk = self.dirs[&id.get()].iter().find(|disk| disk.id == directory)?;
@@ -212,7 +212,7 @@ impl World {
         held.into_iter().flatten().copied().collect()
     }
 
-    /// What the broker has of the partition now is not complete any more.
+    /// Records that the broker's replica of the partition no longer has every acknowledged record.
     fn forget(&mut self, id: BrokerId, tp: TopicPartition) {
         let numbers = self.dirs[&id.get()].each_ref().map(|disk| disk.number);
         if let Some(complete) = self.complete.get_mut(&tp) {
@@ -220,7 +220,7 @@ impl World {
         }
     }
 
-    /// A replica that lost something may stay only where nobody registered could replace it.
+    /// A replica that lost records may stay a member only if no registered broker could replace it.
     fn damage(&mut self, id: BrokerId, lost: &[TopicPartition], before: &metadata::ClusterImage) {
         for &tp in lost {
             let now = self.cluster.partition(tp);
@@ -385,7 +385,7 @@ impl World {
             request.log_dir_runs.push(DirectoryRuns { incarnations });
             disk.runs.push(incarnation);
         }
-        // The one of its id that every broker of these tests has.
+        // Remove the directory with the broker's id, which every broker in these tests has by default.
         request.log_dirs.remove(0);
         request.unusable_log_dirs = u32::from(matches!(way, Return::Offline(_)));
         request.may_have_lost_data = way == Return::Booted;
@@ -426,7 +426,7 @@ impl World {
         }
     }
 
-    /// Another disk takes the place of one of the broker's.
+    /// Replaces one of the broker's disks.
     fn exchange(&mut self, id: i32, way: Return) {
         let (at, disk) = match way {
             Return::Blank(at) => (at, self.blank()),
@@ -444,7 +444,7 @@ impl World {
         self.put_by.push((id, at, before));
     }
 
-    /// The broker has moved a replica, with all that is in it.
+    /// The broker has moved a replica, with all its records, to another directory.
     fn assign(&mut self, id: i32, replica: usize, directory: DirectoryId) {
         let Some(&tp) = self.replicas_of(b(id)).get(replica) else {
             return;
@@ -487,7 +487,7 @@ impl World {
         members.iter().filter_map(disk).collect()
     }
 
-    /// Every partition that may acknowledge does, and leaves everybody outside its ISR behind.
+    /// Every partition that may acknowledge records does so, after which the replicas outside its ISR are incomplete.
     fn acknowledge(&mut self) {
         for tp in self.partitions() {
             let partition = self.cluster.partition(tp);
@@ -499,7 +499,7 @@ impl World {
         }
     }
 
-    /// A leader changes its ISR; who joins has caught up.
+    /// A leader changes its ISR. Replicas that join have caught up.
     fn set_isr(&mut self, n: usize, wanted: u8) {
         let Some((id, _)) = self.nth_topic(n) else { return };
         for tp in self.partitions().into_iter().filter(|tp| tp.topic_id == id) {
@@ -522,7 +522,7 @@ impl World {
         }
     }
 
-    /// An operator wants other replicas for every partition of a topic.
+    /// An operator reassigns every partition of a topic.
     fn reassign(&mut self, n: usize, target: Option<(u8, usize)>) {
         let Some((id, name)) = self.nth_topic(n) else {
             return;
@@ -569,7 +569,7 @@ impl World {
         }
     }
 
-    /// A replica that is taken away leaves as many copies of what is acknowledged as there have to be.
+    /// Checks that removing a replica leaves the required number of copies of the acknowledged records.
     fn check_copies(&mut self, tp: TopicPartition, before: &PartitionRegistration) {
         let after = self.cluster.partition(tp);
         let complete = self.complete.entry(tp).or_default();
@@ -647,7 +647,8 @@ impl World {
         self.cluster.commit(outcome);
     }
 
-    /// New partitions are empty: every replica has everything. What a reassignment took away is deleted.
+    /// Updates the model. New partitions are empty, so every replica is complete. Replicas that a reassignment removed
+    /// are deleted.
     fn settle(&mut self) {
         let all = self.partitions();
         self.complete.retain(|tp, _| all.contains(tp));
@@ -668,7 +669,7 @@ impl World {
             let partition = self.cluster.partition(*tp);
             let members = || partition.isr.iter().chain(&partition.elr);
             for &id in members() {
-                // Who does not have the disk cannot be elected.
+                // A broker without the disk cannot be elected.
                 if let Some(disk) = self.disk_of(id, *tp) {
                     assert!(
                         complete.contains(&(id, disk)),
@@ -676,7 +677,7 @@ impl World {
                     );
                 }
             }
-            // No disk was destroyed: one that has everything is always waited for.
+            // No disk is ever destroyed, so the partition must always wait for one that has all records.
             let waited_for = members().any(|id| complete.iter().any(|(holder, _)| holder == id));
             assert!(
                 waited_for || self.cached.contains(&tp.topic_id),
@@ -731,8 +732,8 @@ proptest! {
         }
     }
 
-    /// Whatever comes to a tracker, a broker that is silent for the session timeout is fenced, once, and
-    /// one that sends heartbeats is not.
+    /// For any sequence of events, a broker without heartbeats for the session timeout is fenced exactly once, and one
+    /// that sends heartbeats is not.
     #[test]
     fn only_unresponsive_brokers_are_fenced(
         steps in prop::collection::vec((0..6u8, 1..400u64), 1..60),
@@ -741,7 +742,7 @@ proptest! {
         let cluster = Cluster::with_brokers(&[1], |_| "");
         let mut tracker = SessionTracker::new(TIMEOUT, &cluster.image, MonotonicTime(0));
         let mut now = MonotonicTime(0);
-        // Last sign of life; `None` once the broker was fenced.
+        // The time of the last heartbeat; `None` once the broker is fenced.
         let mut received = Some(MonotonicTime(0));
         let mut session = None;
         for (step, millis) in steps {

@@ -1,4 +1,4 @@
-//! Log directories that are missing for a while, and copies of them from the past.
+//! Tests for log directories that are temporarily missing, and for stale copies of them.
 
 use controller::decisions;
 use protocol::{
@@ -10,7 +10,7 @@ use crate::cluster::{Cluster, b, code, dir};
 
 const NEVER: BrokerEpoch = BrokerEpoch(-1);
 
-/// Brokers that note their epochs, each with the directory of its own id.
+/// Three brokers that record their epochs in their directories. Each has a directory with its own id.
 fn three() -> Cluster {
     let mut cluster = Cluster::new();
     for id in 1..=3 {
@@ -19,7 +19,7 @@ fn three() -> Cluster {
     cluster
 }
 
-/// The broker's next process begins, with these directories, and may take part.
+/// Restarts the broker with these directories, and unfences it.
 fn returns(cluster: &mut Cluster, id: i32, directories: &[(u128, BrokerEpoch)]) {
     let request = cluster.registration_from(id, directories);
     starts(cluster, id, &request);
@@ -80,7 +80,7 @@ fn an_operator_can_give_up_on_a_lost_directory() {
     assert_eq!(elect_unclean(&mut cluster), 0);
 }
 
-/// An operator has chosen this replica by what the partition was at `partition_epoch`.
+/// Elects the replica that an operator chose after seeing the partition at `partition_epoch`.
 fn recover(cluster: &mut Cluster, topic: &str, leader: i32, partition_epoch: i32) -> ErrorCode {
     let requested_change = PartitionRecovery {
         topic: topic.to_owned(),
@@ -146,7 +146,7 @@ fn the_first_returning_member_leads_and_the_others_are_rebuilt() {
         returns(&mut cluster, id, &[(90 + id as u128, NEVER)]);
         assert_eq!(cluster.state(tp), (None, vec![], vec![2, 3]));
     }
-    // One of them was only not mounted.
+    // One of the disks was only unmounted.
     returns(&mut cluster, 2, &[(2, last[1])]);
     assert_eq!(cluster.state(tp), (Some(2), vec![2], vec![]));
     assert_eq!(cluster.partition(tp).directories, [dir(91), dir(2), dir(93)]);
@@ -206,7 +206,7 @@ fn the_last_replica_leads_only_from_its_directory_or_by_operator_request() {
         let today = cluster.epoch(1);
         returns(&mut cluster, 1, &[(1, yesterday)]);
         assert_eq!(cluster.state(alone), (None, vec![], vec![1]));
-        // Used under a later epoch by now, the copy is still no better.
+        // The copy has since been used in a later broker epoch, but is still stale.
         let later = cluster.epoch(1);
         returns(&mut cluster, 1, &[(1, later)]);
         assert_eq!(cluster.state(alone), (None, vec![], vec![1]));

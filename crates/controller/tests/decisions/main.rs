@@ -1,4 +1,4 @@
-//! The controller's decisions, one after another on an image, without a controller.
+//! Tests that apply the controller's decision functions to a metadata image, without a running controller.
 
 mod access;
 mod alter_partitions;

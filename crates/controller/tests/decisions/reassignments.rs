@@ -1,4 +1,5 @@
-//! Replicas exchanged for others (KIP-455): what completes at once, what waits for copies, who leads meanwhile.
+//! Tests for partition reassignment (KIP-455): which complete immediately, which wait for copies, and which replica
+//! leads meanwhile.
 
 use protocol::{
     ErrorCode, TopicPartition,
@@ -65,7 +66,7 @@ fn another_replica_takes_over_once_it_is_in_sync() {
     assert!(cluster.image.reassigned.contains(&tp));
     let epoch = cluster.partition(tp).leader_epoch;
 
-    // The leader itself lets the new one in, and is told that it is not the leader any more.
+    // The leader adds the new replica to the ISR, and the response says that it is no longer the leader.
     let response = cluster.alter(&cluster.alter_request(tp, &[1, 2, 3, 4]));
     assert_eq!(code(response.error.as_ref()), ErrorCode::NewLeaderElected);
     assert_eq!(lists(&cluster, tp), (vec![4, 2, 3], vec![], vec![]));
@@ -190,7 +191,7 @@ fn the_controller_chooses_replicas_for_a_new_replication_factor() {
     );
     cluster.set_isr(tp, &replicas);
     cluster.set_isr(tp, &[replicas[0], replicas[2]]);
-    // The one that has the least goes.
+    // The replica on the broker with the fewest records is removed.
     assert_eq!(ask(&mut cluster, vec![factor(2)], true), [ErrorCode::None]);
     assert_eq!(lists(&cluster, tp).0, [replicas[0], replicas[2]]);
     for impossible in [6, -1] {

@@ -10,7 +10,7 @@ fn fail(cluster: &mut Cluster, id: i32, failed: &[TopicPartition]) {
     cluster.commit(outcome.expect("current"));
 }
 
-/// How many records it took.
+/// Reports the replicas as usable again, and returns the number of resulting metadata records.
 fn recover(cluster: &mut Cluster, id: i32, recovered: &[TopicPartition]) -> usize {
     let outcome = decisions::recover_replicas(cluster.view(), b(id), cluster.epoch(id), recovered);
     let outcome = outcome.expect("current");

@@ -1,4 +1,4 @@
-//! Topics created, extended, deleted, and every way in which that is refused.
+//! Tests for creating, expanding and deleting topics, and for every way in which that is rejected.
 
 use controller::decisions;
 use protocol::{
@@ -371,7 +371,7 @@ fn topics_are_deleted_by_name_and_by_id() {
         delete(&request),
         [
             ErrorCode::None,
-            // By its id and by its name: twice, and so not at all.
+            // The topic is named twice, by id and by name, so it is not deleted.
             ErrorCode::InvalidRequest,
             ErrorCode::UnknownTopicOrPartition,
             ErrorCode::UnknownTopicId,

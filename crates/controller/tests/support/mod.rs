@@ -1,4 +1,4 @@
-//! Controllers on loopback in one process, and a broker that is only a session.
+//! Test support: controllers on loopback in one process, and a fake broker that has only a session.
 
 #![allow(dead_code, reason = "each test binary uses its own part of this")]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
@@ -38,9 +38,9 @@ use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Channel, Endpoint, Server};
 use tonic::{Request, Response, Status, Streaming};
 
-/// A condition that has not come true by then never will.
+/// The timeout for every condition that a test waits for.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
-/// Nobody is taken for silent while a test runs, however busy the machine is.
+/// A session timeout that never expires during a test, however busy the machine is.
 pub(crate) const SESSION_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -48,7 +48,7 @@ pub(crate) fn cluster_id() -> ClusterId {
     ClusterId::new("test-cluster").unwrap()
 }
 
-/// Elections so short that a test may wait for some. A busy machine may bring about one that nobody wanted.
+/// Election timeouts short enough for a test to wait for elections. A busy machine may cause an unintended one.
 pub(crate) fn raft_settings() -> RaftSettings {
     RaftSettings {
         heartbeat: Duration::from_millis(60),
@@ -58,7 +58,7 @@ pub(crate) fn raft_settings() -> RaftSettings {
     }
 }
 
-/// One controller's place: its directory and address outlive its process.
+/// One controller's directory and address, which outlive its process.
 pub(crate) struct Seat {
     pub(crate) id: BrokerId,
     pub(crate) dir: TempDir,
@@ -73,7 +73,7 @@ struct Running {
     server: JoinHandle<()>,
 }
 
-/// Some controllers.
+/// A test quorum of controllers.
 pub(crate) struct Quorum {
     pub(crate) seats: Vec<Seat>,
     raft: RaftSettings,
@@ -120,7 +120,7 @@ impl Quorum {
             .collect()
     }
 
-    /// Starts, or starts again, one controller.
+    /// Starts or restarts one controller.
     pub(crate) async fn start_seat(&mut self, i: usize) {
         let voters = self.voters();
         let (raft, session_timeout) = (self.raft.clone(), self.session_timeout);
@@ -160,7 +160,7 @@ impl Quorum {
         seat.running = Some(Running { handle, stop, server });
     }
 
-    /// Ends one controller: its port refuses, its connections break.
+    /// Stops one controller. Its port refuses connections, and existing ones break.
     pub(crate) async fn stop_seat(&mut self, i: usize) {
         if let Some(running) = self.seats[i].running.take() {
             running.stop.cancel();
@@ -179,7 +179,7 @@ impl Quorum {
         seats.filter_map(|(i, seat)| Some((i, seat.running.as_ref()?)))
     }
 
-    /// Waits until one of the controllers is active, and says which.
+    /// Waits until one of the controllers is active, and returns its index.
     pub(crate) async fn active(&self) -> usize {
         let deadline = Instant::now() + TIMEOUT;
         loop {
@@ -200,8 +200,8 @@ impl Quorum {
         }
     }
 
-    /// Lets the broker register with whoever is active and waits until it is unfenced; says who is active. It asks
-    /// again where there is an election meanwhile, or another process with its id that has only just died.
+    /// Registers the broker with the active controller, waits until it is unfenced, and returns that controller's
+    /// index. It retries after an election, or if another process with the broker's id has only just died.
     pub(crate) async fn join(&self, broker: &mut FakeBroker) -> usize {
         let deadline = Instant::now() + TIMEOUT;
         loop {
@@ -215,7 +215,7 @@ impl Quorum {
         }
     }
 
-    /// Asks, and asks again where controllers were elected meanwhile: what was answered is of one time.
+    /// Runs `ask`, and repeats it if an election happened meanwhile, so that the result comes from a single term.
     pub(crate) async fn undisturbed<T>(&self, mut ask: impl AsyncFnMut() -> T) -> T {
         let views = || {
             let views = self.running().map(|(_, running)| running.handle.active());
@@ -287,10 +287,10 @@ pub(crate) struct FakeBroker {
     stop_node: CancellationToken,
     pub(crate) image: ClusterImage,
     pub(crate) snapshots_seen: usize,
-    /// The controllers that vote, as it was told last.
+    /// The voters that the controller last reported.
     pub(crate) voters: Vec<BrokerId>,
     highest_epoch: LeaderEpoch,
-    /// Just before the last one was sent.
+    /// The time just before the last heartbeat was sent.
     pub(crate) last_heartbeat: Instant,
     session: Option<Session>,
 }
@@ -416,7 +416,7 @@ impl FakeBroker {
         self.next_message().await
     }
 
-    /// Registers and waits until this broker is unfenced; says why where the controller does not let it.
+    /// Registers and waits until this broker is unfenced. Returns the reason if the controller rejects it.
     pub(crate) async fn try_join(&mut self, controller: SocketAddr) -> Result<(), String> {
         let first = self.open(controller).await;
         let first = first.map_err(|status| status.to_string())?;
@@ -430,7 +430,7 @@ impl FakeBroker {
         Ok(())
     }
 
-    /// Lives on until the condition holds.
+    /// Keeps the session alive until the condition holds.
     pub(crate) async fn until(&mut self, mut condition: impl FnMut(&Self) -> bool) {
         let all = async {
             while !condition(self) {
@@ -442,19 +442,19 @@ impl FakeBroker {
             .expect("the broker gets there in time");
     }
 
-    /// Lives on for as long as nothing comes true: to be raced with something else.
+    /// Keeps the session alive indefinitely. Race it against another future.
     pub(crate) async fn live(&mut self) {
         while self.next_message().await.is_ok() {}
     }
 
-    /// Asks to leave.
+    /// Requests a controlled shutdown.
     pub(crate) fn want_shutdown(&mut self) {
         if let Some(session) = &mut self.session {
             session.want_shutdown = true;
         }
     }
 
-    /// Takes the next message, answers with heartbeats while it waits.
+    /// Receives the next message, sending heartbeats while it waits.
     pub(crate) async fn next_message(&mut self) -> Result<ToBroker, Status> {
         let session = self.session.as_mut().expect("a session is open");
         let message = loop {
@@ -472,7 +472,7 @@ impl FakeBroker {
             }
             if let Ok(message) = timeout(Duration::from_millis(100), session.inbound.message()).await {
                 let message = message?.ok_or_else(|| Status::aborted("the session ended"))?;
-                // One without content is a sign of life.
+                // An empty message is a keepalive.
                 if message.message.is_some() {
                     break message;
                 }
@@ -531,14 +531,14 @@ impl FakeBroker {
         Ok(message)
     }
 
-    /// The process dies: connections break and the port refuses.
+    /// Simulates a crash: connections break and the port refuses new ones.
     pub(crate) async fn die(mut self) {
         self.stop_node.cancel();
         let _ = (&mut self.node).await;
         self.session = None;
     }
 
-    /// The session breaks, the process lives on.
+    /// Breaks the session while the process keeps running.
     pub(crate) fn hang_up(&mut self) {
         self.session = None;
     }

@@ -1,4 +1,4 @@
-//! Controllers whose disks and ports a test exchanges.
+//! Controllers whose disks and ports a test can replace.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -46,21 +46,21 @@ impl Seat {
         seat
     }
 
-    /// From now on it answers elsewhere.
+    /// Moves the controller to another port.
     pub(crate) async fn move_port(&mut self) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         self.address = listener.local_addr().unwrap();
         self.listener = Some(listener);
     }
 
-    /// Another disk, formatted for the same controller; gives the old one back.
+    /// Replaces the disk with a newly formatted one for the same controller, and returns the old one.
     pub(crate) fn wipe(&mut self) -> TempDir {
         let dir = tempfile::tempdir().unwrap();
         format(dir.path(), self.id);
         std::mem::replace(&mut self.dir, dir)
     }
 
-    /// This disk, elsewhere; gives the one that it had back.
+    /// Replaces the disk with `dir`, and returns the old one.
     pub(crate) async fn swap(&mut self, dir: TempDir) -> TempDir {
         self.move_port().await;
         std::mem::replace(&mut self.dir, dir)
@@ -99,7 +99,7 @@ impl Seat {
     }
 }
 
-/// One that runs.
+/// A running controller.
 pub(crate) struct Running {
     pub(crate) handle: ControllerHandle,
     stop: CancellationToken,
@@ -114,7 +114,7 @@ impl Running {
         self.handle.stopped().await;
     }
 
-    /// Waits until it knows of an active controller, and says whose id and address it names.
+    /// Waits until this controller knows of an active one, and returns its id and address.
     pub(crate) async fn active(&self) -> (BrokerId, String) {
         let mut active = self.handle.active();
         let view = timeout(TIMEOUT, active.wait_for(|view| view.active.is_some()));
@@ -122,7 +122,7 @@ impl Running {
         (active.node_id, active.address)
     }
 
-    /// Waits until it says that it waits, with this word in the sentence.
+    /// Waits until the controller reports a reason for waiting that contains `word`, and returns it.
     pub(crate) async fn waits(&self, word: &str) -> String {
         let mut waits = self.handle.waits();
         let output = |why: &Option<String>| why.as_ref().is_some_and(|why| why.contains(word));
@@ -144,7 +144,7 @@ pub(crate) fn list<'a>(seats: impl IntoIterator<Item = &'a Seat>) -> Vec<(Broker
     seats.map(|seat| (seat.id, seat.address.to_string())).collect()
 }
 
-/// Three controllers that have founded their quorum and know each other's directories.
+/// Starts three controllers, and waits until they have bootstrapped their quorum and know each other's directory ids.
 pub(crate) async fn founded() -> (Vec<Seat>, Vec<Running>) {
     let mut seats = vec![Seat::new(101).await, Seat::new(102).await, Seat::new(103).await];
     let voters = list(&seats);

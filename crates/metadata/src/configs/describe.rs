@@ -218,7 +218,7 @@ mod tests {
             key.sensitive && !format!("{key:?}").contains("PRIVATE"),
             "{key:?}"
         );
-        // What Kafka's tools set without an effect is shown where it is set.
+        // An ignored key that Kafka's tools have set is shown on the resource on which it is set.
         let threads = |image: &ClusterImage| {
             let described = describe(image, &ConfigResource::Broker(BrokerId(1)), &node);
             let found = described

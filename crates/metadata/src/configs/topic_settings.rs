@@ -349,11 +349,12 @@ mod tests {
         );
         let topic = image(&[(Topic(name.clone()), "min.insync.replicas", "4")]);
         assert_eq!(min_insync_replicas(&topic, &name, &replicas(5, 0)), 4);
-        // A growing partition takes acks=all all along, and a shrinking one promises no more than it will keep.
+        // A growing partition accepts acks=all throughout, and a shrinking one guarantees no more replicas than it will
+        // keep.
         assert_eq!(min_insync_replicas(&topic, &name, &replicas(5, 3)), 2);
     }
 
-    /// A partition with so many replicas, the last `adding` of which are still to come.
+    /// A partition with `count` replicas, the last `adding` of which are being added.
     fn replicas(count: i32, adding: i32) -> PartitionRegistration {
         let replicas: Vec<_> = (0..count).map(protocol::BrokerId).collect();
         PartitionRegistration {
@@ -442,7 +443,7 @@ mod tests {
             ),
             refused
         );
-        // The one that the topic does not have comes from the cluster.
+        // The key that the topic does not set comes from the cluster-wide default.
         let of_cluster = [("log.cleaner.max.compaction.lag.ms", "5")];
         assert_eq!(check(&[("min.compaction.lag.ms", "6")], &of_cluster), refused);
         let both = [("log.cleaner.min.compaction.lag.ms", "6"), of_cluster[0]];

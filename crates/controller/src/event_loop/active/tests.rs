@@ -25,7 +25,7 @@ fn active(image: &ClusterImage) -> ActiveControllerState {
     ActiveControllerState::new(claim, defaults, &cluster(), 3000, image, MonotonicTime(0))
 }
 
-/// An image with `records` applied, followed by a claim.
+/// An image with `records` applied, followed by a leadership claim entry.
 fn claimed(records: Vec<MetadataRecord>) -> ClusterImage {
     let claim = records::claim_entry(ClaimId::random());
     let image = ClusterImage::default().speculate(&records).expect("fits");
