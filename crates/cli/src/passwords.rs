@@ -31,8 +31,8 @@ pub fn read(file: Option<&Path>, user: &str) -> anyhow::Result<Secret> {
 }
 
 /// Prompts with terminal echo turned off.
-fn prompt_without_echo(question: &str) -> anyhow::Result<Secret> {
-    write!(io::stderr(), "{question}")?;
+fn prompt_without_echo(prompt: &str) -> anyhow::Result<Secret> {
+    write!(io::stderr(), "{prompt}")?;
     io::stderr().flush()?;
     let terminal = io::stdin();
     let before = tcgetattr(&terminal).context("cannot prompt for a password on this terminal")?;
@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_has_the_password_in_its_first_line() {
+    fn the_password_is_the_first_line_of_the_file() {
         let dir = tempfile::tempdir().expect("temp dir");
         let path = dir.path().join("password");
         for (text, expected) in [

@@ -93,10 +93,10 @@ pub enum HandshakeError {
 }
 
 impl From<HandshakeError> for tonic::Status {
-    fn from(refused: HandshakeError) -> Self {
-        match refused {
+    fn from(rejected: HandshakeError) -> Self {
+        match rejected {
             HandshakeError::NodeIdMismatch(mismatch) => mismatch.into(),
-            refused => Self::failed_precondition(refused.to_string()),
+            rejected => Self::failed_precondition(rejected.to_string()),
         }
     }
 }

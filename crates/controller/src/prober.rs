@@ -82,7 +82,7 @@ pub(crate) async fn identify_node(
     address: &str,
     hello: InternalHello,
 ) -> Result<ProbeReply, Status> {
-    let asking = async {
+    let probe_call = async {
         let endpoint = Dialer::endpoint(address)
             .map_err(|error| Status::invalid_argument(format!("{address}: {error}")))?;
         let connecting = dialer.connect(&endpoint.connect_timeout(PROBE_TIMEOUT)).await;
@@ -90,7 +90,7 @@ pub(crate) async fn identify_node(
         let request = ProbeRequest { hello: Some(hello) };
         Ok(NodeClient::new(channel).probe(request).await?.into_inner())
     };
-    timeout(PROBE_TIMEOUT, asking)
+    timeout(PROBE_TIMEOUT, probe_call)
         .await
         .unwrap_or_else(|_| Err(Status::deadline_exceeded("the broker liveness probe timed out")))
 }

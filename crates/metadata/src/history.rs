@@ -151,13 +151,13 @@ impl ClusterImage {
     }
 
     fn continues_topics(&self, older: &Self) -> bool {
-        let revived = self.topics.keys().any(|&id| older.is_topic_deleted(id));
+        let has_deleted_topic = self.topics.keys().any(|&id| older.is_topic_deleted(id));
         // A topic that is missing here proves nothing: its deletion may have been forgotten.
         let mut in_both = older
             .topics
             .values()
             .filter_map(|old| Some((old, self.topics.get(&old.id)?)));
-        !revived
+        !has_deleted_topic
             && in_both.all(|(old, new)| {
                 old.partitions.iter().all(|(index, old)| {
                     new.partitions.get(index).is_some_and(|new| {

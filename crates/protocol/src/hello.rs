@@ -202,9 +202,9 @@ mod tests {
     #[test]
     fn a_peer_of_another_cluster_is_rejected() {
         let (ours, theirs) = (cluster("ours"), cluster("theirs"));
-        let refused = node(1, Some(&ours)).check(&node(2, Some(&theirs)).hello(None));
+        let rejected = node(1, Some(&ours)).check(&node(2, Some(&theirs)).hello(None));
         assert_eq!(
-            refused.expect_err("another cluster").to_string(),
+            rejected.expect_err("another cluster").to_string(),
             "node 2 belongs to cluster theirs; this node belongs to cluster ours"
         );
     }
@@ -212,9 +212,9 @@ mod tests {
     #[test]
     fn a_wrong_node_id_is_reported_with_the_actual_id() {
         let ours = cluster("ours");
-        let refused = node(1, Some(&ours)).check(&node(2, Some(&ours)).hello(Some(BrokerId(7))));
+        let rejected = node(1, Some(&ours)).check(&node(2, Some(&ours)).hello(Some(BrokerId(7))));
         assert_eq!(
-            refused.expect_err("another node").to_string(),
+            rejected.expect_err("another node").to_string(),
             "node 2 expected to reach node 7; this is node 1"
         );
     }
@@ -228,9 +228,9 @@ mod tests {
         assert_eq!(me.check(&hello), Ok(()));
         let other = DirectoryId::random();
         hello.expected_directory_id = other.to_vec().into();
-        let refused = me.check(&hello).expect_err("another directory").to_string();
-        assert!(refused.contains(&other.to_string()), "{refused}");
-        assert!(refused.contains(&me.directory_id.to_string()), "{refused}");
+        let rejected = me.check(&hello).expect_err("another directory").to_string();
+        assert!(rejected.contains(&other.to_string()), "{rejected}");
+        assert!(rejected.contains(&me.directory_id.to_string()), "{rejected}");
     }
 
     #[test]
@@ -239,9 +239,9 @@ mod tests {
         let mut hello = node(2, Some(&theirs)).hello(None);
         hello.protocol_version = HIGHEST_INTERNAL_VERSION + 1;
         hello.max_protocol_version = HIGHEST_INTERNAL_VERSION + 3;
-        let refused = node(1, Some(&ours)).check(&hello);
+        let rejected = node(1, Some(&ours)).check(&hello);
         assert_eq!(
-            refused,
+            rejected,
             Err(HandshakeMismatch::ProtocolVersion {
                 peer: BrokerId(2),
                 lowest: HIGHEST_INTERNAL_VERSION + 1,

@@ -57,12 +57,12 @@ impl LogRateLimiter {
         let limiter_state = &self.0;
         let now = limiter_state.began.elapsed().as_millis() as u64;
         let next = limiter_state.next_ms.load(Ordering::Relaxed);
-        let mine = now >= next
+        let is_due = now >= next
             && limiter_state
                 .next_ms
                 .compare_exchange(next, now + LOG_INTERVAL_MS, Ordering::Relaxed, Ordering::Relaxed)
                 .is_ok();
-        if mine {
+        if is_due {
             let suppressed = limiter_state.suppressed.swap(0, Ordering::Relaxed);
             Some(LogLinePermit { suppressed })
         } else {
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn one_line_in_a_while_tells_of_the_others() {
+    async fn one_line_per_interval_reports_the_suppressed_count() {
         let log_limiter = LogRateLimiter::new();
         assert_eq!(log_limiter.may_log(), Some(LogLinePermit { suppressed: 0 }));
         assert_eq!(log_limiter.clone().may_log(), None);

@@ -120,13 +120,13 @@ mod tests {
     }
 
     #[test]
-    fn what_may_have_happened_is_asked_again_and_what_was_rejected_is_not() {
+    fn unknown_outcomes_are_retried_and_rejections_are_not() {
         assert_eq!(assignment_result(Ok(reply(&[0]))), Ok(()));
         assert_eq!(assignment_result(Ok(reply(&[]))), Err(DirectoryAssignmentError::Unknown));
-        let refused = Err(DirectoryAssignmentError::Refused(
+        let rejected = Err(DirectoryAssignmentError::Refused(
             ErrorCode::UnknownTopicOrPartition,
         ));
-        assert_eq!(assignment_result(Ok(reply(&[3]))), refused);
+        assert_eq!(assignment_result(Ok(reply(&[3]))), rejected);
         let stale = ControllerError::Rejected {
             code: ErrorCode::StaleBrokerEpoch,
             message: String::new(),

@@ -30,11 +30,11 @@ pub(super) struct LeadershipCheck {
 }
 
 impl LeadershipCheck {
-    /// Confirms that the coordinator of `key` has not changed since `asked_in`, the metadata image by which the request
+    /// Confirms that the coordinator of `key` has not changed since `image_at_request`, the metadata image by which the request
     /// was routed. Every error is retriable.
     pub(super) async fn confirm(
         &self,
-        asked_in: &ClusterImage,
+        image_at_request: &ClusterImage,
         key: &str,
         response: StaleCoordinatorResponseSeverity,
     ) -> Result<(), ErrorCode> {
@@ -44,7 +44,7 @@ impl LeadershipCheck {
             let current = self.controller.current_received_image().await;
             current.map_err(|_| ErrorCode::CoordinatorNotAvailable)?
         };
-        match (self.leadership(asked_in, key), self.leadership(&newest, key)) {
+        match (self.leadership(image_at_request, key), self.leadership(&newest, key)) {
             (Some(then), Some(now)) if then == now => Ok(()),
             // Another broker may have led in between.
             (Some((then, _)), Some((now, _))) if then == now => Err(ErrorCode::CoordinatorLoadInProgress),

@@ -44,7 +44,7 @@ pub(super) fn leave(directories: &[PathBuf], incarnation: IncarnationId) -> io::
 pub(super) fn settle(directories: &[PathBuf], epoch: BrokerEpoch) {
     for directory in directories {
         let settled = match read_last_epoch(directory) {
-            Ok(noted) if noted == Some(epoch) => storage::remove_durably(&directory.join(FILE)),
+            Ok(stored) if stored == Some(epoch) => storage::remove_durably(&directory.join(FILE)),
             Ok(_) => Ok(()),
             Err(error) => Err(error),
         };
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_process_is_named_until_its_epoch_is_noted() {
+    fn an_incarnation_id_is_kept_until_its_broker_epoch_is_stored() {
         let dir = tempfile::tempdir().unwrap();
         let dirs = [dir.path().to_owned()];
         let runs: Vec<_> = (0..3).map(|_| IncarnationId::random()).collect();

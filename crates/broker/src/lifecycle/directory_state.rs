@@ -154,8 +154,8 @@ impl LogDirBrokerEpochStates {
             );
         }
         let memory = Arc::clone(self);
-        let noted = tokio::task::spawn_blocking(move || memory.store_broker_epoch(epoch));
-        if let Err(error) = noted.await {
+        let stored = tokio::task::spawn_blocking(move || memory.store_broker_epoch(epoch));
+        if let Err(error) = stored.await {
             error!(%error, "the task that writes the new broker epoch to the log directories failed");
         }
     }

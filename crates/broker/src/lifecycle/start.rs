@@ -364,8 +364,8 @@ impl CoreBrokerComponents {
     /// Starts the background tasks that keep the metadata and registration state in the log directories up to date.
     fn run_maintenance(&self, disks: &OpenedLogDirs) {
         let registered = self.broker_epoch.clone();
-        let noted = record_registration(Arc::clone(&disks.logs), registered, self.stop.child_token());
-        tokio::spawn(noted);
+        let stored = record_registration(Arc::clone(&disks.logs), registered, self.stop.child_token());
+        tokio::spawn(stored);
         let memory = Arc::clone(&disks.memory);
         tokio::spawn(memory.run_maintenance(self.stop.child_token()));
     }

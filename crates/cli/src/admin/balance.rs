@@ -48,14 +48,14 @@ impl BalanceArgs {
 fn rows(balance: Described) -> OutputTable {
     let mut rows = OutputTable::new(["what", "broker", "topic", "partition", "from", "to", "why"]);
     for absent in balance.absent {
-        let away = format!("down for {} s", absent.for_ms / 1_000);
+        let downtime = format!("down for {} s", absent.for_ms / 1_000);
         let why = match absent.recovery_in_ms {
-            Some(0) => format!("{away}: its replicas are rebuilt on other brokers"),
+            Some(0) => format!("{downtime}: its replicas are rebuilt on other brokers"),
             Some(left) => format!(
-                "{away}: its replicas are rebuilt on other brokers in {} s",
+                "{downtime}: its replicas are rebuilt on other brokers in {} s",
                 left.div_euclid(1_000) + 1
             ),
-            None => format!("{away}: its replicas stay assigned to it"),
+            None => format!("{downtime}: its replicas stay assigned to it"),
         };
         rows.push(of_broker("away", absent.broker_id, why));
     }

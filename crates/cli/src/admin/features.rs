@@ -104,11 +104,11 @@ fn finalize(target: &ConnectionArgs, request: AdminUpdateFeaturesRequest) -> any
     target.run(async |mut client| {
         let updated = response_of(client.admin_update_features(request).await)?;
         check(updated.error.as_ref())?;
-        let refused = updated
+        let rejected = updated
             .features
             .iter()
             .find_map(|feature| failure(feature.error.as_ref()));
-        if let Some(why) = refused {
+        if let Some(why) = rejected {
             bail!("nothing was changed: {why}");
         }
         print_line!("{done}");

@@ -62,9 +62,9 @@ impl LeadersArgs {
                 let result = match failure(election.error.as_ref()) {
                     None => "elected".to_owned(),
                     Some(_) if !needed => "not needed".to_owned(),
-                    Some(sentence) => {
+                    Some(message) => {
                         code = ExitCode::FAILURE;
-                        sentence
+                        message
                     }
                 };
                 rows.push([election.topic.into(), election.partition.into(), result.into()]);

@@ -175,7 +175,7 @@ fn failure(error: Option<&KafkaError>) -> Option<String> {
 
 /// Fails with the error's message if there is an error.
 pub(crate) fn check(error: Option<&KafkaError>) -> anyhow::Result<()> {
-    failure(error).map_or(Ok(()), |sentence| bail!("{sentence}"))
+    failure(error).map_or(Ok(()), |description| bail!("{description}"))
 }
 
 /// Asks the user to confirm the data loss that the command has just printed, and fails without that confirmation.

@@ -194,9 +194,9 @@ pub(super) async fn alter(
                 accepted.insert((requested_change.topic.clone(), requested_change.partition));
                 "accepted".to_owned()
             }
-            Some(sentence) => {
+            Some(message) => {
                 code = ExitCode::FAILURE;
-                sentence
+                message
             }
         };
         rows.push([
@@ -306,7 +306,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_time_left_is_what_is_missing_at_the_present_rate() {
+    fn time_left_is_remaining_bytes_at_the_current_rate() {
         let moved = Reassignment {
             adding: vec![4, 5],
             removing: vec![5],

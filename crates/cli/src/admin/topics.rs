@@ -155,8 +155,8 @@ impl TopicsArgs {
                 ]);
                 let mut code = ExitCode::SUCCESS;
                 for topic in reply.topics {
-                    if let Some(sentence) = failure(topic.error.as_ref()) {
-                        eprint_line!("ottla: {}: {sentence}", topic.name);
+                    if let Some(message) = failure(topic.error.as_ref()) {
+                        eprint_line!("ottla: {}: {message}", topic.name);
                         code = ExitCode::FAILURE;
                     }
                     for partition in topic.partitions {
@@ -223,8 +223,8 @@ fn print_results(results: Vec<AdminTopicResult>, format: super::OutputFormat) ->
     let mut rows = OutputTable::new(["topic", "id", "partitions", "replication factor"]);
     let mut code = ExitCode::SUCCESS;
     for topic in results {
-        if let Some(sentence) = failure(topic.error.as_ref()) {
-            eprint_line!("ottla: {}: {sentence}", topic.name);
+        if let Some(message) = failure(topic.error.as_ref()) {
+            eprint_line!("ottla: {}: {message}", topic.name);
             code = ExitCode::FAILURE;
             continue;
         }

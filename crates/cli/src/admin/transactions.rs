@@ -131,8 +131,8 @@ fn describe(target: &ConnectionArgs, ids: Vec<String>) -> anyhow::Result<ExitCod
                 transactional_id: transactional_id.clone(),
             };
             let found = response_of(client.describe_transaction(request).await)?;
-            if let Some(sentence) = failure(found.error.as_ref()) {
-                eprint_line!("ottla: {transactional_id}: {sentence}");
+            if let Some(message) = failure(found.error.as_ref()) {
+                eprint_line!("ottla: {transactional_id}: {message}");
                 code = ExitCode::FAILURE;
                 continue;
             }

@@ -16,12 +16,12 @@ pub(super) struct ErrorRateLimiter {
 
 impl ErrorRateLimiter {
     /// Whether to print this message, which is the case unless it was printed recently.
-    pub(super) fn is_due(&mut self, sentence: &str, now: Instant) -> bool {
+    pub(super) fn is_due(&mut self, message: &str, now: Instant) -> bool {
         let recent = |output: &Instant| now.saturating_duration_since(*output) < REPEAT_INTERVAL;
-        if self.output.get(sentence).is_some_and(recent) {
+        if self.output.get(message).is_some_and(recent) {
             return false;
         }
-        self.output.insert(sentence.to_owned(), now);
+        self.output.insert(message.to_owned(), now);
         true
     }
 }
@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_is_said_once_in_a_while() {
+    fn repeated_errors_are_rate_limited() {
         let mut log_limiter = ErrorRateLimiter::default();
         let now = Instant::now();
         assert!(log_limiter.is_due("all are down", now));

@@ -278,9 +278,9 @@ impl ConsumeArgs {
                     }
                 }
                 Some(Err(error)) if is_of_one_broker(&error) || self.group.is_some() && is_transient(&error) => {
-                    let sentence = error.to_string();
-                    if log_limiter.is_due(&sentence, Instant::now()) {
-                        eprint_line!("ottla: {sentence}");
+                    let text = error.to_string();
+                    if log_limiter.is_due(&text, Instant::now()) {
+                        eprint_line!("ottla: {text}");
                     }
                 }
                 Some(Err(error)) => {
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_of_commits_mean_what_they_mean_to_the_library() {
+    fn commit_settings_follow_librdkafka() {
         let every = |ms| Some(OffsetCommitPolicy::Every(Duration::from_millis(ms)));
         assert_eq!(commits_with(&[]), every(5000));
         for (value, expected) in [

@@ -294,15 +294,15 @@ mod tests {
     }
 
     #[test]
-    fn what_a_rebalance_rejects_is_tried_again() {
-        let refused = |code| anyhow::Error::new(KafkaError::ConsumerCommit(code)).context("told");
-        assert!(is_retriable_commit_error(&refused(RDKafkaErrorCode::IllegalGeneration)));
-        assert!(!is_retriable_commit_error(&refused(RDKafkaErrorCode::UnknownMemberId)));
+    fn a_commit_rejected_by_a_rebalance_is_retried() {
+        let rejected = |code| anyhow::Error::new(KafkaError::ConsumerCommit(code)).context("told");
+        assert!(is_retriable_commit_error(&rejected(RDKafkaErrorCode::IllegalGeneration)));
+        assert!(!is_retriable_commit_error(&rejected(RDKafkaErrorCode::UnknownMemberId)));
         assert!(!is_retriable_commit_error(&io::Error::from(ErrorKind::BrokenPipe).into()));
     }
 
     #[test]
-    fn only_what_is_given_up_is_forgotten() {
+    fn only_revoked_partitions_are_forgotten() {
         let mut reached = ConsumerPositions::default();
         for partition in 0..3 {
             reached.printed("orders", partition, 10);
@@ -310,7 +310,8 @@ mod tests {
         }
         reached.on_revoked(&list(&[("orders", 1)]));
         assert_eq!(offsets(&reached), [(0, 10), (2, 10)]);
-        // Without a record no end is told again: those that stay are still at theirs.
+        // librdkafka does not report the end of a partition again until a record arrives, so the remaining partitions
+        // must stay marked.
         assert_eq!(reached.at_end, BTreeSet::from([0, 2]));
         reached.on_revoked(&list(&[("orders", 0), ("orders", 2)]));
         assert_eq!((offsets(&reached), reached.at_end.len()), (vec![], 0));

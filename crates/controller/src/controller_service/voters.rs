@@ -69,7 +69,7 @@ impl ControllerService {
                     added => self.changed(added),
                 }
             }
-            Err(refused) => header(refused, Offset(-1)),
+            Err(rejected) => header(rejected, Offset(-1)),
         });
         reply
     }
@@ -196,7 +196,7 @@ fn validate(
     let peer = service
         .identity
         .check_other(hello)
-        .map_err(|refused| refused.to_string())?;
+        .map_err(|rejected| rejected.to_string())?;
     let (node_id, directory_id) = (peer.node_id, peer.directory_id);
     if let Some(wanted) = DirectoryId::from_slice(&request.directory_id)
         && wanted != directory_id

@@ -46,19 +46,19 @@ pub fn create_acls(
         .collect();
     let guard = request.policy.as_ref().map(AdminLockoutGuard::new);
     let lockout = guard.and_then(|guard| guard.check_acls(view.image, acls.iter().flatten(), []).err());
-    let mut made = BTreeSet::new();
+    let mut new_records = BTreeSet::new();
     let results = acls.into_iter().map(|acl| match (acl, &lockout) {
         (Err(error), _) => kafka_error(&error),
         (Ok(acl), _) if view.image.acls.contains(&acl) => success(),
         (Ok(acl), Some(error)) if is_on_cluster(&acl) => kafka_error(error),
         (Ok(acl), _) => {
-            made.insert(acl);
+            new_records.insert(acl);
             success()
         }
     });
     let reply = results.collect();
     ControllerResult {
-        records: made.iter().map(access::acl_record).collect(),
+        records: new_records.iter().map(access::acl_record).collect(),
         reply,
     }
 }
@@ -108,11 +108,11 @@ pub fn delete_acls(
             }
         }
         Err(error) => {
-            let refused = DeletedAcls {
+            let rejected = DeletedAcls {
                 error: Some(kafka_error(&error)),
                 acls: Vec::new(),
             };
-            ControllerResult::unchanged(vec![refused; filters.len()])
+            ControllerResult::unchanged(vec![rejected; filters.len()])
         }
     }
 }
@@ -129,7 +129,7 @@ fn find(
     let mut total = 0;
     let mut found = Vec::with_capacity(filters.len());
     for filter in filters {
-        let meant: Vec<_> = match filter {
+        let matching: Vec<_> = match filter {
             Err(_) => Vec::new(),
             Ok(filter) => match exact(filter) {
                 Some(acl) => Some(acl).filter(|acl| acls.contains(acl)).into_iter().collect(),
@@ -140,11 +140,11 @@ fn find(
                     .collect(),
             },
         };
-        total += meant.len();
+        total += matching.len();
         if total > MAX_ACCESS_CHANGES {
             return Err(AccessControlChangeError::TooMany(MAX_ACCESS_CHANGES));
         }
-        found.push(meant);
+        found.push(matching);
     }
     Ok(found)
 }

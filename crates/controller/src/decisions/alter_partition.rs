@@ -19,7 +19,7 @@ pub fn alter_partitions(
 ) -> Result<ControllerResult<Vec<AlteredPartition>>, BrokerError> {
     let sender = BrokerId(request.broker_id);
     view.incarnation(sender, BrokerEpoch(request.broker_epoch))?;
-    let mut made = Vec::new();
+    let mut new_records = Vec::new();
     let mut seen = std::collections::BTreeSet::new();
     let results = request.partitions.iter().map(|requested_change| {
         let decided = if seen.insert((requested_change.topic_id.clone(), requested_change.partition)) {
@@ -31,7 +31,7 @@ pub fn alter_partitions(
         };
         match decided {
             Ok((partition, record)) => {
-                made.extend(record);
+                new_records.extend(record);
                 if partition.leader == Some(sender) {
                     altered(requested_change, &partition)
                 } else {
@@ -44,7 +44,7 @@ pub fn alter_partitions(
     });
     let results = results.collect();
     Ok(ControllerResult {
-        records: made,
+        records: new_records,
         reply: results,
     })
 }

@@ -86,7 +86,7 @@ pub fn register(
     let flush_defaults = NodeDefaults::of_broker(id, static_flush(request));
     let directories = BrokerReportedLogDirs::of(request, &registration, known.map(|known| &**known));
     let mut filling = DirectoryReplicaCounts::of(view, &registration);
-    let mut made = vec![records::register_broker_record(&registration)];
+    let mut new_records = vec![records::register_broker_record(&registration)];
     for tp in partitions_of(view, id) {
         let Some(change) = PartitionChange::of(view, tp) else {
             continue;
@@ -110,14 +110,14 @@ pub fn register(
         } else {
             change.without(id)
         };
-        made.extend(
+        new_records.extend(
             change
                 .with_directories(moved_to(partition, id, directory))
                 .record(|other| other != id && view.is_eligible(other)),
         );
     }
     Ok(ControllerResult {
-        records: made,
+        records: new_records,
         reply: RegistrationResult {
             broker: id,
             epoch: registration.epoch,
@@ -187,10 +187,10 @@ pub fn fence(view: DecisionContext<'_>, broker: BrokerId) -> ControllerResult<()
     let Some(registration) = view.image.brokers.get(&broker).filter(|broker| !broker.fenced) else {
         return ControllerResult::unchanged(());
     };
-    let mut made = vec![change_record(registration, Some(true), None)];
-    made.extend(leave_in_sync_sets(view, broker));
+    let mut new_records = vec![change_record(registration, Some(true), None)];
+    new_records.extend(leave_in_sync_sets(view, broker));
     ControllerResult {
-        records: made,
+        records: new_records,
         reply: (),
     }
 }
@@ -206,9 +206,9 @@ pub fn unfence(
     if !registration.fenced || registration.in_controlled_shutdown {
         return Ok(ControllerResult::unchanged(()));
     }
-    let mut made = vec![change_record(registration, Some(false), None)];
+    let mut new_records = vec![change_record(registration, Some(false), None)];
     // This broker is the only new candidate. Any other would already be the leader.
-    made.extend(partitions_of(view, broker).filter_map(|tp| {
+    new_records.extend(partitions_of(view, broker).filter_map(|tp| {
         let change = PartitionChange::of(view, tp)?;
         let partition = change.old();
         let (leader, directory) = (partition.leader, partition.directory_of(broker));
@@ -219,7 +219,7 @@ pub fn unfence(
         change.record(|id| id == broker || leader == Some(id))
     }));
     Ok(ControllerResult {
-        records: made,
+        records: new_records,
         reply: (),
     })
 }
@@ -235,10 +235,10 @@ pub fn begin_controlled_shutdown(
     if registration.in_controlled_shutdown {
         return Ok(ControllerResult::unchanged(()));
     }
-    let mut made = vec![change_record(registration, None, Some(true))];
-    made.extend(leave_in_sync_sets(view, broker));
+    let mut new_records = vec![change_record(registration, None, Some(true))];
+    new_records.extend(leave_in_sync_sets(view, broker));
     Ok(ControllerResult {
-        records: made,
+        records: new_records,
         reply: (),
     })
 }
@@ -279,19 +279,19 @@ pub fn unregister(view: DecisionContext<'_>, broker: BrokerId) -> Result<Control
             .with_directories(moved_to(partition, broker, directory))
             .record(|id| id != broker && view.is_eligible(id))
     };
-    let mut made: Vec<_> = partitions_of(view, broker).filter_map(leaves).collect();
+    let mut new_records: Vec<_> = partitions_of(view, broker).filter_map(leaves).collect();
     if is_drained(view.image, broker) {
         // The next broker with this id must not inherit the drained state.
-        made.push(drained_record(broker, None));
+        new_records.push(drained_record(broker, None));
     }
-    made.push(records::record(Record::UnregisterBroker(
+    new_records.push(records::record(Record::UnregisterBroker(
         UnregisterBrokerRecord {
             broker_id: broker.get(),
             broker_epoch: registration.epoch.get(),
         },
     )));
     Ok(ControllerResult {
-        records: made,
+        records: new_records,
         reply: (),
     })
 }
@@ -306,7 +306,7 @@ pub fn fail_replicas(
     failed: &[TopicPartition],
 ) -> Result<ControllerResult<()>, BrokerError> {
     view.incarnation(broker, epoch)?;
-    let made = failed.iter().filter_map(|&tp| {
+    let new_records = failed.iter().filter_map(|&tp| {
         let change = PartitionChange::of(view, tp)?;
         let partition = change.old();
         let change = if has_other_member(view, partition, broker) {
@@ -319,7 +319,7 @@ pub fn fail_replicas(
         change.record(|id| id != broker && view.is_eligible(id))
     });
     Ok(ControllerResult {
-        records: made.collect(),
+        records: new_records.collect(),
         reply: (),
     })
 }

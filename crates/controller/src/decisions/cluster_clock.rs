@@ -99,8 +99,8 @@ fn majority_time<'a>(clocks: impl Iterator<Item = (&'a str, Option<i64>)>, contr
             by_host.entry(host).or_default().push(clock);
         }
     }
-    let mut voices: Vec<Option<i64>> = by_host.into_values().flat_map(votes_of_host).collect();
-    if let [Some(alone)] = voices[..] {
+    let mut votes: Vec<Option<i64>> = by_host.into_values().flat_map(votes_of_host).collect();
+    if let [Some(alone)] = votes[..] {
         return Some(if controller_ms < EARLIEST_MS {
             alone
         } else {
@@ -108,8 +108,8 @@ fn majority_time<'a>(clocks: impl Iterator<Item = (&'a str, Option<i64>)>, contr
         });
     }
     // Latest first. Brokers that have not reported come last.
-    voices.sort_unstable_by(|one, other| other.cmp(one));
-    voices.get(voices.len() / 2).copied().flatten()
+    votes.sort_unstable_by(|one, other| other.cmp(one));
+    votes.get(votes.len() / 2).copied().flatten()
 }
 
 /// The votes of one host in computing the time that a majority of clocks have reached. The clocks that its brokers

@@ -113,14 +113,14 @@ pub fn assign_directories(
 ) -> Result<ControllerResult<Vec<KafkaError>>, BrokerError> {
     let broker = BrokerId(request.broker_id);
     let registration = view.incarnation(broker, BrokerEpoch(request.broker_epoch))?;
-    let mut made = Vec::new();
+    let mut new_records = Vec::new();
     let results = request
         .assignments
         .iter()
         .map(
             |requested_change| match assign(view, registration, requested_change) {
                 Ok(record) => {
-                    made.extend(record);
+                    new_records.extend(record);
                     success()
                 }
                 Err(error) => kafka_error(&error),
@@ -128,7 +128,7 @@ pub fn assign_directories(
         )
         .collect();
     Ok(ControllerResult {
-        records: made,
+        records: new_records,
         reply: results,
     })
 }

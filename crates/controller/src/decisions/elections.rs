@@ -29,13 +29,13 @@ pub fn elect_leaders(
     } else {
         ElectionMode::Preferred
     };
-    let mut made = Vec::new();
+    let mut new_records = Vec::new();
     let mut results = Vec::new();
     if request.partitions.is_empty() {
         for tp in all_partitions(view.image) {
             let result = elect(view, tp, election);
             if result != Err(ElectionError::NotNeeded) {
-                response(&mut made, &mut results, reference(view.image, tp), result);
+                response(&mut new_records, &mut results, reference(view.image, tp), result);
             }
         }
     } else {
@@ -48,11 +48,11 @@ pub fn elect_leaders(
                 Some(tp) => elect(view, tp, election),
                 None => Err(ElectionError::UnknownPartition),
             };
-            response(&mut made, &mut results, named.clone(), result);
+            response(&mut new_records, &mut results, named.clone(), result);
         }
     }
     ControllerResult {
-        records: made,
+        records: new_records,
         reply: results,
     }
 }
@@ -65,15 +65,15 @@ pub fn rebalance_leaders(view: DecisionContext<'_>, max: usize) -> ControllerRes
             .filter(|(_, partition)| partition.leader != partition.preferred_leader())
             .map(|(&index, _)| TopicPartition::new(topic.id, index))
     });
-    let made: Vec<_> = not_preferred
+    let new_records: Vec<_> = not_preferred
         // The count is usually zero, which skips the scan.
         .take(view.image.leader_counts.not_preferred)
         .filter_map(|tp| elect(view, tp, ElectionMode::Preferred).ok())
         .take(max)
         .collect();
     ControllerResult {
-        reply: made.len(),
-        records: made,
+        reply: new_records.len(),
+        records: new_records,
     }
 }
 
@@ -83,7 +83,7 @@ pub fn recover_partitions(
     view: DecisionContext<'_>,
     request: &RecoverPartitionsRequest,
 ) -> ControllerResult<Vec<KafkaError>> {
-    let mut made = Vec::new();
+    let mut new_records = Vec::new();
     let mut seen = std::collections::BTreeSet::new();
     let results = request.partitions.iter().map(|requested_change| {
         let named = PartitionRef {
@@ -98,14 +98,14 @@ pub fn recover_partitions(
         };
         match elected {
             Ok(record) => {
-                made.push(record);
+                new_records.push(record);
                 success()
             }
             Err(error) => kafka_error(&error),
         }
     });
     let reply = results.collect();
-    ControllerResult { records: made, reply }
+    ControllerResult { records: new_records, reply }
 }
 
 fn recover(
@@ -197,14 +197,14 @@ fn elect(
 }
 
 fn response(
-    made: &mut Vec<MetadataRecord>,
+    new_records: &mut Vec<MetadataRecord>,
     results: &mut Vec<PartitionResult>,
     partition: PartitionRef,
     result: Result<MetadataRecord, ElectionError>,
 ) {
     let error = match result {
         Ok(record) => {
-            made.push(record);
+            new_records.push(record);
             success()
         }
         Err(error) => kafka_error(&error),

@@ -156,13 +156,13 @@ fn check_node(
 ) -> Result<(), String> {
     let registered = image.brokers.get(&node);
     let Some(known) = known else {
-        let way_out = if registered.is_some() {
+        let next_step = if registered.is_some() {
             "start it, or unregister it if it is permanently lost"
         } else {
             "start it"
         };
         return Err(format!(
-            "node {node} does not respond, so its support for {name} {level} is unknown: {way_out}"
+            "node {node} does not respond, so its support for {name} {level} is unknown: {next_step}"
         ));
     };
     if registered.is_some_and(|broker| broker.incarnation != known.incarnation) {

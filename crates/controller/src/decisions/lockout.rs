@@ -143,7 +143,7 @@ impl<'a> AdminLockoutGuard<'a> {
             }
             let network = acl.host.split('/').next().and_then(|host| host.parse().ok());
             let address = network.unwrap_or(self.caller_address);
-            if acl.principal.as_str() == Principal::EVERYBODY {
+            if acl.principal.as_str() == Principal::WILDCARD {
                 open_addresses.insert(address);
             } else {
                 candidates.insert((acl.principal, address));

@@ -344,10 +344,10 @@ impl<'a> PartitionChange<'a> {
         if self.new.isr.len() >= enough {
             return Vec::new();
         }
-        let had_everything = |id: &BrokerId| self.old.isr.contains(id) || self.old.elr.contains(id);
+        let has_committed_records = |id: &BrokerId| self.old.isr.contains(id) || self.old.elr.contains(id);
         let replicas = self.new.replicas.iter().copied();
         replicas
-            .filter(|id| had_everything(id) && !self.new.isr.contains(id) && !self.lost.contains(id))
+            .filter(|id| has_committed_records(id) && !self.new.isr.contains(id) && !self.lost.contains(id))
             .collect()
     }
 

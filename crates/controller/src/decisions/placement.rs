@@ -169,14 +169,14 @@ impl<'a> ReplicaPlacer<'a> {
         }
         let (best, _) = free.into_iter().min_by_key(|(broker, fit)| {
             let rack_taken = racks.contains(&broker.rack.as_deref());
-            let chance = self.tie_break(broker.id);
+            let tie_breaker = self.tie_break(broker.id);
             (
                 *fit == FreeSpaceRatingForReplica::TooLarge,
                 rack_taken,
                 !broker.live,
                 *fit,
                 broker.total.replicas,
-                chance,
+                tie_breaker,
             )
         })?;
         let id = best.id;
@@ -243,7 +243,7 @@ impl<'a> ReplicaPlacer<'a> {
                 .zip(topic.iter_mut())
                 .filter(|(candidate, _)| (candidate.live || !leads) && !replicas.contains(&candidate.id));
             let best = free.min_by_key(|(candidate, own)| {
-                let chance = mix(seed ^ mix((partition as u64) << 32 | u64::from(candidate.id.get() as u32)));
+                let tie_breaker = mix(seed ^ mix((partition as u64) << 32 | u64::from(candidate.id.get() as u32)));
                 let total = candidate.total;
                 if leads {
                     (
@@ -254,7 +254,7 @@ impl<'a> ReplicaPlacer<'a> {
                         own.replicas,
                         total.leaders,
                         total.replicas,
-                        chance,
+                        tie_breaker,
                     )
                 } else {
                     let rack_taken = racks.contains(&candidate.rack);
@@ -266,7 +266,7 @@ impl<'a> ReplicaPlacer<'a> {
                         total.replicas,
                         own.leaders,
                         total.leaders,
-                        chance,
+                        tie_breaker,
                     )
                 }
             });

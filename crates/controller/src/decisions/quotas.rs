@@ -33,8 +33,8 @@ pub fn alter_client_quotas(
             alter(view, &entity, &entry.values)
         });
         match altered {
-            Ok(made) => {
-                records.extend(made);
+            Ok(new_records) => {
+                records.extend(new_records);
                 success()
             }
             Err(error) => kafka_error(&error),

@@ -29,7 +29,7 @@ pub fn alter_reassignments(
     seed: u64,
 ) -> ControllerResult<Vec<KafkaError>> {
     let mut placer = ReplicaPlacer::new(view, seed);
-    let mut made = Vec::new();
+    let mut new_records = Vec::new();
     let mut seen = BTreeSet::new();
     let results = request.partitions.iter().map(|requested_change| {
         let tp = requested_change
@@ -51,14 +51,14 @@ pub fn alter_reassignments(
         });
         match decided {
             Ok(record) => {
-                made.extend(record);
+                new_records.extend(record);
                 success()
             }
             Err(error) => kafka_error(&error),
         }
     });
     let reply = results.collect();
-    ControllerResult { records: made, reply }
+    ControllerResult { records: new_records, reply }
 }
 
 fn alter(
@@ -242,16 +242,16 @@ fn cancel(
     let original = old.original();
     // The replicas that have every acknowledged record.
     let members = || old.isr.iter().chain(&old.elr).copied();
-    let staying: Vec<_> = members().filter(|id| original.contains(id)).collect();
+    let remaining: Vec<_> = members().filter(|id| original.contains(id)).collect();
     let enough = min_insync_replicas(view.image, change.topic(), old);
-    let loses_copies = staying.len() < members().count() && staying.len() < enough;
-    let loses_leader = old.leader.is_some() && !staying.iter().any(|&id| view.is_eligible(id));
+    let loses_copies = remaining.len() < members().count() && remaining.len() < enough;
+    let loses_leader = old.leader.is_some() && !remaining.iter().any(|&id| view.is_eligible(id));
     if (loses_copies || loses_leader) && !unclean_leader_election(view.image, change.topic(), view.defaults) {
         return Err(ReassignmentError::Assignment(format!(
             "of the original replicas [{}], only [{}] are in sync, but {enough} are required; wait until more \
              have caught up, or choose other replicas",
             listed(&original),
-            listed(&staying)
+            listed(&remaining)
         )));
     }
     Ok(change

@@ -15,7 +15,7 @@ pub fn recover_replicas(
     recovered: &[TopicPartition],
 ) -> Result<ControllerResult<()>, BrokerError> {
     view.incarnation(broker, epoch)?;
-    let made = recovered.iter().filter_map(|&tp| {
+    let new_records = recovered.iter().filter_map(|&tp| {
         let change = PartitionChange::of(view, tp)?;
         if change.old().leader.is_some() {
             return None;
@@ -23,7 +23,7 @@ pub fn recover_replicas(
         change.record(|id| id == broker && view.is_eligible(id))
     });
     Ok(ControllerResult {
-        records: made.collect(),
+        records: new_records.collect(),
         reply: (),
     })
 }

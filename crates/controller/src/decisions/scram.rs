@@ -50,8 +50,8 @@ pub fn alter_scram_credentials(
                 Ok(_) if indispensable.contains(user) => {
                     kafka_error(&AccessControlChangeError::LastAdministratorLogin(user.to_owned()))
                 }
-                Ok(made) => {
-                    records.extend(made);
+                Ok(new_records) => {
+                    records.extend(new_records);
                     success()
                 }
                 Err(error) => kafka_error(&error),

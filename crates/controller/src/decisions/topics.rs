@@ -41,12 +41,12 @@ pub fn create_topics(
     let mut working = TopicRequestWorkingState::new(view, seed);
     let named_twice = repeated(request.topics.iter().map(|topic| topic.name.as_str()));
     let results = request.topics.iter().map(|requested_change| {
-        let made = if named_twice.contains(requested_change.name.as_str()) {
+        let new_records = if named_twice.contains(requested_change.name.as_str()) {
             Err(TopicError::NamedTwice)
         } else {
             create_topic(&mut working, requested_change, request.auto_create, fresh_id)
         };
-        made.unwrap_or_else(|error| CreatedTopic {
+        new_records.unwrap_or_else(|error| CreatedTopic {
             name: requested_change.name.clone(),
             error: Some(kafka_error(&error)),
             topic_id: TopicId::ZERO.to_vec().into(),
@@ -85,9 +85,9 @@ fn create_topic(
         working.check_replica_limits(&assignments)?;
     }
     let id = fresh_id();
-    let mut made = vec![records::topic_record(id, &name)];
+    let mut new_records = vec![records::topic_record(id, &name)];
     let resource = ConfigResource::Topic(name.clone());
-    made.extend(
+    new_records.extend(
         requested_change
             .configs
             .iter()
@@ -101,20 +101,20 @@ fn create_topic(
     {
         // The topic is being created manually, before its coordinator does. It must not inherit the default, which is
         // `delete`.
-        made.push(records::config_record(
+        new_records.push(records::config_record(
             &resource,
             "cleanup.policy",
             Some("compact"),
         ));
     }
-    let configured = working.image.speculate(&made)?;
+    let configured = working.image.speculate(&new_records)?;
     if name.is_internal() {
         internal_topics::check_cleanup_policy(&working.image, &configured, working.view.defaults)?;
     }
     TopicSettings::check(&configured, &name, working.view.defaults)?;
     let is_explicit = !requested_change.assignments.is_empty();
-    made.extend(working.partition_records(&configured, id, 0, &assignments, is_explicit));
-    working.add(made, assignments.len())?;
+    new_records.extend(working.partition_records(&configured, id, 0, &assignments, is_explicit));
+    working.add(new_records, assignments.len())?;
     let described = describe(&working.image, &resource, working.view.defaults);
     Ok(CreatedTopic {
         name: requested_change.name.clone(),
@@ -161,14 +161,14 @@ pub fn create_partitions(
     let mut working = TopicRequestWorkingState::new(view, seed);
     let named_twice = repeated(request.topics.iter().map(|topic| topic.name.as_str()));
     let results = request.topics.iter().map(|requested_change| {
-        let made = if named_twice.contains(requested_change.name.as_str()) {
+        let new_records = if named_twice.contains(requested_change.name.as_str()) {
             Err(TopicError::NamedTwice)
         } else {
             add_partitions(&mut working, requested_change)
         };
         NamedError {
             name: requested_change.name.clone(),
-            error: Some(made.err().map_or_else(success, |error| kafka_error(&error))),
+            error: Some(new_records.err().map_or_else(success, |error| kafka_error(&error))),
         }
     });
     let reply = results.collect();
@@ -233,8 +233,8 @@ fn add_partitions(
     working.check_replica_limits(&assignments)?;
     let image = working.image.clone();
     let is_explicit = !requested_change.assignments.is_empty();
-    let made = working.partition_records(&image, topic.id, present, &assignments, is_explicit);
-    working.add(made, more)
+    let new_records = working.partition_records(&image, topic.id, present, &assignments, is_explicit);
+    working.add(new_records, more)
 }
 
 /// Deletes topics by name or by id. A topic that is created later under the same name is a different topic and is not
@@ -243,7 +243,7 @@ pub fn delete_topics(
     view: DecisionContext<'_>,
     request: &DeleteTopicsRequest,
 ) -> ControllerResult<Vec<DeletedTopic>> {
-    let mut made = Vec::new();
+    let mut new_records = Vec::new();
     // Naming a topic once by name and once by id also counts as a duplicate. Neither deletion is carried out.
     let found = request.topics.iter().filter_map(|named| find(view, named).ok());
     let named_twice = repeated(found.map(|(id, _)| id));
@@ -257,7 +257,7 @@ pub fn delete_topics(
         });
         match result {
             Ok((id, name)) => {
-                made.push(records::record(Record::RemoveTopic(RemoveTopicRecord {
+                new_records.push(records::record(Record::RemoveTopic(RemoveTopicRecord {
                     topic_id: id.to_vec().into(),
                 })));
                 DeletedTopic {
@@ -274,7 +274,7 @@ pub fn delete_topics(
         }
     });
     let reply = results.collect();
-    ControllerResult { records: made, reply }
+    ControllerResult { records: new_records, reply }
 }
 
 fn find(view: DecisionContext<'_>, named: &TopicRef) -> Result<(TopicId, TopicName), TopicError> {
@@ -453,7 +453,7 @@ impl<'a> TopicRequestWorkingState<'a> {
         assignments: &[Vec<BrokerId>],
         is_explicit: bool,
     ) -> Vec<MetadataRecord> {
-        let mut made = Vec::with_capacity(assignments.len());
+        let mut new_records = Vec::with_capacity(assignments.len());
         for (index, replicas) in (first..).zip(assignments) {
             let tp = TopicPartition::new(topic, PartitionIndex(index as i32));
             let isr: Vec<_> = replicas
@@ -489,8 +489,8 @@ impl<'a> TopicRequestWorkingState<'a> {
             if let Some(Record::Partition(created)) = &mut record.record {
                 created.origin = Some(origin.to_record());
             }
-            made.push(record);
+            new_records.push(record);
         }
-        made
+        new_records
     }
 }

@@ -217,7 +217,7 @@ impl EventLoop {
                         }
                     }
                 }
-                WakeReason::CommitOutcome(settlement) => self.settle(settlement),
+                WakeReason::CommitOutcome(commit_outcome) => self.settle(commit_outcome),
                 WakeReason::Claimed(result) => self.claimed(result),
                 WakeReason::Image => self.rebase(),
                 WakeReason::Role(true) => {}
@@ -276,7 +276,7 @@ impl EventLoop {
 
     fn take(&mut self, event: ControllerEvent) {
         let now = self.now();
-        let asks = matches!(
+        let is_request = matches!(
             event,
             ControllerEvent::Operation(_) | ControllerEvent::Open(_) | ControllerEvent::DuplicateProbed(..)
         );
@@ -285,7 +285,7 @@ impl EventLoop {
             Self::reject(event);
             return;
         };
-        if asks && !can_decide {
+        if is_request && !can_decide {
             if self.held.len() < MAX_QUEUED_REQUESTS {
                 self.held.push_back(event);
             } else {
@@ -328,8 +328,8 @@ impl EventLoop {
     }
 
     /// Handles the commit or failure of a metadata entry that was proposed to Raft.
-    fn settle(&mut self, settlement: ProposalOutcome<CommitWaiter>) {
-        match settlement {
+    fn settle(&mut self, commit_outcome: ProposalOutcome<CommitWaiter>) {
+        match commit_outcome {
             ProposalOutcome::Committed(offset, waiting) => {
                 // The state machine publishes the new image before it completes the proposal.
                 self.rebase();

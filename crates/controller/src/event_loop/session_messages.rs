@@ -80,7 +80,7 @@ pub(crate) struct AppliedOffsetsByBroker {
 
 impl AppliedOffsetsByBroker {
     /// Whether every live broker has applied the metadata log up to `offset`.
-    pub(crate) fn everywhere(&self, offset: Offset) -> bool {
+    pub(crate) fn is_applied_by_all(&self, offset: Offset) -> bool {
         self.brokers.values().all(|&applied| applied >= offset)
     }
 }

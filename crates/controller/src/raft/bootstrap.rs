@@ -524,8 +524,8 @@ mod tests {
             output.contains("101, 102 in") && output.contains("101, 102, 103"),
             "{output}"
         );
-        let refused = VoterProbeResponse::Rejected("belongs to cluster x".to_owned());
-        let output = waits(decision(101, own, &[(102, blank()), (103, refused)])).to_string();
+        let rejected = VoterProbeResponse::Rejected("belongs to cluster x".to_owned());
+        let output = waits(decision(101, own, &[(102, blank()), (103, rejected)])).to_string();
         assert!(output.contains("cluster x"), "{output}");
         let older = VoterProbeResponse::HelloReceived(DirectoryId::random(), None);
         let output = waits(decision(101, own, &[(102, blank()), (103, older)]));

@@ -113,12 +113,12 @@ pub(crate) struct RaftPeerClient {
 impl RaftPeerClient {
     /// A client for the controller's current address.
     fn client(&mut self) -> Result<RaftClient<Channel>, RpcError> {
-        if let Some(found) = self.voters.stranger(self.target) {
-            let sentence = format!(
+        if let Some(found) = self.voters.mismatched_directory(self.target) {
+            let text = format!(
                 "controller {} responded with the unexpected directory id {found}",
                 self.target
             );
-            return Err(Unreachable::from_string(sentence).into());
+            return Err(Unreachable::from_string(text).into());
         }
         let address = self.voters.address(self.target);
         if address != self.address {
@@ -129,7 +129,7 @@ impl RaftPeerClient {
             Ok(channel) => Ok(RaftClient::new(channel.clone())
                 .max_decoding_message_size(MAX_MESSAGE)
                 .max_encoding_message_size(MAX_MESSAGE)),
-            Err(sentence) => Err(Unreachable::from_string(sentence).into()),
+            Err(text) => Err(Unreachable::from_string(text).into()),
         }
     }
 

@@ -184,13 +184,13 @@ impl RaftNode {
             .map(|id| (id, self.voters.address(id)));
         let own = self.voters.own_raft_id();
         let mut voters = metrics.membership_config.membership().voter_ids();
-        let alone = voters.all(|voter| voter == own);
+        let is_sole_voter = voters.all(|voter| voter == own);
         // openraft's lease is its upper election timeout: see `openraft_election`.
         let lease = self.quorum_timeout / 4;
         let acked = metrics.last_quorum_acked.as_ref();
         let lease_until = if !leading {
             None
-        } else if alone {
+        } else if is_sole_voter {
             Some(Instant::now() + FOREVER)
         } else {
             acked.and_then(|acked| (Instant::now() + lease).checked_sub(acked.elapsed()))

@@ -92,9 +92,9 @@ pub(super) async fn open(
             activator,
             supersession,
         }),
-        Err(refused) => {
+        Err(rejected) => {
             let _ = store.close().await;
-            Err(refused)
+            Err(rejected)
         }
     }
 }

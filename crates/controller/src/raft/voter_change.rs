@@ -191,8 +191,8 @@ mod tests {
         assert_eq!(promote(&alone, id), None, "it was removed meanwhile");
         assert_eq!(join(&both, &none, id, newcomer), Ok(None));
         let (other, same_id) = voter(102, DirectoryId::random());
-        let refused = join(&both, &none, other, same_id).expect_err("the id is taken");
-        assert!(matches!(refused, VoterChangeError::Duplicate { .. }), "{refused}");
+        let rejected = join(&both, &none, other, same_id).expect_err("the id is taken");
+        assert!(matches!(rejected, VoterChangeError::Duplicate { .. }), "{rejected}");
     }
 
     #[test]
@@ -209,8 +209,8 @@ mod tests {
         for (id, directory) in [(101, directory), (102, pinned)] {
             assert_eq!(voter_ids(&without(id, Some(directory)).expect("found")).len(), 1);
             assert_eq!(without(id, None), without(id, Some(directory)));
-            let refused = without(id, Some(DirectoryId::random())).expect_err("another disk");
-            assert!(refused.to_string().contains(&directory.to_string()), "{refused}");
+            let rejected = without(id, Some(DirectoryId::random())).expect_err("another disk");
+            assert!(rejected.to_string().contains(&directory.to_string()), "{rejected}");
         }
         without(7, None).expect_err("nobody");
         let alone = without(102, None).expect("found");

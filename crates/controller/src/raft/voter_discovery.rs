@@ -263,7 +263,7 @@ impl VoterDiscovery {
     async fn pin(
         &self,
         pinned: BTreeMap<BrokerId, DirectoryId>,
-        strangers: BTreeMap<BrokerId, DirectoryId>,
+        mismatched_directories: BTreeMap<BrokerId, DirectoryId>,
     ) -> Result<(), RaftStartError> {
         if pinned != self.voters.pinned() {
             let written = pinned
@@ -275,7 +275,7 @@ impl VoterDiscovery {
             let written = self.store.pin(written.collect()).await;
             written.map_err(|error| RaftStartError::Storage(Box::new(error)))?;
         }
-        self.voters.know(pinned, strangers);
+        self.voters.know(pinned, mismatched_directories);
         Ok(())
     }
 
@@ -379,10 +379,10 @@ impl VoterDiscovery {
                 elected.map_err(|error| RaftStartError::Raft(error.to_string()))?;
             }
             self.notify_voters();
-            let (pinned, strangers) = learn(self.voters.directories(), &voters, &responses);
-            if !strangers.is_empty() && *next_log_at <= Instant::now() {
+            let (pinned, mismatched_directories) = learn(self.voters.directories(), &voters, &responses);
+            if !mismatched_directories.is_empty() && *next_log_at <= Instant::now() {
                 *next_log_at = Instant::now() + WARN_INTERVAL;
-                for (voter, found) in &strangers {
+                for (voter, found) in &mismatched_directories {
                     tracing::warn!(
                         "controller {voter} has directory id {found}, but the quorum knows it by {expected}. It \
                          cannot vote until the disk whose meta.properties has {expected} is mounted",
@@ -391,7 +391,7 @@ impl VoterDiscovery {
                 }
             }
             let settled = voters.iter().all(|voter| pinned.contains_key(voter));
-            self.pin(self.unlogged(pinned), strangers).await?;
+            self.pin(self.unlogged(pinned), mismatched_directories).await?;
             return Ok(settled);
         }
         let decision = decide(
@@ -611,7 +611,7 @@ impl VoterDiscovery {
                 self.voters.missed(voter, &address, false);
                 VoterProbeResponse::Rejected(match other {
                     Ok(peer) => format!("node {} responds at {address}", peer.node_id),
-                    Err(refused) => refused.to_string(),
+                    Err(rejected) => rejected.to_string(),
                 })
             }
         }

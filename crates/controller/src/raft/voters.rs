@@ -45,7 +45,7 @@ struct KnownVoters {
     pinned: BTreeMap<BrokerId, DirectoryId>,
     /// The nodes that respond with a voter's node id but a different directory id, with the directory id that they
     /// report.
-    strangers: BTreeMap<BrokerId, DirectoryId>,
+    mismatched_directories: BTreeMap<BrokerId, DirectoryId>,
     places: BTreeMap<BrokerId, VoterAddresses>,
     /// The controllers that responded at the bootstrap servers while this controller's metadata log is empty.
     discovered: BTreeSet<BrokerId>,
@@ -188,11 +188,11 @@ impl VoterRegistry {
     pub(crate) fn know(
         &self,
         pinned: BTreeMap<BrokerId, DirectoryId>,
-        strangers: BTreeMap<BrokerId, DirectoryId>,
+        mismatched_directories: BTreeMap<BrokerId, DirectoryId>,
     ) {
         let mut known = self.known.lock();
         known.pinned = pinned;
-        known.strangers = strangers;
+        known.mismatched_directories = mismatched_directories;
     }
 
     /// Why this controller is no longer in the quorum, if other nodes have reported that.
@@ -291,9 +291,9 @@ impl VoterRegistry {
     /// The directory id of a different node that responds with the node id of `voter`, if there is one. This matters
     /// only for a voter whose Raft id is its node id. If the Raft id is derived from the directory id, a node with any
     /// other disk rejects the messages, so the voter's other addresses are still tried.
-    pub(crate) fn stranger(&self, voter: BrokerId) -> Option<DirectoryId> {
+    pub(crate) fn mismatched_directory(&self, voter: BrokerId) -> Option<DirectoryId> {
         let known = self.known.lock();
-        let found = known.strangers.get(&voter).copied();
+        let found = known.mismatched_directories.get(&voter).copied();
         found.filter(|found| !known.logged.contains_key(&voter) && known.directory_of(voter) != Some(*found))
     }
 
@@ -465,10 +465,10 @@ mod tests {
             voters.check(&peer, &hello, blank)
         };
         assert_eq!(send_hello(&other, false), Ok(()));
-        let refused = send_hello(&formatted_again, false).expect_err("another disk");
+        let rejected = send_hello(&formatted_again, false).expect_err("another disk");
         assert!(
-            refused.to_string().contains(&other.directory_id.to_string()),
-            "{refused}"
+            rejected.to_string().contains(&other.directory_id.to_string()),
+            "{rejected}"
         );
         assert!(matches!(
             send_hello(&other, true),
@@ -503,13 +503,13 @@ mod tests {
         };
         assert_eq!(send_hello(Some(raft_id)), Ok(()));
         for other in [None, Some(101)] {
-            let refused = send_hello(other).expect_err("it is meant for the voter of another disk");
-            assert!(matches!(refused, HandshakeError::OtherMember { .. }), "{refused}");
+            let rejected = send_hello(other).expect_err("it is meant for the voter of another disk");
+            assert!(matches!(rejected, HandshakeError::OtherMember { .. }), "{rejected}");
         }
 
         voters.know(BTreeMap::new(), BTreeMap::from([(new.node_id, new.directory_id)]));
         assert_eq!(
-            voters.stranger(new.node_id),
+            voters.mismatched_directory(new.node_id),
             None,
             "its messages name the directory"
         );

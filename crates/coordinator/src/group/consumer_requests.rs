@@ -48,7 +48,7 @@ impl GroupRequestHandler<'_> {
         if let Some(rejection) = consumer::validation_error(caller.api_version, body, &self.shard.config) {
             return Err(rejection);
         }
-        let beat = HeartbeatContext {
+        let heartbeat_request = HeartbeatContext {
             caller,
             body,
             fresh_member_id,
@@ -57,19 +57,19 @@ impl GroupRequestHandler<'_> {
         match GroupEpoch(body.member_epoch) {
             GroupEpoch::JOINING => {
                 let (entry, mut fx) = self.group_or_new(id.as_str());
-                join(entry, &id, &beat, &mut fx)
+                join(entry, &id, &heartbeat_request, &mut fx)
             }
             GroupEpoch::LEAVING | GroupEpoch::STATIC_LEAVING => {
                 let (entry, mut fx) = self.group(id.as_str()).ok_or_else(|| not_found(id.as_str()))?;
-                leave(entry, &id, &beat, &mut fx)
+                leave(entry, &id, &heartbeat_request, &mut fx)
             }
             _ => {
                 let (entry, mut fx) = self.group(id.as_str()).ok_or_else(|| not_found(id.as_str()))?;
                 let Group::Consumer(group) = &mut entry.group else {
                     return Err(not_a_consumer_group(id.as_str()));
                 };
-                let fresh = consumer::fresh(&id, Some(group), &beat, &fx)?;
-                group.heartbeat(&beat, fresh, &mut fx)
+                let fresh = consumer::fresh(&id, Some(group), &heartbeat_request, &fx)?;
+                group.heartbeat(&heartbeat_request, fresh, &mut fx)
             }
         }
     }
@@ -77,14 +77,14 @@ impl GroupRequestHandler<'_> {
     pub(super) fn describe_consumer(&mut self, group_id: &messages::GroupId) {
         let shard = &*self.shard;
         let entry = shard.groups.get(group_id.as_str());
-        let refused =
+        let rejected =
             |ConsumerGroupError { error, why }| replies::describe_consumer_error(group_id, error, Some(why));
         let reply = match entry.map(|entry| &entry.group) {
             Some(Group::Consumer(group)) => {
                 GroupReply::DescribeConsumer(group.describe(group_id, &shard.config, &shard.topics.view))
             }
-            Some(Group::Classic(_)) => refused(not_a_consumer_group(group_id.as_str())),
-            None => refused(not_found(group_id.as_str())),
+            Some(Group::Classic(_)) => rejected(not_a_consumer_group(group_id.as_str())),
+            None => rejected(not_found(group_id.as_str())),
         };
         self.respond_after_commit(reply);
     }
@@ -94,35 +94,35 @@ impl GroupRequestHandler<'_> {
 fn join(
     entry: &mut GroupWithOffsets,
     id: &GroupId,
-    beat: &HeartbeatContext<'_>,
+    heartbeat_request: &HeartbeatContext<'_>,
     fx: &mut GroupEventContext<'_>,
 ) -> Result<ConsumerGroupHeartbeatResponse, ConsumerGroupError> {
     let fresh = match &entry.group {
-        Group::Consumer(group) => consumer::fresh(id, Some(group), beat, fx)?,
+        Group::Consumer(group) => consumer::fresh(id, Some(group), heartbeat_request, fx)?,
         Group::Classic(group) => {
             consumer::check_room(group.members(), fx.config)?;
-            consumer::fresh(id, None, beat, fx)?
+            consumer::fresh(id, None, heartbeat_request, fx)?
         }
     };
-    entry.upgrade(id, fx)?.heartbeat(beat, fresh, fx)
+    entry.upgrade(id, fx)?.heartbeat(heartbeat_request, fresh, fx)
 }
 
 /// Handles a member that leaves permanently or temporarily.
 fn leave(
     entry: &mut GroupWithOffsets,
     id: &GroupId,
-    beat: &HeartbeatContext<'_>,
+    heartbeat_request: &HeartbeatContext<'_>,
     fx: &mut GroupEventContext<'_>,
 ) -> Result<ConsumerGroupHeartbeatResponse, ConsumerGroupError> {
     let Group::Consumer(group) = &mut entry.group else {
         return Err(not_a_consumer_group(id.as_str()));
     };
-    match group.leaving(beat)? {
+    match group.leaving(heartbeat_request)? {
         LeaveKind::Temporary(member) => group.leave_temporarily(&member, fx),
         LeaveKind::Permanent(member) => entry.remove_members(&[member], fx),
     }
-    let member_id: StrBytes = beat.body.member_id.clone();
+    let member_id: StrBytes = heartbeat_request.body.member_id.clone();
     Ok(ConsumerGroupHeartbeatResponse::default()
         .with_member_id(Some(member_id))
-        .with_member_epoch(beat.body.member_epoch))
+        .with_member_epoch(heartbeat_request.body.member_epoch))
 }

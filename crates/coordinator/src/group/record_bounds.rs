@@ -54,14 +54,14 @@ pub(super) fn validation_error(
 /// Returns the size that the group's metadata record would have with only this joining member and no assignment, in
 /// bytes.
 fn record_size_with_only_member(body: &JoinGroupRequest, caller: &RequestingClientInfo) -> usize {
-    let says = body.protocols.iter().map(|it| it.name.len() + it.metadata.len());
+    let protocol_sizes = body.protocols.iter().map(|it| it.name.len() + it.metadata.len());
     let instance_id = body.group_instance_id.as_deref().unwrap_or_default();
     // The member id occurs twice, because the member is also the leader.
     let longest_fresh_id = caller.client_id.len().max(instance_id.len()) + MemberId::SUFFIX;
     FRAMING
         + body.group_id.len()
         + body.protocol_type.len()
-        + says.max().unwrap_or(0)
+        + protocol_sizes.max().unwrap_or(0)
         + 2 * body.member_id.len().max(longest_fresh_id)
         + instance_id.len()
         + caller.client_id.len()

@@ -132,8 +132,8 @@ fn batch(builder: BatchBuilder, records: &[CoordinatorRecord]) -> Bytes {
 }
 
 /// Maps an append error to the error code for the client, as Kafka does.
-pub(super) fn code_of(refused: PartitionAppendError) -> ErrorCode {
-    match refused.code() {
+pub(super) fn code_of(rejected: PartitionAppendError) -> ErrorCode {
+    match rejected.code() {
         // The transaction ended while it was being verified, for example by timing out. Clients treat INVALID_TXN_STATE
         // as fatal, but abort and continue after TRANSACTION_ABORTABLE.
         ErrorCode::InvalidTxnState => ErrorCode::TransactionAbortable,

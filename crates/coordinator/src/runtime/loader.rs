@@ -127,7 +127,7 @@ pub(super) async fn load<S: CoordinatorShard>(
                 tokio::task::yield_now().await;
                 continue;
             }
-            Err(refused) => return Err(refused.into()),
+            Err(rejected) => return Err(rejected.into()),
         };
         tries = FailedReadCount::default();
         let partition = Arc::clone(partition);
@@ -177,7 +177,7 @@ async fn offset_after_corruption(partition: &Partition, from: Offset) -> Result<
     match partition.offset_after_corruption(from).await {
         Ok(next) => Ok(next),
         Err(PartitionReadError::Role(_)) => Err(LoadError::Lost),
-        Err(refused) => Err(refused.into()),
+        Err(rejected) => Err(rejected.into()),
     }
 }
 

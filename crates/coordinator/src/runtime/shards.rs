@@ -150,11 +150,11 @@ impl<S: CoordinatorShard> ShardRegistry<S> {
         look: impl Fn(&S) -> T + Clone + Send + 'static,
     ) -> Vec<T> {
         let shards: Vec<ShardHandle<S>> = self.running.read().values().cloned().collect();
-        let looked = shards
+        let inspections = shards
             .iter()
             .filter(|shard| shard.serving.load(Ordering::Acquire))
             .map(|shard| inspect_shard(shard, look.clone()));
-        let seen = futures::future::join_all(looked).await;
+        let seen = futures::future::join_all(inspections).await;
         seen.into_iter().flatten().collect()
     }
 

@@ -291,11 +291,11 @@ impl<'a, S: CoordinatorShard> ActiveShardEventLoop<'a, S> {
             }
             self.expire_waiting();
             let decided = self.decide(&mut jobs);
-            if let Err(refused) = self.write(&decided.outcome).await {
+            if let Err(rejected) = self.write(&decided.outcome).await {
                 for job in jobs {
-                    self.task.reject_job(job, journal::code_of(refused));
+                    self.task.reject_job(job, journal::code_of(rejected));
                 }
-                return self.failed(refused);
+                return self.failed(rejected);
             }
             if decided.topics_forgotten {
                 self.task.deleted_topics.clear();
@@ -348,8 +348,8 @@ impl<'a, S: CoordinatorShard> ActiveShardEventLoop<'a, S> {
                     self.task.deleted_topics.extend(topics);
                 }
                 (ShardJob::EndTransaction { .. }, _) => unreachable!("transactional jobs end the round"),
-                (ShardJob::Request { request, reply }, Err(refused)) if S::may_write(&request) => {
-                    reject::<S>(reply, journal::code_of(refused));
+                (ShardJob::Request { request, reply }, Err(rejected)) if S::may_write(&request) => {
+                    reject::<S>(reply, journal::code_of(rejected));
                 }
                 (ShardJob::Request { request, reply }, _) => {
                     let token = self.token_for(reply);
@@ -472,12 +472,12 @@ impl<'a, S: CoordinatorShard> ActiveShardEventLoop<'a, S> {
             .map_or(far, |due| due.min(far))
     }
 
-    fn failed(mut self, refused: PartitionAppendError) -> ShardStopReason {
-        let why = journal::code_of(refused);
+    fn failed(mut self, rejected: PartitionAppendError) -> ShardStopReason {
+        let why = journal::code_of(rejected);
         for (_, requester) in self.requested.drain() {
             reject::<S>(requester, why);
         }
-        ShardStopReason::Failed(refused)
+        ShardStopReason::Failed(rejected)
     }
 }
 

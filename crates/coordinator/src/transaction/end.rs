@@ -97,14 +97,14 @@ fn end_raising_epoch(
     match (known.status, request.end) {
         (TransactionStatus::Ongoing, _) | (_, TransactionOutcome::Abort) => {
             let mut prepared = known.prepared(request.end, TransactionVersion::V2, now.wall_ms);
-            let goes_on_as = next_instance(known.producer, request.fresh_producer_id)?;
+            let next_producer = next_instance(known.producer, request.fresh_producer_id)?;
             // The markers fence the old epoch, even if the client continues with a new producer id.
             prepared.producer = known.producer.next();
-            prepared.next_producer_id = (goes_on_as.id != known.producer.id).then_some(goes_on_as.id);
+            prepared.next_producer_id = (next_producer.id != known.producer.id).then_some(next_producer.id);
             prepared.previous_producer_id = Some(known.producer.id);
             Ok(RespondOrWriteTransactionState::Write(
                 prepared,
-                Ok(TransactionReply::Producer(goes_on_as)),
+                Ok(TransactionReply::Producer(next_producer)),
             ))
         }
         // No partition was added, so nothing was written. A successful commit would refer to a different transaction.

@@ -120,8 +120,8 @@ impl TransactionShard {
         request: TransactionRequest,
         outcome: &mut TransactionCoordinatorResult,
     ) -> (TransactionReplyResult, ResponseSendCondition) {
-        if let Some(refused) = self.validation_error(&request) {
-            return (Err(refused), ResponseSendCondition::Now);
+        if let Some(rejected) = self.validation_error(&request) {
+            return (Err(rejected), ResponseSendCondition::Now);
         }
         let (id, step) = match request {
             TransactionRequest::Initialize(request) => {
@@ -155,9 +155,9 @@ impl TransactionShard {
         };
         match step {
             // The client retries, so it does not matter whether the pending records are committed.
-            Err(refused) if refused.is_retriable() => (Err(refused), ResponseSendCondition::Now),
+            Err(rejected) if rejected.is_retriable() => (Err(rejected), ResponseSendCondition::Now),
             // Clients treat other errors as final, so they must not depend on state that a failover could undo.
-            Err(refused) => (Err(refused), ResponseSendCondition::Committed),
+            Err(rejected) => (Err(rejected), ResponseSendCondition::Committed),
             Ok(RespondOrWriteTransactionState::Response(reply)) => (Ok(reply), ResponseSendCondition::Committed),
             Ok(RespondOrWriteTransactionState::Write(transaction, reply)) => {
                 self.write(now, &id, transaction, outcome);

@@ -393,8 +393,8 @@ mod tests {
         use crate::ConfigResource::Topic;
         let name: TopicName = "t".parse().expect("valid");
         let old = image(&[(Topic(name.clone()), "cleanup.policy", "")]);
-        let refused = TopicSettings::check(&old, &name, &node(&[])).expect_err("an old broker would delete");
-        assert!(refused.to_string().contains("metadata.version 2"), "{refused}");
+        let rejected = TopicSettings::check(&old, &name, &node(&[])).expect_err("an old broker would delete");
+        assert!(rejected.to_string().contains("metadata.version 2"), "{rejected}");
         let finalized = records::record(protocol::grpc::v1::metadata_record::Record::Feature(
             protocol::grpc::v1::FeatureRecord {
                 name: METADATA_VERSION.to_owned(),
@@ -433,7 +433,7 @@ mod tests {
             ),
             Ok(())
         );
-        let refused = Err(String::from(
+        let rejected = Err(String::from(
             "conflict topic config setting min.compaction.lag.ms (6) > max.compaction.lag.ms (5)",
         ));
         assert_eq!(
@@ -441,13 +441,13 @@ mod tests {
                 &[("min.compaction.lag.ms", "6"), ("max.compaction.lag.ms", "5")],
                 &[]
             ),
-            refused
+            rejected
         );
         // The key that the topic does not set comes from the cluster-wide default.
         let of_cluster = [("log.cleaner.max.compaction.lag.ms", "5")];
-        assert_eq!(check(&[("min.compaction.lag.ms", "6")], &of_cluster), refused);
+        assert_eq!(check(&[("min.compaction.lag.ms", "6")], &of_cluster), rejected);
         let both = [("log.cleaner.min.compaction.lag.ms", "6"), of_cluster[0]];
-        assert_eq!(check(&[("max.compaction.lag.ms", "5")], &both), refused);
+        assert_eq!(check(&[("max.compaction.lag.ms", "5")], &both), rejected);
         assert_eq!(check(&[], &both), Ok(()));
     }
 }

@@ -130,12 +130,12 @@ impl FormatQuorumArgs {
         let first_credentials = self.first_users.credentials()?;
         let requested = self.cluster_id.map(ClusterId::new).transpose()?;
         let mut found = Vec::with_capacity(self.seats.len());
-        for seat in &self.seats {
-            let state = directory_state(&seat.dir)?;
+        for controller_dir in &self.seats {
+            let state = directory_state(&controller_dir.dir)?;
             if let DirectoryState::Formatted { identity, .. } = &state {
-                identity.verify(&seat.dir, requested.as_ref(), seat.node_id)?;
+                identity.verify(&controller_dir.dir, requested.as_ref(), controller_dir.node_id)?;
                 if first_credentials.is_some() {
-                    first_users::warn_not_added(&seat.dir);
+                    first_users::warn_not_added(&controller_dir.dir);
                 }
             }
             found.push(state);
@@ -151,28 +151,28 @@ impl FormatQuorumArgs {
                     Some(id) => id,
                     None => ClusterId::new(DirectoryId::random().to_string())?,
                 };
-                for (seat, _) in blank {
-                    fs::create_dir_all(&seat.dir)
-                        .with_context(|| format!("cannot create {}", seat.dir.display()))?;
+                for (controller_dir, _) in blank {
+                    fs::create_dir_all(&controller_dir.dir)
+                        .with_context(|| format!("cannot create {}", controller_dir.dir.display()))?;
                     // Write the credentials first, so that every formatted directory has them.
                     if let Some(credentials) = &first_credentials {
                         credentials
-                            .store(&seat.dir)
-                            .with_context(|| format!("cannot write to {}", seat.dir.display()))?;
+                            .store(&controller_dir.dir)
+                            .with_context(|| format!("cannot write to {}", controller_dir.dir.display()))?;
                     }
                     meta_properties::format(
-                        &seat.dir,
+                        &controller_dir.dir,
                         Some(&cluster_id),
-                        seat.node_id,
+                        controller_dir.node_id,
                         DirectoryId::random(),
                     )?;
-                    print_line!("formatted {seat} for cluster {cluster_id}");
+                    print_line!("formatted {controller_dir} for cluster {cluster_id}");
                 }
             }
             FormatPlan::Leave => {
-                for (seat, _) in blank {
+                for (controller_dir, _) in blank {
                     eprint_line!(
-                        "ottla: {seat} is empty, but this cluster has run before, so its data was lost. The \
+                        "ottla: {controller_dir} is empty, but this cluster has run before, so its data was lost. The \
                          directory stays unformatted, and its controller will refuse to start"
                     );
                 }
@@ -190,7 +190,7 @@ impl FormatQuorumArgs {
         let mut nodes: BTreeMap<BrokerId, &[String]> = self
             .seats
             .iter()
-            .map(|seat| (seat.node_id, [].as_slice()))
+            .map(|controller_dir| (controller_dir.node_id, [].as_slice()))
             .collect();
         nodes.extend(
             self.members
@@ -304,14 +304,14 @@ mod tests {
     }
 
     #[test]
-    fn a_new_cluster_is_formatted_whole_and_once() {
+    fn a_new_cluster_is_formatted_completely_and_only_once() {
         let root = tempfile::tempdir().expect("temp dir");
         let root = root.path();
         quorum(root).run().expect("blank directories");
         let first = [101, 102, 103].map(|id| identity(root, id).expect("formatted"));
         assert!(root.join("103").join(first_credentials::FILE_NAME).exists());
         assert!(first[0].cluster_id.is_some());
-        assert!(first.iter().all(|seat| seat.cluster_id == first[0].cluster_id));
+        assert!(first.iter().all(|controller_dir| controller_dir.cluster_id == first[0].cluster_id));
         quorum(root).run().expect("formatted directories");
         assert_eq!(
             first,
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn certificates_are_made_once() {
+    fn certificates_are_created_once() {
         let root = tempfile::tempdir().expect("temp dir");
         let dir = root.path().join("certificates");
         let mut quorum = quorum(root.path());
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_birth_that_was_cut_off_is_completed() {
+    fn an_interrupted_format_is_completed() {
         let root = tempfile::tempdir().expect("temp dir");
         let root = root.path();
         quorum(root).run().expect("blank directories");
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_vanished_stays_blank() {
+    fn a_lost_directory_is_not_reformatted() {
         let root = tempfile::tempdir().expect("temp dir");
         let root = root.path();
         quorum(root).run().expect("blank directories");
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_belong_together_is_rejected() {
+    fn mismatched_directories_are_rejected() {
         let root = tempfile::tempdir().expect("temp dir");
         let root = root.path();
         quorum(root).run().expect("blank directories");
@@ -381,9 +381,9 @@ mod tests {
     }
 
     #[test]
-    fn seats_are_read_and_mistakes_rejected() {
-        let seat: ControllerDirectory = "101=/a=b".parse().expect("well formed");
-        assert_eq!((seat.node_id, seat.dir), (BrokerId(101), PathBuf::from("/a=b")));
+    fn controller_directory_arguments_are_parsed_and_validated() {
+        let controller_dir: ControllerDirectory = "101=/a=b".parse().expect("well formed");
+        assert_eq!((controller_dir.node_id, controller_dir.dir), (BrokerId(101), PathBuf::from("/a=b")));
         for bad in ["", "101", "101=", "x=/a", "-1=/a"] {
             assert!(bad.parse::<ControllerDirectory>().is_err(), "{bad}");
         }

@@ -50,7 +50,7 @@ pub(super) fn join(
             let added = controllers
                 .add_voter(request, Instant::now() + ADD_VOTER_TIMEOUT + REQUEST_TIMEOUT)
                 .await;
-            let refused = match added {
+            let rejected = match added {
                 Ok(added) => added.error.filter(|error| error.code != 0),
                 Err(ControllerError::Rejected { code, message }) => Some(protocol::grpc::v1::KafkaError {
                     code: code.code().into(),
@@ -62,15 +62,15 @@ pub(super) fn join(
                     continue;
                 }
             };
-            let Some(refused) = refused else {
+            let Some(rejected) = rejected else {
                 tracing::info!("this controller has joined the quorum");
                 return;
             };
             tracing::warn!(
-                reason = refused.message,
+                reason = rejected.message,
                 "the quorum has not accepted this controller yet as a voter"
             );
-            if refused.code == i32::from(ErrorCode::DuplicateVoter.code()) {
+            if rejected.code == i32::from(ErrorCode::DuplicateVoter.code()) {
                 remove_predecessor(&controllers, own.node_id.get(), &directory_id).await;
             }
             sleep(RETRY_INTERVAL).await;

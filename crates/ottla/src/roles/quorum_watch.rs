@@ -52,14 +52,14 @@ async fn should_log(
     };
     // `None` while there is an active controller.
     let mut next_log_at = None;
-    let mut complained = false;
+    let mut has_warned = false;
     loop {
         if active.borrow_and_update().active.is_none() {
             next_log_at.get_or_insert_with(|| Instant::now() + WARNING_INTERVAL);
         } else {
             next_log_at = None;
-            if complained {
-                complained = false;
+            if has_warned {
+                has_warned = false;
                 tracing::info!("the controller quorum is available");
             }
         }
@@ -67,7 +67,7 @@ async fn should_log(
             () = stop.cancelled() => return,
             changed = active.changed() => if changed.is_err() { return },
             () = sleep_until(next_log_at.unwrap_or_else(Instant::now)), if next_log_at.is_some() => {
-                complained = true;
+                has_warned = true;
                 next_log_at = None;
                 let why = waits.borrow().clone();
                 tracing::warn!(

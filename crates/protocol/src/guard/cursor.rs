@@ -17,11 +17,11 @@ const TAG_COST: usize = 4;
 /// Checks that `body` starts with a valid request, and returns its size. `api` must have a schema for `version`.
 pub(super) fn check(api: &RequestSchema, version: i16, body: &[u8]) -> Result<usize, RequestValidationError> {
     let mut walker = RequestCursor::new(body);
-    let dialect = ApiVersionAndFlexibleFlag {
+    let encoding = ApiVersionAndFlexibleFlag {
         version,
         flexible: version >= api.flexible,
     };
-    walker.fields(api.fields, dialect)?;
+    walker.fields(api.fields, encoding)?;
     Ok(walker.at())
 }
 
@@ -162,15 +162,15 @@ impl<'a> RequestCursor<'a> {
     fn fields(
         &mut self,
         fields: &[SchemaField],
-        dialect: ApiVersionAndFlexibleFlag,
+        encoding: ApiVersionAndFlexibleFlag,
     ) -> Result<(), RequestValidationError> {
         for field in fields {
-            if field.tag.is_none() && (field.from..=field.to).contains(&dialect.version) {
-                self.kind(&field.kind, dialect)?;
+            if field.tag.is_none() && (field.from..=field.to).contains(&encoding.version) {
+                self.kind(&field.kind, encoding)?;
             }
         }
-        if dialect.flexible {
-            self.tags(fields, dialect)?;
+        if encoding.flexible {
+            self.tags(fields, encoding)?;
         }
         Ok(())
     }
@@ -178,7 +178,7 @@ impl<'a> RequestCursor<'a> {
     fn kind(
         &mut self,
         kind: &FieldType,
-        dialect: ApiVersionAndFlexibleFlag,
+        encoding: ApiVersionAndFlexibleFlag,
     ) -> Result<(), RequestValidationError> {
         let at = self.at;
         match *kind {
@@ -186,7 +186,7 @@ impl<'a> RequestCursor<'a> {
                 self.take(size)?;
             }
             FieldType::Str(nullable) => {
-                let bytes = if dialect.flexible {
+                let bytes = if encoding.flexible {
                     self.compact_bytes()?
                 } else {
                     self.short_bytes()?
@@ -202,7 +202,7 @@ impl<'a> RequestCursor<'a> {
                 }
             }
             FieldType::Bytes(nullable) => {
-                let bytes = if dialect.flexible {
+                let bytes = if encoding.flexible {
                     self.compact_bytes()?
                 } else {
                     let length = i32::from_be_bytes(self.array()?);
@@ -212,7 +212,7 @@ impl<'a> RequestCursor<'a> {
                     reject_null(nullable, at)?;
                 }
             }
-            FieldType::Array(nullable, element) => match (self.count(dialect.flexible)?, element) {
+            FieldType::Array(nullable, element) => match (self.count(encoding.flexible)?, element) {
                 (None, _) => reject_null(nullable, at)?,
                 (Some(count), FieldType::Fixed(size)) => {
                     self.take(count.saturating_mul(*size))?;
@@ -220,14 +220,14 @@ impl<'a> RequestCursor<'a> {
                 (Some(count), _) => {
                     self.spend(count)?;
                     for _ in 0..count {
-                        self.kind(element, dialect)?;
+                        self.kind(element, encoding)?;
                     }
                 }
             },
-            FieldType::Struct(fields) => self.fields(fields, dialect)?,
+            FieldType::Struct(fields) => self.fields(fields, encoding)?,
             FieldType::OptionalStruct(fields) => {
                 if self.array()? == [1] {
-                    self.fields(fields, dialect)?;
+                    self.fields(fields, encoding)?;
                 }
             }
         }
@@ -239,7 +239,7 @@ impl<'a> RequestCursor<'a> {
     fn tags(
         &mut self,
         fields: &[SchemaField],
-        dialect: ApiVersionAndFlexibleFlag,
+        encoding: ApiVersionAndFlexibleFlag,
     ) -> Result<(), RequestValidationError> {
         for _ in 0..self.unsigned_varint()? {
             let tag_at = self.at;
@@ -250,11 +250,11 @@ impl<'a> RequestCursor<'a> {
                 self.take(size)?;
                 continue;
             };
-            if !(field.from..=field.to).contains(&dialect.version) {
+            if !(field.from..=field.to).contains(&encoding.version) {
                 return Err(RequestValidationError::Tag { at: tag_at, tag });
             }
             let at = self.at;
-            self.kind(&field.kind, dialect)?;
+            self.kind(&field.kind, encoding)?;
             let taken = self.at - at;
             if taken != size {
                 return Err(RequestValidationError::TagSize { at, tag, size, taken });

@@ -185,9 +185,9 @@ fn rules_for<'a>(
     client: AclSubject<'_>,
 ) -> impl Iterator<Item = (&'a Principal, &'a AclEntry)> {
     let own = rules.get_key_value(client.principal.as_str());
-    let everybodys = rules.get_key_value(Principal::EVERYBODY);
+    let wildcard_rules = rules.get_key_value(Principal::WILDCARD);
     own.into_iter()
-        .chain(everybodys)
+        .chain(wildcard_rules)
         .flat_map(|(principal, rules)| rules.iter().map(move |rule| (principal, rule)))
         .filter(move |(_, rule)| rule.is_for(client.address))
 }

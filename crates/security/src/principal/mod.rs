@@ -24,7 +24,7 @@ impl Principal {
     /// The principal of unauthenticated clients.
     pub const ANONYMOUS: &'static str = "User:ANONYMOUS";
     /// The ACL wildcard. It matches every principal, including `User:ANONYMOUS`.
-    pub const EVERYBODY: &'static str = "User:*";
+    pub const WILDCARD: &'static str = "User:*";
 
     /// Returns the principal `User:<name>`.
     pub fn user(name: &str) -> Self {
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn principals_are_a_kind_and_a_name() {
+    fn a_principal_has_a_type_and_a_name() {
         let alice = Principal::parse("User:alice").expect("well formed");
         assert_eq!((alice.name(), &alice), ("alice", &Principal::user("alice")));
         let dn = Principal::parse("User:CN=a:b,O=c").expect("a name may have colons");

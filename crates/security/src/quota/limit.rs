@@ -15,7 +15,7 @@ pub struct QuotaScope {
 #[derive(Clone, Debug, PartialEq)]
 pub struct EffectiveQuota {
     /// The clients that share this quota.
-    pub sharers: QuotaScope,
+    pub scope: QuotaScope,
     /// The allowed amount per second.
     pub rate: f64,
 }
@@ -55,7 +55,7 @@ pub fn limit(quotas: &QuotaSet, key: QuotaKey, user: &str, client_id: &str) -> O
         };
         let rate = *quotas.get(&entity)?.get(&key)?;
         Some(EffectiveQuota {
-            sharers: QuotaScope {
+            scope: QuotaScope {
                 user: by_user.map(|_| user.to_owned()),
                 client_id: by_client.map(|_| client_id.to_owned()),
             },
@@ -102,9 +102,9 @@ mod tests {
         }
     }
 
-    /// The order of Kafka's documentation. Each place is taken away once it was found.
+    /// The precedence in Kafka's documentation. Each quota is removed after it is found, to reveal the next.
     #[test]
-    fn the_most_exact_quota_holds() {
+    fn the_most_specific_quota_applies() {
         let places = [
             (Some("alice"), Some("app")),
             (Some("alice"), Some("")),
@@ -122,15 +122,15 @@ mod tests {
         for ((user, client), rate) in places.into_iter().zip(1..) {
             let found = limit(&quotas, KEY, "alice", "app").expect("one is left");
             assert_eq!(found.rate as i32, rate);
-            let sharers = (found.sharers.user.as_deref(), found.sharers.client_id.as_deref());
-            assert_eq!(sharers, (user.map(|_| "alice"), client.map(|_| "app")));
+            let scope = (found.scope.user.as_deref(), found.scope.client_id.as_deref());
+            assert_eq!(scope, (user.map(|_| "alice"), client.map(|_| "app")));
             quotas.remove(&entity(user, client));
         }
         assert_eq!(limit(&quotas, KEY, "alice", "app"), None);
     }
 
     #[test]
-    fn others_quotas_and_other_keys_do_not_count() {
+    fn quotas_of_other_clients_and_keys_do_not_apply() {
         let quotas: QuotaSet = [
             (entity(Some("bob"), None), OrdMap::unit(KEY, 1.0)),
             (

@@ -55,7 +55,7 @@ impl QuotaUsage {
     /// Records usage and returns the throttle time.
     pub fn charge(&mut self, key: QuotaKey, limit: &EffectiveQuota, amount: f64, now: Instant) -> Duration {
         self.evict_idle(now);
-        let windows = self.rates.entry((key, limit.sharers.clone())).or_default();
+        let windows = self.rates.entry((key, limit.scope.clone())).or_default();
         windows.note(amount, now);
         let wait = windows.wait(limit.rate, now);
         match key {
@@ -74,7 +74,7 @@ impl QuotaUsage {
         now: Instant,
     ) -> ThrottleDecision {
         self.evict_idle(now);
-        let windows = self.rates.entry((key, limit.sharers.clone())).or_default();
+        let windows = self.rates.entry((key, limit.scope.clone())).or_default();
         let first = windows.used(now) <= 0.0;
         windows.note(amount, now);
         let wait = windows.wait(limit.rate, now);
@@ -88,7 +88,7 @@ impl QuotaUsage {
 
     /// The amount, such as bytes, that a client may still use at once without exceeding its quota.
     pub fn left(&mut self, key: QuotaKey, limit: &EffectiveQuota, now: Instant) -> f64 {
-        let windows = self.rates.get_mut(&(key, limit.sharers.clone()));
+        let windows = self.rates.get_mut(&(key, limit.scope.clone()));
         let used = windows.map_or(0.0, |windows| windows.used(now));
         (limit.rate * MAX_BURST.as_secs_f64() - used).max(0.0)
     }
@@ -97,7 +97,7 @@ impl QuotaUsage {
     pub fn changes(&mut self, limit: &EffectiveQuota, now: Instant) -> &mut MutationTokenBucket {
         self.evict_idle(now);
         self.changes
-            .entry(limit.sharers.clone())
+            .entry(limit.scope.clone())
             .or_insert_with(|| MutationTokenBucket::new(limit.rate, now))
     }
 
@@ -117,7 +117,7 @@ mod tests {
 
     fn limit(user: usize, rate: f64) -> EffectiveQuota {
         EffectiveQuota {
-            sharers: QuotaScope {
+            scope: QuotaScope {
                 user: Some(user.to_string()),
                 client_id: None,
             },
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn each_sharer_and_key_has_its_own_account() {
+    fn usage_is_tracked_per_scope_and_key() {
         let (now, mut usage) = (Instant::now(), QuotaUsage::default());
         let (alice, bob) = (limit(1, 10.0), limit(2, 10.0));
         assert_eq!(
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_held_back_until_there_is_room() {
+    fn responses_are_withheld_until_the_quota_allows_them() {
         let (now, mut usage) = (Instant::now(), QuotaUsage::default());
         let alice = limit(1, 10.0);
         let mut fetch = |amount, after: u64| {
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn idle_accounts_are_forgotten() {
+    fn idle_usage_entries_are_evicted() {
         let (began, mut usage) = (Instant::now(), QuotaUsage::default());
         for client in 0..100 * MIN_ENTRIES_TO_EVICT {
             let now = began + Duration::from_millis(100 * client as u64);

@@ -112,11 +112,11 @@ impl SaslExchange {
         match self {
             Self::Initial(SaslMechanism::Plain) => {
                 let PlainMessage { user, password } = PlainMessage::read(message)?;
-                let question = CredentialLookupRequest::Password {
+                let lookup = CredentialLookupRequest::Password {
                     user: user.clone(),
                     password,
                 };
-                Ok(ExchangeStep::LookUp(Self::CheckingPassword(user), question))
+                Ok(ExchangeStep::LookUp(Self::CheckingPassword(user), lookup))
             }
             Self::Initial(SaslMechanism::Scram(mechanism)) => {
                 let server = ScramServer::begin(mechanism, message)?;

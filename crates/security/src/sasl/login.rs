@@ -236,7 +236,7 @@ impl LoginStateMachine {
     ) -> Result<LoginAction, LoginFailureReason> {
         let (exchange, step) = match turn {
             ExchangeStep::SendChallenge(exchange, message) => (exchange, LoginAction::SendChallenge(message)),
-            ExchangeStep::LookUp(exchange, question) => (exchange, LoginAction::LookUp(question)),
+            ExchangeStep::LookUp(exchange, lookup) => (exchange, LoginAction::LookUp(lookup)),
             ExchangeStep::Authenticated(proved) => return self.log_in(mechanism, proved, now),
         };
         self.state = LoginState::Exchange {

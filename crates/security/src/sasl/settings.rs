@@ -98,7 +98,7 @@ impl SaslSettings {
     /// Checks a PLAIN login against the users in the listener's JAAS configuration or, if it has none, against the
     /// SCRAM credentials in the cluster's metadata.
     pub fn check_password(&self, cluster: &ScramCredentials, user: &str, password: &Secret) -> PasswordCheckResult {
-        let right = match &self.plain_users {
+        let is_correct = match &self.plain_users {
             Some(users) => users.get(user).is_some_and(|expected| {
                 let (expected, given) = (expected.expose().as_bytes(), password.expose().as_bytes());
                 expected.ct_eq(given).into()
@@ -114,7 +114,7 @@ impl SaslSettings {
                 None => scram::is_password(cluster, user, password.expose()),
             },
         };
-        if right {
+        if is_correct {
             PasswordCheckResult::Correct
         } else {
             PasswordCheckResult::Wrong

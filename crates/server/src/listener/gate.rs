@@ -233,8 +233,8 @@ impl ConnectionLimiter {
         if open.total >= self.room() {
             return Err(ConnectionRejection::Descriptors { open: open.total });
         }
-        let from_there = open.by_address.get(&address).copied().unwrap_or(0);
-        if from_there >= limit.per_address {
+        let from_address = open.by_address.get(&address).copied().unwrap_or(0);
+        if from_address >= limit.per_address {
             return Err(ConnectionRejection::PerAddress(limit.per_address));
         }
         if let Some(rate) = rate
@@ -244,7 +244,7 @@ impl ConnectionLimiter {
         }
         here.total += 1;
         open.total += 1;
-        open.by_address.insert(address, from_there + 1);
+        open.by_address.insert(address, from_address + 1);
         Ok(ConnectionPermit {
             address,
             open: Arc::clone(&self.open),
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn places_are_counted_and_given_back() {
+    fn connection_slots_are_counted_and_released() {
         let gate = ConnectionLimiter::new(ConnectionLimits {
             total: 3,
             per_address: 2,
@@ -328,13 +328,13 @@ mod tests {
     }
 
     #[test]
-    fn limits_that_can_be_set_at_runtime_name_the_way_back() {
-        for refused in [
+    fn dynamic_limit_rejections_include_recovery_advice() {
+        for rejected in [
             ConnectionRejection::Total(1),
             ConnectionRejection::PerAddress(1),
             ConnectionRejection::RateExceeded(1.0),
         ] {
-            let text = refused.to_string();
+            let text = rejected.to_string();
             assert!(
                 text.contains("ottla.dynamic.connection.limits.enable=false"),
                 "{text}"
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn logs_keep_their_descriptors() {
+    fn file_descriptors_are_reserved_for_logs() {
         let mut image = ClusterImage::default();
         let held = (0..400).map(|index| TopicPartition::new(TopicId::ZERO, PartitionIndex(index)));
         image.partitions_by_broker.insert(BrokerId(1), held.collect());
@@ -359,12 +359,12 @@ mod tests {
         assert_eq!(gate(10_000).room(), 10_000 - 128 - 800);
         let narrow = gate(16);
         let _places = [(); 2].map(|()| narrow.admit([10, 0, 0, 1].into()).unwrap());
-        let refused = narrow.admit([10, 0, 0, 2].into()).unwrap_err();
-        assert_eq!(refused, ConnectionRejection::Descriptors { open: 2 });
+        let rejected = narrow.admit([10, 0, 0, 2].into()).unwrap_err();
+        assert_eq!(rejected, ConnectionRejection::Descriptors { open: 2 });
     }
 
     #[tokio::test(start_paused = true)]
-    async fn connections_come_as_fast_as_they_may() {
+    async fn the_connection_creation_rate_is_enforced() {
         let settings = [
             ("max.connection.creation.rate", "20"),
             ("listener.name.slow.max.connection.creation.rate", "2"),
@@ -376,7 +376,7 @@ mod tests {
             .following(images, NodeDefaults::of_broker(BrokerId(1), settings.into()));
         let (slow, other) = (gate.of_listener("SLOW"), gate.of_listener("OTHER"));
         let until_paced = |gate: &ConnectionLimiter| (1..1000).find(|_| !gate.pace().is_zero());
-        // Eleven windows of a second count.
+        // The rate is measured over eleven one-second windows.
         assert_eq!(until_paced(&slow), Some(21));
         assert_eq!(until_paced(&other), Some(200 - 21 + 1));
         let address = [10, 0, 0, 1].into();

@@ -126,7 +126,7 @@ pub async fn serve(listener: TcpListener, services: ListenerServices, stop: Canc
         stop: stop.clone(),
         cut: CancellationToken::new(),
         rejections: LogRateLimiter::new(),
-        strangers: LogRateLimiter::new(),
+        connection_log_limiter: LogRateLimiter::new(),
         denials: LogRateLimiter::new(),
     });
     let connections = TaskTracker::new();
@@ -186,7 +186,7 @@ struct ListenerState {
     /// Limits log lines about connections that could not be accepted.
     rejections: LogRateLimiter,
     /// Limits log lines about clients that use the wrong protocol.
-    strangers: LogRateLimiter,
+    connection_log_limiter: LogRateLimiter,
     /// Limits log lines about peers that call inter-node services without being authorized as cluster nodes.
     denials: LogRateLimiter,
 }
@@ -313,15 +313,15 @@ impl ListenerState {
         };
         let nodes = self.services.nodes.as_ref();
         let has_node_certificates = nodes.is_some_and(|nodes| nodes.policy.listener.has_node_certificate());
-        let shaken = timeout(
+        let handshake_result = timeout(
             idle.min(tls::HANDSHAKE),
             tls::accept(tls, has_node_certificates, stream, address),
         )
         .await;
-        let (stream, peer) = match shaken {
+        let (stream, peer) = match handshake_result {
             Ok(Ok(accepted)) => accepted,
             Ok(Err(error)) => {
-                if let Some(turn) = self.strangers.may_log() {
+                if let Some(turn) = self.connection_log_limiter.may_log() {
                     warn!(peer = %address, %error, "a TLS handshake failed{turn}");
                 }
                 return None;
@@ -337,7 +337,7 @@ impl ListenerState {
 
     /// Logs a rate-limited warning about a client that uses the wrong protocol.
     fn should_log(&self, peer: SocketAddr, what: &str) {
-        if let Some(turn) = self.strangers.may_log() {
+        if let Some(turn) = self.connection_log_limiter.may_log() {
             warn!(%peer, "{what}{turn}");
         }
     }

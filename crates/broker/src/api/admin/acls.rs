@@ -35,10 +35,10 @@ pub(super) fn list(
             });
         }
     };
-    let meant = acls.iter().filter(|acl| filter.matches(acl));
+    let matching = acls.iter().filter(|acl| filter.matches(acl));
     Ok(ListAclsResponse {
         error: None,
-        acls: meant.map(|acl| to_admin_acl(&acl)).collect(),
+        acls: matching.map(|acl| to_admin_acl(&acl)).collect(),
     })
 }
 
@@ -216,7 +216,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_left_out_has_its_usual_value_in_an_acl_and_is_no_condition_in_a_filter() {
+    fn omitted_fields_default_in_an_acl_and_match_anything_in_a_filter() {
         let acl = AdminAcl {
             resource_type: "topic".to_owned(),
             resource_name: "orders".to_owned(),

@@ -210,7 +210,7 @@ impl HealthReportInputs<'_> {
         }
         // The sort is stable, so problems of the same level keep the order above.
         problems.sort_by_key(|problem| std::cmp::Reverse(problem.level));
-        let count = |trouble| found.counts.get(&trouble).copied().unwrap_or_default();
+        let count = |problem_kind| found.counts.get(&problem_kind).copied().unwrap_or_default();
         let directories = self
             .disks
             .iter()

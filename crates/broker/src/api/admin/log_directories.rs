@@ -21,11 +21,11 @@ use crate::service::{CallerScopedBrokerService, ForwardingPolicy, RemoveStrayLog
 pub(super) async fn describe_broker(
     service: &CallerScopedBrokerService,
     request: DescribeBrokerRequest,
-    reach: ForwardingPolicy,
+    forwarding: ForwardingPolicy,
 ) -> Result<DescribeBrokerResponse, Status> {
     let id = BrokerId(request.broker_id);
     service.authorize_cluster(Operation::Describe).map_err(denied)?;
-    if !targets_this_broker(service, id, reach)? {
+    if !targets_this_broker(service, id, forwarding)? {
         let mut peer = service.peer(id, QUERY_TIMEOUT).await?;
         let described = peer.describe_broker(request).await;
         return Ok(described.map_err(|status| of_peer(id, &status))?.into_inner());
@@ -86,11 +86,11 @@ fn sizes(directories: &[LogDirectory], named: &[AssignedTopic]) -> Vec<ReplicaSi
 pub(super) async fn remove_stray(
     service: &CallerScopedBrokerService,
     request: RemoveAsideReplicaRequest,
-    reach: ForwardingPolicy,
+    forwarding: ForwardingPolicy,
 ) -> Result<RemoveAsideReplicaResponse, Status> {
     let id = BrokerId(request.broker_id);
     service.authorize_cluster(Operation::Alter).map_err(denied)?;
-    if !targets_this_broker(service, id, reach)? {
+    if !targets_this_broker(service, id, forwarding)? {
         let mut peer = service.peer(id, QUERY_TIMEOUT).await?;
         let removed = peer.remove_aside_replica(request).await;
         return Ok(removed.map_err(|status| of_peer(id, &status))?.into_inner());
@@ -117,10 +117,10 @@ pub(super) async fn remove_stray(
 pub(super) fn targets_this_broker(
     service: &CallerScopedBrokerService,
     id: BrokerId,
-    reach: ForwardingPolicy,
+    forwarding: ForwardingPolicy,
 ) -> Result<bool, Status> {
     let me = service.broker_id();
-    if id != me && reach == ForwardingPolicy::LocalOnly {
+    if id != me && forwarding == ForwardingPolicy::LocalOnly {
         let why = format!(
             "the request was meant for broker {id} but reached broker {me}; check the brokers' advertised addresses"
         );

@@ -139,18 +139,18 @@ fn timeout(requested: Option<u32>) -> (u32, Instant) {
 
 /// Maps a failed controller call to a gRPC status.
 fn status(error: &ControllerError) -> Status {
-    let sentence = error.to_string();
+    let text = error.to_string();
     match error {
-        ControllerError::Unreachable(_) => Status::unavailable(sentence),
+        ControllerError::Unreachable(_) => Status::unavailable(text),
         ControllerError::OutcomeUnknown(_) | ControllerError::NotYetVisible => {
-            Status::deadline_exceeded(sentence)
+            Status::deadline_exceeded(text)
         }
         ControllerError::Rejected {
             code: code @ ErrorCode::ClusterAuthorizationFailed,
             ..
         } => denied(*code),
-        ControllerError::Rejected { code, .. } => Status::failed_precondition(format!("{code}: {sentence}")),
-        ControllerError::Malformed(_) => Status::internal(sentence),
+        ControllerError::Rejected { code, .. } => Status::failed_precondition(format!("{code}: {text}")),
+        ControllerError::Malformed(_) => Status::internal(text),
     }
 }
 

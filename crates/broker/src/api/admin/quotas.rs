@@ -24,8 +24,8 @@ pub(super) fn list(
         others: QuotaFilterStrictness::May,
     };
     let quotas = service.client_quotas().map_err(|error| status(&error))?;
-    let meant = quotas.into_iter().filter(|(entity, _)| filter.matches(entity));
-    let quotas = meant.map(|(entity, values)| AdminQuotas {
+    let matching = quotas.into_iter().filter(|(entity, _)| filter.matches(entity));
+    let quotas = matching.map(|(entity, values)| AdminQuotas {
         entity: Some(entity_to_wire(&entity)),
         values: values
             .into_iter()

@@ -83,8 +83,8 @@ impl CredentialVerifier {
         sleep(self.failures.note(address, delay, Instant::now())).await;
     }
 
-    pub(crate) async fn resolve_lookup(&self, question: CredentialLookupRequest) -> CredentialLookupResult {
-        match question {
+    pub(crate) async fn resolve_lookup(&self, lookup: CredentialLookupRequest) -> CredentialLookupResult {
+        match lookup {
             CredentialLookupRequest::Credential { user, mechanism } => CredentialLookupResult::Credential {
                 credential: scram::credential_for(&self.images.current().scram_credentials, &user, mechanism),
                 nonce: nonce(),

@@ -124,20 +124,20 @@ pub(super) async fn call(
     let path = path
         .parse()
         .map_err(|_| ConsoleApiError::new(Code::NotFound, "no such method"))?;
-    let refused = |status: Status| ConsoleApiError::of(&status).lacking(&lacking);
+    let rejected = |status: Status| ConsoleApiError::of(&status).lacking(&lacking);
     if method.streams() {
         let responses = client(&console.grpc, STREAMED_BYTES)
             .await?
             .streaming(inner, path, PassthroughCodec)
             .await;
-        let responses = responses.map_err(refused)?.into_inner();
+        let responses = responses.map_err(rejected)?.into_inner();
         return Ok(lines(console.calls.clone(), method, responses));
     }
     let response = client(&console.grpc, RESPONSE_BYTES)
         .await?
         .client_streaming(inner, path, PassthroughCodec)
         .await;
-    let response = response.map_err(refused)?.into_inner();
+    let response = response.map_err(rejected)?.into_inner();
     let json = console.calls.write(&method, response).await?;
     let media_type = HeaderValue::from_static("application/json");
     Ok(([(header::CONTENT_TYPE, media_type)], json).into_response())
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_leaves_a_stream_ends_its_work() {
+    async fn a_client_disconnect_cancels_the_stream() {
         let ended = CancellationToken::new();
         let console = console(ConsoleAccess::Full, endless(ended.clone()));
         let response = console.oneshot(post("/api/ottla.v1.Records/Fetch", "{}")).await;
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn read_access_is_for_what_changes_nothing() {
+    async fn read_access_allows_only_read_only_methods() {
         let unavailable = || async { Status::unavailable("soon").into_http::<Body>() };
         let responses = |access| {
             let console = console(access, Router::new().fallback(unavailable));

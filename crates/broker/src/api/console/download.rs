@@ -96,12 +96,12 @@ async fn find(console: &Console, wanted: &DownloadQuery, request: Request) -> Re
     let messages = stream::iter([Bytes::from(fetch.encode_to_vec())]);
     let inner = tonic::Request::from_parts(metadata(), extensions, messages);
     let path = PathAndQuery::from_static("/ottla.v1.Records/Fetch");
-    let refused = |status: Status| ConsoleApiError::of(&status).lacking(&lacking);
+    let rejected = |status: Status| ConsoleApiError::of(&status).lacking(&lacking);
     let found = client(&console.grpc, MAX_RESPONSE_BYTES)
         .await?
         .streaming(inner, path, PassthroughCodec)
         .await;
-    let mut found = found.map_err(refused)?.into_inner();
+    let mut found = found.map_err(rejected)?.into_inner();
     let missing = |what| {
         let DownloadQuery {
             topic,
@@ -114,7 +114,7 @@ async fn find(console: &Console, wanted: &DownloadQuery, request: Request) -> Re
             format!("{topic}-{partition} has no {what} at offset {offset}"),
         )
     };
-    let message = found.message().await.map_err(refused)?;
+    let message = found.message().await.map_err(rejected)?;
     let message = message.ok_or_else(|| missing("record"))?;
     let response = FetchResponse::decode(message);
     let response = response.map_err(|error| ConsoleApiError::new(Code::Internal, error.to_string()))?;

@@ -53,11 +53,11 @@ impl ConsoleApiError {
     }
 
     /// Adds the missing permission to a `PERMISSION_DENIED` message.
-    pub(super) fn lacking(mut self, right: &MissingPermission) -> Self {
+    pub(super) fn lacking(mut self, permission: &MissingPermission) -> Self {
         if self.code == Code::PermissionDenied
-            && let Some(right) = right.description()
+            && let Some(permission) = permission.description()
         {
-            self.message = format!("{}; the required permission is {right}", self.message);
+            self.message = format!("{}; the required permission is {permission}", self.message);
         }
         self
     }

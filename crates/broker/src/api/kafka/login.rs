@@ -145,16 +145,16 @@ impl SaslAuthenticator {
     {
         let timeout = TIMEOUT.min(self.idle);
         let run_exchange = self.run_exchange(first, frames, versions);
-        let talked = timeout_at(Instant::now() + timeout, run_exchange).await;
-        let talked = talked.unwrap_or(Err(SaslLoginError::TimedOut(timeout)));
-        let outcome = match &talked {
+        let exchange_result = timeout_at(Instant::now() + timeout, run_exchange).await;
+        let exchange_result = exchange_result.unwrap_or(Err(SaslLoginError::TimedOut(timeout)));
+        let outcome = match &exchange_result {
             Ok(_) => "succeeded",
             Err(SaslLoginError::Disconnected | SaslLoginError::ConnectionFailed(_)) => "abandoned",
             Err(_) => "failed",
         };
         metrics::counter!(metric_names::LOGINS, "outcome" => outcome).increment(1);
         frames.expect(FrameSizeLimits::requests(self.request_max_bytes));
-        talked
+        exchange_result
     }
 
     async fn run_exchange<S, V>(
@@ -223,8 +223,8 @@ impl SaslAuthenticator {
     /// Advances the SASL state machine, resolving any credential lookups that it requests.
     async fn step(&mut self, message: LoginRequest<'_>) -> Result<LoginAction, LoginFailureReason> {
         let mut step = self.login.on_message(message, std::time::Instant::now())?;
-        while let LoginAction::LookUp(question) = step {
-            let finding = self.verifier.resolve_lookup(question).await;
+        while let LoginAction::LookUp(lookup) = step {
+            let finding = self.verifier.resolve_lookup(lookup).await;
             step = self.login.learn(finding, std::time::Instant::now())?;
         }
         Ok(step)

@@ -45,8 +45,8 @@ impl IdempotentSequence {
 /// The maximum uncompressed size of a multi-record batch if the topic accepts `largest` bytes. It leaves a margin,
 /// because incompressible data grows slightly when compressed.
 pub(super) fn limit(largest: usize, compressed: bool) -> usize {
-    let kept_back = if compressed { largest / 64 + 256 } else { 0 };
-    largest.saturating_sub(kept_back)
+    let compression_margin = if compressed { largest / 64 + 256 } else { 0 };
+    largest.saturating_sub(compression_margin)
 }
 
 /// Builds a batch from the leading `records` that fit in `limit` bytes, always including the first. Returns the batch
@@ -101,9 +101,9 @@ pub(super) async fn compress(
     if codec == Compression::None {
         return Ok(batch);
     }
-    let brief = batch.len() <= MAX_INLINE_BYTES;
+    let is_small = batch.len() <= MAX_INLINE_BYTES;
     let work = move || recompress(&batch, &batch[HEADER_LEN..], codec, usize::MAX);
-    let compressed = if brief {
+    let compressed = if is_small {
         work()
     } else {
         validator.beside(work).await
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn records_keep_nulls_repeated_headers_and_times() {
+    fn records_keep_nulls_duplicate_headers_and_timestamps() {
         let header = |value: Option<&'static [u8]>| RecordHeader {
             key: "h".to_owned(),
             value: value.map(Bytes::from_static),
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_takes_what_fits_and_one_record_at_least() {
+    fn a_batch_respects_the_size_limit_but_holds_at_least_one_record() {
         let records: Vec<PartitionedRecord> = (0..10).map(|at| placed(at, of_bytes(1000), 0)).collect();
         let (batch, count) = build(&records, None, 5000);
         assert_eq!(count, 4);
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_compress_fits_all_the_same() {
+    fn incompressible_records_stay_within_the_size_limit() {
         // Incompressible bytes from a linear congruential generator.
         let mut state = 1_u64;
         let mut noise = |bytes: usize| {

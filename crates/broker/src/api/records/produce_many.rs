@@ -114,9 +114,9 @@ impl RecordsService {
                 }
             };
             tokio::select! {
-                (count, topic, outcome, lent) = written => {
+                (count, topic, outcome, borrowed_producer) = written => {
                     in_flight = None;
-                    producer = lent;
+                    producer = borrowed_producer;
                     summary.take(count, &topic, outcome)?;
                 }
                 (request, bytes, room) = entered => {
@@ -233,7 +233,7 @@ impl ProduceStreamProgress {
         topic: &str,
         outcome: Result<Vec<ProducedRecord>, Status>,
     ) -> Result<(), Status> {
-        let records = outcome.map_err(|refused| self.ends(&refused))?;
+        let records = outcome.map_err(|rejected| self.ends(&rejected))?;
         let of_topic = self.partitions.entry(topic.to_owned()).or_default();
         let mut failure = None;
         for record in records {
@@ -264,7 +264,7 @@ impl ProduceStreamProgress {
     }
 
     /// Builds the final status of a failed produce stream: the error, with details of what was written before it.
-    fn ends(&self, refused: &Status) -> Status {
-        status::and(refused, "ProduceProgress", &self.progress)
+    fn ends(&self, rejected: &Status) -> Status {
+        status::and(rejected, "ProduceProgress", &self.progress)
     }
 }

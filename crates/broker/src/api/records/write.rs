@@ -257,8 +257,8 @@ async fn write_batch(
             }
         };
         may_be_written |= attempted && may_have_been_written(rejection.error);
-        let gives_up = !rejection.error.is_retriable() || (batch_options.acks == Acks::None && attempted);
-        if gives_up || Instant::now() + PAUSE >= batch_options.deadline {
+        let is_final = !rejection.error.is_retriable() || (batch_options.acks == Acks::None && attempted);
+        if is_final || Instant::now() + PAUSE >= batch_options.deadline {
             return Err(if may_be_written {
                 unknown_outcome_error(rejection)
             } else {
@@ -419,7 +419,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_batch_that_may_be_written_is_never_said_not_to_be() {
+    fn a_possibly_written_batch_is_never_reported_as_unwritten() {
         let told = unknown_outcome_error(AppendError::new(ErrorCode::NotEnoughReplicas, "one is down"));
         assert_eq!(told.error, ErrorCode::RequestTimedOut);
         assert!(told.message.contains("one is down"), "{}", told.message);

@@ -158,8 +158,8 @@ impl AsRef<[u8]> for ReservedBuffer {
 }
 
 fn stall_timeout(free: usize, pages: usize) -> Duration {
-    let rung = STALL_TIMEOUTS.iter().find(|(part, _)| free >= pages / part);
-    rung.map_or(STALL_TIMEOUTS[2].1, |(_, timeout)| *timeout)
+    let tier = STALL_TIMEOUTS.iter().find(|(part, _)| free >= pages / part);
+    tier.map_or(STALL_TIMEOUTS[2].1, |(_, timeout)| *timeout)
 }
 
 /// Computes the size limit of a response. It shrinks with the square of the fraction of memory that is free, so that
@@ -177,7 +177,7 @@ mod tests {
     const MIB: usize = 1 << 20;
 
     #[test]
-    fn answers_shrink_before_the_memory_is_gone() {
+    fn responses_shrink_before_memory_runs_out() {
         assert_eq!(largest_response(50 * MIB, 1000, 1000), 50 * MIB);
         assert_eq!(largest_response(50 * MIB, 500, 1000), 50 * MIB / 4);
         assert_eq!(largest_response(50 * MIB, 0, 1000), SMALLEST_RESPONSE);
@@ -185,15 +185,15 @@ mod tests {
     }
 
     #[test]
-    fn timeout_ends_sooner_the_less_is_free() {
+    fn the_stall_timeout_shrinks_with_free_memory() {
         let seconds = [1000, 500, 499, 250, 249, 0].map(|free| stall_timeout(free, 1000).as_secs());
         assert_eq!(seconds, [30, 30, 5, 5, 1, 1]);
     }
 
-    /// 500 consumers that want 50 MB each and read nothing: they have a part of the memory, not 25 GB, and another one
-    /// still gets something at once.
+    /// 500 consumers each request 50 MB and read nothing. Together they stay within the budget instead of taking 25 GB,
+    /// and another consumer still gets memory immediately.
     #[tokio::test]
-    async fn those_who_hold_much_leave_room() {
+    async fn stalled_consumers_leave_memory_for_others() {
         let memory = ClientMemoryPool::new(2048 * MIB);
         let mut answers = Vec::new();
         for _ in 0..500 {
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn bytes_count_until_the_last_part_of_them_is_gone() {
+    async fn memory_stays_reserved_until_the_last_reference_is_dropped() {
         let memory = ClientMemoryPool::new(64 * MIB);
         let held = memory.try_to_read(8 * MIB).expect("room");
         let bytes = held.count(Bytes::from(vec![7; 2 * MIB]));
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_request_waits_for_its_turn_and_an_answer_only_for_a_while() {
+    async fn requests_wait_for_memory_and_responses_time_out() {
         let memory = ClientMemoryPool::new(4 * MIB);
         let all = memory.clone().for_request(100 * MIB).await;
         assert_eq!(memory.held(), 4 * MIB, "one that is too large has everything");

@@ -61,8 +61,8 @@ impl ClusterTimeEstimate {
         let trusted_ms = match self.trusted_ms(moment) {
             Some(passed) if cluster_ms > passed.saturating_add(CLOCK_JUMP_TOLERANCE_MS) => {
                 let own = later(self.started_ms, moment);
-                let own_was_there = own.abs_diff(cluster_ms) <= CLOCK_JUMP_TOLERANCE_MS.unsigned_abs();
-                if own_was_there { cluster_ms } else { passed }
+                let own_clock_agreed = own.abs_diff(cluster_ms) <= CLOCK_JUMP_TOLERANCE_MS.unsigned_abs();
+                if own_clock_agreed { cluster_ms } else { passed }
             }
             Some(_) | None => cluster_ms,
         };
@@ -117,19 +117,19 @@ mod tests {
     use super::*;
 
     const DAY: i64 = 24 * 3_600_000;
-    /// The true time at the moment 0.
+    /// The true wall clock time at monotonic time 0.
     const T: i64 = EARLIEST_MS + 700 * DAY;
 
     #[test]
-    fn nothing_is_deleted_before_a_controller_has_spoken() {
+    fn nothing_is_deleted_before_the_controller_reports_the_cluster_time() {
         let mut clock = ClusterTimeEstimate::new(T);
         assert_eq!(clock.deletion_ms(T, 5), None);
-        // A controller of an earlier release, or one that has not heard enough brokers yet.
+        // A controller of an earlier release, or one that has not received enough brokers' times yet, reports 0.
         clock.on_message(0, 10);
         assert_eq!(clock.deletion_ms(T, 20), None);
         clock.on_message(T + 30, 30);
         assert_eq!(clock.deletion_ms(T + 40, 40), Some(T + 40));
-        // While no controller answers, and after one that knows nothing.
+        // The estimate stays in use while no controller responds, or after one reports no time.
         clock.on_message(0, 50);
         assert_eq!(clock.deletion_ms(T + DAY, DAY as u64), Some(T + DAY));
     }
@@ -144,14 +144,14 @@ mod tests {
     }
 
     #[test]
-    fn the_last_clock_that_is_right_keeps_its_data() {
+    fn a_correct_clock_keeps_data_if_the_majority_is_ahead() {
         let mut clock = ClusterTimeEstimate::new(T);
         clock.on_message(T + 30 * DAY, 0);
         assert_eq!(clock.deletion_ms(T + 100, 100), Some(T + 100));
     }
 
     #[test]
-    fn a_clock_that_was_reset_neither_stops_deletion_nor_ages_what_is_written() {
+    fn a_reset_clock_neither_stops_deletion_nor_ages_new_data() {
         let mut clock = ClusterTimeEstimate::new(1000);
         clock.on_message(T, 500);
         assert_eq!(clock.deletion_ms(2000, 1000), Some(T + 500));
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leap_of_all_clocks_does_not_age_the_data() {
+    fn a_jump_of_all_clocks_does_not_expire_data() {
         let mut clock = ClusterTimeEstimate::new(T);
         clock.on_message(T, 0);
         for moment in [500, 1000, 1500] {
@@ -170,8 +170,8 @@ mod tests {
     }
 
     #[test]
-    fn clocks_that_are_put_right_are_believed() {
-        // Of two brokers, the other was five days behind.
+    fn a_corrected_cluster_time_is_accepted() {
+        // In a cluster of two brokers, the other broker's clock was five days behind.
         let mut clock = ClusterTimeEstimate::new(T);
         clock.on_message(T - 5 * DAY, 0);
         assert_eq!(clock.deletion_ms(T, 0), Some(T - 5 * DAY));
@@ -180,10 +180,10 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever is heard: nothing is deleted by a time that is ahead of this machine's working clock, nor of
-        /// the last answer.
+        /// Whatever the controller reports, the deletion time is never ahead of this machine's clock or of the last
+        /// report.
         #[test]
-        fn neither_clock_alone_deletes(
+        fn deletion_time_never_exceeds_the_local_or_the_cluster_time(
             started in T - 90 * DAY..T + 90 * DAY,
             answers in prop::collection::vec((T - 90 * DAY..T + 90 * DAY, 0..DAY as u64), 1..20),
             wall in T - 90 * DAY..T + 90 * DAY,
@@ -199,9 +199,9 @@ mod tests {
             }
         }
 
-        /// Where the cluster's clocks are right, deletion goes on by them, whatever this one's says at first.
+        /// If the cluster's clocks are right, deletion follows them, whatever this machine's clock showed at startup.
         #[test]
-        fn right_responses_are_followed(started in 0..T + 90 * DAY, moments in prop::collection::vec(0..10_000_u64, 1..50)) {
+        fn deletion_follows_a_correct_cluster_time(started in 0..T + 90 * DAY, moments in prop::collection::vec(0..10_000_u64, 1..50)) {
             let mut clock = ClusterTimeEstimate::new(started);
             let mut moment = 0;
             for passed in moments {

@@ -102,7 +102,7 @@ struct LocatorInner {
     identity: Arc<NodeIdentity>,
     /// `controller.quorum.voters`.
     configured: Vec<VoterAddress>,
-    notes: Arc<VoterCache>,
+    cached_voters: Arc<VoterCache>,
     known: Mutex<LocatorState>,
 }
 
@@ -141,11 +141,11 @@ impl ControllerLocator {
         Self::with_voter_cache(identity, voters, Arc::default())
     }
 
-    /// Creates a locator for the configured voters and the voters cached on disk (`notes`).
+    /// Creates a locator for the configured voters and the voters cached on disk (`cached_voters`).
     pub fn with_voter_cache(
         identity: Arc<NodeIdentity>,
         voters: Vec<ControllerVoter>,
-        notes: Arc<VoterCache>,
+        cached_voters: Arc<VoterCache>,
     ) -> Self {
         let configured = voters.iter().map(|voter| VoterAddress {
             id: voter.id,
@@ -155,7 +155,7 @@ impl ControllerLocator {
             inner: Arc::new(LocatorInner {
                 identity,
                 configured: configured.collect(),
-                notes,
+                cached_voters,
                 known: Mutex::default(),
             }),
         }
@@ -178,16 +178,16 @@ impl ControllerLocator {
     /// Updates the voter set from the quorum's report.
     pub fn learn_voters(&self, reported: &[QuorumVoter]) {
         let voters = VoterAddress::of(reported);
-        let notes = Arc::clone(&self.inner.notes);
-        if !voters.is_empty() && notes.replace_voters(voters) {
+        let cached_voters = Arc::clone(&self.inner.cached_voters);
+        if !voters.is_empty() && cached_voters.replace_voters(voters) {
             // Write in the background, because the disk may be slow.
-            tokio::task::spawn_blocking(move || notes.write());
+            tokio::task::spawn_blocking(move || cached_voters.write());
         }
     }
 
     /// The voters to probe: the last reported set, plus the configured ones.
     fn voters(&self) -> Vec<VoterAddress> {
-        let mut voters = self.inner.notes.latest();
+        let mut voters = self.inner.cached_voters.latest();
         for configured in &self.inner.configured {
             if !voters.contains(configured) {
                 voters.push(configured.clone());
@@ -199,7 +199,7 @@ impl ControllerLocator {
     /// The quorum's voters, each listed once with the address at which it last responded. The configuration may still
     /// list removed controllers, so it is used only until the quorum has reported its voters.
     pub(crate) fn quorum(&self) -> Vec<VoterAddress> {
-        let mut voters = self.inner.notes.latest();
+        let mut voters = self.inner.cached_voters.latest();
         if voters.is_empty() {
             return self.inner.configured.clone();
         }
@@ -406,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_majority_rejects_for_good() {
+    fn only_a_majority_can_reject_a_broker_permanently() {
         let rejections = |count: usize| {
             let rejection = RejectionByController {
                 voter: "102@h:1".to_owned(),
@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn a_controller_is_where_it_responded_itself() {
+    fn a_directly_reached_address_overrides_a_reported_one() {
         let identity = NodeIdentity::new(BrokerId(1), DirectoryId::random(), IncarnationId::random(), None);
         let locator = ControllerLocator::new(Arc::new(identity), vec![voter(101), voter(102)]);
         let active = |reported: &ControllerAddress| {
@@ -462,7 +462,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_votes_now_is_asked_beside_whom_the_configuration_names() {
+    async fn reported_and_configured_voters_are_both_probed() {
         let identity = NodeIdentity::new(BrokerId(1), DirectoryId::random(), IncarnationId::random(), None);
         let locator = ControllerLocator::new(Arc::new(identity), vec![voter(101), voter(102)]);
         let reported = [(102, "file:102"), (104, "told:104")].map(|(node_id, address)| QuorumVoter {
@@ -477,7 +477,7 @@ mod tests {
     }
 
     #[test]
-    fn news_of_an_earlier_epoch_is_dropped() {
+    fn reports_from_an_older_epoch_are_ignored() {
         let identity = NodeIdentity::new(BrokerId(1), DirectoryId::random(), IncarnationId::random(), None);
         let locator = ControllerLocator::new(Arc::new(identity), Vec::new());
         locator.learn(&address(101, 5));

@@ -43,7 +43,7 @@ impl VoterAddress {
 #[derive(Debug, Default)]
 pub struct VoterCache {
     files: Vec<PathBuf>,
-    noted: Mutex<Vec<VoterAddress>>,
+    cached: Mutex<Vec<VoterAddress>>,
     /// Serializes file writes.
     writing: Mutex<()>,
 }
@@ -52,7 +52,7 @@ impl VoterCache {
     /// Loads the voters from the first directory that has a valid file. Blocking.
     pub fn read(directories: &[PathBuf]) -> Self {
         let files: Vec<PathBuf> = directories.iter().map(|directory| directory.join(FILE)).collect();
-        let noted = files
+        let cached = files
             .iter()
             .find_map(|file| match storage::read_if_present(file) {
                 Ok(text) => parse(&text?),
@@ -63,21 +63,21 @@ impl VoterCache {
             });
         Self {
             files,
-            noted: Mutex::new(noted.unwrap_or_default()),
+            cached: Mutex::new(cached.unwrap_or_default()),
             writing: Mutex::default(),
         }
     }
 
     /// The voters that the controller quorum reported last.
     pub fn latest(&self) -> Vec<VoterAddress> {
-        self.noted.lock().clone()
+        self.cached.lock().clone()
     }
 
     /// Replaces the voters in memory. Returns whether they changed and need to be written.
     pub fn replace_voters(&self, voters: Vec<VoterAddress>) -> bool {
-        let mut noted = self.noted.lock();
-        let are_others = *noted != voters;
-        *noted = voters;
+        let mut cached = self.cached.lock();
+        let are_others = *cached != voters;
+        *cached = voters;
         are_others
     }
 
@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_told_last_is_there_after_a_restart() {
+    fn the_last_reported_voters_survive_a_restart() {
         let dirs = [(); 2].map(|()| tempfile::tempdir().expect("temp dir"));
         let paths = dirs.each_ref().map(|dir| dir.path().to_owned());
         let notes = VoterCache::read(&paths);

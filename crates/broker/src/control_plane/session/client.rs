@@ -243,7 +243,7 @@ impl ControllerSessionClient {
                         next_log_at = Instant::now() + LOG_INTERVAL;
                     }
                     match end {
-                        SessionEndReason::Rejected(refused) => return Err(refused),
+                        SessionEndReason::Rejected(rejected) => return Err(rejected),
                         SessionEndReason::MetadataConfirmed => continue,
                         SessionEndReason::Fenced => {
                             warn!(
@@ -302,11 +302,11 @@ impl ControllerSessionClient {
             SessionAttemptOutcome::Ended {
                 end:
                     SessionEndReason::Rejected(
-                        refused @ (RegistrationRejected::ForeignMetadata(_)
+                        rejected @ (RegistrationRejected::ForeignMetadata(_)
                         | RegistrationRejected::OtherCluster { .. }),
                     ),
                 ..
-            } => Some(refused.to_string()),
+            } => Some(rejected.to_string()),
             _ => None,
         }
     }
@@ -346,7 +346,7 @@ impl ControllerSessionClient {
             self.locator.forget(&active);
         }
         let end = match end {
-            SessionEndReason::Rejected(refused) => self.confirm(&active, refused).await,
+            SessionEndReason::Rejected(rejected) => self.confirm(&active, rejected).await,
             end => end,
         };
         if let SessionEndReason::NotActive(Some(hint)) = &end {
@@ -361,14 +361,14 @@ impl ControllerSessionClient {
     /// Checks whether a controller's rejection of this broker represents the whole quorum. It does if the voters still
     /// report that controller as active, or reject this broker themselves. One controller's rejection is not enough,
     /// because it may be an unrelated node at a voter's address, or restored from a backup.
-    async fn confirm(&self, active: &ActiveController, refused: RegistrationRejected) -> SessionEndReason {
+    async fn confirm(&self, active: &ActiveController, rejected: RegistrationRejected) -> SessionEndReason {
         match self.locator.find().await {
             Ok(found) if found.id != active.id => {}
-            Ok(_) | Err(LocateControllerError::Rejected { .. }) => return SessionEndReason::Rejected(refused),
+            Ok(_) | Err(LocateControllerError::Rejected { .. }) => return SessionEndReason::Rejected(rejected),
             Err(LocateControllerError::NoneActive { .. }) => {}
         }
         SessionEndReason::Broken(format!(
-            "only controller {} rejected this broker, not a majority of the quorum: {refused}",
+            "only controller {} rejected this broker, not a majority of the quorum: {rejected}",
             active.id
         ))
     }
@@ -487,8 +487,8 @@ impl ControllerSessionClient {
                                 && !self.identity.join_cluster(quorum.clone())
                                 && let Some(own) = self.identity.cluster_id()
                             {
-                                let refused = RegistrationRejected::OtherCluster { quorum, own: own.clone() };
-                                return (SessionEndReason::Rejected(refused), false);
+                                let rejected = RegistrationRejected::OtherCluster { quorum, own: own.clone() };
+                                return (SessionEndReason::Rejected(rejected), false);
                             }
                             info!(controller = %active.id, broker_epoch = %epoch, "registered");
                             // Report it only once: the registration that carried it is committed.

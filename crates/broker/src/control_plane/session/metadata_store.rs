@@ -88,16 +88,16 @@ impl MetadataStore {
             let mut stored = read_stored_metadata(path)
                 .inspect_err(|error| warn!(%error, "this broker's on-disk copy of the stored metadata cannot be read; it will be replaced"))
                 .unwrap_or_default();
-            if let Some(noted) = position.get() {
-                state.positions.push(noted);
+            if let Some(stored_position) = position.get() {
+                state.positions.push(stored_position);
                 // An older version does not update the stored image, and may have followed another quorum since.
                 let same_log = |image: &mut ClusterImage| {
-                    noted.lineage.is_none() || image.lineage.is_none() || image.lineage_id() == noted.lineage
+                    stored_position.lineage.is_none() || image.lineage.is_none() || image.lineage_id() == stored_position.lineage
                 };
                 if let Some(image) = stored.take_if(same_log) {
                     state
                         .positions
-                        .extend(MetadataLogPosition::of(&image).filter(|at| at.offset > noted.offset));
+                        .extend(MetadataLogPosition::of(&image).filter(|at| at.offset > stored_position.offset));
                     state.earlier.push((*id, Arc::new(image)));
                 }
             }
@@ -299,12 +299,12 @@ impl MetadataStoreDirectory {
         }
         let stored = files.journal.store(image, entries);
         // The position is overwritten in place, which works on a full disk too.
-        let noted = match MetadataLogPosition::of(image) {
+        let stored_position = match MetadataLogPosition::of(image) {
             Some(position) if with_position || stored.is_err() => files.position.write(position),
             _ => Ok(()),
         };
         let is_stored = stored.is_ok();
-        let error = stored.and(noted).err();
+        let error = stored.and(stored_position).err();
         if let Some(error) = error.as_ref().filter(|_| !files.is_failing) {
             warn!(
                 directory = %self.path.display(), %error,
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn removing_the_position_file_gives_up_the_image_without_destroying_it() {
+    async fn removing_the_position_file_abandons_the_image_but_keeps_its_file() {
         let dir = tempfile::tempdir().unwrap();
         let paths = [(dir.path().to_owned(), DirectoryId::random())];
         MetadataStore::open(&paths).store(&image(41)).await;

@@ -104,7 +104,7 @@ pub(super) struct LocalMetadataState {
     is_trusted: bool,
     /// Whether the controller has confirmed that its log has the last metadata entry that this broker stored, or can no
     /// longer check that entry.
-    is_vouched_for: bool,
+    is_confirmed: bool,
 }
 
 impl LocalMetadataState {
@@ -125,7 +125,7 @@ impl LocalMetadataState {
     }
 
     fn position_to_confirm(&self) -> Option<MetadataLogPosition> {
-        let is_open = self.image.offset.is_none() && !self.is_vouched_for;
+        let is_open = self.image.offset.is_none() && !self.is_confirmed;
         self.store.position().filter(|_| is_open)
     }
 
@@ -239,7 +239,7 @@ impl<'a> ControllerSessionStateMachine<'a> {
 
     fn on_registered(&mut self, registered: Registered) -> Result<SessionAction, SessionEndReason> {
         if self.memory.position_to_confirm().is_some() {
-            self.memory.is_vouched_for = true;
+            self.memory.is_confirmed = true;
             return Ok(SessionAction::MetadataConfirmed);
         }
         let epoch = BrokerEpoch(registered.broker_epoch);
@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn images_show_once_they_contain_the_registration() {
+    fn an_image_is_ready_once_it_contains_the_registration() {
         let mut memory = LocalMetadataState::default();
         let mut session = ControllerSessionStateMachine::new(&mut memory);
         assert_eq!(
@@ -425,7 +425,7 @@ mod tests {
         assert_eq!((epoch, image.offset), (BrokerEpoch(7), Some(Offset(2))));
     }
 
-    /// A broker whose last run had applied this entry.
+    /// The state of a broker that had applied the entry at `offset` before its restart.
     fn remembering(offset: i64) -> (tempfile::TempDir, LocalMetadataState) {
         let dir = tempfile::tempdir().expect("temp dir");
         let position = MetadataLogPosition {
@@ -439,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quorum_vouches_for_the_last_entry_before_it_is_followed() {
+    fn a_quorum_must_confirm_the_last_applied_entry() {
         let (_dir, mut memory) = remembering(3);
         assert_eq!(memory.last_entry().map(|last| last.offset), Some(Offset(3)));
         let vouched = ControllerSessionStateMachine::new(&mut memory).on_message(message(1, registered(4)));
@@ -462,14 +462,14 @@ mod tests {
             message: String::from("the quorum has committed 2"),
         });
         let (_dir, mut memory) = remembering(7);
-        let refused = ControllerSessionStateMachine::new(&mut memory).on_message(message(1, rejection));
+        let rejected = ControllerSessionStateMachine::new(&mut memory).on_message(message(1, rejection));
         let is_foreign = |end: &Result<SessionAction, SessionEndReason>| {
-            let Err(SessionEndReason::Rejected(refused)) = end else {
+            let Err(SessionEndReason::Rejected(rejected)) = end else {
                 return false;
             };
-            refused.to_string().contains("last-metadata")
+            rejected.to_string().contains("last-metadata")
         };
-        assert!(is_foreign(&refused), "{refused:?}");
+        assert!(is_foreign(&rejected), "{rejected:?}");
 
         // A quorum whose log starts after that entry cannot check it, so the broker must reject the image itself.
         assert!(
@@ -493,7 +493,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_that_was_shown_outlasts_an_entry_that_cannot_be_folded() {
+    fn a_published_image_survives_an_entry_that_fails_to_apply() {
         let of_a_newer_version = MetadataEntry {
             format_version: u32::MAX,
             ..MetadataEntry::default()
@@ -515,7 +515,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_controller_is_not_obeyed() {
+    fn a_controller_with_an_older_epoch_is_rejected() {
         let mut memory = LocalMetadataState::default();
         let mut session = ControllerSessionStateMachine::new(&mut memory);
         assert!(session.on_message(message(5, registered(0))).is_ok());
@@ -537,7 +537,7 @@ mod tests {
     }
 
     #[test]
-    fn fencing_counts_only_after_unfencing() {
+    fn fencing_ends_the_session_only_after_unfencing() {
         let mut memory = LocalMetadataState::default();
         let mut session = ControllerSessionStateMachine::new(&mut memory);
         assert!(session.on_message(message(1, registered(0))).is_ok());
@@ -550,8 +550,8 @@ mod tests {
     }
 
     #[test]
-    fn a_rejection_is_final_unless_the_code_says_retry() {
-        let refused = |code: ErrorCode| {
+    fn a_rejection_is_permanent_unless_its_code_is_retriable() {
+        let rejected = |code: ErrorCode| {
             let error = KafkaError {
                 code: i32::from(code.code()),
                 message: String::from("no"),
@@ -560,13 +560,13 @@ mod tests {
                 .on_message(message(1, Message::Refused(error)))
         };
         assert_eq!(
-            refused(ErrorCode::InconsistentClusterId),
+            rejected(ErrorCode::InconsistentClusterId),
             Err(SessionEndReason::Rejected(RegistrationRejected::ByController(
                 String::from("no")
             )))
         );
         assert_eq!(
-            refused(ErrorCode::RequestTimedOut),
+            rejected(ErrorCode::RequestTimedOut),
             Err(SessionEndReason::Broken(String::from("no")))
         );
     }

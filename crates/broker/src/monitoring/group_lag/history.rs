@@ -76,9 +76,9 @@ impl LagHistory {
     /// Records a measurement of all groups that this broker coordinates, and drops all other groups.
     pub(super) fn take(&self, now: Instant, now_ms: i64, measured: Vec<GroupLagMeasurement>) {
         // The lock is held throughout, so that a concurrent request does not find a group unmeasured.
-        let mut courses = self.0.lock();
-        let mut before = std::mem::take(&mut *courses);
-        courses.extend(measured.into_iter().map(|GroupLagMeasurement { group, places }| {
+        let mut histories = self.0.lock();
+        let mut before = std::mem::take(&mut *histories);
+        histories.extend(measured.into_iter().map(|GroupLagMeasurement { group, places }| {
             let mut course = before.remove(&group).unwrap_or_default();
             course.take(now, now_ms, places);
             (group, course)
@@ -87,8 +87,8 @@ impl LagHistory {
 
     /// The lag history of a group, or `None` if it has not been measured yet.
     pub(crate) fn of(&self, group: &str) -> Option<DescribeGroupLagResponse> {
-        let courses = self.0.lock();
-        let course = courses.get(group)?;
+        let histories = self.0.lock();
+        let course = histories.get(group)?;
         let now = Instant::now();
         let samples = course.samples.iter().map(|sample| LagSample {
             timestamp_ms: sample.at_ms,
@@ -195,10 +195,10 @@ impl GroupHistory {
         let keeps_up = self.kept_up_at.is_some_and(|at| last.at - at <= COMMIT_PAUSE)
             || later_seconds - earlier_seconds < INTERVAL.as_secs_f64() / 2.0;
         let (earlier, later) = halves(|sample| sample.unread as f64);
-        let notable = (earlier.max(later) * MIN_TREND_CHANGE.0).max(MIN_TREND_CHANGE.1);
+        let threshold = (earlier.max(later) * MIN_TREND_CHANGE.0).max(MIN_TREND_CHANGE.1);
         match later - earlier {
-            more if more > notable && !keeps_up => LagTrend::FallingBehind,
-            less if less < -notable => LagTrend::CatchingUp,
+            more if more > threshold && !keeps_up => LagTrend::FallingBehind,
+            less if less < -threshold => LagTrend::CatchingUp,
             _ => LagTrend::Steady,
         }
     }
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn the_trend_is_told_by_the_course() {
+    fn the_trend_follows_the_lag_history() {
         let moving = |lag: fn(i64) -> i64| (0..40).map(move |round| (lag(round), round));
         assert_eq!(trend(moving(|round| 100 * round)), LagTrend::FallingBehind);
         assert_eq!(trend(moving(|round| 10_000 - 200 * round)), LagTrend::CatchingUp);
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn an_hour_is_kept_and_the_newest_is_there() {
+    fn the_history_covers_one_hour_and_includes_the_newest_sample() {
         let history = course((0..1000).map(|round| (round, round)));
         let known = history.of("g").expect("it was measured");
         assert_eq!(known.samples.len(), SAMPLES);

@@ -145,7 +145,7 @@ struct PendingWriteTxnMarkersCommand {
     next: Option<WriteTxnMarkersCommand>,
     /// The number of the first metadata catch-up that begins after the latest marker command arrived. A partition that
     /// is still unknown after that catch-up has been deleted.
-    decisive_check: MetadataRefreshId,
+    required_refresh: MetadataRefreshId,
     /// Whether a marker's partition is missing from this broker's metadata, so that a catch-up with the controller is
     /// needed to tell whether it was deleted.
     needs_check: bool,
@@ -174,15 +174,15 @@ impl PendingMarkers {
             "a marker command without partitions would never complete: {order:?}"
         );
         let id = order.transactional_id.clone();
-        let decisive_check = MetadataRefreshId(self.check_begun.0 + 1);
+        let required_refresh = MetadataRefreshId(self.check_begun.0 + 1);
         match self.pending.entry(id.clone()) {
             Entry::Vacant(entry) => {
-                entry.insert(PendingWriteTxnMarkersCommand::new(order, decisive_check, now));
+                entry.insert(PendingWriteTxnMarkersCommand::new(order, required_refresh, now));
             }
             Entry::Occupied(mut entry) => {
                 let pending = entry.get_mut();
                 pending.next = Some(order);
-                pending.decisive_check = decisive_check;
+                pending.required_refresh = required_refresh;
             }
         }
         self.touched.insert(id);
@@ -280,7 +280,7 @@ enum NextMarkerAttemptTime {
 }
 
 impl PendingWriteTxnMarkersCommand {
-    fn new(order: WriteTxnMarkersCommand, decisive_check: MetadataRefreshId, now: Instant) -> Self {
+    fn new(order: WriteTxnMarkersCommand, required_refresh: MetadataRefreshId, now: Instant) -> Self {
         let waits = MarkerState::BackingOff {
             until: now,
             tried: None,
@@ -296,7 +296,7 @@ impl PendingWriteTxnMarkersCommand {
             settled: TransactionPartitions::default(),
             reporting: ReportToCoordinatorState::From(now),
             next: None,
-            decisive_check,
+            required_refresh,
             needs_check: false,
             order,
         }
@@ -366,7 +366,7 @@ impl PendingWriteTxnMarkersCommand {
         if self.on_their_way == 0
             && let Some(next) = self.next.take()
         {
-            *self = Self::new(next, self.decisive_check, now);
+            *self = Self::new(next, self.required_refresh, now);
         }
         if self.next.is_some() {
             return NextMarkerAttemptTime::Event;
@@ -409,7 +409,7 @@ impl PendingWriteTxnMarkersCommand {
                 continue;
             };
             match find(place) {
-                LeaderLocation::Unknown if checked >= self.decisive_check => gone.push(place.clone()),
+                LeaderLocation::Unknown if checked >= self.required_refresh => gone.push(place.clone()),
                 LeaderLocation::Unknown => self.needs_check = true,
                 // Retried when the metadata changes.
                 LeaderLocation::Leaderless => {}

@@ -53,13 +53,13 @@ pub(crate) async fn write_markers(
     // The queue is bounded by the work in flight.
     let (event_sender, mut events) = mpsc::unbounded_channel();
     let mut work: FuturesUnordered<BoxFuture<'static, ()>> = FuturesUnordered::new();
-    let (mut ordered, mut happened) = (Vec::new(), Vec::new());
+    let (mut ordered, mut received_events) = (Vec::new(), Vec::new());
     loop {
         let deadline = pending.next_deadline();
         tokio::select! {
             () = stop.cancelled() => return,
             count = orders.recv_many(&mut ordered, MAX_EVENTS_PER_ROUND) => if count == 0 { return },
-            _ = events.recv_many(&mut happened, MAX_EVENTS_PER_ROUND) => {}
+            _ = events.recv_many(&mut received_events, MAX_EVENTS_PER_ROUND) => {}
             Some(()) = work.next() => {}
             changed = images.changed() => if changed.is_err() { return },
             () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {}
@@ -68,7 +68,7 @@ pub(crate) async fn write_markers(
         for order in ordered.drain(..) {
             pending.take(order, now);
         }
-        for event in happened.drain(..) {
+        for event in received_events.drain(..) {
             match event {
                 MarkerWriterEvent::ResponseReceived(sent, response) => pending.responded(&sent, response, now),
                 MarkerWriterEvent::Reported(report, response) => pending.reported(&report, response, now),

@@ -69,11 +69,11 @@ impl CallerScopedBrokerService {
         deadline: Instant,
     ) -> Result<Vec<NamedError>, ControllerError> {
         let grant = self.authorize_cluster(Operation::Alter).map_err(not_allowed)?;
-        let mut refused = BTreeMap::new();
+        let mut rejected = BTreeMap::new();
         request.changes.retain(|change| {
             let may = self.may_alter(grant, &change.user);
             if !may {
-                refused.insert(change.user.clone(), only_for_super_users(&change.user));
+                rejected.insert(change.user.clone(), only_for_super_users(&change.user));
             }
             may
         });
@@ -86,7 +86,7 @@ impl CallerScopedBrokerService {
             let controller = &self.broker(grant).controller;
             controller.alter_scram_credentials(request, deadline).await?.users
         };
-        results.extend(refused.into_iter().map(|(name, error)| NamedError {
+        results.extend(rejected.into_iter().map(|(name, error)| NamedError {
             name,
             error: Some(error),
         }));

@@ -100,21 +100,21 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_is_exact_about_what_it_names_and_strict_about_the_rest_where_asked() {
+    fn filters_match_named_components_and_strict_ones_exclude_others() {
         let entities = [
             entity(Some("alice"), None),
             entity(Some("alice"), Some("app")),
             entity(Some(""), None),
             entity(None, Some("app")),
         ];
-        let meant = |user, others| {
+        let matching = |user, others| {
             let filter = QuotaFilter {
                 user,
                 others,
                 ..QuotaFilter::default()
             };
-            let meant = entities.iter().map(|entity| filter.matches(entity));
-            meant.collect::<Vec<_>>()
+            let matching = entities.iter().map(|entity| filter.matches(entity));
+            matching.collect::<Vec<_>>()
         };
         let alice = || {
             Some(QuotaFilterComponent::Is(QuotaEntityName::Exactly(
@@ -122,24 +122,24 @@ mod tests {
             )))
         };
         assert_eq!(
-            meant(alice(), QuotaFilterStrictness::May),
+            matching(alice(), QuotaFilterStrictness::May),
             [true, true, false, false]
         );
         assert_eq!(
-            meant(alice(), QuotaFilterStrictness::MustNot),
+            matching(alice(), QuotaFilterStrictness::MustNot),
             [true, false, false, false]
         );
         let default = Some(QuotaFilterComponent::Is(QuotaEntityName::Default));
         assert_eq!(
-            meant(default, QuotaFilterStrictness::May),
+            matching(default, QuotaFilterStrictness::May),
             [false, false, true, false]
         );
         let named = Some(QuotaFilterComponent::IsNamed);
         assert_eq!(
-            meant(named, QuotaFilterStrictness::MustNot),
+            matching(named, QuotaFilterStrictness::MustNot),
             [true, false, true, false]
         );
-        assert_eq!(meant(None, QuotaFilterStrictness::May), [true; 4]);
-        assert_eq!(meant(None, QuotaFilterStrictness::MustNot), [false; 4]);
+        assert_eq!(matching(None, QuotaFilterStrictness::May), [true; 4]);
+        assert_eq!(matching(None, QuotaFilterStrictness::MustNot), [false; 4]);
     }
 }

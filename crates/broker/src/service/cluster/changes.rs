@@ -37,10 +37,10 @@ pub(in crate::service) fn not_allowed(code: ErrorCode) -> ControllerError {
 }
 
 /// Removes the items that the predicate rejects, and returns their error results.
-fn remove_rejected_items<T, A>(items: &mut Vec<T>, refused: impl Fn(&T) -> Option<A>) -> Vec<A> {
+fn remove_rejected_items<T, A>(items: &mut Vec<T>, rejected: impl Fn(&T) -> Option<A>) -> Vec<A> {
     let mut item_results = Vec::new();
     items.retain(|item| {
-        let response = refused(item);
+        let response = rejected(item);
         let stays = response.is_none();
         item_results.extend(response);
         stays
@@ -94,14 +94,14 @@ impl CallerScopedBrokerService {
         mut request: CreateTopicsRequest,
         deadline: Instant,
     ) -> MetadataChangeResult<CreateTopicsReply> {
-        let only_asks = request.validate_only;
-        if !only_asks {
+        let is_validate_only = request.validate_only;
+        if !is_validate_only {
             self.enforce_mutation_quota(ApiKey::CreateTopics)?;
         }
         let view = self.view();
         // Create on the cluster covers every topic name.
         let all = view.may_with_cluster(Operation::Create);
-        let refused = remove_rejected_items(&mut request.topics, |topic| {
+        let rejected = remove_rejected_items(&mut request.topics, |topic| {
             (!all && view.authorize_topic(&topic.name, Operation::Create).is_err()).then(|| CreatedTopic {
                 name: topic.name.clone(),
                 error: Some(of_item(ErrorCode::TopicAuthorizationFailed)),
@@ -110,7 +110,7 @@ impl CallerScopedBrokerService {
                 ..CreatedTopic::default()
             })
         });
-        let mut reply = if request.topics.is_empty() && !refused.is_empty() {
+        let mut reply = if request.topics.is_empty() && !rejected.is_empty() {
             CreateTopicsReply::default()
         } else {
             let names = request.topics.iter().map(|topic| topic.name.as_str());
@@ -118,19 +118,19 @@ impl CallerScopedBrokerService {
             let controller = &self.broker(AuthorizationGrant::FREE).controller;
             controller.create_topics(request, deadline).await?
         };
-        if !only_asks {
-            let made = reply
+        if !is_validate_only {
+            let created = reply
                 .topics
                 .iter()
                 .filter(|topic| succeeded(topic.error.as_ref()));
-            self.charge_changes(made.map(|topic| topic.partitions.max(0) as usize).sum());
+            self.charge_changes(created.map(|topic| topic.partitions.max(0) as usize).sum());
         }
         for topic in &mut reply.topics {
             if !view.may_with_topic(&topic.name, Operation::DescribeConfigs) {
                 topic.configs.clear();
             }
         }
-        reply.topics.extend(refused);
+        reply.topics.extend(rejected);
         Ok(reply)
     }
 
@@ -141,8 +141,8 @@ impl CallerScopedBrokerService {
     ) -> MetadataChangeResult<DeleteTopicsReply> {
         self.enforce_mutation_quota(ApiKey::DeleteTopics)?;
         let view = self.view();
-        let refused = remove_rejected_items(&mut request.topics, |topic| rejected_deletion(&view, topic));
-        let mut reply = if request.topics.is_empty() && !refused.is_empty() {
+        let rejected = remove_rejected_items(&mut request.topics, |topic| rejected_deletion(&view, topic));
+        let mut reply = if request.topics.is_empty() && !rejected.is_empty() {
             DeleteTopicsReply::default()
         } else {
             let names = request.topics.iter().map(|topic| topic.name.as_str());
@@ -156,7 +156,7 @@ impl CallerScopedBrokerService {
             .filter(|topic| succeeded(topic.error.as_ref()));
         let partitions = deleted.filter_map(|topic| partitions_of(&view, &topic.name, Operation::Delete));
         self.charge_changes(partitions.sum());
-        reply.topics.extend(refused);
+        reply.topics.extend(rejected);
         Ok(reply)
     }
 
@@ -165,8 +165,8 @@ impl CallerScopedBrokerService {
         mut request: CreatePartitionsRequest,
         deadline: Instant,
     ) -> MetadataChangeResult<CreatePartitionsReply> {
-        let only_asks = request.validate_only;
-        if !only_asks {
+        let is_validate_only = request.validate_only;
+        if !is_validate_only {
             self.enforce_mutation_quota(ApiKey::CreatePartitions)?;
         }
         let view = self.view();
@@ -175,14 +175,14 @@ impl CallerScopedBrokerService {
             .iter()
             .map(|topic| (topic.name.clone(), topic.count))
             .collect();
-        let refused = remove_rejected_items(&mut request.topics, |topic| {
-            let refused = view.authorize_topic(&topic.name, Operation::Alter).err();
-            refused.map(|code| NamedError {
+        let rejected = remove_rejected_items(&mut request.topics, |topic| {
+            let rejected = view.authorize_topic(&topic.name, Operation::Alter).err();
+            rejected.map(|code| NamedError {
                 name: topic.name.clone(),
                 error: Some(of_item(code)),
             })
         });
-        let mut reply = if request.topics.is_empty() && !refused.is_empty() {
+        let mut reply = if request.topics.is_empty() && !rejected.is_empty() {
             CreatePartitionsReply::default()
         } else {
             let names = request.topics.iter().map(|topic| topic.name.as_str());
@@ -190,19 +190,19 @@ impl CallerScopedBrokerService {
             let controller = &self.broker(AuthorizationGrant::FREE).controller;
             controller.create_partitions(request, deadline).await?
         };
-        if !only_asks {
+        if !is_validate_only {
             let grown = reply
                 .topics
                 .iter()
                 .filter(|topic| succeeded(topic.error.as_ref()));
-            let made = grown.filter_map(|topic| {
+            let created = grown.filter_map(|topic| {
                 let before = partitions_of(&view, &topic.name, Operation::Alter)?;
                 let after = usize::try_from(*wanted.get(&topic.name)?).ok()?;
                 Some(after.saturating_sub(before))
             });
-            self.charge_changes(made.sum());
+            self.charge_changes(created.sum());
         }
-        reply.topics.extend(refused);
+        reply.topics.extend(rejected);
         Ok(reply)
     }
 
@@ -211,15 +211,15 @@ impl CallerScopedBrokerService {
         mut request: AlterConfigsRequest,
         deadline: Instant,
     ) -> MetadataChangeResult<AlterConfigsReply> {
-        let refused = remove_rejected_items(&mut request.resources, |resource| {
-            let refused = self.authorize_alteration(resource).err();
-            refused.map(|code| AlterConfigsResult {
+        let rejected = remove_rejected_items(&mut request.resources, |resource| {
+            let rejected = self.authorize_alteration(resource).err();
+            rejected.map(|code| AlterConfigsResult {
                 resource_type: resource.resource_type,
                 resource_name: resource.resource_name.clone(),
                 error: Some(of_item(code)),
             })
         });
-        let mut reply = if request.resources.is_empty() && !refused.is_empty() {
+        let mut reply = if request.resources.is_empty() && !rejected.is_empty() {
             AlterConfigsReply::default()
         } else {
             let resources = request.resources.iter();
@@ -228,7 +228,7 @@ impl CallerScopedBrokerService {
             let controller = &self.broker(AuthorizationGrant::FREE).controller;
             controller.alter_configs(request, deadline).await?
         };
-        reply.resources.extend(refused);
+        reply.resources.extend(rejected);
         Ok(reply)
     }
 

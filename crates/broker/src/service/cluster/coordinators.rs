@@ -67,7 +67,7 @@ impl CallerScopedBrokerService {
             CoordinatorType::Group => self.authorize_group(Operation::Describe, key),
             CoordinatorType::Transaction => self.authorize_transactional_id(Operation::Describe, key),
         };
-        let grant = requested.map_err(|refused| (refused, "not authorized".to_owned()))?;
+        let grant = requested.map_err(|rejected| (rejected, "not authorized".to_owned()))?;
         let id = match of {
             CoordinatorType::Group => located_in(image, key),
             CoordinatorType::Transaction => transaction_located_in(image, key),

@@ -43,7 +43,7 @@ impl CallerScopedBrokerService {
     ) -> ErrorCode {
         let grant = match self.authorize_cluster(Operation::Alter) {
             Ok(grant) => grant,
-            Err(refused) => return refused,
+            Err(rejected) => return rejected,
         };
         self.audit_change("move replica", [topic.as_str()]);
         let replicas = &self.broker(grant).replicas;
@@ -123,11 +123,11 @@ mod tests {
             removing: Vec::new(),
         };
         let name = "orders".parse().expect("a topic's name");
-        let made = [
+        let created = [
             records::topic_record(topic, &name),
             records::partition_record(TopicPartition::new(topic, PartitionIndex(0)), &partition),
         ];
-        let mut image = ClusterImage::default().speculate(&made).expect("fits");
+        let mut image = ClusterImage::default().speculate(&created).expect("fits");
         image.offset = Some(Offset(1));
         image
     }
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_stays_while_its_partition_may_need_it() {
+    fn a_stray_log_is_kept_while_its_partition_may_need_it() {
         let is_needed = |copy, image: &ClusterImage| is_needed(copy, StrayReason::UnknownToMetadata, image);
         let (topic, other) = (TopicId::random(), TopicId::random());
         let (one, two) = (BrokerId(1), BrokerId(2));

@@ -104,8 +104,8 @@ impl CallerScopedBrokerService {
         };
         let group = call.group().to_owned();
         // Authorize before forwarding, because the coordinator trusts the forwarding broker.
-        if let Err(refused) = self.authorize_group(call.required_permission(), &group) {
-            return C::Response::failed(kafka_error(refused, "not authorized"));
+        if let Err(rejected) = self.authorize_group(call.required_permission(), &group) {
+            return C::Response::failed(kafka_error(rejected, "not authorized"));
         }
         let administering = RetryableGroupAdminCall {
             service: self,
@@ -157,9 +157,9 @@ impl<C: GroupAdminCall> RetryableCoordinatorCall for RetryableGroupAdminCall<'_,
 
 /// The error for a call with an unknown outcome, including the reason.
 pub(super) fn unknown_outcome(group: &str, why: &str) -> KafkaError {
-    let sentence =
+    let text =
         format!("{why}: the request may have been applied; describe group {group} before you retry");
-    kafka_error(ErrorCode::RequestTimedOut, sentence)
+    kafka_error(ErrorCode::RequestTimedOut, text)
 }
 
 /// Returns the reason if this coordinator error leaves the outcome of a write unknown. The record may then be in the
@@ -249,7 +249,7 @@ mod tests {
     ];
 
     #[test]
-    fn a_coordinator_that_is_not_there_yet_is_asked_again() {
+    fn an_unavailable_coordinator_is_retried() {
         use ErrorCode::{
             CoordinatorLoadInProgress, CoordinatorNotAvailable, GroupIdNotFound, NotCoordinator,
         };
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_was_not_confirmed_is_of_unknown_outcome() {
+    fn an_unconfirmed_write_has_an_unknown_outcome() {
         for unknown in [ErrorCode::NotCoordinator, ErrorCode::CoordinatorNotAvailable] {
             assert!(unknown_outcome_reason(unknown.code()).is_some());
         }
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn what_must_be_done_once_is_not_done_again() {
+    fn non_idempotent_calls_are_not_retried() {
         let unknown = ErrorCode::RequestTimedOut;
         assert_eq!(
             after(GroupAdminCallIdempotency::Once, &[unknown], false),
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn an_attempt_that_may_have_done_it_is_not_forgotten() {
+    fn an_earlier_unknown_outcome_affects_the_final_result() {
         use ErrorCode::{CoordinatorNotAvailable, NonEmptyGroup, RequestTimedOut};
         for end in [CoordinatorNotAvailable, NonEmptyGroup] {
             let answers = [RequestTimedOut, CoordinatorNotAvailable, end];

@@ -49,29 +49,29 @@ impl CallerScopedBrokerService {
         let grant = grant.map_err(not_allowed)?;
         let view = self.view();
         let offsets = std::mem::take(&mut request.offsets);
-        let refused: Vec<Option<CommitResult>> = offsets
+        let rejected: Vec<Option<CommitResult>> = offsets
             .iter()
             .map(|offset| {
-                let refused = view.authorize_topic(&offset.topic, Operation::Read).err()?;
+                let rejected = view.authorize_topic(&offset.topic, Operation::Read).err()?;
                 Some(CommitResult {
                     topic: offset.topic.clone(),
                     partition: offset.partition,
-                    error: Some(not_allowed(refused)),
+                    error: Some(not_allowed(rejected)),
                 })
             })
             .collect();
-        let allowed = offsets.into_iter().zip(&refused);
-        let allowed = allowed.filter(|(_, refused)| refused.is_none());
+        let allowed = offsets.into_iter().zip(&rejected);
+        let allowed = allowed.filter(|(_, rejected)| rejected.is_none());
         request.offsets = allowed.map(|(offset, _)| offset).collect();
-        if request.offsets.is_empty() && !refused.is_empty() {
-            let offsets = refused.into_iter().flatten().collect();
+        if request.offsets.is_empty() && !rejected.is_empty() {
+            let offsets = rejected.into_iter().flatten().collect();
             return Ok(CommitResponse { offsets });
         }
         let committed = self.commit_allowed(grant, request, deadline).await?;
         let mut committed = committed.offsets.into_iter();
-        let results = refused
+        let results = rejected
             .into_iter()
-            .map(|refused| refused.or_else(|| committed.next()));
+            .map(|rejected| rejected.or_else(|| committed.next()));
         Ok(CommitResponse {
             offsets: results.flatten().collect(),
         })
@@ -175,8 +175,8 @@ impl CallerScopedBrokerService {
     }
 }
 
-fn not_allowed(refused: ErrorCode) -> KafkaError {
-    kafka_error(refused, "not authorized")
+fn not_allowed(rejected: ErrorCode) -> KafkaError {
+    kafka_error(rejected, "not authorized")
 }
 
 /// Converts another broker's reply to a result.
@@ -248,7 +248,7 @@ impl CallerScopedBrokerService {
             return Err(kafka_error(ErrorCode::NotCoordinator, why));
         }
         // As in the Kafka API, reject unknown partitions before calling the coordinator.
-        let refused: Vec<Option<KafkaError>> = request
+        let rejected: Vec<Option<KafkaError>> = request
             .offsets
             .iter()
             .map(
@@ -259,8 +259,8 @@ impl CallerScopedBrokerService {
             )
             .collect();
         let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-        let accepted = request.offsets.iter().zip(&refused);
-        for (offset, _) in accepted.filter(|(_, refused)| refused.is_none()) {
+        let accepted = request.offsets.iter().zip(&rejected);
+        for (offset, _) in accepted.filter(|(_, rejected)| rejected.is_none()) {
             let partition = OffsetCommitRequestPartition::default()
                 .with_partition_index(offset.partition)
                 .with_committed_offset(offset.offset)
@@ -287,7 +287,7 @@ impl CallerScopedBrokerService {
                     .extend(of_partitions.map(|partition| (partition.partition_index, partition.error_code)));
             }
         }
-        let results = request.offsets.iter().zip(refused).map(|(offset, refused)| {
+        let results = request.offsets.iter().zip(rejected).map(|(offset, rejected)| {
             let decided = || {
                 let code = codes
                     .get(&offset.topic)
@@ -298,7 +298,7 @@ impl CallerScopedBrokerService {
             CommitResult {
                 topic: offset.topic.clone(),
                 partition: offset.partition,
-                error: refused.or_else(decided),
+                error: rejected.or_else(decided),
             }
         });
         Ok(CommitResponse {
@@ -468,7 +468,7 @@ pub(super) fn error_of(code: i16, group: &str) -> Option<KafkaError> {
     }
     let known = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
     let group: String = group.chars().take(QUOTED_CHARS).collect();
-    let sentence = match known {
+    let description = match known {
         ErrorCode::UnknownMemberId => {
             format!("group {group} has active members, so only they can commit offsets")
         }
@@ -481,7 +481,7 @@ pub(super) fn error_of(code: i16, group: &str) -> Option<KafkaError> {
         }
         _ => String::new(),
     };
-    Some(kafka_error(known, sentence))
+    Some(kafka_error(known, description))
 }
 
 #[cfg(test)]
@@ -499,7 +499,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_is_responded_for_each_partition_is_a_topics() {
+    fn offset_fetch_validates_topic_names_and_partition_counts() {
         let long = "t".repeat(1 << 20);
         let requested = |topic: &str, partitions: i32| CommittedRequest {
             group_id: "g".to_owned(),
@@ -513,9 +513,9 @@ mod tests {
             code(check_committed(&requested("t", 10_001))),
             ErrorCode::InvalidRequest
         );
-        let refused = check_committed(&requested(&long, 3)).expect_err("too long");
-        assert_eq!(code_of(&refused), ErrorCode::InvalidTopicException);
-        assert!(refused.message.len() < 200, "it is not quoted");
+        let rejected = check_committed(&requested(&long, 3)).expect_err("too long");
+        assert_eq!(code_of(&rejected), ErrorCode::InvalidTopicException);
+        assert!(rejected.message.len() < 200, "it is not quoted");
         assert_eq!(
             code(check_committed(&requested("", 1))),
             ErrorCode::InvalidTopicException
@@ -523,7 +523,7 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_that_may_have_been_done_is_not_said_to_be_undone() {
+    fn a_commit_with_an_unknown_outcome_is_not_reported_as_failed() {
         let response = |codes: &[ErrorCode]| CommitResponse {
             offsets: codes
                 .iter()
@@ -572,7 +572,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_commit_that_reached_nobody_was_not_done() {
+    async fn a_commit_that_was_never_sent_has_a_known_outcome() {
         // The port is bound but not listening.
         let silent = tokio::net::TcpSocket::new_v4().expect("a socket");
         silent
@@ -591,7 +591,7 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_is_as_bounded() {
+    fn commit_requests_are_validated_and_limited() {
         let commit = |topic: &str, offsets| CommitRequest {
             group_id: "g".to_owned(),
             offsets: vec![
@@ -607,8 +607,8 @@ mod tests {
             code(check_commit(&commit("t", 10_001))),
             ErrorCode::InvalidRequest
         );
-        let refused = code(check_commit(&commit("no name", 1)));
-        assert_eq!(refused, ErrorCode::InvalidTopicException);
+        let rejected = code(check_commit(&commit("no name", 1)));
+        assert_eq!(rejected, ErrorCode::InvalidTopicException);
         let adjusted = error_of(ErrorCode::UnknownMemberId.code(), &"g".repeat(LONGEST_STRING));
         assert!(adjusted.is_some_and(|error| error.message.len() < 300));
     }

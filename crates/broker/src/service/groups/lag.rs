@@ -63,9 +63,9 @@ impl CallerScopedBrokerService {
     pub(crate) async fn describe_group_lag(
         &self,
         request: DescribeGroupLagRequest,
-        reach: ForwardingPolicy,
+        forwarding: ForwardingPolicy,
     ) -> DescribeGroupLagResponse {
-        let mut described = self.administer(DescribeLagCall(request), reach).await;
+        let mut described = self.administer(DescribeLagCall(request), forwarding).await;
         // The coordinator's response is unfiltered.
         let view = self.view();
         hide_topics(&mut described, |topic| {

@@ -79,10 +79,10 @@ impl CallerScopedBrokerService {
     pub(crate) async fn list_groups(
         &self,
         request: ListGroupsRequest,
-        reach: ForwardingPolicy,
+        forwarding: ForwardingPolicy,
     ) -> Result<ListGroupsResponse, Status> {
         check(&request)?;
-        if reach == ForwardingPolicy::LocalOnly {
+        if forwarding == ForwardingPolicy::LocalOnly {
             return Ok(self.list_groups_here(request).await);
         }
         let deadline = Instant::now() + TIMEOUT;
@@ -205,8 +205,8 @@ fn check_names(what: &str, names: &[String], known: &[&str]) -> Result<(), Statu
         return Ok(());
     };
     let known = known.join(", ");
-    let sentence = format!("{name:?} is not a valid group {what}; expected one of {known}");
-    Err(Status::invalid_argument(sentence))
+    let text = format!("{name:?} is not a valid group {what}; expected one of {known}");
+    Err(Status::invalid_argument(text))
 }
 
 #[cfg(test)]
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn only_those_are_asked_again_whose_answer_is_not_whole() {
+    fn only_brokers_with_incomplete_responses_are_queried_again() {
         let mut responses = ListGroupsResponses::default();
         let mut ask = |image: &ClusterImage, failing: &[i32]| -> Vec<i32> {
             let missing = responses.missing(led(image));
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fenced_leader_coordinates_nothing() {
+    fn a_fenced_leader_is_not_a_coordinator() {
         assert_eq!(without_coordinator(&image(&[Some(1), Some(2)], &[])), None);
         for image in [image(&[Some(1), None], &[]), image(&[Some(1), Some(2)], &[2])] {
             let told = without_coordinator(&image).expect("one has none");
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_that_nothing_passes_is_rejected() {
+    fn unknown_states_and_types_in_a_filter_are_rejected() {
         let listed = |states: &[&str], types: &[&str]| {
             let names = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect();
             let request = ListGroupsRequest {
@@ -307,14 +307,14 @@ mod tests {
         assert_eq!(listed(&[], &[]), Ok(()));
         assert_eq!(listed(&GROUP_STATES, &["classic", "consumer"]), Ok(()));
         assert_eq!(listed(&["stable", " EMPTY "], &["Classic"]), Ok(()));
-        let refused = listed(&["Stable", "stabel"], &[]).expect_err("a slip");
+        let rejected = listed(&["Stable", "stabel"], &[]).expect_err("a slip");
         assert!(
-            refused.contains("\"stabel\" is not a valid group state") && refused.contains("Stable"),
-            "{refused}"
+            rejected.contains("\"stabel\" is not a valid group state") && rejected.contains("Stable"),
+            "{rejected}"
         );
-        let refused = listed(&[], &["share"]).expect_err("not here");
+        let rejected = listed(&[], &["share"]).expect_err("not here");
         assert!(
-            refused.contains("\"share\" is not a valid group type") && refused.contains("classic, consumer")
+            rejected.contains("\"share\" is not a valid group type") && rejected.contains("classic, consumer")
         );
     }
 }

@@ -131,9 +131,9 @@ impl CallerScopedBrokerService {
     pub(crate) async fn describe_group(
         &self,
         request: DescribeGroupRequest,
-        reach: ForwardingPolicy,
+        forwarding: ForwardingPolicy,
     ) -> DescribeGroupResponse {
-        let mut described = self.administer(DescribeGroupCall(request), reach).await;
+        let mut described = self.administer(DescribeGroupCall(request), forwarding).await;
         // The coordinator's response is unfiltered.
         let view = self.view();
         let visible = |topic: &str| view.may_with_topic(topic, Operation::Describe);
@@ -156,7 +156,7 @@ impl CallerScopedBrokerService {
     pub(crate) async fn reset_group_offsets(
         &self,
         mut request: ResetGroupOffsetsRequest,
-        reach: ForwardingPolicy,
+        forwarding: ForwardingPolicy,
     ) -> ResetGroupOffsetsResponse {
         let refused = |error| ResetGroupOffsetsResponse {
             error: Some(error),
@@ -165,12 +165,12 @@ impl CallerScopedBrokerService {
         let view = self.view();
         // A request without topics covers all committed partitions, which only the coordinator knows. List them
         // explicitly, so that the coordinator resets only partitions that were authorized.
-        if self.has_authorizer() && request.topics.is_empty() && reach == ForwardingPolicy::Cluster {
+        if self.has_authorizer() && request.topics.is_empty() && forwarding == ForwardingPolicy::Cluster {
             let preview = ResetGroupOffsetsRequest {
                 execute: false,
                 ..request.clone()
             };
-            let preview = self.administer(ResetOffsetsCall(preview), reach).await;
+            let preview = self.administer(ResetOffsetsCall(preview), forwarding).await;
             if preview.offsets.is_empty() {
                 return preview;
             }
@@ -193,26 +193,26 @@ impl CallerScopedBrokerService {
         if let Err(error) = may_commit(&view, named) {
             return refused(error);
         }
-        self.administer(ResetOffsetsCall(request), reach).await
+        self.administer(ResetOffsetsCall(request), forwarding).await
     }
 
     /// Deletes groups that have no members.
     pub(crate) async fn delete_groups(
         &self,
         request: AdminDeleteGroupsRequest,
-        reach: ForwardingPolicy,
+        forwarding: ForwardingPolicy,
     ) -> AdminDeleteGroupsResponse {
         let deleted = request
             .group_ids
             .into_iter()
-            .map(|group| self.delete_group(group, reach));
+            .map(|group| self.delete_group(group, forwarding));
         AdminDeleteGroupsResponse {
             groups: futures::future::join_all(deleted).await,
         }
     }
 
-    async fn delete_group(&self, group: String, reach: ForwardingPolicy) -> AdminGroupResult {
-        let deleted = self.administer(DeleteGroupCall(group.clone()), reach).await;
+    async fn delete_group(&self, group: String, forwarding: ForwardingPolicy) -> AdminGroupResult {
+        let deleted = self.administer(DeleteGroupCall(group.clone()), forwarding).await;
         AdminGroupResult {
             group_id: group,
             ..deleted
@@ -272,7 +272,7 @@ fn group_error(code: i16, group: &str) -> Option<KafkaError> {
         return None;
     }
     let known = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
-    let sentence = match known {
+    let message = match known {
         ErrorCode::GroupIdNotFound => format!("group {group} does not exist"),
         ErrorCode::NonEmptyGroup => {
             format!(
@@ -288,5 +288,5 @@ fn group_error(code: i16, group: &str) -> Option<KafkaError> {
         }
         _ => String::new(),
     };
-    Some(kafka_error(known, sentence))
+    Some(kafka_error(known, message))
 }

@@ -100,7 +100,7 @@ impl CallerScopedBrokerService {
             return OffsetDeleteResponse::default().with_error_code(error.code());
         }
         let view = self.view();
-        let mut refused: BTreeMap<WireTopicName, Vec<OffsetDeleteResponsePartition>> = BTreeMap::new();
+        let mut rejected: BTreeMap<WireTopicName, Vec<OffsetDeleteResponsePartition>> = BTreeMap::new();
         for topic in &mut request.topics {
             topic.partitions.retain(|partition| {
                 let index = partition.partition_index;
@@ -110,7 +110,7 @@ impl CallerScopedBrokerService {
                 let partition_response = OffsetDeleteResponsePartition::default()
                     .with_partition_index(index)
                     .with_error_code(error.code());
-                refused.entry(topic.name.clone()).or_default().push(partition_response);
+                rejected.entry(topic.name.clone()).or_default().push(partition_response);
                 false
             });
         }
@@ -125,10 +125,10 @@ impl CallerScopedBrokerService {
         // A response with a group-level error lists no partitions.
         if response.error_code == 0 {
             for topic in &mut response.topics {
-                let refused = refused.remove(&topic.name).unwrap_or_default();
-                topic.partitions.extend(refused);
+                let rejected = rejected.remove(&topic.name).unwrap_or_default();
+                topic.partitions.extend(rejected);
             }
-            let others = refused.into_iter().map(|(name, partitions)| {
+            let others = rejected.into_iter().map(|(name, partitions)| {
                 OffsetDeleteResponseTopic::default()
                     .with_name(name)
                     .with_partitions(partitions)
@@ -214,7 +214,7 @@ fn hide_named(
     let mut hidden = Vec::new();
     if let Some(topics) = &mut group.topics {
         topics.retain(|topic| {
-            let Err(refused) = view.authorize_topic(&topic.name, Operation::Describe) else {
+            let Err(rejected) = view.authorize_topic(&topic.name, Operation::Describe) else {
                 return true;
             };
             let partitions = topic.partition_indexes.iter().map(|&index| {
@@ -222,7 +222,7 @@ fn hide_named(
                     .with_partition_index(index)
                     .with_committed_offset(-1)
                     .with_metadata(Some(StrBytes::new()))
-                    .with_error_code(refused.code())
+                    .with_error_code(rejected.code())
             });
             let response = OffsetFetchResponseTopics::default().with_name(topic.name.clone());
             hidden.push(response.with_partitions(partitions.collect()));

@@ -261,8 +261,8 @@ fn committed_as(
     if let Some(why) = codes.values().copied().find_map(unknown_outcome_reason) {
         return Err(unknown_outcome(group, why));
     }
-    let stranger = ErrorCode::UnknownMemberId.code();
-    if codes.values().any(|&code| code == stranger) {
+    let unknown_member = ErrorCode::UnknownMemberId.code();
+    if codes.values().any(|&code| code == unknown_member) {
         // A member joined after the group was found to be empty.
         let error = group_error(ErrorCode::NonEmptyGroup.code(), group);
         return Err(error.unwrap_or_default());
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn targets_stay_within_the_log() {
+    fn target_offsets_are_clamped_to_the_log() {
         for (to, before, expected) in [
             (To::Earliest(EarliestOffset {}), None, 10),
             (To::Latest(LatestOffset {}), None, 20),
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_after_the_last_record_is_the_end() {
+    fn a_timestamp_after_the_last_record_resets_to_the_end() {
         assert_eq!(
             target(To::TimestampMs(1), None, &bounds(Some(response(Some(17))))),
             Ok(17)
@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn each_partition_says_what_came_of_it() {
+    fn each_partition_reports_its_commit_result() {
         let mut offsets = [
             found(0, Some(5)),
             found(1, Some(6)),
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_coordinator_did_not_confirm_may_have_been_done() {
+    fn an_unconfirmed_commit_has_an_unknown_outcome() {
         for (code, told) in [
             (ErrorCode::NotCoordinator, ErrorCode::RequestTimedOut),
             (ErrorCode::CoordinatorNotAvailable, ErrorCode::RequestTimedOut),
@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shift_is_done_once() {
+    fn shift_by_is_not_retried() {
         let effect = |to, execute| {
             ResetOffsetsCall(ResetGroupOffsetsRequest {
                 to,

@@ -33,24 +33,24 @@ impl CallerScopedBrokerService {
     pub(crate) async fn find_offsets(
         &self,
         queries: Vec<OffsetQuery>,
-        reach: ForwardingPolicy,
+        forwarding: ForwardingPolicy,
     ) -> Vec<OffsetAnswer> {
         let view = self.view();
-        let refused: Vec<Option<ErrorCode>> = queries
+        let rejected: Vec<Option<ErrorCode>> = queries
             .iter()
             .map(|query| view.authorize_topic(&query.topic, Operation::Describe).err())
             .collect();
-        let requested = queries.iter().zip(&refused);
-        let requested = requested.filter(|(_, refused)| refused.is_none());
+        let requested = queries.iter().zip(&rejected);
+        let requested = requested.filter(|(_, rejected)| rejected.is_none());
         let requested = requested.map(|(query, _)| query.clone()).collect();
         let found = LeaderOffsetLookup(self.broker(AuthorizationGrant::FREE))
-            .find_offsets(requested, reach)
+            .find_offsets(requested, forwarding)
             .await;
         let mut found = found.into_iter();
         let answers = queries
             .iter()
-            .zip(refused)
-            .filter_map(|(query, refused)| match refused {
+            .zip(rejected)
+            .filter_map(|(query, rejected)| match rejected {
                 Some(code) => Some(failed(query, code, "not authorized")),
                 None => found.next(),
             });
@@ -67,14 +67,14 @@ impl LeaderOffsetLookup<'_> {
     pub(crate) async fn find_offsets(
         self,
         queries: Vec<OffsetQuery>,
-        reach: ForwardingPolicy,
+        forwarding: ForwardingPolicy,
     ) -> Vec<OffsetAnswer> {
         let deadline = Instant::now() + TIMEOUT;
         let mut answers = vec![None; queries.len()];
         loop {
-            self.query_leaders(&queries, &mut answers, reach, deadline).await;
+            self.query_leaders(&queries, &mut answers, forwarding, deadline).await;
             let unsettled = |response: &Option<OffsetAnswer>| response.as_ref().is_none_or(should_retry);
-            if reach == ForwardingPolicy::LocalOnly || Instant::now() >= deadline || !answers.iter().any(unsettled)
+            if forwarding == ForwardingPolicy::LocalOnly || Instant::now() >= deadline || !answers.iter().any(unsettled)
             {
                 break;
             }
@@ -94,7 +94,7 @@ impl LeaderOffsetLookup<'_> {
         &self,
         queries: &[OffsetQuery],
         answers: &mut [Option<OffsetAnswer>],
-        reach: ForwardingPolicy,
+        forwarding: ForwardingPolicy,
         deadline: Instant,
     ) {
         let until = deadline.min(Instant::now() + ATTEMPT_TIMEOUT);
@@ -107,7 +107,7 @@ impl LeaderOffsetLookup<'_> {
             }
             answers[at] = Some(match leader(&image, query) {
                 Ok((tp, leader)) if leader == me => self.find_here(tp, query).await,
-                Ok(_) if reach == ForwardingPolicy::LocalOnly => failed(
+                Ok(_) if forwarding == ForwardingPolicy::LocalOnly => failed(
                     query,
                     ErrorCode::NotLeaderOrFollower,
                     "this broker is not the partition's leader",

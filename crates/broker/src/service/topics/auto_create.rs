@@ -33,12 +33,12 @@ pub(crate) async fn create_missing<'a>(
         .into_iter()
         .partition(|topic| [CONSUMER_OFFSETS, TRANSACTION_STATE].contains(&topic.name.as_str()));
     for topic in internal {
-        let made = if topic.name == CONSUMER_OFFSETS {
+        let created = if topic.name == CONSUMER_OFFSETS {
             broker.groups.ensure_topic().await
         } else {
             broker.transactions.ensure_topic().await
         };
-        if let Err((error, why)) = made {
+        if let Err((error, why)) = created {
             tracing::debug!(%error, %why, "automatic creation of {} failed", topic.name);
         }
     }

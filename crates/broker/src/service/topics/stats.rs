@@ -20,9 +20,9 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 impl CallerScopedBrokerService {
     /// Statistics for all topics, or only for partitions that this broker leads. The result is unfiltered, so remove
     /// topics that the client may not describe before returning it.
-    pub(crate) async fn figures(&self, reach: ForwardingPolicy) -> Arc<TopicStatsByName> {
+    pub(crate) async fn figures(&self, forwarding: ForwardingPolicy) -> Arc<TopicStatsByName> {
         let broker = self.broker(AuthorizationGrant::FREE);
-        match reach {
+        match forwarding {
             ForwardingPolicy::LocalOnly => broker.figures.here.get(async { measure_here(broker) }).await,
             ForwardingPolicy::Cluster => broker.figures.everywhere.get(gather(broker)).await,
         }
@@ -80,11 +80,11 @@ async fn query_broker(broker: &BrokerContext, id: BrokerId) -> Result<ListTopics
         include_internal: true,
         include_figures: true,
     };
-    let asking = async {
+    let query = async {
         let mut peer = broker.peers.admin(id, TIMEOUT).await?;
         peer.list_topics(request).await
     };
-    let response = timeout(TIMEOUT, asking).await;
+    let response = timeout(TIMEOUT, query).await;
     let response =
         response.unwrap_or_else(|_| Err(Status::deadline_exceeded("the broker does not respond")))?;
     let response = response.into_inner();

@@ -31,11 +31,11 @@ impl TransactionAdmin<'_> {
     pub(crate) async fn abort(
         self,
         request: AbortTransactionRequest,
-        reach: ForwardingPolicy,
+        forwarding: ForwardingPolicy,
     ) -> AbortTransactionResponse {
         let aborted = match request.transaction {
-            Some(Transaction::TransactionalId(id)) => self.abort_coordinated(&id, reach).await,
-            Some(Transaction::Hanging(place)) if reach == ForwardingPolicy::LocalOnly => {
+            Some(Transaction::TransactionalId(id)) => self.abort_coordinated(&id, forwarding).await,
+            Some(Transaction::Hanging(place)) if forwarding == ForwardingPolicy::LocalOnly => {
                 self.write_marker_locally(&place).await
             }
             Some(Transaction::Hanging(place)) => self.abort_hanging(place).await,
@@ -47,14 +47,14 @@ impl TransactionAdmin<'_> {
         AbortTransactionResponse { error: aborted.err() }
     }
 
-    async fn abort_coordinated(self, id: &str, reach: ForwardingPolicy) -> AbortResult {
+    async fn abort_coordinated(self, id: &str, forwarding: ForwardingPolicy) -> AbortResult {
         let deadline = Instant::now() + ABORT_MARKER_TIMEOUT;
         loop {
             let aborted = match self.coordinator_of_transaction(id) {
                 Ok(coordinator) if coordinator == self.0.config.node_id => {
                     self.abort_as_coordinator(id, deadline).await
                 }
-                Ok(_) if reach == ForwardingPolicy::LocalOnly => Err(with_message(ErrorCode::NotCoordinator, id)),
+                Ok(_) if forwarding == ForwardingPolicy::LocalOnly => Err(with_message(ErrorCode::NotCoordinator, id)),
                 Ok(coordinator) => {
                     let transaction = Transaction::TransactionalId(id.to_owned());
                     self.pass_on(coordinator, transaction).await
@@ -63,7 +63,7 @@ impl TransactionAdmin<'_> {
             };
             match aborted {
                 Err(error)
-                    if reach == ForwardingPolicy::Cluster
+                    if forwarding == ForwardingPolicy::Cluster
                         && should_retry(&error)
                         && Instant::now() < deadline =>
                 {
@@ -147,14 +147,14 @@ impl TransactionAdmin<'_> {
         let is_meant =
             |partition, first_offset| (partition, first_offset) == (place.partition, place.first_offset);
         let mut found = open.transactions.into_iter();
-        let Some(meant) = found.find(|open| is_meant(open.partition, open.first_offset)) else {
+        let Some(matching) = found.find(|open| is_meant(open.partition, open.first_offset)) else {
             let mut why = no_open_transaction_message(&place);
             if let Some(unavailable) = open.unavailable.first() {
                 why = format!("{why}, according to the partition leaders that responded ({unavailable})");
             }
             return Err(kafka_error(ErrorCode::InvalidTxnState, why));
         };
-        let known = self.known_to_coordinators(std::slice::from_ref(&meant)).await;
+        let known = self.known_to_coordinators(std::slice::from_ref(&matching)).await;
         let known = known.map_err(|unavailable| {
             let why = format!(
                 "cannot determine whether a coordinator will complete the transaction: {}",
@@ -162,14 +162,14 @@ impl TransactionAdmin<'_> {
             );
             kafka_error(ErrorCode::CoordinatorNotAvailable, why)
         })?;
-        if let Some(id) = known.get(&in_partition(&meant)) {
+        if let Some(id) = known.get(&in_partition(&matching)) {
             let why = format!(
                 "the transaction is not hanging: it belongs to transactional id {id}. Abort it by \
              that id"
             );
             return Err(kafka_error(ErrorCode::InvalidTxnState, why));
         }
-        let leader = BrokerId(meant.leader);
+        let leader = BrokerId(matching.leader);
         if leader == self.0.config.node_id {
             self.write_marker_locally(&place).await
         } else {

@@ -19,13 +19,13 @@ impl TransactionAdmin<'_> {
     pub(crate) async fn describe(
         self,
         transactional_id: &str,
-        reach: ForwardingPolicy,
+        forwarding: ForwardingPolicy,
     ) -> DescribeTransactionResponse {
         let deadline = Instant::now() + TIMEOUT;
         loop {
-            match self.describe_once(transactional_id, reach).await {
+            match self.describe_once(transactional_id, forwarding).await {
                 Err(error)
-                    if reach == ForwardingPolicy::Cluster
+                    if forwarding == ForwardingPolicy::Cluster
                         && should_retry(&error)
                         && Instant::now() < deadline =>
                 {
@@ -45,7 +45,7 @@ impl TransactionAdmin<'_> {
     async fn describe_once(
         self,
         transactional_id: &str,
-        reach: ForwardingPolicy,
+        forwarding: ForwardingPolicy,
     ) -> Result<DescribeTransactionResponse, KafkaError> {
         let coordinator = self.coordinator_of_transaction(transactional_id)?;
         if coordinator == self.0.config.node_id {
@@ -54,7 +54,7 @@ impl TransactionAdmin<'_> {
                 .map(|view| to_wire(coordinator, &view))
                 .map_err(|error| with_message(error, transactional_id));
         }
-        if reach == ForwardingPolicy::LocalOnly {
+        if forwarding == ForwardingPolicy::LocalOnly {
             return Err(with_message(ErrorCode::NotCoordinator, transactional_id));
         }
         let request = DescribeTransactionRequest {

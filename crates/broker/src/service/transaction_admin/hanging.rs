@@ -41,9 +41,9 @@ impl TransactionAdmin<'_> {
     pub(crate) async fn find_hanging(
         self,
         request: FindHangingTransactionsRequest,
-        reach: ForwardingPolicy,
+        forwarding: ForwardingPolicy,
     ) -> FindHangingTransactionsResponse {
-        if reach == ForwardingPolicy::LocalOnly {
+        if forwarding == ForwardingPolicy::LocalOnly {
             return FindHangingTransactionsResponse {
                 transactions: self.open_here(&request),
                 unavailable: Vec::new(),
@@ -226,7 +226,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_ended_meanwhile_does_not_hang() {
+    fn a_transaction_that_ended_during_the_check_is_not_hanging() {
         let open = |partition, producer_id, first_offset| HangingTransaction {
             topic: "t".to_owned(),
             partition,

@@ -34,8 +34,8 @@ pub(crate) enum MetadataFreshnessCheckMethod {
 
 impl MetadataFreshnessCheckMethod {
     /// Returns how the request's sender requires this broker to check that its metadata is current.
-    pub(crate) fn of_request(reach: ForwardingPolicy, headers: &MetadataMap) -> Self {
-        if reach == ForwardingPolicy::LocalOnly && !headers.contains_key(SKIP_CONTROLLER_CHECK_HEADER) {
+    pub(crate) fn of_request(forwarding: ForwardingPolicy, headers: &MetadataMap) -> Self {
+        if forwarding == ForwardingPolicy::LocalOnly && !headers.contains_key(SKIP_CONTROLLER_CHECK_HEADER) {
             Self::Controller
         } else {
             Self::Heartbeats
@@ -64,11 +64,11 @@ impl TransactionAdmin<'_> {
     pub(crate) async fn list(
         self,
         request: ListTransactionsRequest,
-        reach: ForwardingPolicy,
+        forwarding: ForwardingPolicy,
         confirmation: MetadataFreshnessCheckMethod,
     ) -> Result<ListTransactionsResponse, Status> {
         let filter = filter(&request)?;
-        if reach == ForwardingPolicy::LocalOnly {
+        if forwarding == ForwardingPolicy::LocalOnly {
             return Ok(self.list_transactions_here(filter, confirmation).await);
         }
         if transactions_served(&self.0.images.current()).is_err() {
@@ -82,14 +82,14 @@ impl TransactionAdmin<'_> {
                 .live_brokers()
                 .map(|broker| self.list_transactions_of(broker.id, request.clone(), confirmation));
             let responses = futures::future::join_all(requested).await;
-            let asked_of = coordinators(&image);
+            let queried_coordinators = coordinators(&image);
             let mut all = merged(responses);
-            let without = asked_of.iter().filter(|(_, leader, _)| leader.is_none()).count();
+            let without = queried_coordinators.iter().filter(|(_, leader, _)| leader.is_none()).count();
             if without > 0 {
                 all.unavailable.push(format!(
                     "{without} of {} partitions of {TRANSACTION_STATE} have no leader, so their transactions have \
                      no coordinator",
-                    asked_of.len()
+                    queried_coordinators.len()
                 ));
             }
             // A lagging image may not contain the current coordinator.
@@ -97,7 +97,7 @@ impl TransactionAdmin<'_> {
                 all.unavailable
                     .push(format!("broker {}: {error}", self.0.config.node_id));
             }
-            if coordinators(&self.0.images.current()) != asked_of {
+            if coordinators(&self.0.images.current()) != queried_coordinators {
                 let moved = "the transaction coordinators changed during the request";
                 all.unavailable.push(moved.to_owned());
             }
@@ -225,7 +225,7 @@ mod tests {
     use crate::service::topics::catch_up::tests::image;
 
     #[tokio::test(start_paused = true)]
-    async fn a_displayed_list_needs_the_controller_only_in_doubt() {
+    async fn a_displayed_list_asks_the_controller_only_if_heartbeats_are_stale() {
         let images = MetadataImageStore::new();
         images.publish(image(1, &[]));
         assert!(
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_that_there_is_not_is_rejected() {
+    fn an_unknown_state_is_rejected() {
         let named = |states: &[&str]| {
             filter(&ListTransactionsRequest {
                 states: states.iter().map(|&state| state.to_owned()).collect(),
@@ -267,12 +267,12 @@ mod tests {
         assert_eq!(named(&[]).expect("none").statuses, None);
         let ongoing = named(&[" ongoing"]).expect("a state").statuses;
         assert_eq!(ongoing, Some(BTreeSet::from([TransactionStatus::Ongoing])));
-        let refused = named(&["going"]).expect_err("a slip");
-        assert!(refused.message().contains("PrepareCommit"), "{refused}");
+        let rejected = named(&["going"]).expect_err("a slip");
+        assert!(rejected.message().contains("PrepareCommit"), "{rejected}");
     }
 
     #[test]
-    fn an_id_that_two_brokers_name_is_listed_once() {
+    fn an_id_reported_by_two_brokers_is_listed_once() {
         let named = |coordinator, ids: &[&str]| ListTransactionsResponse {
             transactions: ids
                 .iter()

@@ -41,12 +41,12 @@ impl CallerScopedBrokerService {
     pub(crate) async fn list_every_transaction(
         &self,
         request: ListTransactionsRequest,
-        reach: ForwardingPolicy,
+        forwarding: ForwardingPolicy,
         confirmation: MetadataFreshnessCheckMethod,
     ) -> Result<ListTransactionsResponse, Status> {
         let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
         TransactionAdmin(self.broker(grant))
-            .list(request, reach, confirmation)
+            .list(request, forwarding, confirmation)
             .await
     }
 
@@ -54,19 +54,19 @@ impl CallerScopedBrokerService {
     pub(crate) async fn find_transaction(
         &self,
         id: &str,
-        reach: ForwardingPolicy,
+        forwarding: ForwardingPolicy,
     ) -> DescribeTransactionResponse {
         match self.authorize_transactional_id(Operation::Describe, id) {
             Ok(grant) => {
-                let mut described = TransactionAdmin(self.broker(grant)).describe(id, reach).await;
+                let mut described = TransactionAdmin(self.broker(grant)).describe(id, forwarding).await;
                 let view = self.view();
                 described
                     .partitions
                     .retain(|added| view.may_with_topic(&added.topic, Operation::Describe));
                 described
             }
-            Err(refused) => DescribeTransactionResponse {
-                error: Some(kafka_error(refused, "not authorized")),
+            Err(rejected) => DescribeTransactionResponse {
+                error: Some(kafka_error(rejected, "not authorized")),
                 ..DescribeTransactionResponse::default()
             },
         }
@@ -77,10 +77,10 @@ impl CallerScopedBrokerService {
     pub(crate) async fn find_hanging_transactions(
         &self,
         request: FindHangingTransactionsRequest,
-        reach: ForwardingPolicy,
+        forwarding: ForwardingPolicy,
     ) -> Result<FindHangingTransactionsResponse, Status> {
         let grant = self.authorize_cluster(Operation::Describe).map_err(not_allowed)?;
-        let found = TransactionAdmin(self.broker(grant)).find_hanging(request, reach);
+        let found = TransactionAdmin(self.broker(grant)).find_hanging(request, forwarding);
         Ok(found.await)
     }
 
@@ -88,12 +88,12 @@ impl CallerScopedBrokerService {
     pub(crate) async fn abort_transaction(
         &self,
         request: AbortTransactionRequest,
-        reach: ForwardingPolicy,
+        forwarding: ForwardingPolicy,
     ) -> AbortTransactionResponse {
         let grant = match self.authorize_cluster(Operation::Alter) {
             Ok(grant) => grant,
-            Err(refused) => {
-                let error = Some(kafka_error(refused, "not authorized"));
+            Err(rejected) => {
+                let error = Some(kafka_error(rejected, "not authorized"));
                 return AbortTransactionResponse { error };
             }
         };
@@ -103,12 +103,12 @@ impl CallerScopedBrokerService {
             None => "",
         };
         self.audit_change("abort transaction", [of]);
-        TransactionAdmin(self.broker(grant)).abort(request, reach).await
+        TransactionAdmin(self.broker(grant)).abort(request, forwarding).await
     }
 }
 
-fn not_allowed(refused: ErrorCode) -> Status {
-    Status::permission_denied(format!("{refused}: not authorized"))
+fn not_allowed(rejected: ErrorCode) -> Status {
+    Status::permission_denied(format!("{rejected}: not authorized"))
 }
 
 /// The transaction coordinators: the leader and leader epoch of each `__transaction_state` partition.

@@ -42,7 +42,7 @@ impl CallerScopedBrokerService {
         };
         let grant = match allowed.and_then(|grant| transactions_served(&image).map(|()| grant)) {
             Ok(grant) => grant,
-            Err(refused) => return vec![Err(refused); markers.len()],
+            Err(rejected) => return vec![Err(rejected); markers.len()],
         };
         let mut results = vec![Err(ErrorCode::UnknownTopicOrPartition); markers.len()];
         let found = markers.into_iter().enumerate().filter_map(|(index, marker)| {

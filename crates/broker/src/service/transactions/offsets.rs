@@ -60,7 +60,7 @@ impl CallerScopedBrokerService {
         if !request.topics.is_empty() {
             let writer = match allowed {
                 Ok(grant) => self.writer_for(grant, version, &request).await,
-                Err(refused) => Err(refused),
+                Err(rejected) => Err(rejected),
             };
             let decided = match writer {
                 Ok(writer) => self.commit_as(writer, api_version, request).await,
@@ -135,8 +135,8 @@ impl CallerScopedBrokerService {
 }
 
 /// Maps a partition error to the code that a client expects from a group coordinator.
-fn code_for_group(refused: PartitionAppendError) -> ErrorCode {
-    match refused {
+fn code_for_group(rejected: PartitionAppendError) -> ErrorCode {
+    match rejected {
         PartitionAppendError::InvalidProducerEpoch => ErrorCode::InvalidProducerEpoch,
         _ => ErrorCode::NotCoordinator,
     }

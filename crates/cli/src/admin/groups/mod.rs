@@ -123,8 +123,8 @@ impl GroupsArgs {
                 let mut rows = OutputTable::new(["group"]);
                 let mut code = ExitCode::SUCCESS;
                 for group in reply.groups {
-                    if let Some(sentence) = failure(group.error.as_ref()) {
-                        eprint_line!("ottla: {}: {sentence}", group.group_id);
+                    if let Some(message) = failure(group.error.as_ref()) {
+                        eprint_line!("ottla: {}: {message}", group.group_id);
                         code = ExitCode::FAILURE;
                     } else {
                         rows.push([group.group_id.into()]);
@@ -171,8 +171,8 @@ async fn describe(
             if is_gone && missing == MissingGroupPolicy::Skip {
                 continue;
             }
-            if let Some(sentence) = failure(reply.error.as_ref()) {
-                eprint_line!("ottla: {group_id}: {sentence}");
+            if let Some(message) = failure(reply.error.as_ref()) {
+                eprint_line!("ottla: {group_id}: {message}");
                 code = ExitCode::FAILURE;
             } else {
                 found.push(reply);

@@ -115,8 +115,8 @@ pub(super) async fn run(
     let mut rows = OutputTable::new(["group", "topic", "partition", "before", "after"]);
     let mut code = ExitCode::SUCCESS;
     for offset in reply.offsets {
-        if let Some(sentence) = failure(offset.error.as_ref()) {
-            eprint_line!("ottla: {}-{}: {sentence}", offset.topic, offset.partition);
+        if let Some(message) = failure(offset.error.as_ref()) {
+            eprint_line!("ottla: {}-{}: {message}", offset.topic, offset.partition);
             code = ExitCode::FAILURE;
             continue;
         }
@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn topics_may_name_partitions() {
+    fn a_topic_argument_may_list_partitions() {
         let all = topic("orders").expect("valid");
         assert_eq!((all.topic.as_str(), all.partitions.len()), ("orders", 0));
         assert_eq!(topic("orders:0,7").expect("valid").partitions, [0, 7]);

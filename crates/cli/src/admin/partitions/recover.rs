@@ -123,8 +123,8 @@ impl RecoverPartitionArgs {
             let is_meant = |found: &PartitionDescription| {
                 found.leader < 0 && self.partition.is_none_or(|wanted| wanted == found.partition)
             };
-            let meant = topic.partitions.into_iter().filter(is_meant);
-            cases.extend(meant.map(|description| LeaderlessPartition {
+            let matching = topic.partitions.into_iter().filter(is_meant);
+            cases.extend(matching.map(|description| LeaderlessPartition {
                 topic: topic.name.clone(),
                 description,
                 replicas: Vec::new(),
@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn the_latest_epoch_comes_before_the_longest_log() {
+    fn the_latest_epoch_outranks_the_longest_log() {
         let silent = || ReplicaState::NoResponse("refused".to_owned());
         assert_eq!(
             leader(vec![(1, silent()), (2, log(3, 90)), (3, log(4, 50))]),
@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn a_person_reads_who_has_what_and_what_is_lost() {
+    fn the_report_shows_each_replica_and_the_data_loss() {
         let older = case(vec![(1, log(2, 9))]).notify();
         assert!(
             older.contains("its disk with every acknowledged record is missing"),

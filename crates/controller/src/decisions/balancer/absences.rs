@@ -23,7 +23,7 @@ const DESTINATION_TIMEOUT_MS: u64 = 60_000;
 pub(super) struct DowntimeTracker {
     /// How long a broker may be down before its replicas are rebuilt elsewhere. `None` if this recovery is disabled.
     delay_ms: Option<u64>,
-    away: BTreeMap<BrokerId, BrokerDowntime>,
+    down_brokers: BTreeMap<BrokerId, BrokerDowntime>,
     is_outage: bool,
     has_observed: bool,
 }
@@ -60,36 +60,36 @@ impl DowntimeTracker {
         for broker in image.brokers.values() {
             if broker.fenced {
                 let inherited = inherited.contains(&broker.id);
-                let away = BrokerDowntime {
+                let down_brokers = BrokerDowntime {
                     since: now,
                     back_since: None,
                     given_up: inherited,
                     inherited,
                     found_down: is_first_round,
                 };
-                self.away.entry(broker.id).or_insert(away).back_since = None;
-            } else if let Some(away) = self.away.get_mut(&broker.id) {
-                away.back_since.get_or_insert(now);
-                (away.given_up, away.inherited, away.found_down) = (false, false, false);
+                self.down_brokers.entry(broker.id).or_insert(down_brokers).back_since = None;
+            } else if let Some(down_brokers) = self.down_brokers.get_mut(&broker.id) {
+                down_brokers.back_since.get_or_insert(now);
+                (down_brokers.given_up, down_brokers.inherited, down_brokers.found_down) = (false, false, false);
             }
         }
-        self.away.retain(|id, away| {
-            let has_settled = away
+        self.down_brokers.retain(|id, down_brokers| {
+            let has_settled = down_brokers
                 .back_since
                 .is_some_and(|back| now >= back.plus(settled_after));
             image.brokers.contains_key(id) && !has_settled
         });
         self.is_outage = self.detect_outage(image);
-        for away in self.away.values_mut().filter(|away| away.back_since.is_none()) {
-            let is_overdue = away.recovery_in_ms(self.delay_ms, now) == Some(0);
-            away.given_up = is_overdue && (away.given_up || !self.is_outage);
+        for down_brokers in self.down_brokers.values_mut().filter(|down_brokers| down_brokers.back_since.is_none()) {
+            let is_overdue = down_brokers.recovery_in_ms(self.delay_ms, now) == Some(0);
+            down_brokers.given_up = is_overdue && (down_brokers.given_up || !self.is_outage);
         }
     }
 
     /// The brokers whose replicas must be rebuilt elsewhere: those that are unregistered, or have been down for longer
     /// than the configured delay.
     pub(super) fn gone(&self, image: &ClusterImage) -> impl Iterator<Item = BrokerId> {
-        let given_up = self.absent().filter(|(_, away)| away.given_up);
+        let given_up = self.absent().filter(|(_, down_brokers)| down_brokers.given_up);
         let unregistered = unregistered(image).filter(|_| self.delay_ms.is_some());
         given_up.map(|(id, _)| id).chain(unregistered)
     }
@@ -106,7 +106,7 @@ impl DowntimeTracker {
                 .collect();
         }
         self.absent()
-            .filter(|(_, away)| !away.given_up && away.recovery_in_ms(self.delay_ms, now) == Some(0))
+            .filter(|(_, down_brokers)| !down_brokers.given_up && down_brokers.recovery_in_ms(self.delay_ms, now) == Some(0))
             .filter(|(id, _)| !metadata::configs::is_drained(image, *id))
             .map(|(id, _)| (id, ReassignmentObstacle::Outage))
             .collect()
@@ -119,20 +119,20 @@ impl DowntimeTracker {
 
     /// Whether a broker that is down or shutting down is still expected back.
     pub(super) fn is_brief(&self, broker: BrokerId, now: MonotonicTime) -> bool {
-        let away = self.away.get(&broker);
-        away.is_none_or(|away| now < away.since.plus(self.grace_period_ms()))
+        let down_brokers = self.down_brokers.get(&broker);
+        down_brokers.is_none_or(|down_brokers| now < down_brokers.since.plus(self.grace_period_ms()))
     }
 
     /// Whether the broker has been down for so long that reassignments to it should stop waiting for it.
     pub(super) fn is_lost_destination(&self, broker: BrokerId, now: MonotonicTime) -> bool {
         let timeout = DESTINATION_TIMEOUT_MS.min(self.grace_period_ms());
-        let away = self.away.get(&broker).filter(|away| away.back_since.is_none());
-        away.is_some_and(|away| now >= away.since.plus(timeout))
+        let down_brokers = self.down_brokers.get(&broker).filter(|down_brokers| down_brokers.back_since.is_none());
+        down_brokers.is_some_and(|down_brokers| now >= down_brokers.since.plus(timeout))
     }
 
     fn absent(&self) -> impl Iterator<Item = (BrokerId, &BrokerDowntime)> {
-        let away = self.away.iter().map(|(&id, away)| (id, away));
-        away.filter(|(_, away)| away.back_since.is_none())
+        let down_brokers = self.down_brokers.iter().map(|(&id, down_brokers)| (id, down_brokers));
+        down_brokers.filter(|(_, down_brokers)| down_brokers.back_since.is_none())
     }
 
     /// Whether a third of the brokers, or a whole rack, went down together. They have probably lost power or network
@@ -150,8 +150,8 @@ impl DowntimeTracker {
         };
         let counted: BTreeSet<_> = self
             .absent()
-            .filter(|(id, away)| !away.given_up && image.partitions_by_broker.contains_key(id))
-            .filter(|(id, away)| !away.found_down || has_rebuildable_replica(id))
+            .filter(|(id, down_brokers)| !down_brokers.given_up && image.partitions_by_broker.contains_key(id))
+            .filter(|(id, down_brokers)| !down_brokers.found_down || has_rebuildable_replica(id))
             .map(|(id, _)| id)
             .collect();
         if counted.len() < 2 {
@@ -167,12 +167,12 @@ impl DowntimeTracker {
     }
 
     pub(super) fn report(&self, now: MonotonicTime) -> Vec<DownBroker> {
-        let absent = self.absent().map(|(broker, away)| DownBroker {
+        let absent = self.absent().map(|(broker, down_brokers)| DownBroker {
             broker,
-            for_ms: now.0.saturating_sub(away.since.0),
-            recovery_in_ms: away
+            for_ms: now.0.saturating_sub(down_brokers.since.0),
+            recovery_in_ms: down_brokers
                 .recovery_in_ms(self.delay_ms, now)
-                .filter(|_| away.given_up || !self.is_outage),
+                .filter(|_| down_brokers.given_up || !self.is_outage),
         });
         absent.collect()
     }

@@ -67,8 +67,8 @@ fn candidates<'a>(
     let brokers = &round.view.image.brokers;
     let by_operator = operators::is_reassigning(round.view.image, vacancy.tp);
     let stays = |id: &&BrokerId| **id != vacancy.replaced && !round.leaving.contains(id);
-    let staying = vacancy.target.iter().filter(stays);
-    let racks: Vec<_> = staying.filter_map(|id| Some(&brokers.get(id)?.rack)).collect();
+    let remaining = vacancy.target.iter().filter(stays);
+    let racks: Vec<_> = remaining.filter_map(|id| Some(&brokers.get(id)?.rack)).collect();
     brokers
         .values()
         .map(|broker| &**broker)

@@ -19,19 +19,19 @@ use super::{BalancingRound, MonotonicTime, ReplicaMoveReason};
 #[derive(Clone, Copy)]
 struct LoadImbalanceThresholds {
     /// The difference at which balancing starts.
-    noticeable: u64,
+    start_above: u64,
     /// The difference below which balancing stops.
-    worth: u64,
+    stop_below: u64,
 }
 
 /// The thresholds at which the balancer starts and stops evening out the brokers' replica counts and leader counts.
 const COUNTS: LoadImbalanceThresholds = LoadImbalanceThresholds {
-    noticeable: 10,
-    worth: 2,
+    start_above: 10,
+    stop_below: 2,
 };
 const BYTES: LoadImbalanceThresholds = LoadImbalanceThresholds {
-    noticeable: 10 << 30,
-    worth: 1 << 30,
+    start_above: 10 << 30,
+    stop_below: 1 << 30,
 };
 /// The maximum number of reassignments that one balancer pass starts to even out replica counts.
 const MOVES: usize = 10;
@@ -68,13 +68,13 @@ impl LoadImbalanceTracker {
             return false;
         };
         let total: u128 = loads.iter().map(|(load, _)| u128::from(*load)).sum();
-        let (percent, apart) = if self.under_way {
-            (110, margin.worth)
+        let (percent, threshold) = if self.under_way {
+            (110, margin.stop_below)
         } else {
-            (120, margin.noticeable)
+            (120, margin.start_above)
         };
         let above = u128::from(*limit) * loads.len() as u128 * 100 > total * percent;
-        self.under_way = above && limit - least >= apart;
+        self.under_way = above && limit - least >= threshold;
         self.under_way
     }
 }
@@ -86,7 +86,7 @@ impl LoadBalancingState {
         &mut self,
         round: &mut BalancingRound<'_>,
         since: MonotonicTime,
-        rests: impl Fn(TopicPartition, BrokerId) -> bool,
+        is_in_cooldown: impl Fn(TopicPartition, BrokerId) -> bool,
     ) {
         let image = round.view.image;
         let brokers: BTreeSet<_> = image
@@ -97,7 +97,7 @@ impl LoadBalancingState {
             .collect();
         let mut replicas: Vec<_> = brokers.iter().map(|&id| (held_by(image, id), id)).collect();
         for _ in 0..MOVES {
-            if !self.replicas.needs_balancing(&replicas, COUNTS) || !move_one(round, &mut replicas, &rests) {
+            if !self.replicas.needs_balancing(&replicas, COUNTS) || !move_one(round, &mut replicas, &is_in_cooldown) {
                 break;
             }
         }
@@ -107,7 +107,7 @@ impl LoadBalancingState {
         let preferred = |&id: &BrokerId| (image.replica_counts.preferred_leader_of(id) as u64, id);
         let mut leaders: Vec<_> = brokers.iter().map(preferred).collect();
         for _ in 0..LEADERS {
-            if !self.leaders.needs_balancing(&leaders, COUNTS) || !move_one_preferred_leader(round, &mut leaders, &rests) {
+            if !self.leaders.needs_balancing(&leaders, COUNTS) || !move_one_preferred_leader(round, &mut leaders, &is_in_cooldown) {
                 break;
             }
         }
@@ -118,7 +118,7 @@ impl LoadBalancingState {
             return;
         };
         for _ in 0..LARGE_MOVES {
-            if !self.bytes.needs_balancing(&bytes, BYTES) || !move_bytes(round, &mut bytes, &rests) {
+            if !self.bytes.needs_balancing(&bytes, BYTES) || !move_bytes(round, &mut bytes, &is_in_cooldown) {
                 break;
             }
         }
@@ -132,19 +132,19 @@ fn held_by(image: &ClusterImage, broker: BrokerId) -> u64 {
     }
 }
 
-/// The partitions of the most loaded broker that can be reassigned now and for which `helps` is true. The limit on
+/// The partitions of the most loaded broker that can be reassigned now and for which `improves_balance` is true. The limit on
 /// their number is applied last, so that partitions that are already balanced do not hide the rest.
 fn movable<'a>(
     round: &BalancingRound<'a>,
     fullest: BrokerId,
-    rests: &impl Fn(TopicPartition, BrokerId) -> bool,
-    helps: impl Fn(&PartitionRegistration) -> bool,
+    is_in_cooldown: &impl Fn(TopicPartition, BrokerId) -> bool,
+    improves_balance: impl Fn(&PartitionRegistration) -> bool,
 ) -> Vec<(TopicPartition, &'a PartitionRegistration)> {
     let held = round.view.image.partitions_by_broker.get(&fullest);
     held.into_iter()
         .flatten()
         .filter_map(|&tp| Some((tp, stable_partition(round, tp)?)))
-        .filter(|&(tp, partition)| helps(partition) && !rests(tp, fullest))
+        .filter(|&(tp, partition)| improves_balance(partition) && !is_in_cooldown(tp, fullest))
         .take(MAX_PARTITIONS_EXAMINED)
         .collect()
 }
@@ -189,7 +189,7 @@ fn with_replica_replaced(partition: &PartitionRegistration, from: BrokerId, to: 
 fn move_bytes(
     round: &mut BalancingRound<'_>,
     loads: &mut [BrokerLoad],
-    rests: &impl Fn(TopicPartition, BrokerId) -> bool,
+    is_in_cooldown: &impl Fn(TopicPartition, BrokerId) -> bool,
 ) -> bool {
     loads.sort_unstable();
     let Some(&(limit, fullest)) = loads.last() else {
@@ -197,7 +197,7 @@ fn move_bytes(
     };
     let (image, disks) = (round.view.image, round.view.disks);
     let movable_to = |round: &BalancingRound<'_>, tp: TopicPartition, from: BrokerId, to: BrokerId| {
-        let partition = stable_partition(round, tp).filter(|_| !rests(tp, from))?;
+        let partition = stable_partition(round, tp).filter(|_| !is_in_cooldown(tp, from))?;
         fits(round, tp, partition, from, to).then(|| with_replica_replaced(partition, from, to))
     };
     for at in 0..loads.len() {
@@ -251,14 +251,14 @@ fn move_bytes(
 fn move_one(
     round: &mut BalancingRound<'_>,
     loads: &mut [BrokerLoad],
-    rests: &impl Fn(TopicPartition, BrokerId) -> bool,
+    is_in_cooldown: &impl Fn(TopicPartition, BrokerId) -> bool,
 ) -> bool {
     loads.sort_unstable();
     let Some(&(limit, fullest)) = loads.last() else {
         return false;
     };
     let destination_candidates = destination_candidates(loads, limit);
-    let candidates = movable(round, fullest, rests, |partition| {
+    let candidates = movable(round, fullest, is_in_cooldown, |partition| {
         destination_candidates.iter().any(|id| !partition.replicas.contains(id))
     });
     for at in 0..loads.len() {
@@ -305,29 +305,29 @@ fn preserves_rack_spread(
 fn move_one_preferred_leader(
     round: &mut BalancingRound<'_>,
     loads: &mut [BrokerLoad],
-    rests: &impl Fn(TopicPartition, BrokerId) -> bool,
+    is_in_cooldown: &impl Fn(TopicPartition, BrokerId) -> bool,
 ) -> bool {
     loads.sort_unstable();
     let Some(&(limit, busiest)) = loads.last() else {
         return false;
     };
     let destination_candidates = destination_candidates(loads, limit);
-    let candidates = movable(round, busiest, rests, |partition| {
+    let candidates = movable(round, busiest, is_in_cooldown, |partition| {
         partition.preferred_leader() == Some(busiest)
             && partition.replicas.iter().any(|id| destination_candidates.contains(id))
     });
     for at in 0..loads.len() {
-        let (load, idlest) = loads[at];
+        let (load, least_loaded) = loads[at];
         if load + 1 >= limit {
             continue;
         }
         let holds =
-            |(_, partition): &&(TopicPartition, &PartitionRegistration)| partition.replicas.contains(&idlest);
+            |(_, partition): &&(TopicPartition, &PartitionRegistration)| partition.replicas.contains(&least_loaded);
         let Some((tp, partition)) = candidates.iter().find(holds) else {
             continue;
         };
         let mut target = partition.replicas.clone();
-        if let Some(position) = target.iter().position(|&id| id == idlest) {
+        if let Some(position) = target.iter().position(|&id| id == least_loaded) {
             target.swap(0, position);
         }
         if round.reassign(*tp, &target, ReplicaMoveReason::EvenLeaders) {

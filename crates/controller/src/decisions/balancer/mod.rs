@@ -52,7 +52,7 @@ pub struct Balancer {
     absences: DowntimeTracker,
     named_while_down: ManualAssignmentsToDownBrokers,
     /// Replicas and leaderships that were moved for balance, and the time until which they may not move again.
-    resting: BTreeMap<(TopicPartition, BrokerId), MonotonicTime>,
+    cooldowns: BTreeMap<(TopicPartition, BrokerId), MonotonicTime>,
     /// Destinations that ran out of space, and until when they are not tried again.
     avoided: BTreeMap<(TopicPartition, BrokerId), MonotonicTime>,
     /// Partitions with a replica outside the ISR.
@@ -77,7 +77,7 @@ impl Balancer {
         let image = view.image;
         let settings = BalancerSettings::resolve(image, view.defaults);
         self.absences.observe(image, settings.recovery_delay, now);
-        self.resting.retain(|_, until| now < *until);
+        self.cooldowns.retain(|_, until| now < *until);
         self.avoided.retain(|_, until| now < *until);
         self.follow_changes(image, now);
 
@@ -100,13 +100,13 @@ impl Balancer {
             recovery::recover(&mut round, &self.named_while_down);
             self.racks.restore(&mut round, settings.even_out);
             let mut brokers = image.brokers.values();
-            let is_calm = brokers.all(|broker| broker.is_eligible() || round.leaving.contains(&broker.id));
-            if settings.even_out && round.moves.is_empty() && !round.is_copying() && is_calm {
-                let resting = &self.resting;
-                let rests = |tp, broker| {
-                    resting.contains_key(&(tp, broker)) || operators::is_pinned(image, tp, broker)
+            let is_stable = brokers.all(|broker| broker.is_eligible() || round.leaving.contains(&broker.id));
+            if settings.even_out && round.moves.is_empty() && !round.is_copying() && is_stable {
+                let cooldowns = &self.cooldowns;
+                let is_in_cooldown = |tp, broker| {
+                    cooldowns.contains_key(&(tp, broker)) || operators::is_pinned(image, tp, broker)
                 };
-                self.evenness.even_out(&mut round, self.copied_at, rests);
+                self.evenness.even_out(&mut round, self.copied_at, is_in_cooldown);
             }
         }
         if round.is_copying() {
@@ -169,7 +169,7 @@ impl Balancer {
                 _ => None,
             };
             if let Some(&broker) = got {
-                self.resting.insert((moved.partition, broker), now.plus(MOVE_COOLDOWN_MS));
+                self.cooldowns.insert((moved.partition, broker), now.plus(MOVE_COOLDOWN_MS));
             }
         }
     }

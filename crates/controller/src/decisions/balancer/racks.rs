@@ -54,11 +54,11 @@ impl RackAwarenessTracker {
 
     fn follow_racks(&mut self, round: &BalancingRound<'_>) {
         let image = round.view.image;
-        let staying = image
+        let remaining = image
             .brokers
             .values()
             .filter(|broker| !round.leaving.contains(&broker.id));
-        let racks: Option<_> = staying
+        let racks: Option<_> = remaining
             .map(|broker| Some((broker.id, broker.rack.clone()?)))
             .collect();
         let racks: BTreeMap<_, _> = racks.unwrap_or_default();

@@ -34,11 +34,11 @@ pub(super) fn assign(spec: &GroupSpec<'_>) -> BTreeMap<MemberId, Assignment> {
     let racks = RackTable::of(&members, topics.copied());
     let mut assignments = vec![Assignment::new(); members.len()];
     for SubscribedTopics { by, topics } in subscribed {
-        let mut alike: BTreeMap<usize, Vec<&TopicView>> = BTreeMap::new();
+        let mut equivalent: BTreeMap<usize, Vec<&TopicView>> = BTreeMap::new();
         for topic in topics {
-            alike.entry(topic.partition_count()).or_default().push(topic);
+            equivalent.entry(topic.partition_count()).or_default().push(topic);
         }
-        for (partitions, topics) in alike {
+        for (partitions, topics) in equivalent {
             let mut owners = cut(partitions, &by);
             if let Some(racks) = &racks {
                 improve_locality(&mut owners, &topics, racks);

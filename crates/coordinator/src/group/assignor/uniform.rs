@@ -213,12 +213,12 @@ impl UniformAssignmentBuilder {
             return;
         };
         let former = former_owners(members);
-        let mut alike: BTreeMap<&[MemberIndex], Vec<usize>> = BTreeMap::new();
+        let mut equivalent: BTreeMap<&[MemberIndex], Vec<usize>> = BTreeMap::new();
         for (number, topic) in self.topics.iter().enumerate() {
-            alike.entry(&topic.subscribers).or_default().push(number);
+            equivalent.entry(&topic.subscribers).or_default().push(number);
         }
-        let alike: Vec<Vec<usize>> = alike.into_values().collect();
-        for numbers in alike {
+        let equivalent: Vec<Vec<usize>> = equivalent.into_values().collect();
+        for numbers in equivalent {
             let mut owned: Vec<(TopicPartition, MemberIndex)> = numbers
                 .iter()
                 .flat_map(|&number| self.topics[number].owned())
@@ -266,10 +266,10 @@ fn balance_topic(topic: &mut SubscribedTopic, loads: &mut [usize]) -> bool {
         }
     }
     let mut least_loaded: BTreeSet<(usize, MemberIndex)> = by_load.into_iter().collect();
-    let mut givers: BTreeSet<(usize, MemberIndex)> =
+    let mut overloaded_members: BTreeSet<(usize, MemberIndex)> =
         owned.keys().map(|&place| (loads[place], place)).collect();
     let mut moved = false;
-    while let (Some(&(least, to)), Some(&(limit, from))) = (least_loaded.first(), givers.last())
+    while let (Some(&(least, to)), Some(&(limit, from))) = (least_loaded.first(), overloaded_members.last())
         && limit > least + 1
     {
         let given = owned.get_mut(&from).expect("a giver has partitions of the topic");
@@ -282,12 +282,12 @@ fn balance_topic(topic: &mut SubscribedTopic, loads: &mut [usize]) -> bool {
             loads[place] = now;
             least_loaded.remove(&(before, place));
             least_loaded.insert((now, place));
-            givers.remove(&(before, place));
+            overloaded_members.remove(&(before, place));
         }
         if has_more {
-            givers.insert((limit - 1, from));
+            overloaded_members.insert((limit - 1, from));
         }
-        givers.insert((least + 1, to));
+        overloaded_members.insert((least + 1, to));
         moved = true;
     }
     moved

@@ -130,9 +130,9 @@ impl ClassicGroup {
         member.protocols = supported(&request.protocols);
         member.rebalance_timeout_ms = request.rebalance_timeout_ms;
         member.session_timeout_ms = request.session_timeout_ms;
-        if let Some(overtaken) = member.awaiting_join.replace(parked) {
-            let reply = replies::join_error(overtaken.api_version, member_id.to_wire(), SUPERSEDED);
-            fx.respond_now(overtaken.token, reply);
+        if let Some(superseded) = member.awaiting_join.replace(parked) {
+            let reply = replies::join_error(superseded.api_version, member_id.to_wire(), SUPERSEDED);
+            fx.respond_now(superseded.token, reply);
         }
     }
 
@@ -144,9 +144,9 @@ impl ClassicGroup {
         fx: &mut GroupEventContext<'_>,
     ) {
         if let Some(member) = self.members.get_mut(member_id)
-            && let Some(overtaken) = member.awaiting_sync.replace(parked)
+            && let Some(superseded) = member.awaiting_sync.replace(parked)
         {
-            fx.respond_now(overtaken.token, replies::sync_error(SUPERSEDED));
+            fx.respond_now(superseded.token, replies::sync_error(SUPERSEDED));
         }
     }
 

@@ -151,25 +151,25 @@ impl ClassicGroup {
         self.cancel_pending_syncs(fx);
     }
 
-    /// Creates the classic group that remains when the last KIP-848 member leaves. `going` lists the departing members.
+    /// Creates the classic group that remains when the last KIP-848 member leaves. `leaving_members` lists the departing members.
     /// They are included in the group's record, like any member that leaves between two generations. If the coordinator
     /// fails over before the next generation, their sessions expire and the group rebalances.
     pub(in super::super) fn from_consumer_group(
         id: GroupId,
         generation: GenerationId,
-        staying: &[FormerConsumerMember],
-        going: &[FormerConsumerMember],
+        remaining: &[FormerConsumerMember],
+        leaving_members: &[FormerConsumerMember],
     ) -> Self {
         let mut group = Self::new(id);
         group.generation = generation;
         group.protocol_type = Some(CONSUMER.into());
-        for former in staying {
+        for former in remaining {
             let protocols = former.member_info.classic.as_ref();
             let protocols = protocols.map_or_else(Vec::new, |classic| classic.protocols.clone());
             group.add(former.member(protocols));
         }
         group.protocol = group.vote();
-        for former in going {
+        for former in leaving_members {
             let protocol = group.protocol.iter().map(|name| SupportedProtocol {
                 name: name.clone(),
                 metadata: Subscription::write(&former.member_info.topics),
@@ -182,11 +182,11 @@ impl ClassicGroup {
     }
 
     /// Starts a group that was downgraded to the classic protocol: writes the inherited generation, removes the
-    /// departing members in `going`, and starts a rebalance.
-    pub(in super::super) fn begin(&mut self, going: &[FormerConsumerMember], fx: &mut GroupEventContext<'_>) {
+    /// departing members in `leaving_members`, and starts a rebalance.
+    pub(in super::super) fn begin(&mut self, leaving_members: &[FormerConsumerMember], fx: &mut GroupEventContext<'_>) {
         let fits = self.write_generation(Some(fx.now.wall_ms), fx);
         debug_assert!(fits, "the record size was checked before the downgrade");
-        for former in going {
+        for former in leaving_members {
             self.remove(&former.id, fx);
         }
         for member in self.members.values() {

@@ -60,8 +60,8 @@ impl ConsumerGroup {
         match self.try_join_classic(join, fx) {
             Ok(reply) => fx.respond_after_commit(join.token, GroupReply::Join(reply)),
             Err((member_id, error)) => {
-                let refused = replies::join_error(join.caller.api_version, member_id, error);
-                fx.respond_now(join.token, refused);
+                let rejected = replies::join_error(join.caller.api_version, member_id, error);
+                fx.respond_now(join.token, rejected);
             }
         }
     }
@@ -72,18 +72,18 @@ impl ConsumerGroup {
         fx: &mut GroupEventContext<'_>,
     ) -> Result<JoinGroupResponse, (StrBytes, ErrorCode)> {
         let body = join.body;
-        let refused = |error: ErrorCode| (body.member_id.clone(), error);
+        let rejected = |error: ErrorCode| (body.member_id.clone(), error);
         if self.members() >= fx.config.consumer_group_max_size && !self.has_member(&body.member_id) {
             return Err((StrBytes::new(), ErrorCode::GroupMaxSizeReached));
         }
         let subscription = self.compatible_subscription(join).ok_or_else(|| {
             // Kafka reports a subscription that it cannot parse as an internal error.
-            refused(ErrorCode::InconsistentGroupProtocol)
+            rejected(ErrorCode::InconsistentGroupProtocol)
         })?;
         let fresh = join.fresh_member_id();
         if join.requires_member_id() {
-            let handed_out = TimerKey::IssuedMemberId(self.id.clone(), fresh.clone());
-            fx.schedule(handed_out, milliseconds(body.session_timeout_ms));
+            let issued_id_timer = TimerKey::IssuedMemberId(self.id.clone(), fresh.clone());
+            fx.schedule(issued_id_timer, milliseconds(body.session_timeout_ms));
             return Err((fresh.to_wire(), ErrorCode::MemberIdRequired));
         }
         let is_new_member = body.member_id.is_empty();
@@ -94,14 +94,14 @@ impl ConsumerGroup {
         };
         let slot = self
             .classic_slot(&id, is_new_member, body.group_instance_id.as_deref())
-            .map_err(refused)?;
+            .map_err(rejected)?;
         let owned = embedded::identified(&subscription.owned, &fx.topics.view);
-        let handed_out = TimerKey::IssuedMemberId(self.id.clone(), id.clone());
+        let issued_id_timer = TimerKey::IssuedMemberId(self.id.clone(), id.clone());
         // This is a cooperative member that does not know that it was removed, and others may own its partitions by
         // now. A member that was just given its id does know, whatever it reports. Rejecting it again would keep it out
         // forever.
-        if slot == JoiningMemberKind::New && !is_new_member && !owned.is_empty() && !fx.is_set(&handed_out) {
-            return Err(refused(ErrorCode::UnknownMemberId));
+        if slot == JoiningMemberKind::New && !is_new_member && !owned.is_empty() && !fx.is_set(&issued_id_timer) {
+            return Err(rejected(ErrorCode::UnknownMemberId));
         }
         let member_info = MemberSubscription {
             instance_id: body.group_instance_id.as_deref().map(InstanceId::from),
@@ -120,12 +120,12 @@ impl ConsumerGroup {
         let admitted = self
             .check_assignment_size(&id, &slot, &member_info, None, fx)
             .and_then(|()| self.admit(&id, slot, member_info, fx));
-        let changed = admitted.map_err(|ConsumerGroupError { error, .. }| refused(error))?;
-        fx.cancel(&handed_out);
+        let changed = admitted.map_err(|ConsumerGroupError { error, .. }| rejected(error))?;
+        fx.cancel(&issued_id_timer);
         // Start the session first, so that the member can expire even if the rest of the request fails.
         self.start_session(&id, fx);
         let advanced = self.advance(&id, changed, Some(&owned), fx);
-        advanced.map_err(|ConsumerGroupError { error, .. }| refused(error))?;
+        advanced.map_err(|ConsumerGroupError { error, .. }| rejected(error))?;
         fx.cancel(&TimerKey::MemberJoin(self.id.clone(), id.clone()));
         let sync = TimerKey::MemberSync(self.id.clone(), id.clone());
         fx.schedule(sync, milliseconds(body.rebalance_timeout_ms));

@@ -26,9 +26,9 @@ impl ConsumerGroup {
     /// Validates a leave heartbeat, and returns which member leaves and how.
     pub(in super::super) fn leaving(
         &self,
-        beat: &HeartbeatContext<'_>,
+        heartbeat: &HeartbeatContext<'_>,
     ) -> Result<LeaveKind, ConsumerGroupError> {
-        let body = beat.body;
+        let body = heartbeat.body;
         let id = MemberId::from(body.member_id.as_str());
         if let Some(instance) = body.instance_id.as_deref() {
             match self.store.static_member(instance) {

@@ -136,17 +136,17 @@ impl GroupWithOffsets {
             return;
         };
         if group.may_be_classic_without(ids, fx.config) {
-            let (staying, going) = group.former_members(ids, fx);
+            let (remaining, leaving_members) = group.former_members(ids, fx);
             let generation = GenerationId(group.store.epoch().0);
             let mut classic =
-                ClassicGroup::from_consumer_group(group.id.clone(), generation, &staying, &going);
+                ClassicGroup::from_consumer_group(group.id.clone(), generation, &remaining, &leaving_members);
             let changes = group.deletion();
             if classic.can_be_written(batch_bytes(&changes), fx) {
                 for (id, _) in group.store.members() {
                     group.cancel_timers(id, fx);
                 }
                 self.write(changes, fx);
-                classic.begin(&going, fx);
+                classic.begin(&leaving_members, fx);
                 self.group = Group::Classic(classic);
                 return;
             }
@@ -231,7 +231,7 @@ impl ConsumerGroup {
     /// Converts the members for a downgrade. Returns the members that stay and the members that leave.
     fn former_members(
         &self,
-        going: &[MemberId],
+        leaving_members: &[MemberId],
         fx: &GroupEventContext<'_>,
     ) -> (Vec<FormerConsumerMember>, Vec<FormerConsumerMember>) {
         self.store
@@ -251,6 +251,6 @@ impl ConsumerGroup {
                     assignment: embedded::write_assignment(version, &current.assigned, &fx.topics.view),
                 }
             })
-            .partition(|former| !going.contains(&former.id))
+            .partition(|former| !leaving_members.contains(&former.id))
     }
 }

@@ -54,22 +54,22 @@ fn resolve(pattern: &TopicPattern, fx: &GroupEventContext<'_>) -> ResolvedPatter
 pub(in super::super) fn fresh(
     id: &GroupId,
     group: Option<&ConsumerGroup>,
-    beat: &HeartbeatContext<'_>,
+    heartbeat: &HeartbeatContext<'_>,
     fx: &GroupEventContext<'_>,
 ) -> Result<Option<NewPattern>, ConsumerGroupError> {
     let known = |pattern: &str| {
         group
             .is_some_and(|group| group.store.uses_pattern(pattern) && group.store.resolved(pattern).is_some())
     };
-    let pattern = beat.body.subscribed_topic_regex.as_deref();
+    let pattern = heartbeat.body.subscribed_topic_regex.as_deref();
     let Some(pattern) = pattern.filter(|pattern| !pattern.is_empty() && !known(pattern)) else {
         return Ok(None);
     };
     if let Some(group) = group {
-        group.find_slot(beat, &beat.member_id(), beat.owned().as_ref(), fx.config)?;
+        group.find_slot(heartbeat, &heartbeat.member_id(), heartbeat.owned().as_ref(), fx.config)?;
     }
-    let refused = |why: String| ConsumerGroupError::new(ErrorCode::InvalidRegularExpression, why);
-    let compiled = TopicPattern::compile(pattern).map_err(|error| refused(error.to_string()))?;
+    let rejected = |why: String| ConsumerGroupError::new(ErrorCode::InvalidRegularExpression, why);
+    let compiled = TopicPattern::compile(pattern).map_err(|error| rejected(error.to_string()))?;
     let resolved = Arc::new(resolve(&compiled, fx));
     let pattern: Arc<str> = pattern.into();
     let change = ConsumerGroupChange::Pattern(pattern.clone(), Some(resolved.clone()));
@@ -77,7 +77,7 @@ pub(in super::super) fn fresh(
         let why = format!(
             "SubscribedTopicRegex `{pattern}` matches too many topics to fit in a record. Use a narrower expression."
         );
-        return Err(refused(why));
+        return Err(rejected(why));
     }
     Ok(Some(NewPattern {
         pattern,

@@ -60,8 +60,8 @@ impl<S: CoordinatorShard> ActiveShardEventLoop<'_, S> {
                         let token = self.token_for(reply);
                         self.queue_records(writer, token, *request, &mut bytes)
                     }
-                    (_, Err(refused)) => {
-                        reject::<S>(reply, journal::code_of(refused));
+                    (_, Err(rejected)) => {
+                        reject::<S>(reply, journal::code_of(rejected));
                         None
                     }
                     (None, Ok(())) => unreachable!("only transactional jobs are taken here"),
@@ -93,7 +93,7 @@ impl<S: CoordinatorShard> ActiveShardEventLoop<'_, S> {
                         self.apply_appended(producer, appended.base_offset, &records);
                         self.response(responses);
                     }
-                    Err(refused) => self.send(token, Err(journal::code_of(refused))),
+                    Err(rejected) => self.send(token, Err(journal::code_of(rejected))),
                 },
             }
         }

@@ -187,12 +187,12 @@ pub(super) fn throttled_moves(image: &ClusterImage, causes: &OutOfSyncAnalyzer<'
     }
     let notes = topics.into_iter().map(|(topic, affected)| {
         let which = named("partition", &affected.partitions);
-        let sentence = format!("The reassignment of {which} of {topic} is throttled.");
+        let message = format!("The reassignment of {which} of {topic} is throttled.");
         let advice = affected.advice(topic);
         HealthProblem {
             topic: topic.to_owned(),
             partitions: affected.partitions,
-            ..problem(HealthLevel::Ok, "throttled-move", sentence, advice)
+            ..problem(HealthLevel::Ok, "throttled-move", message, advice)
         }
     });
     notes.collect()

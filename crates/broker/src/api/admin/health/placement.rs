@@ -32,7 +32,7 @@ pub(super) fn voters(
         _ => return None,
     };
     let ids = list(voters);
-    let mut sentence = match count {
+    let mut message = match count {
         1 => format!("The controller quorum has only one voter ({ids}) and tolerates no failure."),
         2 => format!("The controller quorum has an even number of voters ({ids}) and tolerates no failure."),
         _ if is_even => format!(
@@ -48,12 +48,12 @@ pub(super) fn voters(
         advice = format!("Run `ottla features upgrade` once every node runs this version. {advice}");
     }
     if is_shrunken {
-        sentence = format!("{sentence} It has shrunk: controller.quorum.voters lists {configured}.");
+        message = format!("{message} It has shrunk: controller.quorum.voters lists {configured}.");
         advice.push_str(
             " If the smaller quorum is intended, correct controller.quorum.voters and restart the brokers.",
         );
     }
-    Some(problem(level, "voters", sentence, advice))
+    Some(problem(level, "voters", message, advice))
 }
 
 /// Why replicas share a rack.
@@ -68,20 +68,20 @@ enum ReplicasInSameRackReason {
 /// Reports partitions whose replicas are in fewer racks than they could be. A partition that is being reassigned is
 /// judged by its target replicas.
 pub(super) fn shared_racks(image: &ClusterImage) -> Vec<HealthProblem> {
-    let staying = || {
+    let remaining = || {
         image
             .brokers
             .values()
             .filter(|broker| !is_drained(image, broker.id))
     };
-    let racks: BTreeMap<BrokerId, &str> = staying()
+    let racks: BTreeMap<BrokerId, &str> = remaining()
         .filter_map(|broker| Some((broker.id, broker.rack.as_deref()?)))
         .collect();
     let available = racks.values().collect::<BTreeSet<_>>().len();
     if available < 2 {
         return Vec::new();
     }
-    let without_rack: Vec<BrokerId> = staying()
+    let without_rack: Vec<BrokerId> = remaining()
         .filter(|broker| broker.rack.is_none())
         .map(|broker| broker.id)
         .collect();
@@ -114,7 +114,7 @@ pub(super) fn shared_racks(image: &ClusterImage) -> Vec<HealthProblem> {
         }
         for (sharing, (partitions, shared)) in found {
             let name = topic.name.as_str();
-            let sentence = format!(
+            let message = format!(
                 "Replicas of {} of {name} share {}, while another rack holds none.",
                 named("partition", &partitions),
                 named("rack", shared),
@@ -123,7 +123,7 @@ pub(super) fn shared_racks(image: &ClusterImage) -> Vec<HealthProblem> {
             problems.push(HealthProblem {
                 topic: name.to_owned(),
                 partitions,
-                ..problem(level, "shared-rack", sentence, advice)
+                ..problem(level, "shared-rack", message, advice)
             });
         }
     }

@@ -129,11 +129,11 @@ async fn delete(request: RequestContext, message: DeleteAclsRequest) -> DeleteAc
     let results = match request.service.delete_acls(delete, deadline).await {
         Ok(results) => results,
         Err(error) => {
-            let refused = DeletedAcls {
+            let rejected = DeletedAcls {
                 error: Some(rejection(&error)),
                 acls: Vec::new(),
             };
-            vec![refused; count]
+            vec![rejected; count]
         }
     };
     DeleteAclsResponse::default().with_filter_results(results.into_iter().map(deleted).collect())

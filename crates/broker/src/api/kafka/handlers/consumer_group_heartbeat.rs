@@ -17,11 +17,11 @@ async fn handle(
     request: RequestContext,
     message: ConsumerGroupHeartbeatRequest,
 ) -> ConsumerGroupHeartbeatResponse {
-    let beat = GroupRequest::ConsumerHeartbeat {
+    let heartbeat = GroupRequest::ConsumerHeartbeat {
         body: message,
         fresh_member_id: Uuid::new_v4(),
     };
-    match group_call::ask(&request, beat).await {
+    match group_call::ask(&request, heartbeat).await {
         GroupReply::ConsumerHeartbeat(response) => response,
         other => ConsumerGroupHeartbeatResponse::default().with_error_code(group_call::mismatch(&other)),
     }

@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn filters_are_read_as_kafka_does() {
+    fn quota_filters_are_parsed_as_in_kafka() {
         let read = filter(
             vec![component(USER, 0, Some("alice")), component(CLIENT_ID, 2, None)],
             true,
@@ -172,8 +172,8 @@ mod tests {
                 ErrorCode::InvalidRequest,
             ),
         ] {
-            let refused = filter(components.clone(), false).expect_err("nonsense");
-            assert_eq!(refused.0, code, "{components:?}");
+            let rejected = filter(components.clone(), false).expect_err("nonsense");
+            assert_eq!(rejected.0, code, "{components:?}");
         }
     }
 }

@@ -56,7 +56,7 @@ fn describe(
         let code = match error {
             DescribeConfigsError::NoSuchTopic(_) => ErrorCode::UnknownTopicOrPartition,
             DescribeConfigsError::OtherBroker { .. } => ErrorCode::InvalidRequest,
-            DescribeConfigsError::Refused(refused) => refused,
+            DescribeConfigsError::Refused(rejected) => rejected,
         };
         (code, error.to_string())
     })?;

@@ -39,7 +39,7 @@ async fn handle(request: RequestContext, message: FindCoordinatorRequest) -> Fin
     };
     let found = match found {
         Ok(of) => request.service.coordinators(of).await.map(|image| (of, image)),
-        Err(refused) => Err(refused),
+        Err(rejected) => Err(rejected),
     };
     let find = |key: &str| {
         let (of, image) = found.as_ref().map_err(Clone::clone)?;
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_key_is_responded_for_itself() {
+    fn each_key_gets_its_own_result() {
         let find = |key: &str| match key {
             "a" => Err((ErrorCode::CoordinatorNotAvailable, String::from("no leader"))),
             _ => Ok(NodeAddress {

@@ -42,7 +42,7 @@ async fn handle(request: RequestContext, message: ListConfigResourcesRequest) ->
     let view = request.service.view();
     let grant = match request.service.authorize_cluster(Operation::DescribeConfigs) {
         Ok(grant) => grant,
-        Err(refused) => return ListConfigResourcesResponse::default().with_error_code(refused.code()),
+        Err(rejected) => return ListConfigResourcesResponse::default().with_error_code(rejected.code()),
     };
     let image = view.whole(grant);
     let listed = kinds.into_iter().flat_map(|kind| {

@@ -27,8 +27,8 @@ async fn handle(
 ) -> ListPartitionReassignmentsResponse {
     let grant = match request.service.authorize_cluster(Operation::Describe) {
         Ok(grant) => grant,
-        Err(refused) => {
-            return ListPartitionReassignmentsResponse::default().with_error_code(refused.code());
+        Err(rejected) => {
+            return ListPartitionReassignmentsResponse::default().with_error_code(rejected.code());
         }
     };
     let view = request.service.view();

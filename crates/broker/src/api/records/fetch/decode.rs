@@ -109,9 +109,9 @@ impl PartiallyReadBatch {
         })
     }
 
-    /// Returns the next records that fit in `room` bytes. If `alone` is set, the first record is returned even if it is
+    /// Returns the next records that fit in `room` bytes. If `is_first_in_message` is set, the first record is returned even if it is
     /// larger.
-    pub(super) fn part(&mut self, room: usize, alone: bool) -> Result<RecordChunk, BatchDecodeError> {
+    pub(super) fn part(&mut self, room: usize, is_first_in_message: bool) -> Result<RecordChunk, BatchDecodeError> {
         let mut part = RecordChunk {
             records: Vec::new(),
             next: self.from,
@@ -122,8 +122,8 @@ impl PartiallyReadBatch {
         loop {
             match self.next_record() {
                 Ok(Some((record, bytes))) => {
-                    let goes_anyway = alone && part.records.is_empty();
-                    if !goes_anyway && part.bytes + bytes > room {
+                    let may_exceed_limit = is_first_in_message && part.records.is_empty();
+                    if !may_exceed_limit && part.bytes + bytes > room {
                         part.next = Offset(record.offset);
                         self.waiting = Some((record, bytes));
                         return Ok(part);
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_would_fill_the_memory_is_rejected_where_it_stands() {
+    fn an_oversized_record_fails_after_the_records_before_it_are_returned() {
         let large = vec![0; RECORD_BYTES];
         for bomb in [(1, &large[..], 0), (1, &b""[..], RECORD_BYTES / HEADER_BYTES)] {
             let batch = zstd(&[(0, b"v", 0), bomb]);
@@ -299,13 +299,13 @@ mod tests {
                 (before.records.len(), before.next, before.ends_batch),
                 (1, Offset(1), false)
             );
-            let refused = opened.part(usize::MAX, true).expect_err("too large");
-            assert!(refused.is_too_large(), "{refused:?}");
+            let rejected = opened.part(usize::MAX, true).expect_err("too large");
+            assert!(rejected.is_too_large(), "{rejected:?}");
         }
     }
 
     #[test]
-    fn what_is_too_long_is_cut_and_says_so() {
+    fn truncated_records_report_their_original_size() {
         let mut framed = Vec::new();
         let headers = [(&b"ab"[..], Some(&b"c"[..])), (b"d", Some(b"ef")), (b"", None)];
         put_record(&mut framed, 0, 0, (Some(b"key"), Some(b"value")), headers);
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_waits_for_the_next_message() {
+    fn a_record_that_does_not_fit_goes_into_the_next_message() {
         let batch = batch(Compression::Lz4);
         let mut opened = PartiallyReadBatch::new(&batch, Offset(50), None).expect("sound");
         let nothing = opened.part(10, false).expect("sound");
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_follow_each_other_without_a_gap() {
+    fn consecutive_parts_have_no_gaps() {
         for codec in [Compression::None, Compression::Lz4, Compression::Zstd] {
             let batch = batch(codec);
             for bytes in [0, 1, 250, 500, usize::MAX] {
@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn control_and_emptied_batches_only_move_on() {
+    fn control_and_empty_batches_only_advance_the_offset() {
         let control = BatchBuilder {
             base_offset: Offset(5),
             attributes: 0x20,
@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn the_brokers_time_counts_where_the_topic_takes_it() {
+    fn log_append_time_overrides_record_timestamps() {
         let mut bytes = batch(Compression::None).to_vec();
         set_log_append_time(&mut bytes, 4321);
         let part = part_of(&bytes.into(), Offset(59), 100).expect("sound");

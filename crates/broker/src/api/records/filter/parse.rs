@@ -195,8 +195,8 @@ impl<'a> FilterParser<'a> {
     fn words(&mut self) -> Result<Vec<u8>, FilterError> {
         let began = self.at;
         let FilterLiteral { bytes, quoted, .. } = self.literal()?;
-        let lone = !quoted && bytes.iter().all(|byte| b"=!<>:~".contains(byte));
-        if bytes.is_empty() || lone {
+        let is_bare_operator = !quoted && bytes.iter().all(|byte| b"=!<>:~".contains(byte));
+        if bytes.is_empty() || is_bare_operator {
             self.at = began;
             return Err(self.error(match self.rest().chars().next() {
                 None => "expected a condition after this".to_owned(),
@@ -265,8 +265,8 @@ impl<'a> FilterParser<'a> {
         if literal.bytes.is_empty() && !literal.quoted {
             return Err(self.error("a value is missing; an empty one is written \"\""));
         }
-        let sense = match operator {
-            FilterOperator::Compare(_, sense) => sense,
+        let negation = match operator {
+            FilterOperator::Compare(_, negation) => negation,
             FilterOperator::Contains | FilterOperator::Matches => Negation::AsIs,
         };
         let term = FilterExpression::Term(match field {
@@ -274,7 +274,7 @@ impl<'a> FilterParser<'a> {
             FilterField::Number(number) => self.number(number, operator, &literal)?,
             FilterField::Json(path) => FilterCondition::Json(path, self.json_test(operator, literal)?),
         });
-        Ok(match sense {
+        Ok(match negation {
             Negation::AsIs => term,
             Negation::Opposite => FilterExpression::Not(Box::new(term)),
         })

@@ -64,7 +64,7 @@ const RESPONSE_BYTES: usize = 1 << 20;
 pub(super) struct RecordSearchLimits {
     rounds: Arc<Semaphore>,
     /// Limits scanning to half of the CPUs, leaving the rest for producers and consumers.
-    looking: Arc<Semaphore>,
+    scan_permits: Arc<Semaphore>,
 }
 
 impl RecordSearchLimits {
@@ -72,7 +72,7 @@ impl RecordSearchLimits {
         let half = available_parallelism().map_or(1, |all| all.get().div_ceil(2));
         Self {
             rounds: Arc::new(Semaphore::new(MAX_CONCURRENT_SCANS)),
-            looking: Arc::new(Semaphore::new(half)),
+            scan_permits: Arc::new(Semaphore::new(half)),
         }
     }
 }
@@ -197,10 +197,10 @@ impl RecordSearch {
             (*left, RangeMatches::new(order, part, missing, room))
         });
         let this = &*self;
-        let looked = stream::iter(parts.collect::<Vec<_>>()).map(|(left, part)| this.scan_range(left, part));
-        let looked: Vec<(PartitionMatches, ScanCost)> = looked.buffered(MAX_CONCURRENT_PARTITIONS).try_collect().await?;
+        let scans = stream::iter(parts.collect::<Vec<_>>()).map(|(left, part)| this.scan_range(left, part));
+        let scans: Vec<(PartitionMatches, ScanCost)> = scans.buffered(MAX_CONCURRENT_PARTITIONS).try_collect().await?;
         let mut cost = ScanCost::default();
-        let found = looked.into_iter().map(|(found, part)| {
+        let found = scans.into_iter().map(|(found, part)| {
             cost.bytes += part.bytes;
             cost.offsets += part.offsets;
             cost.unreadable += part.unreadable;
@@ -270,17 +270,17 @@ impl RecordSearch {
                 break;
             }
             let wanted = Arc::clone(&self.wanted);
-            let place = Arc::clone(&self.searches.looking).acquire_owned().await;
-            let looking = tokio::task::spawn_blocking(move || {
+            let place = Arc::clone(&self.searches.scan_permits).acquire_owned().await;
+            let scan_permits = tokio::task::spawn_blocking(move || {
                 let reached = gathered.scan_batches(read, &wanted);
                 drop(place);
                 (gathered, reached)
             });
-            let looked = looking
+            let scans = scan_permits
                 .await
                 .map_err(|panic| Status::internal(panic.to_string()))?;
-            gathered = looked.0;
-            let at = looked.1.map_err(|error| {
+            gathered = scans.0;
+            let at = scans.1.map_err(|error| {
                 let why = format!("partition {} after offset {next}: {error}", tp.partition);
                 status::refused(ErrorCode::CorruptMessage, why)
             })?;

@@ -30,11 +30,11 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
             } else {
                 "behind"
             };
-            let apart = units::duration(apart_ms as f64 / 1000.0);
+            let skew = units::duration(apart_ms as f64 / 1000.0);
             report.add(Finding {
                 level: FindingSeverity::Warning,
                 check: CheckKind::Clock,
-                problem: format!("The clock of {subject} is {apart} {direction} the cluster's."),
+                problem: format!("The clock of {subject} is {skew} {direction} the cluster's."),
                 next_step: "Synchronize the clocks (NTP): record timestamps and certificate validation depend on them."
                     .to_owned(),
                 subject,

@@ -32,13 +32,13 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
     }
     let mut versions: Vec<_> = versions.into_iter().collect();
     versions.sort_by_key(|(_, nodes)| nodes.len());
-    let [rare @ .., (usual, _)] = versions.as_slice() else {
+    let [minority @ .., (usual, _)] = versions.as_slice() else {
         return;
     };
-    if rare.is_empty() {
+    if minority.is_empty() {
         return;
     }
-    let rare = rare.iter().map(|(version, nodes)| {
+    let minority = minority.iter().map(|(version, nodes)| {
         let verb = if nodes.len() == 1 { "runs" } else { "run" };
         format!("{} {verb} {version}", listed(nodes))
     });
@@ -48,7 +48,7 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
         subject: "the cluster".to_owned(),
         problem: format!(
             "{}, the others {usual}.",
-            capitalized(rare.collect::<Vec<_>>().join(", "))
+            capitalized(minority.collect::<Vec<_>>().join(", "))
         ),
         next_step: "Finish the upgrade, controllers first; then run `ottla features upgrade`.".to_owned(),
     });

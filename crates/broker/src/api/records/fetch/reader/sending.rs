@@ -67,8 +67,8 @@ impl FetchStreamReader {
             let mut open = None;
             loop {
                 let room = MESSAGE_BYTES.saturating_sub(bytes);
-                let alone = message.records.is_empty();
-                let decoded = self.decode(&batch, open, cursor.next, room, alone).await;
+                let is_first_in_message = message.records.is_empty();
+                let decoded = self.decode(&batch, open, cursor.next, room, is_first_in_message).await;
                 let (opened, part) = match decoded {
                     Ok(decoded) => decoded,
                     Err(error) => {
@@ -113,19 +113,19 @@ impl FetchStreamReader {
         open: Option<PartiallyReadBatch>,
         from: Offset,
         room: usize,
-        alone: bool,
+        is_first_in_message: bool,
     ) -> Result<(PartiallyReadBatch, RecordChunk), BatchDecodeError> {
-        let (brief, cut_to) = (decode::is_brief(batch), self.reading.cut_to);
+        let (is_small, cut_to) = (decode::is_brief(batch), self.reading.cut_to);
         let batch = batch.clone();
         let work = move || {
             let mut open = match open {
                 Some(open) => open,
                 None => PartiallyReadBatch::new(&batch, from, cut_to)?,
             };
-            let part = open.part(room, alone)?;
+            let part = open.part(room, is_first_in_message)?;
             Ok((open, part))
         };
-        if brief {
+        if is_small {
             return work();
         }
         self.reading.ahead.decoding.beside(work).await
